@@ -5,7 +5,7 @@ use super::Mutant;
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-fresh-catalog-replaces-the-guard",
-        file: "broker/src/access/permit.rs",
+        file: "broker/broker-access/src/permit.rs",
         find: "!self.enable_guards(&catalog, &command).await",
         replace: "true",
         caught_by: &["A1"],
@@ -13,7 +13,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "a-guard-leaves-out-the-rules",
-        file: "broker/src/access/permit.rs",
+        file: "broker/broker-access/src/permit.rs",
         find: "Basis::AccountAndRules(user.to_owned())",
         replace: "Basis::Account(user.to_owned())",
         caught_by: &["A1"],

@@ -2,8 +2,8 @@
 
 use super::Mutant;
 
-const LOGS: &str = "broker/src/gossip/logs.rs";
-const ORIGIN: &str = "broker/src/replica/origin.rs";
+const LOGS: &str = "broker/broker-gossip/src/logs.rs";
+const ORIGIN: &str = "broker/broker-partitions/src/replica/origin.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -40,7 +40,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "two-nodes-write-one-log",
-        file: "broker/src/node.rs",
+        file: "broker/broker-partitions/src/node.rs",
         find: "PartitionIndex(node.slot.0)",
         replace: "PartitionIndex(node.slot.0 / 2)",
         caught_by: &["G1", "G2", "G4", "G5", "G7"],
@@ -56,7 +56,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "repair-begins-behind-the-first-missing-message",
-        file: "broker/src/gossip/serving.rs",
+        file: "broker/broker-gossip/src/serving.rs",
         find: "let from = from.max(start).min(end);",
         replace: "let from = from.saturating_add(2_000).max(start).min(end);",
         caught_by: &["G4", "G6"],
@@ -64,7 +64,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "retry-is-another-message",
-        file: "broker/src/replica.rs",
+        file: "broker/broker-partitions/src/replica.rs",
         find: "if let Some(original) = judged? {",
         replace: "if let Some(original) = judged?.filter(|_| !self.is_origin_log()) {",
         caught_by: &["G2", "G7"],
@@ -72,7 +72,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "cut-off-start-takes-nothing",
-        file: "broker/src/publish.rs",
+        file: "broker/broker-publish/src/lib.rs",
         find: "true => self.node.registration.check_not_replaced()?,",
         replace: "true => self.node.registration.check()?,",
         caught_by: &["G5"],
@@ -80,7 +80,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "start-of-an-epoch-moves-readers-to-the-end",
-        file: "broker/src/read/scan.rs",
+        file: "broker/broker-read/src/scan.rs",
         find: "_ if header.is_control => true,",
         replace: "_ if header.is_control => { self.next = self.end; true }",
         caught_by: &["G7"],

@@ -5,7 +5,7 @@ use super::Mutant;
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "provisional-logs-are-dropped-like-deleted-ones",
-        file: "broker/src/reconcile.rs",
+        file: "broker/broker/src/reconcile.rs",
         find: "!self.node.provisional.contains(*id) &&",
         replace: "true &&",
         caught_by: &["G9"],
@@ -13,7 +13,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "provisional-topics-are-forgotten-at-a-restart",
-        file: "broker/src/services.rs",
+        file: "broker/broker/src/services.rs",
         find: "node.provisional.put(entry);",
         replace: "drop(entry);",
         caught_by: &["G9"],

@@ -5,14 +5,14 @@ use super::Mutant;
 const REPLICA: &str = "machines/replica/src/lib.rs";
 const HISTORY: &str = "machines/replica/src/history.rs";
 const COPIES: &str = "machines/catalog/src/apply/replicas.rs";
-const CONFIRM: &str = "broker/src/read/confirm.rs";
-const PARTITION: &str = "broker/src/replica.rs";
-const REPLICATION: &str = "broker/src/replica/replication.rs";
+const CONFIRM: &str = "broker/broker-read/src/confirm.rs";
+const PARTITION: &str = "broker/broker-partitions/src/replica.rs";
+const REPLICATION: &str = "broker/broker-partitions/src/replica/replication.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "follower-cuts-at-its-committed-end",
-        file: "broker/src/replicate/follow.rs",
+        file: "broker/broker-replication/src/follow.rs",
         find: "self.until_written(replicas).await;",
         replace: "self.until_written(replicas).await;
         for copy in replicas.iter() {
@@ -113,7 +113,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "late-write-is-acknowledged",
-        file: "broker/src/replica/outcome.rs",
+        file: "broker/broker-partitions/src/replica/outcome.rs",
         find: "let moved = (!outcomes.replica.leads()).then(|| Self::give_up(&mut outcomes, MOVED));",
         replace: "let moved: Option<Due> = None;",
         caught_by: &["L1", "L2"],
@@ -121,7 +121,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "publisher-refused-by-a-replaced-leader",
-        file: "broker/src/publish/commit_checks.rs",
+        file: "broker/broker-publish/src/commit_checks.rs",
         find: "if !is_by_content",
         replace: "if is_by_content || !is_by_content",
         caught_by: &["L3"],
@@ -129,7 +129,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "group-commits-are-on-one-disk",
-        file: "broker/src/groups/log.rs",
+        file: "broker/broker-groups/src/log.rs",
         find: "replica.append(store, batch, Acks::All, ())",
         replace: "replica.append(store, batch, Acks::Leader, ())",
         caught_by: &["C3"],

@@ -5,7 +5,7 @@ use super::Mutant;
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "released-without-its-id",
-        file: "broker/src/schedule/release.rs",
+        file: "broker/broker-schedule/src/release.rs",
         find: "to_publish(&it.message)",
         replace: "it.message.record.clone()",
         caught_by: &["D1"],
@@ -13,7 +13,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "released-by-the-local-clock",
-        file: "broker/src/schedule/time.rs",
+        file: "broker/broker-schedule/src/time.rs",
         find: "self.watchdog.cluster_time().map(|(earliest, _)| earliest)",
         replace: "Some(self.node.clock.wall())",
         caught_by: &["D2"],

@@ -19,12 +19,12 @@ const INDEPENDENT: &[(&str, &str)] = &[
     ("door-http", "door-grpc door-kafka"),
     ("door-grpc", "door-http door-kafka"),
     ("door-kafka", "door-http door-grpc listener-http"),
-    ("listener listener-http", "broker"),
+    ("listener listener-http", "broker*"),
     ("broker", "control peer"),
     ("control", "peer"),
     ("peer", "control"),
 ];
-const SERVER: &str = "node broker listener control peer seglog statedb";
+const SERVER: &str = "node broker* listener control peer seglog statedb";
 
 /// Libraries and low-level crates, and the only crates that may depend on them directly.
 const CONFINED: &[(&str, &str)] = &[
@@ -38,8 +38,10 @@ const CONFINED: &[(&str, &str)] = &[
     ("proto-kafka", "door-kafka"),
     ("hyper", "listener-http door-http door-grpc"),
     ("h2", "listener-http"),
-    ("rusqlite", "statedb seglog control broker"),
-    ("seglog", "broker node serve sim"),
+    ("rusqlite", "statedb seglog control broker-partitions"),
+    ("seglog", "broker* node serve sim"),
+    // Only `broker` checks rights, so nothing else may reach its services.
+    ("broker-*", "broker*"),
     ("xaes-256-gcm", "seglog"),
     ("aes-gcm hpke", "envelope"),
     ("zstd snap lz4_flex flate2", "compress"),
@@ -140,8 +142,13 @@ fn find<'p, 'a>(packages: &'p [Package<'a>], name: &str) -> Option<&'p Package<'
     packages.iter().find(|package| package.name == name)
 }
 
+/// Returns whether `name` is in the list, where a trailing `*` matches any suffix.
 fn contains(names: &str, name: &str) -> bool {
-    names.split(' ').any(|listed| listed == name)
+    let matches = |listed: &str| match listed.strip_suffix('*') {
+        Some(prefix) => name.starts_with(prefix),
+        None => listed == name,
+    };
+    names.split(' ').any(matches)
 }
 
 fn metadata(root: &Path) -> Result<Value> {
@@ -178,12 +185,16 @@ mod tests {
             ("cli", "serve"),
             ("node", "node"),
             ("doors", "door-http"),
+            ("broker", "broker"),
+            ("broker", "broker-read"),
             ("storage", "seglog"),
             ("base", "wire"),
             ("testing", "harness"),
             ("misplaced", "new"),
         ];
-        let cases: [(&[(&str, &str)], &str); 10] = [
+        let cases: [(&[(&str, &str)], &str); 12] = [
+            (&[("broker", "broker-read"), ("door-http", "broker")], ""),
+            (&[("door-http", "broker-read")], "door-http: broker-read"),
             (&[("seglog", "wire"), ("serve", "terminal")], ""),
             (&[("door-http", "axum"), ("pubsub", "harness")], ""),
             (&[("wire", "node")], "wire: node"),

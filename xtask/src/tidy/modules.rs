@@ -1,4 +1,4 @@
-//! Checks that the broker's top-level modules have no import cycle.
+//! Checks the size of the broker's crates, and that those with several services have no import cycle between them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -10,13 +10,30 @@ use super::{files, read, shown};
 /// The modules that each top-level module imports.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
+/// The crates in `crates/broker` whose top-level modules are ordered.
+const LAYERED: [&str; 3] = ["broker", "broker-partitions", "broker-nodes"];
+const SOURCE_LINES_MAX: usize = 15_000;
+
 pub(super) fn check(root: &Path) -> Result<Vec<String>> {
-    let src = root.join("crates/broker/src");
-    let mut imports = Imports::new();
-    for path in files(&src, "rs")? {
-        add(&mut imports, &shown(&src, &path), &read(&path)?);
+    let mut problems = Vec::new();
+    for folder in std::fs::read_dir(root.join("crates/broker"))? {
+        let folder = folder?;
+        let (name, src) = (folder.file_name(), folder.path().join("src"));
+        let (mut imports, mut lines) = (Imports::new(), 0);
+        for path in files(&src, "rs")? {
+            let text = read(&path)?;
+            lines += text.lines().count();
+            add(&mut imports, &shown(&src, &path), &text);
+        }
+        if lines > SOURCE_LINES_MAX {
+            let name = name.display();
+            problems.push(format!("{name}: has {lines} lines; split the crate"));
+        }
+        if LAYERED.iter().any(|it| name == *it) {
+            problems.extend(faults(&imports));
+        }
     }
-    Ok(faults(&imports))
+    Ok(problems)
 }
 
 /// Adds the imports of a file, ignoring its comments and tests.

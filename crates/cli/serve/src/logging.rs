@@ -87,10 +87,24 @@ fn filter(text: &str) -> Result<Targets, String> {
             Some("listener") => targets
                 .with_target(module, level)
                 .with_target(module.replacen("listener", "listener_http", 1), level),
+            Some("broker") => targets.with_targets(broker_modules(module).map(|it| (it, level))),
             _ => targets.with_target(module, level),
         };
     }
     Ok(targets)
+}
+
+/// Returns the paths that `broker::SERVICE` may stand for: a service is a module of `broker`, a crate of its own, or a
+/// module of such a crate.
+fn broker_modules(module: &str) -> impl Iterator<Item = String> {
+    let crates = ["broker::", "broker_"].into_iter().chain([
+        "broker_partitions::",
+        "broker_nodes::",
+        "broker_topics::",
+        "broker_publish::",
+    ]);
+    let module = module.replacen("broker::replicate", "broker::replication", 1);
+    crates.map(move |prefix| module.replacen("broker::", prefix, 1))
 }
 
 /// A file that is renamed to `NAME.1` (and `NAME.1` to `NAME.2`, …) when it grows too large.
@@ -158,7 +172,13 @@ mod tests {
         let cases = [
             ("info", "broker::read", Level::DEBUG, false),
             ("info,", "broker::read", Level::INFO, true),
-            ("info, broker=debug", "broker::read", Level::DEBUG, true),
+            ("info, broker=debug", "broker::rpc", Level::DEBUG, true),
+            ("broker=debug", "broker_read::scan", Level::DEBUG, true),
+            ("broker::read=debug", "broker_read::scan", Level::DEBUG, true),
+            ("broker::read=debug", "broker_groups", Level::DEBUG, false),
+            ("broker::client=debug", "broker::client", Level::DEBUG, true),
+            ("broker::replicate=debug", "broker_replication", Level::DEBUG, true),
+            ("broker::retention=debug", "broker_topics::retention", Level::DEBUG, true),
             ("info,broker=debug", "peer", Level::DEBUG, false),
             ("broker=", "broker", Level::TRACE, true),
             ("debug", "openraft::core", Level::WARN, false),

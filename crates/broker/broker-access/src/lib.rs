@@ -1,0 +1,174 @@
+//! Authentication and authorization of clients.
+//!
+//! The node that a client connects to checks rights against its local catalog; requests between nodes carry no
+//! principal. A change also needs a [`Permit`], which checks the right again when the change is applied.
+
+mod log_in;
+mod permit;
+mod principal;
+mod scram;
+mod users;
+
+use std::future::pending;
+use std::sync::Arc;
+
+use broker_api::error::{Denied, LoginError, PermissionError};
+use broker_api::{LoginMode, LoginOptions};
+use broker_partitions::node::Node;
+use broker_remote::Remote;
+use catalog::Catalog;
+use login::{Operation, Resource, Rules};
+use parking_lot::RwLock;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::sleep;
+
+use self::log_in::Logins;
+pub use self::permit::{Claim, Permit, Right};
+use self::principal::Identity;
+pub use self::principal::Principal;
+
+/// Maximum number of concurrent password checks, so that a flood of logins cannot starve publishers of CPU.
+const CONCURRENT_CHECKS_MAX: usize = 2;
+
+#[derive(Debug)]
+pub struct Access {
+    node: Arc<Node>,
+    remote: Remote,
+    /// A lazily built index of the access rules, with the catalog it was built from.
+    rules: RwLock<(Arc<Catalog>, Arc<Rules>)>,
+    /// The latest catalog that changed users or rules.
+    changes: watch::Sender<Arc<Catalog>>,
+    logins: Logins,
+    checks: Arc<Semaphore>,
+}
+
+impl Access {
+    pub fn new(node: Arc<Node>, remote: Remote) -> Arc<Self> {
+        Arc::new(Self {
+            changes: watch::Sender::new(node.catalog()),
+            rules: RwLock::default(),
+            logins: Logins::default(),
+            checks: Arc::new(Semaphore::new(CONCURRENT_CHECKS_MAX)),
+            node,
+            remote,
+        })
+    }
+
+    pub fn check(
+        &self,
+        options: &LoginOptions,
+        principal: &Principal,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<(), Denied> {
+        if principal.is_owner() {
+            return Ok(());
+        }
+        let right = Right::To(operation, resource);
+        self.check_in(&self.node.catalog(), options, principal, right)
+    }
+
+    fn check_in(
+        &self,
+        catalog: &Arc<Catalog>,
+        options: &LoginOptions,
+        principal: &Principal,
+        right: Right<'_>,
+    ) -> Result<(), Denied> {
+        if self.has_all_rights(options, principal, catalog)? {
+            return Ok(());
+        }
+        let (rules, user) = (self.rules(catalog), principal.user());
+        let (operation, resource) = match right {
+            Right::Login => return Ok(()),
+            Right::To(operation, resource) => (operation, resource),
+            Right::ToCreateByPublishing(name) => {
+                let topic = Resource::Topic(name);
+                if rules.deny(user, Operation::Create, topic) {
+                    return Err(PermissionError::AutoCreate(Box::new(name.clone())).into());
+                }
+                (Operation::Write, topic)
+            }
+        };
+        if rules.allow(user, operation, resource) {
+            return Ok(());
+        }
+        Err(Denied::lacking(user, operation, resource))
+    }
+
+    /// Returns whether the principal bypasses the access rules. Fails if a login is required or is no longer valid.
+    pub fn has_all_rights(
+        &self,
+        options: &LoginOptions,
+        principal: &Principal,
+        catalog: &Arc<Catalog>,
+    ) -> Result<bool, Denied> {
+        match &principal.0 {
+            Identity::Owner => Ok(true),
+            Identity::User(session) => Ok(session.is_admin(catalog, self.node.time())?),
+            Identity::Anonymous => match self.mode(options, catalog) {
+                LoginMode::Required => Err(LoginError::Required.into()),
+                mode => Ok(mode == LoginMode::Off),
+            },
+        }
+    }
+
+    pub fn mode(&self, options: &LoginOptions, catalog: &Arc<Catalog>) -> LoginMode {
+        if options.is_required {
+            LoginMode::Required
+        } else if !catalog.has_users() && !options.awaits_first_user {
+            LoginMode::Off
+        } else if self.rules(catalog).admit_anonymous() {
+            LoginMode::Optional
+        } else {
+            LoginMode::Required
+        }
+    }
+
+    /// Waits until `check` fails. Runs it again whenever users or rules change, and when the login expires.
+    pub async fn until_denied(
+        &self,
+        principal: &Principal,
+        check: impl Fn() -> Result<(), Denied>,
+    ) -> Denied {
+        let mut changes = self.changes.subscribe();
+        loop {
+            if let Err(denied) = check() {
+                return denied;
+            }
+            let expiry = async {
+                match principal.time_left(self.node.time()) {
+                    // Boxed to keep the future small: few waiting reads have a login that expires.
+                    Some(left) => Box::pin(sleep(left)).await,
+                    None => pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                _ = changes.changed() => {}
+                () = expiry => {}
+            }
+        }
+    }
+
+    /// Wakes the callers of [`until_denied`](Self::until_denied) if users or rules have changed.
+    pub fn on_catalog_change(&self, catalog: &Arc<Catalog>) {
+        if !self.changes.borrow().shares_access_with(catalog) {
+            self.changes.send_replace(Arc::clone(catalog));
+        }
+    }
+
+    pub fn rules(&self, catalog: &Arc<Catalog>) -> Arc<Rules> {
+        let of_catalog = |(of, rules): &(Arc<Catalog>, Arc<Rules>)| {
+            of.shares_access_with(catalog).then(|| Arc::clone(rules))
+        };
+        if let Some(rules) = of_catalog(&self.rules.read()) {
+            return rules;
+        }
+        let mut indexed = self.rules.write();
+        of_catalog(&indexed).unwrap_or_else(|| {
+            *indexed = (Arc::clone(catalog), Arc::new(Rules::new(catalog.acls())));
+            Arc::clone(&indexed.1)
+        })
+    }
+}

@@ -1,0 +1,135 @@
+//! Authorizes a change against the catalog that it changes. See `docs/decisions/2026-12-26-guarded-commands.md`.
+
+use std::sync::Arc;
+
+use broker_api::LoginOptions;
+use broker_api::environment::{ClusterError, ProposeError};
+use broker_api::error::Denied;
+use broker_partitions::node::Node;
+use broker_remote::version::VERSION_OF_GUARDS;
+use catalog::{Basis, Catalog, Command, Outcome, Refusal};
+use login::{Operation, Resource};
+use model::TopicName;
+
+use super::{Access, Principal};
+
+#[derive(Debug, Clone, Copy)]
+pub enum Right<'a> {
+    To(Operation, Resource<'a>),
+    /// `write` on a topic that does not exist yet, and no rule that denies `create`.
+    ToCreateByPublishing(&'a TopicName),
+    /// A valid login, which is all that users need to manage their own account.
+    Login,
+}
+
+/// The authority to change the catalog. Services propose every change that a client can request through a permit.
+#[derive(Debug, Clone, Copy)]
+pub enum Permit<'a> {
+    /// The node's own authority, which needs no check.
+    Node,
+    /// A client's authority, which is checked again when the change is applied.
+    Client(Claim<'a>),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Claim<'a> {
+    pub access: &'a Access,
+    pub options: &'a LoginOptions,
+    pub principal: &'a Principal,
+    pub right: Right<'a>,
+}
+
+impl Permit<'_> {
+    pub fn check(self) -> Result<(), Denied> {
+        match self {
+            Self::Node => Ok(()),
+            Self::Client(claim) => claim.check(&claim.access.node.catalog()),
+        }
+    }
+
+    /// Proposes a command. It takes effect only if the client has the right in the catalog that it is applied to.
+    pub async fn propose(
+        self,
+        node: &Node,
+        command: Command,
+    ) -> Result<Result<Outcome, ProposeError>, Denied> {
+        match self {
+            Self::Node => Ok(node.cluster.propose(command).await),
+            Self::Client(claim) => Box::pin(claim.propose(command)).await,
+        }
+    }
+
+    /// Checks the right against an up-to-date catalog, for a change that is not a catalog command. Without a majority,
+    /// only the owner and the clients of a cluster without users pass.
+    pub async fn confirm(self) -> Result<Result<(), ClusterError>, Denied> {
+        let Self::Client(claim) = self else {
+            return Ok(Ok(()));
+        };
+        let node = &claim.access.node;
+        let refreshed = node.cluster.fresh().await;
+        let catalog = node.catalog();
+        claim.check(&catalog)?;
+        Ok(match catalog.has_users() {
+            true => refreshed.map(drop),
+            false => Ok(()),
+        })
+    }
+}
+
+impl Claim<'_> {
+    fn check(self, catalog: &Arc<Catalog>) -> Result<(), Denied> {
+        self.access
+            .check_in(catalog, self.options, self.principal, self.right)
+    }
+
+    /// Authorizes and proposes the command. Retries if the client's account or the rules changed in between.
+    async fn propose(self, command: Command) -> Result<Result<Outcome, ProposeError>, Denied> {
+        let cluster = &self.access.node.cluster;
+        let mut catalog = cluster.catalog();
+        let mut needs_refresh = catalog.version() < VERSION_OF_GUARDS;
+        loop {
+            if needs_refresh {
+                catalog = match cluster.fresh().await {
+                    Ok(fresh) => fresh,
+                    Err(ClusterError::Unavailable(why)) => {
+                        return Ok(Err(ProposeError::Unavailable(why)));
+                    }
+                };
+            }
+            self.check(&catalog)?;
+            if !self.enable_guards(&catalog, &command).await {
+                return Ok(cluster.propose(command).await);
+            }
+            let guarded = catalog.guard(self.basis(&catalog)?, &command);
+            match cluster.propose(guarded).await {
+                Err(ProposeError::Refused(Refusal::AccessChanged)) => needs_refresh = true,
+                outcome => return Ok(outcome),
+            }
+        }
+    }
+
+    /// Enables guarded commands if possible, and returns whether they are enabled. Enabling them prevents a rollback to
+    /// older releases, so a cluster without logins leaves them off.
+    async fn enable_guards(self, catalog: &Catalog, command: &Command) -> bool {
+        let uses_logins =
+            catalog.has_users() || matches!(command, Command::SwapUser { .. } | Command::PutAcl(_));
+        let remote = &self.access.remote;
+        catalog.version() >= VERSION_OF_GUARDS
+            || uses_logins
+                && catalog.all_understand(VERSION_OF_GUARDS)
+                && remote.require_version(VERSION_OF_GUARDS).await.is_ok()
+    }
+
+    /// Returns the part of the catalog that the result of [`check`](Self::check) depends on.
+    fn basis(self, catalog: &Arc<Catalog>) -> Result<Basis, Denied> {
+        let has_all_rights = self
+            .access
+            .has_all_rights(self.options, self.principal, catalog)?;
+        Ok(match (self.principal.user(), has_all_rights) {
+            (None, true) => Basis::Open,
+            (None, false) => Basis::Anonymous,
+            (Some(user), true) => Basis::Account(user.to_owned()),
+            (Some(user), false) => Basis::AccountAndRules(user.to_owned()),
+        })
+    }
+}

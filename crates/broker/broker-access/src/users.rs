@@ -1,0 +1,287 @@
+//! Manages users, their tokens, and access rules.
+
+use std::sync::Arc;
+
+use broker_api::environment::ProposeError;
+use broker_api::error::{AccessError, Denied, Limit, Outage};
+use broker_api::{TokenDescription, UserChanges, UserDescription};
+use broker_partitions::blocking::unblock;
+use broker_remote::version::{VERSION_OF_KAFKA, VERSION_OF_USERS};
+use catalog::{Catalog, Command, Refusal, User};
+use login::{Account, AclEntry, PasswordKeys, Secret, Token, TokenEntry};
+use model::Timestamp;
+use model::limits::TOKENS_PER_USER_MAX;
+
+use super::principal::account_of;
+use super::{Access, Permit};
+
+impl Access {
+    pub fn users(&self) -> Vec<UserDescription> {
+        let catalog = self.node.catalog();
+        let users = catalog.users();
+        users
+            .map(|it| describe_user(&it.name, account_of(it)))
+            .collect()
+    }
+
+    pub fn user(&self, name: &str) -> Option<UserDescription> {
+        Some(describe_user(
+            name,
+            account_of(self.node.catalog().user(name)?),
+        ))
+    }
+
+    pub async fn set_user(
+        &self,
+        name: &str,
+        changes: UserChanges,
+        is_new: bool,
+        permit: Permit<'_>,
+    ) -> Result<UserDescription, AccessError> {
+        login::check_user_name(name)?;
+        if is_new {
+            login::check_no_credential(name)?;
+        }
+        let is_first = is_new
+            && self
+                .catalog_to_change(permit)
+                .await?
+                .users()
+                .next()
+                .is_none();
+        if is_first {
+            // Nodes of older releases must be up: after a restart they do not check whether a first user was added.
+            let agreed = self.remote.raise_version(VERSION_OF_USERS).await;
+            agreed.map_err(unavailable)?;
+        }
+        let keys = match changes.password {
+            Some(password) => Some(self.derive_keys(password).await?),
+            None => None,
+        };
+        let changed = self.change_account(name, is_new, permit, |account| {
+            account.is_admin = changes.is_admin.unwrap_or(account.is_admin);
+            account.password = keys.clone().or_else(|| account.password.take());
+            Ok(())
+        });
+        let account = changed.await?;
+        if is_first {
+            self.warn_of_open_nodes();
+        }
+        Ok(describe_user(name, account))
+    }
+
+    fn warn_of_open_nodes(&self) {
+        let catalog = self.node.catalog();
+        let nodes = catalog.nodes().map(|node| node.id);
+        for node in nodes.filter(|id| self.node.cluster.is_down(*id)) {
+            tracing::warn!(
+                %node,
+                "the first user was added while this node is down: it requires no login until it reaches the cluster again"
+            );
+        }
+    }
+
+    pub async fn delete_user(
+        &self,
+        name: &str,
+        may_be_last: bool,
+        permit: Permit<'_>,
+    ) -> Result<(), AccessError> {
+        let name = name.to_owned();
+        if self.catalog_to_change(permit).await?.user(&name).is_none() {
+            return Err(AccessError::UnknownUser { name });
+        }
+        let command = Command::RemoveUser { name, may_be_last };
+        Ok(self.propose(command, permit).await??)
+    }
+
+    pub async fn add_token(
+        &self,
+        user: &str,
+        name: &str,
+        expires: Option<Timestamp>,
+        permit: Permit<'_>,
+    ) -> Result<(TokenDescription, Secret), AccessError> {
+        login::check_token_name(name)?;
+        let ((token, text), now) = (Token::generate(user, &*self.node.entropy), self.node.time());
+        let entry = TokenEntry {
+            name: name.to_owned(),
+            hash: token.hash,
+            created: now,
+            expires,
+        };
+        let added = self.change_account(user, false, permit, |Account { tokens, .. }| {
+            // Expired tokens stay listed until their name is reused or the list is full.
+            let is_full = tokens.len() >= TOKENS_PER_USER_MAX;
+            tokens.retain(|it| !(it.has_expired(now) && (is_full || it.name == name)));
+            if tokens.iter().any(|it| it.name == name) {
+                return Err(AccessError::TokenExists {
+                    name: name.to_owned(),
+                });
+            }
+            if tokens.len() >= TOKENS_PER_USER_MAX {
+                return Err(AccessError::Limit(Limit::Tokens));
+            }
+            tokens.push(entry.clone());
+            Ok(())
+        });
+        added.await?;
+        Ok((describe_token(entry), text))
+    }
+
+    pub async fn revoke_token(
+        &self,
+        user: &str,
+        name: &str,
+        permit: Permit<'_>,
+    ) -> Result<(), AccessError> {
+        let revoked = self.change_account(user, false, permit, |Account { tokens, .. }| {
+            let at = tokens.iter().position(|it| it.name == name);
+            tokens.remove(at.ok_or_else(|| AccessError::UnknownToken {
+                name: name.to_owned(),
+            })?);
+            Ok(())
+        });
+        revoked.await.map(drop)
+    }
+
+    pub async fn add_rule(&self, rule: AclEntry, permit: Permit<'_>) -> Result<(), AccessError> {
+        login::check_rule(&rule)?;
+        self.catalog_to_change(permit).await?;
+        Ok(self.propose(Command::PutAcl(rule), permit).await??)
+    }
+
+    pub async fn remove_rule(&self, rule: AclEntry, permit: Permit<'_>) -> Result<(), AccessError> {
+        if !self
+            .catalog_to_change(permit)
+            .await?
+            .acls()
+            .any(|it| *it == rule)
+        {
+            return Err(AccessError::UnknownRule);
+        }
+        Ok(self.propose(Command::DeleteAcl(rule), permit).await??)
+    }
+
+    /// Applies `change` to the current account with compare-and-swap, retrying after a concurrent change.
+    pub(super) async fn change_account(
+        &self,
+        name: &str,
+        is_new: bool,
+        permit: Permit<'_>,
+        change: impl Fn(&mut Account) -> Result<(), AccessError>,
+    ) -> Result<Account, AccessError> {
+        loop {
+            let catalog = self.catalog_to_change(permit).await?;
+            let before = catalog.user(name);
+            let mut account = match (before, is_new) {
+                (None, true) => Account::default(),
+                (Some(user), false) => account_of(user),
+                (None, false) => {
+                    return Err(AccessError::UnknownUser {
+                        name: name.to_owned(),
+                    });
+                }
+                (Some(_), true) => {
+                    return Err(AccessError::UserExists {
+                        name: name.to_owned(),
+                    });
+                }
+            };
+            change(&mut account)?;
+            if account.has_imported_keys() {
+                let known = self.remote.require_version(VERSION_OF_KAFKA).await;
+                known.map_err(unavailable)?;
+            }
+            let user = User {
+                name: name.to_owned(),
+                credential: account.encode(),
+            };
+            let before = before.map(|user| user.credential.clone());
+            match self
+                .propose(Command::SwapUser { user, before }, permit)
+                .await?
+            {
+                Err(ProposeError::Refused(Refusal::Stale)) => {}
+                swapped => return Ok(swapped.map(|()| account)?),
+            }
+        }
+    }
+
+    /// Returns an up-to-date catalog once all nodes support users. Checks the permit against it, so that errors cannot
+    /// reveal user names to a client that has lost its right.
+    pub(super) async fn catalog_to_change(
+        &self,
+        permit: Permit<'_>,
+    ) -> Result<Arc<Catalog>, AccessError> {
+        self.node.registration.check()?;
+        let known = self.remote.require_version(VERSION_OF_USERS).await;
+        known.map_err(unavailable)?;
+        let catalog = self.node.cluster.fresh().await.map_err(unavailable)?;
+        permit.check()?;
+        Ok(catalog)
+    }
+
+    /// Proposes a command so that it also applies on a node that crashes right away and restarts without a majority.
+    async fn propose(
+        &self,
+        command: Command,
+        permit: Permit<'_>,
+    ) -> Result<Result<(), ProposeError>, Denied> {
+        if let Err(error) = permit.propose(&self.node, command).await? {
+            return Ok(Err(error));
+        }
+        // A node persists the commit index only with the next entry that it stores. That takes one more entry on the
+        // controller and two on its followers, so propose two no-ops. The change is committed even if they fail.
+        for _ in 0..2 {
+            let version = VERSION_OF_USERS;
+            if self
+                .node
+                .cluster
+                .propose(Command::RaiseVersion { version })
+                .await
+                .is_err()
+            {
+                break;
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    async fn derive_keys(&self, password: Secret) -> Result<PasswordKeys, AccessError> {
+        login::check_password(password.exposed())?;
+        let slot = Arc::clone(&self.checks).acquire_owned().await;
+        let entropy = Arc::clone(&self.node.entropy);
+        let keys = unblock(move || {
+            let _slot = slot;
+            PasswordKeys::new(password.exposed(), &*entropy)
+        });
+        let stopping = |_| AccessError::Unavailable(Outage::Stopping);
+        keys.await.map_err(stopping)
+    }
+}
+
+fn unavailable(error: impl Into<Outage>) -> AccessError {
+    AccessError::Unavailable(error.into())
+}
+
+fn describe_user(name: &str, account: Account) -> UserDescription {
+    UserDescription {
+        name: name.to_owned(),
+        is_admin: account.is_admin,
+        has_password: account.password.is_some(),
+        scram_iterations: (account.password.iter())
+            .flat_map(PasswordKeys::credentials)
+            .map(|it| (it.mechanism(), it.iterations()))
+            .collect(),
+        tokens: account.tokens.into_iter().map(describe_token).collect(),
+    }
+}
+
+fn describe_token(token: TokenEntry) -> TokenDescription {
+    TokenDescription {
+        name: token.name,
+        created: token.created,
+        expires: token.expires,
+    }
+}

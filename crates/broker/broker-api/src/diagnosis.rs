@@ -1,0 +1,93 @@
+//! The age of a group's backlog, and the reasons why the group does not advance.
+
+use std::collections::BTreeMap;
+
+use model::{Offset, PartitionIndex, Timestamp, TopicName};
+
+use super::{GroupCommit, GroupDescription};
+
+/// A topic, a partition and its end offset, which distinguishes the partition from those of predecessors.
+type PositionKey = (TopicName, PartitionIndex, Option<Offset>);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupReport {
+    pub group: GroupDescription,
+    /// At most one finding per reason, most important first.
+    pub diagnosis: Vec<Finding>,
+    /// The timestamp of the first record at or after each position that has lag.
+    pub timestamps: BTreeMap<PositionKey, Timestamp>,
+    /// Counted before hidden topics are removed, which makes their readers look idle.
+    pub idle_members: usize,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    /// A stable code, such as `no_members`.
+    pub reason: &'static str,
+    /// One sentence that names the consumer, partition or node.
+    pub message: String,
+    /// One sentence with the next step.
+    pub advice: String,
+}
+
+/// Creates a report without timestamps or findings.
+impl From<GroupDescription> for GroupReport {
+    fn from(group: GroupDescription) -> Self {
+        let idle = group.members.iter().filter(|it| it.partitions.is_empty());
+        Self {
+            idle_members: idle.count(),
+            group,
+            diagnosis: Vec::new(),
+            timestamps: BTreeMap::new(),
+        }
+    }
+}
+
+impl GroupReport {
+    /// Returns the timestamp of the group's oldest uncommitted record. `None` without lag, or if any partition that may
+    /// have lag could not be read.
+    pub fn oldest_unread(&self) -> Option<Timestamp> {
+        if let Some(oldest) = self.group.queue.as_ref().and_then(|it| it.oldest) {
+            return Some(oldest);
+        }
+        let behind = self.group.positions().filter(|it| it.lag != Some(0));
+        // `None` sorts first, so one unknown timestamp makes the result unknown.
+        behind.map(|it| self.oldest_unread_at(it)).min().flatten()
+    }
+
+    pub fn oldest_unread_at(&self, position: &GroupCommit) -> Option<Timestamp> {
+        self.timestamps.get(&position.key()).copied()
+    }
+}
+
+impl GroupDescription {
+    /// Returns the total lag, or `None` if the lag of any partition is unknown. A queue's lag includes its open
+    /// messages that have not failed.
+    pub fn lag(&self) -> Option<u64> {
+        let open = self.queue.as_ref().map_or(0, |it| it.open.unfinished());
+        self.positions()
+            .map(|position| position.lag)
+            .chain([Some(open)])
+            .sum()
+    }
+
+    /// Returns the lag without a queue's leased messages.
+    pub fn backlog(&self) -> Option<u64> {
+        Some(self.lag()? - self.queue.as_ref().map_or(0, |it| it.open.leased))
+    }
+
+    pub fn positions(&self) -> impl Iterator<Item = &GroupCommit> {
+        self.commits.iter().chain(&self.uncommitted)
+    }
+
+    /// Returns the positions that are known to have lag.
+    pub fn lagging(&self) -> impl Iterator<Item = &GroupCommit> {
+        self.positions().filter(|position| position.lag > Some(0))
+    }
+}
+
+impl GroupCommit {
+    pub fn key(&self) -> PositionKey {
+        (self.topic.clone(), self.partition, self.end)
+    }
+}

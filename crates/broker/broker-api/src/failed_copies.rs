@@ -1,0 +1,70 @@
+//! Recognises the records that a redrive would deliver as messages of a queue.
+
+use std::collections::BTreeSet;
+use std::str::FromStr;
+
+use memchr::memmem;
+use model::limits::GROUP_NAME_BYTES_MAX;
+use model::{Header, Record, TopicName};
+use wire::batch::Records;
+
+use crate::error::COPY_SOURCES_MAX;
+
+/// The prefix of the headers that describe a failure.
+pub const FAILURE_PREFIX: &str = "hark-failed-";
+const QUEUE_HEADER: &[u8] = b"hark-failed-queue";
+
+/// The queue that a copy in a failed topic names, and that queue's topic.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CopySource {
+    pub queue: String,
+    pub topic: TopicName,
+}
+
+/// The sources of those records of a publish that have the form of a queue's copies. Usually empty.
+///
+/// Holds at most one more than `COPY_SOURCES_MAX`, so that an excess can be detected.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FailedCopies(pub BTreeSet<CopySource>);
+
+impl FailedCopies {
+    pub fn among<'a>(records: impl IntoIterator<Item = &'a Record>) -> Self {
+        Self::from_sources(records.into_iter().filter_map(CopySource::of))
+    }
+
+    /// Decodes the records only if their bytes contain the name of the header.
+    pub fn in_batch(records: &Records) -> Self {
+        if memmem::find(records.payload(), QUEUE_HEADER).is_none() {
+            return Self::default();
+        }
+        let records = records.clone().map_while(Result::ok);
+        Self::from_sources(records.filter_map(|(_, record)| CopySource::of(&record)))
+    }
+
+    fn from_sources(sources: impl Iterator<Item = CopySource>) -> Self {
+        let mut distinct = BTreeSet::new();
+        for source in sources {
+            distinct.insert(source);
+            if distinct.len() > COPY_SOURCES_MAX {
+                break;
+            }
+        }
+        Self(distinct)
+    }
+}
+
+impl CopySource {
+    pub fn of(record: &Record) -> Option<Self> {
+        let queue: String = failure_fact(record, "queue")?;
+        let topic = failure_fact(record, "topic")?;
+        (queue.len() <= GROUP_NAME_BYTES_MAX).then_some(Self { queue, topic })
+    }
+}
+
+/// Parses the last header named `hark-failed-NAME`.
+pub fn failure_fact<T: FromStr>(copy: &Record, name: &str) -> Option<T> {
+    let is_named =
+        |it: &&Header| it.name.strip_prefix(FAILURE_PREFIX.as_bytes()) == Some(name.as_bytes());
+    let value = copy.headers.iter().rfind(is_named)?.value.as_ref()?;
+    str::from_utf8(value).ok()?.parse().ok()
+}

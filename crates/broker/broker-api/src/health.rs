@@ -1,0 +1,47 @@
+//! The state of a node's store and disk.
+
+use seglog::{DiskSpace, Health};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Condition {
+    Ok,
+    /// The store still serves reads.
+    DiskFull,
+    /// The store has failed, or the node is shutting down.
+    Stopped,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NodeHealth {
+    pub condition: Condition,
+    /// The usage of the data directory's file system, if known.
+    pub disk: Option<DiskSpace>,
+}
+
+impl NodeHealth {
+    /// Returns true if other nodes must be notified immediately: the condition changed, or the disk usage was measured
+    /// for the first time.
+    pub fn is_urgent_after(&self, reported: Self) -> bool {
+        self.condition != reported.condition || self.disk.is_some() && reported.disk.is_none()
+    }
+}
+
+impl From<&Health> for Condition {
+    fn from(health: &Health) -> Self {
+        match health {
+            Health::Ok => Self::Ok,
+            Health::Full => Self::DiskFull,
+            Health::Failed(_) => Self::Stopped,
+        }
+    }
+}
+
+impl Condition {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::DiskFull => "disk_full",
+            Self::Stopped => "stopped",
+        }
+    }
+}

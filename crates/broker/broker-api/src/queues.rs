@@ -1,0 +1,176 @@
+//! The request and response types of work queues.
+
+use std::time::Duration;
+
+use model::{Offset, PartitionIndex, Record, Timestamp, TopicName};
+pub use queue::{
+    Counts as QueueCounts, Lease, LeaseError, Settings as QueueSettings,
+    SettingsChange as QueueSettingsChange, State as MessageState, Totals as QueueTotals, Verdict,
+};
+
+use super::{Delivered, Gap, Start, Unavailable};
+
+/// A worker's request for messages. The first take creates the queue.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Take {
+    pub group: String,
+    /// The worker's name, for operators. It need not be unique, and may be empty.
+    pub consumer: String,
+    pub topic: TopicName,
+    /// The start position of a queue that has none yet.
+    pub start: Start,
+    /// Clamped to 1 to `TAKE_RECORDS_MAX`.
+    pub max_records: usize,
+    pub wait: Duration,
+    /// `None` uses the queue's setting.
+    pub lease: Option<Duration>,
+    /// Leases to acknowledge first, in the same write.
+    pub acks: Vec<String>,
+    /// If true, a take with a short wait may miss records that the queue has not read yet.
+    pub skips_catch_up: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Taken {
+    /// Empty if the wait timed out.
+    pub records: Vec<LeasedRecord>,
+    /// Records that were deleted before the queue delivered them. Each gap is reported to one worker.
+    pub gaps: Vec<Gap>,
+    pub unavailable: Vec<Unavailable>,
+    /// One result for each of [`Take::acks`].
+    pub acks: Vec<LeaseResult>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LeasedRecord {
+    pub delivered: Delivered,
+    pub lease: Lease,
+    pub duration: Duration,
+    /// Counts from 1.
+    pub attempt: u32,
+}
+
+/// A worker's answer for up to `TAKE_RECORDS_MAX` leases. A reason is truncated to `REASON_BYTES_MAX`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LeaseAnswer {
+    pub group: String,
+    pub leases: Vec<String>,
+    pub verdict: Verdict,
+}
+
+pub type LeaseResult = Result<(), LeaseError>;
+
+/// A request to create a queue. Repeating it with the same settings succeeds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NewQueue {
+    pub name: String,
+    /// The topic and the start position. `None` leaves them to the first take.
+    pub topic: Option<(TopicName, Start)>,
+    pub settings: QueueSettingsChange,
+}
+
+/// The part of a [`GroupDescription`](super::GroupDescription) that only queues have. The group's positions are the
+/// queue's cursor, and their lags count the messages that are not open yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QueueDescription {
+    /// `None` before the first take, or if the caller may not describe the topic.
+    pub topic: Option<TopicName>,
+    pub settings: QueueSettings,
+    pub open: QueueCounts,
+    pub totals: QueueTotals,
+    pub waiting_takes: u64,
+    /// The time since a take last began or ended, or since the coordinator loaded the queue.
+    pub idle: Duration,
+    /// The timestamp of the first open message that has not failed.
+    pub oldest: Option<Timestamp>,
+    /// True if `max_open` or the node's memory stops the queue from reading its topic.
+    pub is_full: bool,
+    pub blocker: Option<BlockingMessage>,
+    /// The reason why the failed topic refused the latest copy.
+    pub copy_error: Option<String>,
+}
+
+/// The message that blocks the most others of its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BlockingMessage {
+    pub partition: PartitionIndex,
+    pub offset: Offset,
+    pub blocked: u64,
+}
+
+/// A request for a page of a queue's open messages, oldest first. With the state `Failed`, the copies in the failed
+/// topic follow them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MessageQuery {
+    pub group: String,
+    pub state: Option<MessageState>,
+    /// The `next` of the previous page.
+    pub after: Option<String>,
+    /// Clamped to 1 to `TAKE_RECORDS_MAX`.
+    pub max: usize,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MessagePage {
+    pub topic: Option<TopicName>,
+    pub messages: Vec<QueueMessage>,
+    /// `None` on the last page. A page may be short, or empty, and still have a successor.
+    pub next: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QueueMessage {
+    pub partition: PartitionIndex,
+    pub offset: Offset,
+    /// `None` if the record was deleted, or cannot be read now.
+    pub record: Option<Record>,
+    pub state: MessageState,
+    pub attempts: u32,
+    /// The holder of the latest lease.
+    pub consumer: Option<String>,
+    /// The reason for the latest failed attempt.
+    pub reason: Option<String>,
+    /// The time until the lease or the retry delay ends.
+    pub remaining: Option<Duration>,
+    pub is_in_failed_topic: bool,
+}
+
+/// The outcome of a redrive, or of discarding failed messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Redriven {
+    pub count: u64,
+    /// The failed messages that are left. One request stops at `max_open`, and after a few seconds.
+    pub remaining: u64,
+}
+
+impl QueueDescription {
+    /// Returns the number of failed messages that a redrive would deliver again.
+    pub const fn failed(&self) -> u64 {
+        self.open.failed + self.totals.in_failed_topic
+    }
+}
+
+/// Returns the error code of a lease's result.
+pub const fn lease_error_code(error: LeaseError) -> model::ErrorCode {
+    match error {
+        LeaseError::Invalid => model::ErrorCode::InvalidLease,
+        LeaseError::Ended | LeaseError::Foreign => model::ErrorCode::LeaseLost,
+    }
+}
+
+/// Longer than any lease. A longer text is replaced before it is forwarded.
+const LEASE_BYTES_MAX: usize = 64;
+
+impl Take {
+    /// Empties the acks that are too long to be leases, so that a waiting take holds little memory.
+    pub fn shrink(&mut self) {
+        free_oversized(&mut self.acks);
+    }
+}
+
+/// Empties the texts that are too long to be leases.
+pub fn free_oversized(leases: &mut [String]) {
+    for lease in leases.iter_mut().filter(|it| it.len() > LEASE_BYTES_MAX) {
+        *lease = String::new();
+    }
+}

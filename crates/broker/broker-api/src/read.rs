@@ -1,0 +1,285 @@
+//! The request and response types of reads.
+
+use std::time::Duration;
+
+use model::limits::{POLL_RECORDS_MAX, POLL_TIMEOUT_MAX};
+use model::{Delivered, NodeId, Offset, PartitionIndex, StartAt, Timestamp, TopicName};
+use tokio::time::Instant;
+use wire::Batch;
+use wire::cursor::Cursor;
+
+use super::Share;
+use crate::error::FetchError;
+
+/// A long-polling read of one topic.
+#[derive(Debug, Clone)]
+pub struct ReadRequest {
+    pub topic: TopicName,
+    pub positions: Positions,
+    /// The maximum number of records to decode, 1 to `POLL_RECORDS_MAX`. Does not limit reads of stored batches.
+    pub max_records: usize,
+    /// The bytes of stored batches to wait for. A decoding read waits for one record instead.
+    pub min_bytes: usize,
+    /// A soft limit on the response size. The first batch or record is always returned whole.
+    pub max_bytes: Share,
+    pub wait: Duration,
+    pub order: Order,
+    /// The node whose replicas to read, up to the high watermark known there. Other partitions are read from their
+    /// leaders. Only polls with [`Positions::Start`] are forwarded to another node, and they fall back to the leaders
+    /// if that node does not respond.
+    pub copy: Option<NodeId>,
+    /// True if the reader has already received these records, so that they are not counted as delivered again.
+    pub is_repeated: bool,
+    pub mode: ReadMode,
+}
+
+/// The effect of a read on the node's subscriptions to gossip topics.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ReadMode {
+    /// The node subscribes to the topic, and fetches the records that it lacks.
+    #[default]
+    Subscribing,
+    /// The read returns only local records and never subscribes. For requests that any web page can trigger.
+    Passive,
+}
+
+/// The partitions to read, and the start position in each.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Positions {
+    /// For readers that resume by cursor. The read waits for a topic that a publish would create, and follows the topic
+    /// through changes of mode. Missing records are reported as gaps.
+    Start {
+        start: Start,
+        /// `None` means all partitions.
+        partitions: Option<Vec<PartitionIndex>>,
+    },
+    /// For readers that track their own offsets. Each position yields one part of [`Batches`], in this order, including
+    /// control batches. Missing records are reported as an error of that part.
+    Exact(Vec<(PartitionIndex, Offset)>),
+}
+
+/// The order of records across partitions. The order within a partition is always preserved.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Order {
+    /// Partition by partition.
+    #[default]
+    Partition,
+    /// By timestamp. The newest records are held back briefly, in case earlier ones are still in transit.
+    Time,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Start {
+    /// The first retained record.
+    Earliest,
+    Latest,
+    Offset(Offset),
+    /// The first record at or after this time.
+    Time(Timestamp),
+    /// The cursor of an earlier response.
+    Cursor(Cursor),
+}
+
+impl Start {
+    /// Returns the start position, unless it is a cursor.
+    pub const fn position(&self) -> Option<StartAt> {
+        Some(match self {
+            Self::Earliest => StartAt::Earliest,
+            Self::Latest => StartAt::Latest,
+            Self::Offset(offset) => StartAt::Offset(*offset),
+            Self::Time(time) => StartAt::Time(*time),
+            Self::Cursor(_) => return None,
+        })
+    }
+}
+
+impl From<StartAt> for Start {
+    fn from(start: StartAt) -> Self {
+        match start {
+            StartAt::Earliest => Self::Earliest,
+            StartAt::Latest => Self::Latest,
+            StartAt::Offset(offset) => Self::Offset(offset),
+            StartAt::Time(time) => Self::Time(time),
+        }
+    }
+}
+
+/// A compact [`ReadRequest`] for decoded records. Nodes forward polls to each other in this form.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Poll {
+    pub topic: TopicName,
+    /// `None` means all partitions.
+    pub partitions: Option<Vec<PartitionIndex>>,
+    pub start: Start,
+    /// 1 to `POLL_RECORDS_MAX`.
+    pub max_records: usize,
+    /// The maximum time to wait for the first record.
+    pub wait: Duration,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Polled {
+    /// Ordered within each partition. Empty if the wait timed out.
+    pub records: Vec<Delivered>,
+    /// Ranges of records that can no longer be read. Each gap is reported once.
+    pub gaps: Vec<Gap>,
+    /// Partitions that could not be read. Later polls return their records once they are available again.
+    pub unavailable: Vec<Unavailable>,
+    /// The start position for the next poll.
+    pub cursor: Cursor,
+}
+
+/// Offsets `from..to`, whose records are no longer readable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Gap {
+    pub partition: PartitionIndex,
+    pub from: Offset,
+    pub to: Offset,
+    pub reason: GapReason,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GapReason {
+    /// Removed by retention or by an explicit deletion.
+    Deleted,
+    /// Corrupted on disk, or encoded by the publisher in a way that cannot be decoded.
+    Damaged,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct FetchedPartition {
+    pub index: PartitionIndex,
+    /// The first retained offset.
+    pub start: Offset,
+    /// The high watermark.
+    pub end: Offset,
+    pub batches: Result<Vec<Batch>, FetchError>,
+}
+
+/// The response to a read of stored batches. Signatures are stripped.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Batches {
+    /// One for each partition that had batches, or for each of [`Positions::Exact`].
+    pub parts: Vec<Part>,
+    pub gaps: Vec<Gap>,
+    pub unavailable: Vec<Unavailable>,
+    pub cursor: Cursor,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct Part {
+    pub index: PartitionIndex,
+    /// The requested offset. The first batch may start before it.
+    pub from: Offset,
+    /// The first retained offset.
+    pub start: Offset,
+    /// The high watermark.
+    pub end: Offset,
+    pub batches: Result<Vec<Batch>, FetchError>,
+}
+
+/// A partition that could not be read. Its records are missing only from this response.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Unavailable {
+    pub partition: PartitionIndex,
+    /// The partition's leader, if any.
+    pub node: Option<NodeId>,
+    pub reason: String,
+}
+
+impl ReadRequest {
+    /// Creates a read from the leaders, with the largest limits, that returns as soon as any record is available.
+    pub fn new(topic: TopicName, positions: Positions, wait: Duration) -> Self {
+        Self {
+            topic,
+            positions,
+            max_records: POLL_RECORDS_MAX,
+            min_bytes: 1,
+            max_bytes: Share::default(),
+            wait,
+            order: Order::Partition,
+            copy: None,
+            is_repeated: false,
+            mode: ReadMode::default(),
+        }
+    }
+}
+
+impl From<Poll> for ReadRequest {
+    fn from(poll: Poll) -> Self {
+        let (start, partitions) = (poll.start, poll.partitions);
+        Self {
+            max_records: poll.max_records,
+            ..Self::new(
+                poll.topic,
+                Positions::Start { start, partitions },
+                poll.wait,
+            )
+        }
+    }
+}
+
+impl From<Start> for Positions {
+    fn from(start: Start) -> Self {
+        let partitions = None;
+        Self::Start { start, partitions }
+    }
+}
+
+impl Positions {
+    pub const fn cursor(&self) -> Option<&Cursor> {
+        match self {
+            Self::Start {
+                start: Start::Cursor(cursor),
+                ..
+            } => Some(cursor),
+            _ => None,
+        }
+    }
+
+    pub fn rewind(&mut self) {
+        if let Self::Start { start, .. } = self {
+            *start = Start::Earliest;
+        }
+    }
+}
+
+impl Polled {
+    /// Returns the empty response for a topic that does not exist yet.
+    pub const fn before_topic() -> Self {
+        Self {
+            records: Vec::new(),
+            gaps: Vec::new(),
+            unavailable: Vec::new(),
+            cursor: Cursor::awaiting(),
+        }
+    }
+}
+
+impl Batches {
+    pub const fn before_topic() -> Self {
+        Self {
+            parts: Vec::new(),
+            gaps: Vec::new(),
+            unavailable: Vec::new(),
+            cursor: Cursor::awaiting(),
+        }
+    }
+}
+
+/// A placeholder for the end of a partition, until its leader has reported the offset. No record has this offset.
+pub const UNRESOLVED_END: Offset = Offset::MAX;
+/// A placeholder for the first retained offset, like [`UNRESOLVED_END`].
+pub const UNRESOLVED_START: Offset = match Offset::new(Offset::MAX.get() - 1) {
+    Some(offset) => offset,
+    None => Offset::MAX,
+};
+
+pub fn is_unresolved(at: Offset) -> bool {
+    at >= UNRESOLVED_START
+}
+
+/// Returns the deadline of a wait that starts now, capped at `POLL_TIMEOUT_MAX`.
+pub fn deadline(wait: Duration) -> Instant {
+    Instant::now() + wait.min(POLL_TIMEOUT_MAX)
+}

@@ -1,0 +1,101 @@
+//! The byte limit of a read, which shrinks under load.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use memory::Pool;
+use model::limits::{FETCH_BYTES_MAX, HTTP_ANSWER_SHARE_MIN};
+
+/// The approximate total size of all concurrent reads.
+const READ_AT_ONCE_BYTES: usize = 4 * FETCH_BYTES_MAX;
+
+/// A byte limit per read, up to [`FETCH_BYTES_MAX`], shared by all clones. It is evaluated on every scan, so it can
+/// change while a reader waits.
+#[derive(Debug, Clone)]
+pub struct Share(Arc<Sizes>);
+
+#[derive(Debug)]
+struct Sizes {
+    bytes: usize,
+    /// The memory pool for responses. The limit shrinks while many responses wait for slow clients.
+    answers: Option<Pool>,
+    readers: AtomicUsize,
+}
+
+#[derive(Debug)]
+pub struct ReadGuard(Arc<Sizes>);
+
+impl Drop for ReadGuard {
+    fn drop(&mut self) {
+        self.0.readers.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Share {
+    pub fn new(bytes: usize) -> Self {
+        Self(Arc::new(Sizes {
+            bytes: bytes.min(FETCH_BYTES_MAX),
+            answers: None,
+            readers: AtomicUsize::new(0),
+        }))
+    }
+
+    pub fn of(answers: Pool) -> Self {
+        Self(Arc::new(Sizes {
+            bytes: FETCH_BYTES_MAX,
+            answers: Some(answers),
+            readers: AtomicUsize::new(0),
+        }))
+    }
+
+    /// Returns the current limit, which shrinks with the number of concurrent reads.
+    pub fn bytes(&self) -> usize {
+        let readers = self.0.readers.load(Ordering::Relaxed).max(1);
+        let mut fair = READ_AT_ONCE_BYTES / readers;
+        if let Some(answers) = &self.0.answers {
+            fair = fair.min(answers.bytes_max() / (answers.keepers() + 1));
+        }
+        self.0.bytes.min(fair.max(HTTP_ANSWER_SHARE_MIN))
+    }
+
+    /// Registers a read in progress until the guard is dropped.
+    pub fn reading(&self) -> ReadGuard {
+        self.0.readers.fetch_add(1, Ordering::Relaxed);
+        ReadGuard(Arc::clone(&self.0))
+    }
+}
+
+impl Default for Share {
+    fn default() -> Self {
+        Self::new(FETCH_BYTES_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn concurrent_reads_share_the_limit() {
+        let share = Share::default();
+        let readers: Vec<ReadGuard> = (0..8).map(|_| share.reading()).collect();
+        assert_eq!(share.bytes(), FETCH_BYTES_MAX / 2);
+        drop(readers);
+        assert_eq!(share.bytes(), FETCH_BYTES_MAX);
+        assert_eq!(Share::new(7).bytes(), 7);
+    }
+
+    #[test]
+    fn pending_responses_shrink_the_limit() {
+        let answers = Pool::new(4 * FETCH_BYTES_MAX);
+        let share = Share::of(answers.clone());
+        assert_eq!(share.bytes(), FETCH_BYTES_MAX);
+        let keep = |_| answers.keep_now((), FETCH_BYTES_MAX / 2, Duration::ZERO);
+        let kept: Vec<_> = (0..7).map(keep).collect();
+        assert_eq!(share.bytes(), FETCH_BYTES_MAX / 2);
+        drop(kept);
+        assert_eq!(share.bytes(), FETCH_BYTES_MAX);
+    }
+}

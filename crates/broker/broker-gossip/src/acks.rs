@@ -1,0 +1,150 @@
+//! Waits until records of this node's origin log are stored on other nodes, for acknowledgements and at shutdown.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use broker_api::NodeSet;
+use broker_api::error::{InvalidSetting, Outage, PublishError, TopicError, TopicRef};
+use broker_partitions::topic::GossipTopic;
+use broker_remote::Response;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use model::{NodeId, Offset, PartitionId};
+use overlay::Peer;
+use tokio::time::{Instant, timeout_at};
+
+use super::Gossip;
+
+/// Maximum wait at shutdown for other nodes to store this node's records.
+const HANDOFF_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The number of disks that must store a publisher's records before they are acknowledged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RequiredDisks {
+    /// No other node's disk.
+    Own,
+    AtLeast(u16),
+    /// The disks of all live nodes that store the topic.
+    All,
+}
+
+impl Gossip {
+    pub fn check_disks(&self, topic: &GossipTopic, wanted: u16) -> Result<(), PublishError> {
+        let mut nodes = self.storing_nodes(topic);
+        nodes.insert(self.node.id());
+        match usize::from(wanted) > nodes.len() {
+            true => {
+                let why = InvalidSetting::CopiesAboveNodes {
+                    topic: Box::new(topic.name.clone()),
+                    wanted,
+                    nodes: nodes.len() as u16,
+                };
+                Err(TopicError::Setting(why).into())
+            }
+            false => Ok(()),
+        }
+    }
+
+    /// Waits until enough other nodes have this node's log up to `end`. Returns the nodes that store it.
+    pub async fn until_on_disks(
+        &self,
+        log: PartitionId,
+        end: Offset,
+        disks: RequiredDisks,
+        until: Instant,
+    ) -> Result<NodeSet, PublishError> {
+        let mut others = match disks {
+            RequiredDisks::Own => return Ok(NodeSet::of(self.node.id())),
+            RequiredDisks::AtLeast(_) | RequiredDisks::All => {
+                match self.topics.gossip_by_id(log.topic) {
+                    Some(topic) => self.others_nearest_first(&topic),
+                    None => return Err(TopicError::Unknown(TopicRef::Id(log.topic)).into()),
+                }
+            }
+        };
+        let wanted = match disks {
+            RequiredDisks::AtLeast(count) => usize::from(count).saturating_sub(1),
+            _ => others.len(),
+        };
+        let (mut confirmed, mut pending) = (Vec::new(), FuturesUnordered::new());
+        while confirmed.len() < wanted {
+            while pending.len() + confirmed.len() < wanted
+                && let Some(node) = others.pop_front()
+            {
+                let has = self.remote.has(node, log, end, until);
+                pending.push(has.map(move |is_stored| is_stored.then_some(node)));
+            }
+            match timeout_at(until, pending.next()).await {
+                Ok(Some(node)) => confirmed.extend(node),
+                Ok(None) | Err(_) => break,
+            }
+        }
+        let nodes: NodeSet = confirmed.into_iter().chain([self.node.id()]).collect();
+        if nodes.len() > wanted {
+            return Ok(nodes);
+        }
+        Err(PublishError::OutcomeUnknown(Outage::NotSpread {
+            disks: nodes.copies(),
+            wanted: wanted + 1,
+        }))
+    }
+
+    /// Waits briefly at shutdown until this node's records are on another node too, in case it never restarts.
+    pub async fn hand_off_logs(&self) {
+        if self.node.others().is_empty() {
+            return;
+        }
+        let until = Instant::now() + HANDOFF_TIMEOUT;
+        let topics = self.topics.gossip_topics();
+        let own = topics.iter().filter_map(GossipTopic::own_log);
+        let handed_off = own.map(|log| {
+            let another = RequiredDisks::AtLeast(2);
+            self.until_on_disks(log.id, log.synced_end(), another, until)
+        });
+        let mut is_all = true;
+        for outcome in join_all(handed_off).await {
+            if let Err(why) = outcome {
+                is_all = false;
+                tracing::warn!(%why, "the last records of a gossip topic are on this node only");
+            }
+        }
+        if is_all && let Some((log, end)) = self.write_handoff_marker().await {
+            let another = RequiredDisks::AtLeast(2);
+            // If the handoff marker is not replicated, this node cannot be removed until it has restarted.
+            let _ = self.until_on_disks(log, end, another, until).await;
+        }
+    }
+
+    /// Returns the other live nodes that store a topic, beginning with this node's direct push targets.
+    pub fn others_nearest_first(&self, topic: &GossipTopic) -> VecDeque<NodeId> {
+        let (me, members) = (Peer::from(self.node.id()), self.members(topic));
+        let levels = 1..=members.levels(me);
+        let children = levels.filter_map(|level| members.subcube(me, level).next());
+        let mut others: Vec<Peer> = children.collect();
+        let rest: Vec<Peer> = members.iter().filter(|it| !others.contains(it)).collect();
+        others.extend(rest.into_iter().filter(|peer| *peer != me));
+        others.into_iter().filter_map(Peer::node).collect()
+    }
+
+    /// Responds once the local replica of `log` reaches `end`, or at the deadline.
+    pub async fn handle_await(&self, log: PartitionId, end: Offset, until: Instant) -> Response {
+        let Some(topic) = self.topics.any_by_id(log.topic) else {
+            return Response::Taken(vec![None]);
+        };
+        let is_stored = || {
+            let local = topic.replica(log.index);
+            local
+                .map(|log| log.synced_end())
+                .filter(|count| *count >= end)
+        };
+        let waiter = topic.waiters.wait_for([log.index]);
+        loop {
+            let grown = waiter.notified();
+            let count = is_stored();
+            if count.is_some() || self.node.is_closed() || timeout_at(until, grown).await.is_err() {
+                return Response::Taken(vec![count]);
+            }
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Drains a node's gossip topics, so that removing the node loses no acknowledged message.
+//!
+//! A draining node forwards publishes to another node. Once active nodes store all of its logs, it writes a handoff
+//! marker to `__subscriptions`. Only then may it be removed.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use broker_api::error::NodeError;
+use broker_partitions::replica::Replica;
+use broker_partitions::topic::GossipTopic;
+use broker_remote::version::VERSION_OF_DRAINING;
+use broker_topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
+use catalog::NodeState;
+use futures_util::{StreamExt, stream};
+use model::{Mode, NodeId, Offset, TopicId};
+use tokio::time::{Instant, sleep};
+
+use super::Gossip;
+
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
+const CONCURRENT_CHECKS_MAX: usize = 16;
+/// Maximum time that a node's removal waits for the node's handoff marker.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+impl Gossip {
+    pub fn forwards_publishes(&self, topic: TopicId) -> bool {
+        let is_internal = [SUBSCRIPTIONS_ID, PROGRESS_ID].contains(&topic);
+        // The handoff marker promises no further appends, so keep forwarding until it is withdrawn.
+        !is_internal
+            && (self.is_leaving_cluster() || self.interests.is_handed_off())
+            && !self.has_only_old_peers(self.node.now())
+    }
+
+    /// Returns whether this node is drained or removed while another node remains active.
+    pub fn is_leaving_cluster(&self) -> bool {
+        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let is_drained = match catalog.node(me) {
+            Some(node) => node.state == NodeState::Draining,
+            None => catalog.is_removed(me),
+        };
+        is_drained && active_nodes(&catalog).next().is_some()
+    }
+
+    /// Returns the other active, live nodes, beginning with those that store the topic.
+    pub fn active_peers(&self, topic: &GossipTopic) -> Vec<NodeId> {
+        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let mut nodes: Vec<NodeId> = self.others_nearest_first(topic).into();
+        let rest = active_nodes(&catalog).filter(|id| !nodes.contains(id));
+        let rest: Vec<NodeId> = rest.collect();
+        nodes.extend(rest);
+        nodes.retain(|id| {
+            *id != me && self.node.is_up(*id) && active_nodes(&catalog).any(|it| it == *id)
+        });
+        nodes
+    }
+
+    pub(crate) async fn is_fully_replicated(&self) -> bool {
+        if self.holds_scheduled.load(Ordering::SeqCst) {
+            return false;
+        }
+        let mut topics = self.topics.gossip_topics();
+        // A removed node's subscriptions need not survive it.
+        topics.retain(|topic| topic.id != SUBSCRIPTIONS_ID);
+        let mut logs = Vec::new();
+        for topic in topics {
+            if let Some(partition) = topic.gossip.own().and_then(|own| topic.partition(own)) {
+                // Wait for publishes that took the append lock before they could see that the node is drained.
+                drop(partition.lock_appends().await);
+            }
+            let active_peers = self.active_peers(&topic);
+            if active_peers.is_empty() {
+                return false;
+            }
+            logs.extend(topic.replicas().map(|log| (log, active_peers.clone())));
+        }
+        let checks = logs.into_iter().map(|(log, nodes)| async move {
+            log.synced_end() == Offset::ZERO || self.is_on_one_of(&log, &nodes).await
+        });
+        let checks = stream::iter(checks).buffer_unordered(CONCURRENT_CHECKS_MAX);
+        checks.all(async |has_it| has_it).await
+    }
+
+    async fn is_on_one_of(&self, log: &Replica, nodes: &[NodeId]) -> bool {
+        if !log.is_written() {
+            return false;
+        }
+        let end = log.synced_end();
+        for node in nodes {
+            let until = Instant::now() + CONFIRM_TIMEOUT;
+            if self.remote.has(*node, log.id, end, until).await {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Fails if removing the node or forgetting its disk could lose gossip messages that no other node has. With
+    /// `is_lost`, a node that has exited passes, because its disk is gone anyway.
+    pub async fn check_handed_off(&self, id: NodeId, is_lost: bool) -> Result<(), NodeError> {
+        let until = Instant::now() + REMOVAL_TIMEOUT;
+        loop {
+            let catalog = self.node.catalog();
+            let is_gossip = |topic: &catalog::Topic| {
+                let is_internal = [SUBSCRIPTIONS_ID, PROGRESS_ID].contains(&topic.id);
+                topic.mode == Mode::Gossip && !is_internal
+            };
+            let Some(node) = catalog.node(id) else {
+                return Ok(());
+            };
+            let is_drained = node.state == NodeState::Draining;
+            let is_handed_off = self.interests.has_handoff_marker(node);
+            if !catalog.topics().any(|topic| is_gossip(topic)) || is_drained && is_handed_off {
+                return Ok(());
+            }
+            let is_up = self.node.is_up(id);
+            let may_wait = is_drained && is_up && Instant::now() < until;
+            let is_older_release = async || {
+                id != self.node.id()
+                    && self.remote.is_older(id, VERSION_OF_DRAINING).await == Some(true)
+            };
+            if may_wait && !is_older_release().await {
+                sleep(POLL_INTERVAL).await;
+                continue;
+            }
+            return match is_up {
+                true if is_older_release().await => Err(NodeError::Older(id)),
+                true => Err(NodeError::HandsOn(id)),
+                // Require proof of exit: an unreachable node may have restarted and accepted more records.
+                false if (is_handed_off || is_lost) && self.node.cluster.has_ended(id).await => {
+                    Ok(())
+                }
+                false => Err(NodeError::Silent(id)),
+            };
+        }
+    }
+}
+
+fn active_nodes(catalog: &catalog::Catalog) -> impl Iterator<Item = NodeId> {
+    let nodes = catalog.nodes();
+    let stay = nodes.filter(|node| node.state == NodeState::Active && !node.awaits_disk);
+    stay.map(|node| node.id)
+}

@@ -1,0 +1,35 @@
+//! Finds the offset ranges of a gossip topic's logs, from another node if this one does not store the topic.
+
+use broker_partitions::topic::GossipTopic;
+use broker_remote::message::origin::LogExtent;
+
+use super::Gossip;
+
+impl Gossip {
+    pub fn local_logs(&self, topic: &GossipTopic) -> Vec<LogExtent> {
+        topic.replicas().map(|log| LogExtent::of(&log)).collect()
+    }
+
+    /// Returns the offset ranges of all the topic's logs, sorted by index.
+    pub async fn logs_anywhere(&self, topic: &GossipTopic) -> Vec<LogExtent> {
+        let local = self.local_logs(topic);
+        if self.storing_nodes(topic).contains(&self.node.id()) {
+            return local;
+        }
+        for node in self.others_nearest_first(topic) {
+            if let Some(mut logs) = self.remote.logs(node, topic.id).await {
+                // This node may be ahead in its own origin log.
+                for own in local {
+                    match logs.iter_mut().find(|log| log.index == own.index) {
+                        Some(log) if log.extent.end < own.extent.end => *log = own,
+                        Some(_) => {}
+                        None => logs.push(own),
+                    }
+                }
+                logs.sort_by_key(|log| log.index);
+                return logs;
+            }
+        }
+        local
+    }
+}

@@ -1,0 +1,294 @@
+//! Tracks which nodes store which gossip topics.
+//!
+//! A topic's assigned replicas, a few nodes derived from its id, always store it. Other nodes store it while they are
+//! subscribed, either explicitly or because clients read it there. Each node writes its subscriptions to its origin log
+//! of `__subscriptions`, an internal gossip topic that every node stores, so they can change during a network
+//! partition. That log lists gossip topics by id. Explicit subscriptions originate in the node's profile, which lists
+//! topics of either mode by name.
+
+mod listing;
+mod on_demand;
+mod record;
+mod releasing;
+mod subscribing;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use broker_api::error::{Outage, TopicError};
+use broker_partitions::revision::RevisionWatcher;
+use broker_partitions::topic::GossipTopic;
+use broker_partitions::topic::lookup::last_of;
+use broker_topics::internal::SUBSCRIPTIONS_ID;
+use model::{NodeId, Offset, PartitionId, PartitionIndex, Record, TopicId};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+pub use self::record::reread;
+use self::record::{Reason, Subscriptions};
+use super::Gossip;
+
+/// The handoff marker, written as a subscription to this pseudo topic: the node is drained or stopped, accepts no more
+/// gossip records, and other nodes store all its records. Older releases ignore it.
+const HANDOFF_MARKER_ID: TopicId = TopicId::from_bytes(*b"hark-_handed_on_");
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub struct Interests {
+    is_restored: AtomicBool,
+    /// The latest announcement of each node, by origin log.
+    announced: Mutex<BTreeMap<PartitionIndex, Announcement>>,
+    version: AtomicU64,
+    /// True while this node's announcement contains the handoff marker.
+    handed_off: AtomicBool,
+    announce_lock: tokio::sync::Mutex<()>,
+    /// Held while pending subscriptions are delivered, so that a delivery cannot undo a cancellation.
+    delivery_lock: tokio::sync::Mutex<()>,
+    pub changed: Notify,
+}
+
+/// The last record in a node's origin log of `__subscriptions`.
+#[derive(Debug, Clone, Default)]
+struct Announcement {
+    /// The end offset of the log when the record was read.
+    end: Offset,
+    subscriptions: Subscriptions,
+}
+
+impl Interests {
+    pub(crate) fn version(&self) -> u64 {
+        self.version.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn is_handed_off(&self) -> bool {
+        self.handed_off.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn has_handoff_marker(&self, node: &catalog::Node) -> bool {
+        has_subscribed(&self.announced.lock(), node, HANDOFF_MARKER_ID)
+    }
+
+    fn note(&self, log: PartitionIndex, announced: Announcement) {
+        self.announced.lock().insert(log, announced);
+        self.version.fetch_add(1, Ordering::SeqCst);
+    }
+}
+
+impl Gossip {
+    pub async fn exchange_subscriptions(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        loop {
+            Box::pin(self.track_topics()).await;
+            self.sync_subscriptions().await;
+            if stopped
+                .unless_changed(Box::pin(self.deliver_pending()))
+                .await
+                .is_none()
+            {
+                return;
+            }
+            tokio::select! {
+                biased;
+                () = stopped.changed() => return,
+                () = self.interests.changed.notified() => {}
+                () = sleep(CHECK_INTERVAL) => {}
+            }
+        }
+    }
+
+    /// Returns the nodes that store a gossip topic: its assigned replicas and its subscribers.
+    pub fn storing_nodes(&self, topic: &GossipTopic) -> BTreeSet<NodeId> {
+        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let nodes = || catalog.nodes().filter(|node| !node.awaits_disk);
+        // Every node stores a provisional topic, because its assigned replicas may all be unreachable.
+        if topic.name.is_internal() || self.topics.is_provisional(topic.id) {
+            return nodes().map(|node| node.id).collect();
+        }
+        let mut storing = BTreeSet::from_iter(self.topics.assigned_replicas(topic));
+        let announced = self.interests.announced.lock();
+        let subscribed = nodes().filter(|node| has_subscribed(&announced, node, topic.id));
+        storing.extend(subscribed.map(|node| node.id));
+        drop(announced);
+        if self.is_subscribed(topic) {
+            storing.insert(me);
+        }
+        storing
+    }
+
+    /// Returns whether this node is subscribed to a topic, explicitly or through recent reads.
+    fn is_subscribed(&self, topic: &GossipTopic) -> bool {
+        // Just after a restart the subscriptions are unknown, so a topic with local replicas counts as subscribed.
+        let is_restored = self.interests.is_restored.load(Ordering::SeqCst);
+        self.has_subscription(&topic.name)
+            || !is_restored && self.has_logs_of_others(topic)
+            || topic.gossip.demand.is_recent(self.node.now())
+    }
+
+    async fn sync_subscriptions(&self) {
+        let Some(log) = self.topics.gossip_by_id(SUBSCRIPTIONS_ID) else {
+            return;
+        };
+        if !self.restore_subscriptions(&log).await {
+            return;
+        }
+        self.read_announcements(&log).await;
+        let is_handed_off = self.is_leaving_cluster()
+            && (self.interests.is_handed_off() || self.is_fully_replicated().await);
+        if let Err(error) = self.announce_subscriptions(&log, is_handed_off).await {
+            tracing::debug!(%error, "could not announce this node's subscriptions; retrying");
+            return;
+        }
+        self.release_unwanted().await;
+    }
+
+    /// Restores this node's subscriptions from before the restart, and returns whether that succeeded. Recovers the
+    /// origin log first, because other nodes may have more of it than the local disk.
+    async fn restore_subscriptions(&self, log: &GossipTopic) -> bool {
+        let _lock = self.interests.announce_lock.lock().await;
+        if self.interests.is_restored.load(Ordering::SeqCst) {
+            return true;
+        }
+        let own = match self.begin_own_log(log).await {
+            Ok(own) => own,
+            Err(error) => {
+                tracing::debug!(%error, "could not restore this node's subscriptions; retrying");
+                return false;
+            }
+        };
+        self.read_announcements(log).await;
+        let before = self.interests.announced.lock().get(&own).cloned();
+        let mut explicit = Vec::new();
+        for (id, why) in before.unwrap_or_default().subscriptions {
+            match (why, self.topics.gossip_by_id(id)) {
+                (Reason::Explicit, Some(topic)) => explicit.push((topic.name.clone(), Some(id))),
+                // Clients read this topic here before the restart and may reconnect, so stay subscribed.
+                (Reason::Read, Some(topic)) => topic.gossip.demand.note(self.node.now()),
+                (_, None) => {}
+            }
+        }
+        // Earlier releases recorded subscriptions only in this log.
+        let imported = self.directory.update(|own| {
+            for (topic, id) in explicit {
+                own.subscriptions.entry(topic).or_insert(id);
+            }
+        });
+        let is_restored = imported.await.is_ok();
+        self.interests
+            .is_restored
+            .store(is_restored, Ordering::SeqCst);
+        is_restored
+    }
+
+    /// Reads the last record of each `__subscriptions` log that has grown.
+    async fn read_announcements(&self, topic: &GossipTopic) {
+        for log in topic.replicas() {
+            let (index, end) = (log.id.index, log.end());
+            let known = self
+                .interests
+                .announced
+                .lock()
+                .get(&index)
+                .map(|announced| announced.end);
+            if known == Some(end) {
+                continue;
+            }
+            let topic = Arc::clone(topic);
+            let last = self.node.on_disk(move |store| last_of(store, &topic, &log));
+            let last = match last.await {
+                Ok(Ok(last)) => last,
+                Ok(Err(error)) | Err(error) => {
+                    tracing::warn!(%index, %error, "could not read a node's subscriptions; retrying");
+                    continue;
+                }
+            };
+            let value = last.and_then(|last| last.record.value);
+            let subscriptions = value.as_deref().and_then(record::decode);
+            let subscriptions = subscriptions.unwrap_or_default();
+            self.interests
+                .note(index, Announcement { end, subscriptions });
+        }
+    }
+
+    async fn announce_subscriptions(
+        &self,
+        log: &GossipTopic,
+        is_handed_off: bool,
+    ) -> Result<(), TopicError> {
+        let _lock = self.interests.announce_lock.lock().await;
+        let Some(own) = log.gossip.own() else {
+            return Ok(());
+        };
+        let mut subscriptions = self.subscriptions();
+        if is_handed_off {
+            subscriptions.insert(HANDOFF_MARKER_ID, Reason::Read);
+            self.interests.handed_off.store(true, Ordering::SeqCst);
+        }
+        let before = self.interests.announced.lock().get(&own).cloned();
+        if before.is_some_and(|announced| announced.subscriptions == subscriptions) {
+            self.interests
+                .handed_off
+                .store(is_handed_off, Ordering::SeqCst);
+            return Ok(());
+        }
+        let appended = self.append_internal(log, &record_of(&subscriptions)).await;
+        let end =
+            appended.map_err(|error| TopicError::Unavailable(Outage::Publish(Box::new(error))))?;
+        self.interests
+            .note(own, Announcement { end, subscriptions });
+        // Accept publishes again only after the handoff marker has been withdrawn on disk.
+        self.interests
+            .handed_off
+            .store(is_handed_off, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// Writes the handoff marker at shutdown. Returns the log and the offset after the marker.
+    pub(crate) async fn write_handoff_marker(&self) -> Option<(PartitionId, Offset)> {
+        let topic = self.topics.gossip_by_id(SUBSCRIPTIONS_ID)?;
+        let log = topic.own_log()?;
+        let mut subscriptions = self.subscriptions();
+        subscriptions.insert(HANDOFF_MARKER_ID, Reason::Read);
+        let end = self.append_record(&log, &record_of(&subscriptions)).await;
+        Some((log.id, end.ok()?))
+    }
+
+    fn subscriptions(&self) -> Subscriptions {
+        let subscribed = self.subscribed();
+        subscribed.map(|(topic, why)| (topic.id, why)).collect()
+    }
+
+    /// Returns the gossip topics that this node is subscribed to. That includes predecessors that are still read here.
+    fn subscribed(&self) -> impl Iterator<Item = (GossipTopic, Reason)> {
+        let (topics, now) = (self.topics.gossip_topics().into_iter(), self.node.now());
+        topics
+            .filter(|topic| topic.name.holds_user_records())
+            .filter_map(move |topic| {
+                let is_read = topic.gossip.demand.is_recent(now).then_some(Reason::Read);
+                let is_explicit = self.has_subscription(&topic.name);
+                let why = is_explicit.then_some(Reason::Explicit).or(is_read)?;
+                Some((topic, why))
+            })
+    }
+}
+
+fn record_of(subscriptions: &Subscriptions) -> Record {
+    Record {
+        value: Some(record::encode(subscriptions)),
+        ..Record::default()
+    }
+}
+
+fn has_subscribed(
+    announced: &BTreeMap<PartitionIndex, Announcement>,
+    node: &catalog::Node,
+    topic: TopicId,
+) -> bool {
+    let announced = announced.get(&PartitionIndex(node.slot.0));
+    announced.is_some_and(|announced| announced.subscriptions.contains_key(&topic))
+}
+
+const fn not_known_yet() -> TopicError {
+    TopicError::Unavailable(Outage::SubscriptionsNotLoaded)
+}

@@ -1,0 +1,112 @@
+//! Lists topics with their subscribed nodes, from local state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_api::TopicSubscribers;
+use broker_partitions::topic::Topic;
+use model::{NodeId, PartitionIndex, TopicName};
+
+use super::record::Reason;
+use crate::Gossip;
+
+impl Gossip {
+    /// Returns the topics that this node subscribes to, explicitly or through recent reads.
+    pub fn subscribed_topics(&self) -> Vec<TopicName> {
+        self.own_subscriptions().into_keys().collect()
+    }
+
+    /// Returns the topics that this node subscribes to only through recent reads.
+    pub fn recently_read_topics(&self) -> Vec<TopicName> {
+        let mut own = self.own_subscriptions();
+        own.retain(|_, why| *why == Reason::Read);
+        own.into_keys().collect()
+    }
+
+    pub fn subscribers(&self) -> Vec<TopicSubscribers> {
+        let topics = self.topics.all().into_iter();
+        let mut all: BTreeMap<TopicName, BTreeMap<NodeId, Reason>> = topics
+            .map(|topic| (topic.name.clone(), BTreeMap::new()))
+            .collect();
+        for (node, topic, why) in self.all_subscriptions() {
+            let listed = all.entry(topic).or_default().entry(node).or_insert(why);
+            if why == Reason::Explicit {
+                *listed = why;
+            }
+        }
+        let entries = all.into_iter().map(|(name, nodes)| {
+            let topic = self.topics.by_name(&name);
+            let readers = nodes.iter().filter(|(_, why)| **why == Reason::Read);
+            TopicSubscribers {
+                topic: name,
+                mode: topic.as_ref().map(|topic| topic.mode()),
+                readers: readers.map(|(node, _)| *node).collect(),
+                nodes: nodes.into_keys().collect(),
+                homes: topic.map(|topic| self.holders(&topic)).unwrap_or_default(),
+            }
+        });
+        entries.collect()
+    }
+
+    fn own_subscriptions(&self) -> BTreeMap<TopicName, Reason> {
+        let gossiped = self
+            .subscribed()
+            .filter(|(topic, _)| !topic.is_superseded());
+        let mut topics: BTreeMap<_, _> = gossiped
+            .map(|(topic, why)| (topic.name.clone(), why))
+            .collect();
+        let own = self.directory.own();
+        let explicit = own
+            .subscriptions
+            .iter()
+            .filter(|(_, id)| !self.is_deleted(**id));
+        topics.extend(explicit.map(|(topic, _)| (topic.clone(), Reason::Explicit)));
+        topics
+    }
+
+    fn all_subscriptions(&self) -> Vec<(NodeId, TopicName, Reason)> {
+        let (me, catalog, profiles) = (
+            self.node.id(),
+            self.node.catalog(),
+            self.directory.current(),
+        );
+        let own = self.own_subscriptions().into_iter();
+        let mut all: Vec<_> = own.map(|(topic, why)| (me, topic, why)).collect();
+        for profile in &profiles {
+            let live = profile
+                .subscriptions
+                .iter()
+                .filter(|(_, id)| !self.is_deleted(**id));
+            all.extend(live.map(|(topic, _)| (profile.node, topic.clone(), Reason::Explicit)));
+            let pending = profile.pending.iter();
+            let pending = pending.filter(|(node, _)| catalog.node(*node).is_some());
+            all.extend(pending.map(|(node, topic)| (*node, topic.clone(), Reason::Explicit)));
+        }
+        // `__subscriptions` adds the nodes with readers, and the nodes whose release has no profiles.
+        let with_profile: BTreeSet<NodeId> = profiles.iter().map(|it| it.node).collect();
+        let logs = self.interests.announced.lock();
+        for node in catalog.nodes().filter(|node| node.id != me) {
+            let log = logs.get(&PartitionIndex(node.slot.0));
+            let entries = log.into_iter().flat_map(|log| &log.subscriptions);
+            let entries = entries
+                .filter(|(_, why)| **why == Reason::Read || !with_profile.contains(&node.id));
+            all.extend(entries.filter_map(|(id, why)| {
+                let topic = self.topics.by_id(*id).filter(|it| !it.is_superseded())?;
+                Some((node.id, topic.name.clone(), *why))
+            }));
+        }
+        all
+    }
+
+    /// Returns the nodes that store a topic regardless of subscriptions.
+    fn holders(&self, topic: &Topic) -> Vec<NodeId> {
+        if !topic.needs_leaders() {
+            return self.topics.assigned_replicas(topic);
+        }
+        let agreed = topic.agreed();
+        let replicas = agreed
+            .partitions
+            .iter()
+            .flat_map(|it| it.replicas.iter().copied());
+        replicas.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+}

@@ -1,0 +1,110 @@
+//! Subscribes a node on demand when a client reads a gossip topic there. The first read waits briefly while the node
+//! pulls the existing records from other nodes.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use broker_partitions::topic::GossipTopic;
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
+use model::{NodeId, Offset, PartitionIndex};
+use overlay::spread::Input;
+use tokio::time::{Instant as Deadline, timeout, timeout_at};
+
+use crate::Gossip;
+
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// Maximum time that the first read waits for the catch-up. Remaining records arrive in the background.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of nodes that are queried, and of logs that are pulled concurrently.
+const CONCURRENT_REQUESTS_MAX: usize = 4;
+
+impl Gossip {
+    /// Returns true if this node has the topic's records without subscribing to it first.
+    pub fn can_read_passively(&self, name: &model::TopicName) -> bool {
+        let topic = self.topics.gossip_by_name(name);
+        topic.is_none_or(|it| self.storing_nodes(&it).contains(&self.node.id()))
+    }
+
+    /// Records a read of the topic on this node, and catches up first if the local logs may be incomplete.
+    pub async fn prepare_read(&self, topic: &GossipTopic) {
+        let was_recent = topic.gossip.demand.is_recent(self.node.now());
+        topic.gossip.demand.note(self.node.now());
+        if !was_recent {
+            self.interests.changed.notify_one();
+        }
+        if !topic.gossip.demand.is_whole() {
+            Box::pin(self.catch_up(topic)).await;
+        }
+    }
+
+    /// Pulls the records that other nodes have. If they do not respond, consumers get only the local records.
+    async fn catch_up(&self, topic: &GossipTopic) {
+        let until = Deadline::now() + CATCH_UP_TIMEOUT;
+        let Ok(mut last) = timeout_at(until, topic.gossip.demand.asking.lock()).await else {
+            return;
+        };
+        let now = self.node.now();
+        let is_too_soon = last.is_some_and(|last| now.since(last) < RETRY_INTERVAL);
+        if topic.gossip.demand.is_whole() || is_too_soon {
+            return;
+        }
+        *last = Some(now);
+        // Join the topic first, so that new records are pushed to this node.
+        self.register_topic(topic);
+        let others = self.others_nearest_first(topic);
+        if others.is_empty() {
+            // No other live node stores the topic, so there is nothing to pull.
+            topic.gossip.demand.is_whole.store(true, Ordering::Release);
+            return;
+        }
+        let responses = self.fetch_heads(topic, others).await;
+        let mut furthest: BTreeMap<PartitionIndex, (Offset, NodeId)> = BTreeMap::new();
+        for (node, heads) in &responses {
+            for (index, end) in heads {
+                topic.grow(index.0 + 1);
+                topic
+                    .partition(*index)
+                    .into_iter()
+                    .for_each(|partition| partition.observe_end(*end));
+                let best = furthest.entry(*index).or_insert((*end, *node));
+                *best = (*best).max((*end, *node));
+            }
+        }
+        let logs = furthest.into_iter();
+        let logs = logs.map(|(index, (end, node))| self.pull_up_to(topic, index, end, node));
+        let pulled = stream::iter(logs).buffer_unordered(CONCURRENT_REQUESTS_MAX);
+        let is_complete = pulled.all(async |is_done| is_done);
+        let is_complete = timeout_at(until, is_complete).await.unwrap_or(false);
+        for (node, heads) in responses.iter().filter(|_| !is_complete) {
+            let (by, topic, heads) = ((*node).into(), topic.id, heads.clone());
+            self.feed_machine(Input::AnnounceResponse { by, topic, heads });
+        }
+        let is_whole = is_complete && !responses.is_empty();
+        topic
+            .gossip
+            .demand
+            .is_whole
+            .store(is_whole, Ordering::Release);
+    }
+
+    /// Queries a few nodes for the end offsets of the logs in which they are ahead of this node.
+    async fn fetch_heads(
+        &self,
+        topic: &GossipTopic,
+        nodes: impl IntoIterator<Item = NodeId>,
+    ) -> Vec<(NodeId, Vec<(PartitionIndex, Offset)>)> {
+        let heads = topic.replicas().map(|log| (log.id.index, log.synced_end()));
+        let (heads, revision): (Vec<_>, _) = (heads.collect(), topic.agreed().changed);
+        let request = nodes.into_iter().take(CONCURRENT_REQUESTS_MAX).map(|node| {
+            let request = self
+                .remote
+                .exchange_heads(node, topic.id, revision, heads.clone(), true);
+            let max_wait = RESPONSE_TIMEOUT + self.node.round_trip(node) * 2;
+            async move { Some((node, timeout(max_wait, request).await.ok()?.ok()?)) }
+        });
+        join_all(request).await.into_iter().flatten().collect()
+    }
+}

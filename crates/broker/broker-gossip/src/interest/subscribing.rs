@@ -1,0 +1,258 @@
+//! Subscribes nodes to topics by name, so a subscription does not depend on the topic's existence or mode.
+//!
+//! A node records its subscriptions in its profile. If the node cannot be reached, or runs a release without profiles, the
+//! node that accepted the request holds the subscription as pending and delivers it later.
+
+use std::collections::BTreeMap;
+
+use broker_api::error::{InvalidSetting, TopicError, TopicRef};
+use broker_nodes::directory::Profile;
+use broker_topics::internal::SUBSCRIPTIONS_ID;
+use model::{NodeId, TopicId, TopicName};
+
+use super::not_known_yet;
+use crate::Gossip;
+
+impl Gossip {
+    /// Subscribes a node to topics, or unsubscribes it. Returns once the change is on disk.
+    pub async fn subscribe_node(
+        &self,
+        topics: &[TopicName],
+        node: NodeId,
+        is_on: bool,
+    ) -> Result<(), TopicError> {
+        for topic in topics.iter().filter(|it| !self.topics.would_create(it)) {
+            if is_on || !self.is_listed_subscriber(node, topic) {
+                self.topics.find_topic(topic).await?;
+            }
+        }
+        if self.node.catalog().node(node).is_none() {
+            let unknown = Box::new(self.directory.names().unknown(&node.to_string()));
+            return Err(TopicError::Setting(InvalidSetting::UnknownNode(unknown)));
+        }
+        let was_pending = !is_on && self.cancel_pending(topics, node).await?;
+        if node == self.node.id() {
+            return self.change_subscriptions(node, topics, is_on).await;
+        }
+        match self.deliver(node, topics, is_on).await {
+            Ok(undelivered) if is_on => self.change_subscriptions(node, &undelivered, true).await,
+            Err(TopicError::Unavailable(_)) if is_on => {
+                self.change_subscriptions(node, topics, true).await
+            }
+            Err(TopicError::Unavailable(_)) if self.is_settled(node, topics, was_pending) => Ok(()),
+            outcome => outcome.map(drop),
+        }
+    }
+
+    pub async fn change_subscriptions(
+        &self,
+        node: NodeId,
+        topics: &[TopicName],
+        is_on: bool,
+    ) -> Result<(), TopicError> {
+        self.node.registration.check_not_replaced()?;
+        if node == self.node.id() {
+            self.change_own(topics, is_on).await?;
+        } else {
+            let _lock = self.interests.delivery_lock.lock().await;
+            self.change_pending(node, topics, is_on).await?;
+        }
+        self.directory.until_shared().await;
+        Ok(())
+    }
+
+    /// Serves the request of an earlier release, which names a gossip topic by its id.
+    pub async fn subscribe_by_id(&self, id: TopicId, is_on: bool) -> Result<(), TopicError> {
+        let topic = self.topics.by_id(id);
+        let topic = topic.ok_or(TopicError::Unknown(TopicRef::Id(id)))?;
+        let topics = std::slice::from_ref(&topic.name);
+        self.change_subscriptions(self.node.id(), topics, is_on)
+            .await
+    }
+
+    pub fn has_subscription(&self, topic: &TopicName) -> bool {
+        let id = self.directory.own().subscriptions.get(topic).copied();
+        id.is_some_and(|id| !self.is_deleted(id))
+    }
+
+    /// Records the ids of subscribed topics that were created, and ends the subscriptions to deleted ones.
+    pub(super) async fn track_topics(&self) {
+        let is_outdated = |(topic, id): (&TopicName, &Option<TopicId>)| match id {
+            Some(_) => self.is_deleted(*id),
+            None => self.id_of(topic).is_some(),
+        };
+        if !self.directory.own().subscriptions.iter().any(is_outdated) {
+            return;
+        }
+        let update = self.directory.update(|own| {
+            own.subscriptions.retain(|topic, id| {
+                *id = id.or_else(|| self.id_of(topic));
+                !self.is_deleted(*id)
+            });
+        });
+        if let Err(error) = update.await {
+            tracing::debug!(%error, "could not update this node's subscriptions; retrying");
+        }
+    }
+
+    /// Delivers pending subscriptions to their nodes, and drops those of removed nodes.
+    pub(super) async fn deliver_pending(&self) {
+        let _lock = self.interests.delivery_lock.lock().await;
+        let mut by_node = BTreeMap::<NodeId, Vec<TopicName>>::new();
+        for (node, topic) in &self.directory.own().pending {
+            by_node.entry(*node).or_default().push(topic.clone());
+        }
+        for (node, mut topics) in by_node {
+            let delivered = async {
+                if !self.node.catalog().is_removed(node) {
+                    let undelivered = self.deliver(node, &topics, true).await?;
+                    topics.retain(|topic| undelivered.binary_search(topic).is_err());
+                }
+                self.change_pending(node, &topics, false).await
+            };
+            if let Err(error) = delivered.await {
+                tracing::debug!(%node, %error, "subscriptions are still pending");
+            }
+        }
+    }
+
+    async fn change_own(&self, topics: &[TopicName], is_on: bool) -> Result<(), TopicError> {
+        if is_on && self.node.cluster.has_majority() {
+            // A stale catalog could bind the subscription to the id of a topic that was just deleted.
+            let _ = self.topics.refresh().await;
+        }
+        let log = self.topics.gossip_by_id(SUBSCRIPTIONS_ID);
+        if let Some(log) = &log
+            && !self.restore_subscriptions(log).await
+        {
+            return Err(not_known_yet());
+        }
+        let update = self.directory.update(|own| {
+            for topic in topics {
+                match is_on {
+                    true => own.subscriptions.insert(topic.clone(), self.id_of(topic)),
+                    false => own.subscriptions.remove(topic),
+                };
+            }
+        });
+        update.await?;
+        self.interests.changed.notify_one();
+        let gossiped = topics
+            .iter()
+            .filter_map(|it| self.topics.gossip_by_name(it));
+        for topic in gossiped.filter(|topic| !is_on && topic.waiters.is_empty()) {
+            topic.gossip.demand.end();
+        }
+        let Some(log) = log else {
+            return Ok(());
+        };
+        let written = self
+            .announce_subscriptions(&log, self.interests.is_handed_off())
+            .await;
+        // Only unsubscribing needs this write: without it, a restart would restore the old subscription.
+        if is_on { Ok(()) } else { written }
+    }
+
+    async fn change_pending(
+        &self,
+        node: NodeId,
+        topics: &[TopicName],
+        is_on: bool,
+    ) -> Result<(), TopicError> {
+        let change = |own: &mut Profile| {
+            for entry in topics.iter().map(|topic| (node, topic.clone())) {
+                match is_on {
+                    true => own.pending.insert(entry),
+                    false => own.pending.remove(&entry),
+                };
+            }
+        };
+        self.directory.update(change).await
+    }
+
+    /// Cancels these subscriptions on every node that holds them as pending. Returns whether there was such a node.
+    async fn cancel_pending(&self, topics: &[TopicName], node: NodeId) -> Result<bool, TopicError> {
+        let mut holders = self.directory.current();
+        holders.retain(|it| {
+            topics
+                .iter()
+                .any(|topic| it.pending.contains(&(node, topic.clone())))
+        });
+        for holder in holders.iter().map(|profile| profile.node) {
+            match holder == self.node.id() {
+                true => self.change_subscriptions(node, topics, false).await?,
+                false => self.change_remotely(holder, node, topics, false).await?,
+            }
+        }
+        Ok(!holders.is_empty())
+    }
+
+    /// Changes the subscriptions of another node. Returns the topics that its release cannot subscribe to.
+    async fn deliver(
+        &self,
+        node: NodeId,
+        topics: &[TopicName],
+        is_on: bool,
+    ) -> Result<Vec<TopicName>, TopicError> {
+        let has_profiles = self.remote.supports_profiles(node).await;
+        if has_profiles.map_err(TopicError::Unavailable)? {
+            self.change_remotely(node, node, topics, is_on).await?;
+            return Ok(Vec::new());
+        }
+        let mut undelivered = Vec::new();
+        for name in topics {
+            let Some(topic) = self.topics.gossip_by_name(name) else {
+                undelivered.push(name.clone());
+                continue;
+            };
+            let changed = self
+                .remote
+                .subscribe(node, topic.id, topic.agreed().changed, is_on);
+            changed.await.map_err(TopicError::Unavailable)?;
+        }
+        Ok(undelivered)
+    }
+
+    async fn change_remotely(
+        &self,
+        to: NodeId,
+        node: NodeId,
+        topics: &[TopicName],
+        is_on: bool,
+    ) -> Result<(), TopicError> {
+        let answer = self
+            .remote
+            .change_subscriptions(to, node, topics, is_on)
+            .await;
+        let profile = answer.map_err(TopicError::Unavailable)?;
+        let profile = profile.map_err(TopicError::TooMany)?;
+        // Store the returned profile, so that local listings show the change at once. A failure is harmless.
+        let _ = self.directory.receive(vec![profile]).await;
+        Ok(())
+    }
+
+    /// Returns true if the node is known not to subscribe to these topics, so unsubscribing need not reach it.
+    fn is_settled(&self, node: NodeId, topics: &[TopicName], was_pending: bool) -> bool {
+        topics.iter().all(|topic| {
+            let may_be_subscribed = !was_pending && self.id_of(topic).is_some();
+            !may_be_subscribed && !self.is_listed_subscriber(node, topic)
+        })
+    }
+
+    fn is_listed_subscriber(&self, node: NodeId, topic: &TopicName) -> bool {
+        self.directory.current().iter().any(|profile| {
+            profile.node == node && profile.subscriptions.contains_key(topic)
+                || profile.pending.contains(&(node, topic.clone()))
+        })
+    }
+
+    /// Returns the id of a topic unless it is provisional: a subscription must outlive a merge, which deletes that id.
+    fn id_of(&self, topic: &TopicName) -> Option<TopicId> {
+        let id = self.topics.by_name(topic)?.id;
+        self.node.cluster.catalog().is_id_used(id).then_some(id)
+    }
+
+    pub(super) fn is_deleted(&self, topic: Option<TopicId>) -> bool {
+        topic.is_some_and(|id| self.node.catalog().is_deleted(id))
+    }
+}

@@ -1,0 +1,261 @@
+//! Gossip topics: every node accepts records at any time, even during a network partition, and the records eventually
+//! reach all replicas.
+//!
+//! ```text
+//! publish ─► this node's own log ─► on disk ─► receipt
+//!                                      └─► Spread ─► one member of each part of the cube ─► on its disk ─► …
+//! ```
+//!
+//! The [`Spread`] state machine decides which records go to which node, and this module performs its I/O. `interest`
+//! determines which nodes store a topic. Consumers read all origin logs from their local node.
+
+mod acks;
+mod drained;
+mod extents;
+pub mod interest;
+mod internal;
+mod logs;
+mod sending;
+mod serving;
+pub(crate) mod signing;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use broker_nodes::directory::Directory;
+use broker_partitions::node::Node;
+use broker_partitions::replica::origin::GrownLogs;
+use broker_partitions::revision::RevisionWatcher;
+use broker_partitions::topic::GossipTopic;
+use broker_remote::Remote;
+use broker_topics::Topics;
+use broker_topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
+use model::{Instant, NodeId, Offset, PartitionIndex};
+use overlay::spread::{Arrival, Heads, Input, Output, Spread, Timings, ahead_of};
+use overlay::{Members, Peer};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+pub use self::acks::RequiredDisks;
+use self::interest::Interests;
+use self::signing::Signing;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// These timeouts matter only for hung nodes and slow disks: a crash breaks the connection at once.
+const TIMINGS: Timings = Timings {
+    ack_timeout: Duration::from_secs(2),
+    suspicion: Duration::from_secs(1),
+    announce_interval: Duration::from_millis(100),
+    announce_interval_max: Duration::from_secs(10),
+    pull_after: Duration::from_millis(100),
+};
+
+#[derive(Debug)]
+pub struct Gossip {
+    node: Arc<Node>,
+    remote: Remote,
+    topics: Arc<Topics>,
+    directory: Arc<Directory>,
+    machine: Mutex<Spread>,
+    grown: Arc<GrownLogs>,
+    membership_inputs: Mutex<Option<MembershipInputs>>,
+    /// Until this time, in nanoseconds, this node accepts publishes although it is drained, because all other nodes run
+    /// an older release that cannot accept them on its behalf.
+    only_old_peers_until: AtomicU64,
+    /// True while this node may have scheduled messages that no other node has. A drain waits for their transfer.
+    pub holds_scheduled: AtomicBool,
+    pub interests: Interests,
+    signing: Signing,
+    /// Notified when `__progress` has grown.
+    pub progress_changed: Arc<Notify>,
+}
+
+/// The inputs that determine which live nodes store each gossip topic.
+#[derive(Debug, PartialEq, Eq)]
+struct MembershipInputs {
+    revision: u64,
+    topics: usize,
+    subscriptions: u64,
+    up: Vec<NodeId>,
+}
+
+impl Gossip {
+    pub fn new(
+        node: Arc<Node>,
+        remote: Remote,
+        topics: Arc<Topics>,
+        directory: Arc<Directory>,
+        data: &Path,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            machine: Mutex::new(Spread::new(node.id().into(), TIMINGS)),
+            grown: Arc::clone(&topics.shared.grown),
+            membership_inputs: Mutex::default(),
+            only_old_peers_until: AtomicU64::new(0),
+            holds_scheduled: AtomicBool::new(false),
+            interests: Interests::default(),
+            signing: Signing::new(data),
+            progress_changed: Arc::default(),
+            node,
+            remote,
+            topics,
+            directory,
+        })
+    }
+
+    pub async fn spread_logs(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut tasks = JoinSet::new();
+        loop {
+            self.update_members();
+            self.report_local_appends();
+            self.feed_machine(Input::Tick);
+            while let Some(output) = self.next_output() {
+                let gossip = Arc::clone(&self);
+                tasks.spawn(async move { gossip.execute(output).await });
+            }
+            while tasks.try_join_next().is_some() {}
+            tokio::select! {
+                biased;
+                () = stopped.changed() => break,
+                () = self.grown.changed.notified() => {}
+                () = sleep(self.until_deadline()) => {}
+            }
+        }
+        tasks.shutdown().await;
+    }
+
+    pub fn feed_machine(&self, input: Input) {
+        match &input {
+            Input::Stored { log, .. } if log.topic == SUBSCRIPTIONS_ID => {
+                self.interests.changed.notify_one();
+            }
+            Input::Stored { log, .. } if log.topic == PROGRESS_ID => {
+                self.progress_changed.notify_one();
+            }
+            _ => {}
+        }
+        let now = self.node.now();
+        let mut machine = self.machine.lock();
+        machine.handle(now, input);
+        let has_more = machine.has_output();
+        drop(machine);
+        if has_more {
+            self.grown.changed.notify_one();
+        }
+    }
+
+    /// Handles another node's log end offsets. Returns the local end offsets of the logs that are ahead here.
+    fn compare_heads(
+        &self,
+        from: Peer,
+        topic: &GossipTopic,
+        heads: &[(PartitionIndex, Offset)],
+        is_all: bool,
+    ) -> Heads {
+        let now = self.node.now();
+        let mut machine = self.machine.lock();
+        machine.handle_announcement(now, from, topic.id, heads, is_all);
+        drop(machine);
+        self.grown.changed.notify_one();
+        // The logs answer, because the state machine learns of an append only after it has been acknowledged.
+        let ends = topic.replicas().map(|log| (log.id.index, log.synced_end()));
+        ahead_of(ends, heads, is_all)
+    }
+
+    fn next_output(&self) -> Option<Output> {
+        self.machine.lock().poll()
+    }
+
+    fn until_deadline(&self) -> Duration {
+        let deadline = self.machine.lock().deadline();
+        let left = deadline.map(|deadline| deadline.since(self.node.now()));
+        left.unwrap_or(CHECK_INTERVAL).min(CHECK_INTERVAL)
+    }
+
+    /// Recomputes the members of each topic if topics, subscriptions or live nodes have changed.
+    fn update_members(&self) {
+        if self.is_leaving_cluster() != self.interests.is_handed_off() {
+            self.interests.changed.notify_one();
+        }
+        let gossiped = self.topics.gossip_topics();
+        if gossiped.is_empty() {
+            return;
+        }
+        let membership_inputs = MembershipInputs {
+            revision: self.topics.applied.revision(),
+            topics: gossiped.len(),
+            subscriptions: self.interests.version(),
+            up: self.nodes_up(),
+        };
+        if self.membership_inputs.lock().as_ref() != Some(&membership_inputs) {
+            gossiped.iter().for_each(|topic| self.register_topic(topic));
+            *self.membership_inputs.lock() = Some(membership_inputs);
+        }
+    }
+
+    fn nodes_up(&self) -> Vec<NodeId> {
+        let catalog = self.node.catalog();
+        let up = catalog
+            .nodes()
+            .filter(|node| !node.awaits_disk && self.node.is_up(node.id));
+        up.map(|node| node.id).collect()
+    }
+
+    pub(crate) fn members(&self, topic: &GossipTopic) -> Members {
+        let nodes = self.storing_nodes(topic).into_iter();
+        let up = nodes.filter(|id| self.node.is_up(*id));
+        up.map(Peer::from).collect()
+    }
+
+    /// Reports a topic's members to the state machine, and on the first call also the end offsets of its local logs.
+    pub fn register_topic(&self, topic: &GossipTopic) {
+        let (now, members) = (self.node.now(), Arc::new(self.members(topic)));
+        let mut machine = self.machine.lock();
+        let is_new = !machine.knows(topic.id);
+        let members = Input::Members {
+            topic: topic.id,
+            members,
+        };
+        machine.handle(now, members);
+        if is_new {
+            for log in topic.replicas() {
+                let found = Input::Stored {
+                    log: log.id,
+                    end: log.synced_end(),
+                    arrival: Arrival::Found,
+                };
+                machine.handle(now, found);
+            }
+        }
+    }
+
+    /// Reports local appends since the last call to the state machine, which then pushes them to other nodes.
+    fn report_local_appends(&self) {
+        let grown = std::mem::take(&mut *self.grown.logs.lock());
+        for id in grown {
+            let log = self.topics.replica(id);
+            if let Some(log) = log {
+                self.feed_machine(Input::Stored {
+                    log: id,
+                    end: log.synced_end(),
+                    arrival: Arrival::Written,
+                });
+            }
+        }
+    }
+
+    /// Returns whether a recent attempt found only nodes too old to accept publishes on this node's behalf.
+    fn has_only_old_peers(&self, now: Instant) -> bool {
+        self.only_old_peers_until.load(Ordering::Relaxed) > now.as_nanos()
+    }
+
+    pub fn assume_only_old_peers(&self, until: Instant) {
+        self.only_old_peers_until
+            .store(until.as_nanos(), Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,350 @@
+//! Executes the outputs of the gossip state machine: pushes, pulls, head announcements and probes.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_partitions::replica::{Replica, bytes_of};
+use broker_partitions::topic::GossipTopic;
+use broker_remote::Pushed;
+use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
+use overlay::Peer;
+use overlay::spread::{Answer, Arrival, Heads, Input, Output, Part};
+use seglog::Store;
+use tokio::time::sleep;
+use wire::Batch;
+
+use super::Gossip;
+use super::logs::WRITE_POLL_INTERVAL;
+
+const MESSAGE_BYTES: usize = 4 << 20;
+/// Size limit for a log whose end offset on the receiver is uncertain, to limit duplicate traffic.
+const UNCERTAIN_END_BYTES: usize = 64 << 10;
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+
+enum PushPart {
+    Batches(Pushed),
+    /// The message is full.
+    Deferred,
+    /// The log is missing or unreadable.
+    Unavailable,
+}
+
+impl Gossip {
+    pub(super) async fn execute(&self, output: Output) {
+        let (Output::Push { to: peer, .. }
+        | Output::Announce { to: peer, .. }
+        | Output::Pull { from: peer, .. }
+        | Output::Probe(peer)) = &output;
+        let peer = *peer;
+        let Some(node) = peer.node() else { return };
+        let inputs = match output {
+            Output::Push { parts, .. } => self.push(node, peer, parts).await,
+            Output::Announce {
+                topic,
+                heads,
+                is_all,
+                ..
+            } => self.send_heads(node, peer, topic, (heads, is_all)).await,
+            Output::Pull { log, .. } => self.pull_for_machine(node, log).await,
+            Output::Probe(_) => {
+                let max_wait = PROBE_TIMEOUT + self.node.round_trip(node) * 2;
+                match self.node.cluster.answers(node, max_wait).await {
+                    true => vec![Input::Heard(peer)],
+                    false => vec![Input::Silent(peer)],
+                }
+            }
+        };
+        for input in inputs {
+            self.feed_machine(input);
+        }
+    }
+
+    async fn push(&self, node: NodeId, peer: Peer, parts: Vec<Part>) -> Vec<Input> {
+        let revision = self.revision_of(parts.iter().map(|part| part.log.topic));
+        let (mut pushed, mut kinds) = (Vec::new(), Vec::with_capacity(parts.len()));
+        for found in self.read_parts(parts).await {
+            kinds.push(match found {
+                PushPart::Batches(part) => {
+                    pushed.push(part);
+                    None
+                }
+                PushPart::Deferred => Some(Answer::Unsent),
+                PushPart::Unavailable => Some(Answer::Refuses),
+            });
+        }
+        let logs: Vec<PartitionId> = pushed.iter().map(|part| part.log).collect();
+        let ends = match pushed.is_empty() {
+            true => Ok(Vec::new()),
+            false => self.remote.push(node, revision, pushed).await,
+        };
+        let mut ends = match ends {
+            Ok(ends) => {
+                self.remember_ends(node, &logs, &ends);
+                ends.into_iter()
+            }
+            Err(why) => {
+                tracing::debug!(%node, why, "could not push records");
+                return vec![Input::Silent(peer)];
+            }
+        };
+        let answer = |end: Option<Offset>| end.map_or(Answer::Refuses, Answer::Has);
+        let answers = kinds
+            .into_iter()
+            .map(|kind| kind.unwrap_or_else(|| answer(ends.next().flatten())));
+        vec![Input::Acknowledged {
+            by: peer,
+            answers: answers.collect(),
+        }]
+    }
+
+    fn remember_ends(&self, node: NodeId, logs: &[PartitionId], ends: &[Option<Offset>]) {
+        let (last_known, now) = (&self.topics.last_known, self.node.time());
+        for (log, end) in logs.iter().zip(ends) {
+            if let Some(end) = *end {
+                last_known.update(log.topic, node, |it| it.note_end(log.index, end, now));
+            }
+        }
+    }
+
+    /// Returns the newest catalog revision that changed these topics. The receiver waits until it has applied it.
+    fn revision_of(&self, topics: impl Iterator<Item = TopicId>) -> u64 {
+        let topics = topics.filter_map(|id| self.topics.any_by_id(id));
+        topics
+            .map(|topic| topic.agreed().changed)
+            .max()
+            .unwrap_or(0)
+    }
+
+    async fn read_parts(&self, parts: Vec<Part>) -> Vec<PushPart> {
+        let logs = parts.into_iter().map(|part| {
+            let log = self.topics.replica(part.log);
+            (part, log)
+        });
+        let mut push = PushBuilder::new(logs.collect(), MESSAGE_BYTES);
+        if push.fill(None) {
+            return push.found;
+        }
+        let found = self.node.on_disk(move |store| {
+            push.fill(Some(store));
+            push.found
+        });
+        found.await.unwrap_or_default()
+    }
+
+    async fn send_heads(
+        &self,
+        node: NodeId,
+        peer: Peer,
+        topic: TopicId,
+        (heads, is_all): (Heads, bool),
+    ) -> Vec<Input> {
+        let revision = self.revision_of([topic].into_iter());
+        match self
+            .remote
+            .exchange_heads(node, topic, revision, heads, is_all)
+            .await
+        {
+            Ok(heads) => vec![Input::AnnounceResponse {
+                by: peer,
+                topic,
+                heads,
+            }],
+            Err(_) => vec![Input::Silent(peer)],
+        }
+    }
+
+    async fn pull_for_machine(&self, node: NodeId, id: PartitionId) -> Vec<Input> {
+        let Some(topic) = self.topics.gossip_by_id(id.topic) else {
+            return vec![Input::Pulled(id)];
+        };
+        let pulled = match self.open_log(&topic, id.index).await {
+            Ok(log) => self.pull(node, &log).await.map(|()| log.synced_end()),
+            Err(error) => Err(error.to_string()),
+        };
+        match pulled {
+            Ok(end) => {
+                let came = Arrival::Pulled;
+                vec![
+                    Input::Stored {
+                        log: id,
+                        end,
+                        arrival: came,
+                    },
+                    Input::Pulled(id),
+                ]
+            }
+            Err(why) => {
+                tracing::debug!(%node, log = %id, why, "could not pull records");
+                vec![Input::Pulled(id)]
+            }
+        }
+    }
+
+    pub(crate) async fn pull(&self, node: NodeId, log: &Arc<Replica>) -> Result<(), String> {
+        let revision = self.revision_of([log.id.topic].into_iter());
+        let part = self
+            .remote
+            .pull(node, revision, log.id, log.synced_end(), MESSAGE_BYTES)
+            .await?;
+        let batches = part.batches.map_err(|error| error.to_string())?;
+        if !batches.is_empty() {
+            log.marks.lock().source_node = Some(node);
+        }
+        self.store_batches(log, part.start, batches).await
+    }
+
+    /// Pulls a log from another node up to `end`. Returns false if records are still missing.
+    pub async fn pull_up_to(
+        &self,
+        topic: &GossipTopic,
+        index: PartitionIndex,
+        end: Offset,
+        from: NodeId,
+    ) -> bool {
+        let Ok(log) = self.open_log(topic, index).await else {
+            return false;
+        };
+        while log.synced_end() < end {
+            let before = log.synced_end();
+            let pulled = self.pull(from, &log).await;
+            // A concurrent push or pull may have queued the same batches.
+            while log.synced_end() == before && !log.is_written() {
+                sleep(WRITE_POLL_INTERVAL).await;
+            }
+            if pulled.is_err() || log.synced_end() == before {
+                return log.synced_end() >= end;
+            }
+            self.feed_machine(Input::Stored {
+                log: log.id,
+                end: log.synced_end(),
+                arrival: Arrival::Found,
+            });
+        }
+        true
+    }
+}
+
+/// The builder of one push message. Logs with the smallest backlog come first and each log gets a fair share, so that
+/// one overloaded origin cannot starve the other logs.
+struct PushBuilder {
+    /// The logs that remain to be read, with their indexes in `found`.
+    logs: Vec<(usize, Part, Arc<Replica>)>,
+    found: Vec<PushPart>,
+    left: usize,
+}
+
+impl PushBuilder {
+    fn new(logs: Vec<(Part, Option<Arc<Replica>>)>, left: usize) -> Self {
+        let found = logs.iter().map(|_| PushPart::Unavailable).collect();
+        let logs = logs.into_iter().enumerate();
+        let logs = logs.filter_map(|(place, (part, log))| Some((place, part, log?)));
+        let mut logs: Vec<_> = logs.collect();
+        // Descending, because `fill` pops from the end.
+        logs.sort_by_key(|(_, part, log)| Reverse(log.synced_end().since(part.from)));
+        Self { logs, found, left }
+    }
+
+    /// Reads the remaining logs. Returns false if it needs the disk and `store` is `None`.
+    fn fill(&mut self, store: Option<&dyn Store>) -> bool {
+        while let Some((place, part, log)) = self.logs.last() {
+            let share = share_of(part, self.left / self.logs.len());
+            let found = if self.left == 0 {
+                PushPart::Deferred
+            } else if let Some(batches) = log.cache.tail.batches(part.from, share) {
+                pushed(part, log, batches)
+            } else if let Some(store) = store {
+                let from = part.from.max(log.start());
+                match store.read(log.id, from, share) {
+                    Ok(batches) if !batches.is_empty() => pushed(part, log, batches),
+                    _ => PushPart::Unavailable,
+                }
+            } else {
+                return false;
+            };
+            if let PushPart::Batches(part) = &found {
+                self.left = self.left.saturating_sub(bytes_of(&part.batches));
+            }
+            if let Some(place) = self.found.get_mut(*place) {
+                *place = found;
+            }
+            self.logs.pop();
+        }
+        true
+    }
+}
+
+fn share_of(part: &Part, left: usize) -> usize {
+    if part.is_sure {
+        left
+    } else {
+        left.min(UNCERTAIN_END_BYTES)
+    }
+}
+
+fn pushed(part: &Part, log: &Replica, batches: Vec<Batch>) -> PushPart {
+    PushPart::Batches(Pushed {
+        log: part.log,
+        scope: u8::try_from(part.scope).unwrap_or(u8::MAX),
+        start: log.start(),
+        batches,
+    })
+}
+
+pub(super) type Head = (PartitionIndex, Offset);
+
+#[cfg(test)]
+mod tests {
+    use broker_partitions::replica::testing::replica;
+    use model::{LeaderEpoch, Record, Timestamp};
+    use wire::BatchBuilder;
+
+    use super::*;
+
+    /// Returns a log with this number of batches of about 1 KB each, all cached in memory.
+    fn log(index: u32, batches: u64) -> (Part, Option<Arc<Replica>>) {
+        let id = PartitionId {
+            topic: TopicId::from_bytes([1; 16]),
+            index: PartitionIndex(index),
+        };
+        let offset = |offset| Offset::new(offset).unwrap();
+        let log = replica(id, model::Mode::Gossip, offset(batches));
+        for base in 0..batches {
+            let mut builder = BatchBuilder::new(Timestamp::default());
+            let value = Some(vec![7; 1000].into());
+            let record = Record {
+                value,
+                ..Record::default()
+            };
+            builder.push(&record).unwrap();
+            let batch = builder.build().unwrap();
+            log.cache
+                .tail
+                .push(batch.placed_at(offset(base), LeaderEpoch(0)));
+        }
+        let part = Part {
+            log: id,
+            from: Offset::ZERO,
+            scope: 0,
+            is_sure: true,
+        };
+        (part, Some(Arc::new(log)))
+    }
+
+    #[tokio::test]
+    async fn a_busy_log_leaves_room_for_others() {
+        let backlogs = [500, 2, 400, 1];
+        let logs = (0..).zip(backlogs);
+        let logs = logs.map(|(index, batches)| log(index, batches));
+        let mut push = PushBuilder::new(logs.collect(), 100_000);
+        assert!(push.fill(None));
+        let counts = push.found.iter().map(|found| match found {
+            PushPart::Batches(pushed) => pushed.batches.len(),
+            PushPart::Deferred | PushPart::Unavailable => 0,
+        });
+        let counts: Vec<usize> = counts.collect();
+        // The short logs are sent in full, and the long ones share the remaining space.
+        assert_eq!([counts[1], counts[3]], [2, 1]);
+        assert!(counts[0] > 40 && counts[2] > 40, "{counts:?}");
+    }
+}

@@ -1,0 +1,189 @@
+//! Handles gossip requests from other nodes: pushes, pulls and head announcements.
+
+use std::sync::Arc;
+
+use broker_api::FetchedPartition;
+use broker_api::error::{FetchError, TopicRef};
+use broker_partitions::replica::Replica;
+use broker_partitions::topic::lookup::read_failed;
+use broker_remote::{Pushed, ReservedResponse, Response};
+use model::limits::FETCH_BYTES_MAX;
+use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
+use overlay::spread::{Arrival, Input};
+use wire::{Batch, BatchHeader};
+
+use super::Gossip;
+use super::sending::Head;
+
+impl Gossip {
+    pub async fn handle_push(&self, from: NodeId, parts: Vec<Pushed>) -> Response {
+        let mut ends = Vec::with_capacity(parts.len());
+        for part in parts {
+            let (id, scope) = (part.log, part.scope);
+            let end = match self.store_pushed_part(part).await {
+                Ok(end) => {
+                    let came = Arrival::Pushed(scope.into());
+                    self.feed_machine(Input::Stored {
+                        log: id,
+                        end,
+                        arrival: came,
+                    });
+                    Some(end)
+                }
+                Err(why) => {
+                    tracing::debug!(%from, log = %id, why, "could not store pushed records");
+                    None
+                }
+            };
+            ends.push(end);
+        }
+        Response::Taken(ends)
+    }
+
+    async fn store_pushed_part(&self, part: Pushed) -> Result<Offset, String> {
+        let topic = self.topics.gossip_by_id(part.log.topic);
+        let topic = topic.ok_or_else(|| "there is no such topic".to_owned())?;
+        let log = self.open_log(&topic, part.log.index).await;
+        let log = log.map_err(|error| error.to_string())?;
+        topic.observe_timestamps(&part.batches, self.node.time());
+        self.store_batches(&log, part.start, part.batches).await?;
+        Ok(log.synced_end())
+    }
+
+    /// Appends received batches to the local replica. `start` is the log's start offset on the sender.
+    pub(super) async fn store_batches(
+        &self,
+        log: &Arc<Replica>,
+        start: Offset,
+        batches: Vec<Batch>,
+    ) -> Result<(), String> {
+        let mut batches = self.verified(log.id, batches).await?;
+        if self.node.own_slot() != Some(log.id.index)
+            && let Some(topic) = self.topics.gossip_by_id(log.id.topic)
+            && let Some(limit) = self.topics.late_limit(&topic)
+        {
+            // Drop records from after a mode change: their origin node republishes them to the successor topic.
+            batches.retain(|batch| batch.header().base_offset < limit);
+        }
+        if let Some(batch) = batches
+            .iter()
+            .find(|batch| batch.header().producer.is_some())
+        {
+            // Record that this log has producers, so that their state is restored after a restart.
+            let noted = self.topics.note_producer(log, batch).await;
+            noted.map_err(|error| error.to_string())?;
+        }
+        let end = log.synced_end();
+        let produced = batches.iter().map(Batch::header);
+        let produced = produced.filter(|it| it.producer.is_some() && it.base_offset >= end);
+        let produced: Vec<BatchHeader> = produced.collect();
+        // Pair duplicates before the batches become visible to consumers.
+        self.note_duplicates(log.id, &produced).await;
+        if log.synced_end() < start {
+            let begun = Arc::clone(log);
+            self.node
+                .try_on_disk(move |store| begun.begin_at(store, start))
+                .await?;
+        }
+        let Some(copied) = log.take(&*self.node.store, batches) else {
+            return Ok(());
+        };
+        let is_stored = copied.await.unwrap_or(false);
+        if is_stored {
+            // Check again: another origin log may have stored the same batches concurrently.
+            self.note_duplicates(log.id, &produced).await;
+        }
+        is_stored
+            .then_some(())
+            .ok_or_else(|| "the store rejected the batches".to_owned())
+    }
+
+    /// Finds batches that another log holds too, and pairs them. Call it before and after storing a batch: whichever
+    /// copy is stored later then finds the earlier one.
+    pub async fn note_duplicates(&self, id: PartitionId, batches: &[BatchHeader]) {
+        let Some(topic) = self.topics.gossip_by_id(id.topic) else {
+            return;
+        };
+        let is_new = |batch: &&BatchHeader| {
+            !topic
+                .gossip
+                .duplicates
+                .has_duplicate((id.index, batch.base_offset))
+        };
+        let candidates = batches.iter().filter(is_new);
+        let candidates =
+            candidates.filter_map(|it| Some((topic.gossip.duplicates.note(id.index, it)?, *it)));
+        let candidates: Vec<(PartitionIndex, BatchHeader)> = candidates.collect();
+        if candidates.is_empty() {
+            return;
+        }
+        let found = self.node.on_disk(move |store| {
+            for (other, batch) in candidates {
+                topic
+                    .gossip
+                    .duplicates
+                    .find_and_pair(store, id, other, &batch);
+            }
+        });
+        // If the lookup fails, consumers may see these batches twice.
+        let _ = found.await;
+    }
+
+    pub fn handle_heads(
+        &self,
+        from: NodeId,
+        topic: TopicId,
+        heads: &[Head],
+        is_all: bool,
+    ) -> Response {
+        let known = self.topics.gossip_by_id(topic);
+        let ahead = known.map(|topic| {
+            for (index, end) in heads {
+                topic
+                    .partition(*index)
+                    .into_iter()
+                    .for_each(|partition| partition.observe_end(*end));
+            }
+            if topic.is_listed() {
+                let (last_known, now) = (&self.topics.last_known, self.node.time());
+                last_known.update(topic.id, from, |it| it.note_heads(heads, is_all, now));
+            }
+            self.compare_heads(from.into(), &topic, heads, is_all)
+        });
+        Response::Ahead(ahead.unwrap_or_default())
+    }
+
+    pub async fn handle_pull(
+        &self,
+        to: NodeId,
+        id: PartitionId,
+        from: Offset,
+        max_bytes: u32,
+    ) -> ReservedResponse {
+        let topic = self.topics.any_by_id(id.topic);
+        let log = topic.as_ref().and_then(|topic| topic.replica(id.index));
+        let (Some(topic), Some(log)) = (topic, log) else {
+            return Response::FetchFailed(FetchError::UnknownTopic(TopicRef::Partition(Box::new(
+                id,
+            ))))
+            .into();
+        };
+        let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
+        let mut answered = ReservedResponse::to(to);
+        answered.memory.take(&self.node.budget, max_bytes).await;
+        let (start, end) = (log.start(), log.synced_end());
+        let read = self.node.on_disk(move |store| {
+            let from = from.max(start).min(end);
+            let read = store.read(id, from, max_bytes);
+            read.map_err(|error| read_failed(error, &topic, &log))
+        });
+        let part = FetchedPartition {
+            index: id.index,
+            start,
+            end,
+            batches: read.await.and_then(|read| read),
+        };
+        answered.response = Response::Fetched(vec![part]);
+        answered
+    }
+}

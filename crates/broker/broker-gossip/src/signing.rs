@@ -1,0 +1,129 @@
+//! Signed topics: each node signs the batches of its origin log, so that forwarding nodes cannot alter them.
+//!
+//! The private key is `signing.key` in the data directory, created on first use. The public key is in the catalog.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use broker_partitions::blocking::unblock;
+use broker_partitions::replica::signer::{FILE, SEED_BYTES, Signer, is_genuine};
+use broker_partitions::revision::RevisionWatcher;
+use catalog::{Command, PublicKey};
+use model::{PartitionId, Slot};
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+use wire::Batch;
+
+use super::Gossip;
+
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct Signing {
+    dir: PathBuf,
+    signer: OnceLock<Arc<Signer>>,
+    /// Held while the key file is read or created, so that concurrent callers cannot create two keys.
+    file: Arc<Mutex<()>>,
+}
+
+impl Signing {
+    pub(crate) fn new(dir: &Path) -> Self {
+        Self {
+            dir: dir.to_owned(),
+            signer: OnceLock::new(),
+            file: Arc::default(),
+        }
+    }
+}
+
+impl Gossip {
+    /// Registers this node's public key in the catalog once a signed topic exists. Runs until shutdown.
+    pub async fn announce_key(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut watcher = self.topics.applied.watcher();
+        loop {
+            watcher.mark_seen();
+            let delay = match self.register_key().await {
+                Ok(()) => Duration::MAX,
+                Err(why) => {
+                    tracing::debug!(why, "could not register this node's signing key; retrying");
+                    RETRY_INTERVAL
+                }
+            };
+            tokio::select! {
+                biased;
+                () = stopped.changed() => return,
+                () = watcher.changed() => {}
+                () = sleep(delay) => {}
+            }
+        }
+    }
+
+    pub(crate) async fn signer(&self) -> Result<Arc<Signer>, String> {
+        if let Some(signer) = self.signing.signer.get() {
+            return Ok(Arc::clone(signer));
+        }
+        let mut seed = [0; SEED_BYTES];
+        self.node.entropy.fill(&mut seed);
+        let (dir, file) = (self.signing.dir.clone(), Arc::clone(&self.signing.file));
+        let opened = unblock(move || {
+            let _one_at_a_time = file.lock();
+            Signer::open(&dir, seed)
+        });
+        let opened = opened.await;
+        let opened = opened.map_err(|_| "the node is stopping".to_owned())?;
+        let opened = opened.map_err(|error| format!("{FILE}: {error}"))?;
+        Ok(Arc::clone(
+            self.signing.signer.get_or_init(|| Arc::new(opened)),
+        ))
+    }
+
+    async fn register_key(&self) -> Result<(), String> {
+        let (me, catalog) = (self.node.id(), self.node.catalog());
+        if !catalog.has_signed() {
+            return Ok(());
+        }
+        let key = self.signer().await?.public;
+        let slot = catalog.node(me).map(|node| node.slot);
+        let slot = slot.ok_or("this node is not registered yet")?;
+        if catalog.keys_of(slot).any(|known| *known == key) {
+            return Ok(());
+        }
+        let proposal = self.node.cluster.propose(Command::AddKey { id: me, key });
+        match timeout(PROPOSE_TIMEOUT, proposal).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err("no answer in time".to_owned()),
+        }
+    }
+
+    /// Verifies received batches, and returns those before the first invalid signature.
+    pub(crate) async fn verified(
+        &self,
+        log: PartitionId,
+        mut batches: Vec<Batch>,
+    ) -> Result<Vec<Batch>, String> {
+        let catalog = self.node.catalog();
+        if batches.is_empty() || !catalog.is_signed(log.topic) {
+            return Ok(batches);
+        }
+        let keys: Vec<PublicKey> = catalog.keys_of(Slot(log.index.0)).copied().collect();
+        if keys.is_empty() {
+            return Err("the origin node's signing key is not in the catalog yet".to_owned());
+        }
+        let checked = unblock(move || {
+            let changed = batches.iter().position(|it| !is_genuine(log, it, &keys));
+            batches.truncate(changed.unwrap_or(batches.len()));
+            (batches, changed)
+        });
+        let (batches, changed) = checked.await.map_err(|_| "the node is stopping")?;
+        if changed.is_some() {
+            tracing::error!(%log, "rejected a batch whose signature is invalid");
+            if batches.is_empty() {
+                return Err("the batch's signature is invalid".to_owned());
+            }
+        }
+        Ok(batches)
+    }
+}

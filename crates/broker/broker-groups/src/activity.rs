@@ -1,0 +1,268 @@
+//! Tracks the address and the last poll and commit of this node's consumers, to help operators find a stuck consumer.
+//! Kept in memory only.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+use broker_api::error::GroupError;
+use broker_api::{
+    Commit, GroupDescription, GroupPoll, GroupPolled, MemberOptions, MultiGroupPoll, Start,
+};
+use broker_remote::GroupRequest;
+use broker_remote::message::groups::Visit;
+use futures_util::future::join_all;
+use model::limits::SESSION_TIMEOUT_MAX;
+use model::{Timestamp, TopicName};
+use parking_lot::Mutex;
+
+use super::Groups;
+
+#[derive(Debug, Default)]
+struct ConsumerState {
+    visit: Visit,
+    /// True if the last response contained records, which the next poll commits.
+    has_records: bool,
+    /// True if the consumer has asked to leave since its last poll began.
+    is_leaving: bool,
+    /// Topics that did not exist at the consumer's first poll. It reads them from the first record, even if the
+    /// coordinator learns of the topic before it learns of the consumer.
+    subscribed_early: BTreeSet<TopicName>,
+}
+
+#[derive(Debug, Default)]
+pub struct ConsumerActivity(Mutex<BTreeMap<String, BTreeMap<String, ConsumerState>>>);
+
+impl ConsumerActivity {
+    fn update(
+        &self,
+        group: &str,
+        consumer: &str,
+        may_create: bool,
+        change: impl FnOnce(&mut ConsumerState),
+    ) {
+        let mut groups = self.0.lock();
+        if let Some(known) = groups.get_mut(group).and_then(|it| it.get_mut(consumer)) {
+            return change(known);
+        }
+        if may_create {
+            let mut known = ConsumerState::default();
+            consumer.clone_into(&mut known.visit.consumer);
+            change(&mut known);
+            let consumers = groups.entry(group.to_owned()).or_default();
+            consumers.insert(consumer.to_owned(), known);
+        }
+    }
+
+    pub(crate) fn of(&self, group: &str) -> Vec<Visit> {
+        let groups = self.0.lock();
+        let consumers = groups.get(group).into_iter().flatten();
+        consumers.map(|(_, known)| known.visit.clone()).collect()
+    }
+
+    pub fn forget_silent(&self, now: Timestamp) {
+        let session = i64::try_from(SESSION_TIMEOUT_MAX.as_millis()).unwrap_or(i64::MAX);
+        let oldest = now.as_millis().saturating_sub(session);
+        let mut groups = self.0.lock();
+        groups.retain(|_, consumers| {
+            consumers.retain(|_, known| known.visit.heard.as_millis() >= oldest);
+            !consumers.is_empty()
+        });
+    }
+}
+
+impl Groups {
+    /// Polls as a member of a group for a client of this node, and records the activity.
+    pub async fn poll_for_client(
+        &self,
+        client: Option<SocketAddr>,
+        mut poll: GroupPoll,
+        mut options: MemberOptions,
+    ) -> Result<GroupPolled, GroupError> {
+        // A cursor has nothing to commit if its topic did not exist yet, or has been deleted.
+        if let Some(done) = &poll.done
+            && (done.awaits_topic()
+                || self.topics.would_create(&poll.topic) && self.topics.has_no_topic(done))
+        {
+            poll.done = None;
+            poll.start = Start::Earliest;
+        }
+        options.after.take_if(|after| after.awaits_topic());
+        if let Some(after) = options.after.as_ref().filter(|_| options.never_commits)
+            && self.topics.has_no_topic(after)
+        {
+            poll.start = Start::Earliest;
+        }
+        let topic = poll.topic.clone();
+        let is_early = self.topics.by_name(&topic).is_none()
+            && matches!(Box::pin(self.topics.find_expected(&topic)).await, Ok(None));
+        if is_early {
+            poll.start = Start::Earliest;
+        }
+        let (group, consumer) = (poll.group.clone(), poll.consumer.clone());
+        let is_done = (poll.done.as_ref()).is_some_and(|done| !done.positions().is_empty());
+        let auto_commit = poll.auto_commit;
+        let begun = self.node.time();
+        // Record the commit now, because it happens before a possibly long wait. Create no entry yet: the names may be
+        // invalid.
+        let mut before = None;
+        self.visits.update(&group, &consumer, false, |known| {
+            if known.subscribed_early.contains(&topic) {
+                poll.start = Start::Earliest;
+            }
+            known.visit.heard = begun;
+            known.is_leaving = false;
+            if is_done && std::mem::take(&mut known.has_records) {
+                before = Some(known.visit.committed.replace(begun));
+            }
+        });
+        let request = GroupRequest::poll(poll, options);
+        let polled = self
+            .call_group(request)
+            .await
+            .and_then(|answer| answer.polled());
+        let polled = polled.inspect_err(|_| {
+            self.visits.update(&group, &consumer, false, |known| {
+                // Leaving makes a waiting poll fail, but after its commit. A later commit must be kept too.
+                let may_have_failed = !known.is_leaving && known.visit.committed == Some(begun);
+                if let Some(before) = before.filter(|_| may_have_failed) {
+                    (known.visit.committed, known.has_records) = (before, true);
+                }
+            });
+        })?;
+        let (now, has_records) = (self.node.time(), !polled.polled.records.is_empty());
+        self.visits.update(&group, &consumer, true, |known| {
+            let visit = &mut known.visit;
+            visit.heard = now;
+            visit.client = client.map(broker_partitions::address::describe);
+            if auto_commit && has_records {
+                visit.committed = Some(now);
+            }
+            known.has_records = has_records;
+            if is_early {
+                known.subscribed_early.insert(topic);
+            }
+        });
+        Ok(self.read.with_unavailable(polled))
+    }
+
+    pub async fn commit_for_client(&self, commit: Commit) -> Result<(), GroupError> {
+        if commit.cursor.awaits_topic() {
+            return Ok(());
+        }
+        let (group, consumer) = (commit.group.clone(), commit.consumer.clone());
+        self.call_group(GroupRequest::Commit(commit))
+            .await?
+            .done()?;
+        self.note_commit(&group, consumer.as_deref());
+        Ok(())
+    }
+
+    pub(super) fn note_commit(&self, group: &str, consumer: Option<&str>) {
+        let now = self.node.time();
+        self.visits
+            .update(group, consumer.unwrap_or_default(), true, |known| {
+                known.visit.heard = now;
+                known.visit.committed = Some(now);
+                known.has_records = false;
+            });
+    }
+
+    /// Records a successful poll of several topics, which began at `begun`.
+    pub(super) fn note_topics_poll(
+        &self,
+        client: Option<SocketAddr>,
+        poll: &MultiGroupPoll,
+        begun: Timestamp,
+        has_records: bool,
+    ) {
+        let now = self.node.time();
+        self.visits
+            .update(&poll.group, &poll.consumer, true, |known| {
+                let visit = &mut known.visit;
+                visit.heard = now;
+                visit.client = client.map(broker_partitions::address::describe);
+                if poll.auto_commit && has_records {
+                    visit.committed = Some(now);
+                } else if poll.done.is_some() && known.has_records {
+                    visit.committed = visit.committed.max(Some(begun));
+                }
+                known.has_records = has_records;
+            });
+    }
+
+    /// Records a successful request of a classic member.
+    pub fn note_classic_request(
+        &self,
+        group: &str,
+        member: &str,
+        (address, client_id): (Option<SocketAddr>, Option<&str>),
+        has_committed: bool,
+    ) {
+        let now = self.node.time();
+        self.visits.update(group, member, true, |known| {
+            let visit = &mut known.visit;
+            visit.heard = now;
+            visit.committed = has_committed.then_some(now).or(visit.committed);
+            let address = address.map(broker_partitions::address::describe);
+            visit.client = address.map(|address| match client_id {
+                None | Some("") => address,
+                Some(id) => format!("{address} ({id})"),
+            });
+        });
+    }
+
+    pub async fn leave_for_client(
+        &self,
+        group: String,
+        consumer: String,
+    ) -> Result<(), GroupError> {
+        self.visits
+            .update(&group, &consumer, false, |known| known.is_leaving = true);
+        let request = GroupRequest::Unsubscribe { group, consumer };
+        self.call_group(request).await?.done()
+    }
+
+    /// Sends a request that returns a group description, and adds lags and member activity to it.
+    pub async fn describe_in_full(
+        &self,
+        request: GroupRequest,
+    ) -> Result<GroupDescription, GroupError> {
+        let mut group = self.call_group(request).await?.described()?;
+        self.add_offsets_and_lags(std::slice::from_mut(&mut group))
+            .await;
+        self.add_visits(&mut group).await;
+        Ok(group)
+    }
+
+    /// Adds each member's address and last request time. Queries all nodes, because a client may use any of them.
+    async fn add_visits(&self, group: &mut GroupDescription) {
+        let others = self.node.others();
+        let asked = others.iter().map(|id| self.remote.visits(*id, &group.name));
+        let mut reports = join_all(asked).await;
+        reports.push(self.activity_of(&group.name));
+        let (mut newest, mut shared) = (BTreeMap::<String, Visit>::new(), BTreeSet::new());
+        for visits in &reports {
+            // A node lists a consumer twice to report that two clients use its name.
+            let mut named = BTreeSet::new();
+            let again = visits.iter().filter(|visit| !named.insert(&visit.consumer));
+            shared.extend(again.map(|visit| visit.consumer.clone()));
+        }
+        for visit in reports.into_iter().flatten() {
+            group.committed = group.committed.max(visit.committed);
+            match newest.get(&visit.consumer) {
+                Some(known) if known.heard >= visit.heard => {}
+                _ => drop(newest.insert(visit.consumer.clone(), visit)),
+            }
+        }
+        for member in &mut group.members {
+            let name = member.consumer.as_ref();
+            member.is_shared = name.is_some_and(|name| shared.contains(name));
+            let visit = newest.remove(&member.member_id);
+            let visit = visit.or_else(|| newest.remove(name?));
+            if let Some(visit) = visit {
+                member.client = visit.client;
+                member.heard = Some(visit.heard);
+            }
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! Lists, describes, resets and deletes the groups that this node coordinates.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_api::error::GroupError;
+use broker_api::{GroupCommit, GroupDescription, GroupMember, ReadMode, Start};
+use broker_partitions::topic::Topic;
+use groups::consumer_protocol::decode_assignment;
+use groups::{
+    Answer, Assignment, GroupName, MemberDescription, MemberSubscription, Request, StateName,
+};
+use model::{Mode, Offset, PartitionId, PartitionIndex, TopicName};
+
+use super::Groups;
+use super::coordinator::Coordinator;
+use super::error::{refused, stopping};
+use super::initial_offsets::with_empty_logs;
+use super::member::{name, new_name};
+
+impl Coordinator {
+    pub(super) fn names(&self) -> Vec<GroupName> {
+        let Some(Ok(Answer::List(list))) = self.call_now(Request::List) else {
+            return Vec::new();
+        };
+        let queues = self.queues.all().into_iter().map(|it| it.name.clone());
+        list.into_iter()
+            .map(|summary| summary.group)
+            .chain(queues)
+            .collect()
+    }
+}
+
+impl Groups {
+    pub(crate) async fn delete_group(
+        &self,
+        coordinator: &Coordinator,
+        group: &str,
+    ) -> Result<(), GroupError> {
+        let group = name::<GroupName>(group)?;
+        if let Some(queue) = coordinator.queues.get(&group) {
+            return self.delete_queue(&queue).await;
+        }
+        let ledger = coordinator.ledgers.of(&group);
+        let exclusive = ledger.commits.write().await;
+        let deleted = coordinator.call(Request::DeleteGroup(group.clone())).await;
+        let deleted = deleted.ok_or_else(stopping)?;
+        deleted.map_err(|error| refused(&error, group.as_str(), ""))?;
+        ledger.clear();
+        drop(exclusive);
+        self.progress.forget(&group);
+        Box::pin(self.publish_progress()).await;
+        Ok(())
+    }
+
+    /// Returns one page of the groups that this node coordinates: sorted by name, starting after `after`, and about
+    /// `bytes_max` large. The flag says whether more pages follow.
+    pub async fn local_groups(
+        &self,
+        after: Option<&str>,
+        bytes_max: usize,
+    ) -> (Vec<GroupDescription>, bool) {
+        let coordinators = self.local_coordinators().await;
+        self.groups_of(&coordinators, after, bytes_max)
+    }
+
+    pub(super) fn groups_of(
+        &self,
+        coordinators: &[Arc<Coordinator>],
+        after: Option<&str>,
+        bytes_max: usize,
+    ) -> (Vec<GroupDescription>, bool) {
+        let names = coordinators.iter().flat_map(|groups| {
+            let names = groups.names().into_iter();
+            names.map(move |name| (name, groups))
+        });
+        let names = names.filter(|(name, _)| after.is_none_or(|after| name.as_str() > after));
+        let names: BTreeMap<GroupName, &Arc<Coordinator>> = names.collect();
+        let (mut found, mut size) = (Vec::new(), 0_usize);
+        for (name, groups) in names {
+            if size > bytes_max {
+                return (found, true);
+            }
+            // Skip a group that was deleted since it was listed.
+            if let Ok(group) = self.group(groups, name.as_str()) {
+                size += size_estimate(&group);
+                found.push(group);
+            }
+        }
+        (found, false)
+    }
+
+    /// Describes a group from its coordinator's state. [`Groups::add_offsets_and_lags`] adds end offsets and lags.
+    pub(crate) fn group(
+        &self,
+        coordinator: &Coordinator,
+        group: &str,
+    ) -> Result<GroupDescription, GroupError> {
+        let group = name::<GroupName>(group)?;
+        if let Some(queue) = coordinator.queues.get(&group) {
+            return Ok(queue.describe());
+        }
+        let description = match coordinator.call_now(Request::Describe(group.clone())) {
+            Some(Ok(Answer::Description(description))) => description,
+            Some(Err(error)) => return Err(refused(&error, group.as_str(), "")),
+            Some(Ok(_)) | None => return Err(stopping()),
+        };
+        // Offsets start above 0 in gossip topics and in topics with a predecessor. There a commit of 0 means that
+        // nothing was read, so hide it.
+        let catalog = self.node.catalog();
+        let is_any = |(id, offset): &(PartitionId, Offset)| {
+            let topic = catalog.topic_by_id(id.topic);
+            let is_gossip = topic.is_some_and(|topic| topic.mode == Mode::Gossip);
+            *offset > Offset::ZERO || !is_gossip && catalog.before(id.topic).is_empty()
+        };
+        let commits = coordinator.commits(&group, None).into_iter().filter(is_any);
+        let commits = commits.filter_map(|(id, offset)| {
+            Some(GroupCommit {
+                topic: self.topics.by_id(id.topic)?.name.clone(),
+                partition: id.index,
+                offset,
+                end: None,
+                lag: None,
+                reason: None,
+            })
+        });
+        let mut commits: Vec<GroupCommit> = commits.collect();
+        commits.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        let is_consumer = *description.protocol_type == *MemberSubscription::CONSUMER;
+        let members = description.members.into_iter();
+        Ok(GroupDescription {
+            name: group.as_str().to_owned(),
+            state: state(description.state),
+            generation: description.generation,
+            members: members
+                .map(|member| self.member(member, is_consumer))
+                .collect(),
+            commits,
+            uncommitted: Vec::new(),
+            committed: None,
+            queue: None,
+        })
+    }
+
+    pub(crate) async fn reset_group(
+        &self,
+        coordinator: &Coordinator,
+        group: &str,
+        topic: &TopicName,
+        start: &Start,
+    ) -> Result<GroupDescription, GroupError> {
+        let group = new_name::<GroupName>(group)?;
+        if let Some(queue) = coordinator.queues.get(&group) {
+            return self.reset_queue(&queue, topic, start).await;
+        }
+        self.group(coordinator, group.as_str())?;
+        let first = self
+            .read
+            .topic_to_read_from(topic, start, ReadMode::Subscribing)
+            .await?;
+        let current = self
+            .read
+            .topic_to_read(topic, ReadMode::Subscribing)
+            .await?;
+        // Topics before the one that contains `start` count as fully read, and later ones as unread.
+        let mut start_in_next = &Start::Latest;
+        let mut positions = Vec::new();
+        for topic in self
+            .topics
+            .predecessors_of(&current)
+            .iter()
+            .rev()
+            .chain([&current])
+        {
+            let start = if topic.id == first.id {
+                start
+            } else {
+                start_in_next
+            };
+            if topic.id == first.id {
+                start_in_next = &Start::Earliest;
+            }
+            let partitions: Vec<_> = topic.indexes().collect();
+            let mut found = self.read.all_positions(topic, &partitions, start).await?;
+            for (index, at) in found.iter_mut().filter(|(_, at)| *at == Offset::ZERO) {
+                *at = first_used_offset(topic, *index);
+            }
+            positions.extend(with_empty_logs(topic, &partitions, found));
+        }
+        self.set_positions(coordinator, &group, positions).await?;
+        self.group(coordinator, group.as_str())
+    }
+
+    fn member(&self, member: MemberDescription, is_consumer: bool) -> GroupMember {
+        let partitions = member.assignment.partitions();
+        let mut held = partitions.map(|p| self.by_topic(p)).unwrap_or_default();
+        if let Assignment::Opaque(bytes) = &member.assignment
+            && is_consumer
+        {
+            let assigned = decode_assignment(bytes).into_iter().flatten();
+            held.extend(assigned.map(|(topic, indexes)| (topic, Vec::from_iter(indexes))));
+            held.retain(|(_, indexes)| !indexes.is_empty());
+        }
+        // While the group still reads a predecessor, list the topic's name without partitions.
+        let topics = partitions
+            .into_iter()
+            .flat_map(|partitions| partitions.iter());
+        let topics = topics.filter_map(|id| self.topics.by_id(id.topic));
+        for topic in topics.filter(|topic| topic.is_superseded()) {
+            if held.iter().all(|(name, _)| *name != topic.name) {
+                held.push((topic.name.clone(), Vec::new()));
+            }
+        }
+        GroupMember {
+            member_id: member.member.as_str().to_owned(),
+            consumer: member.instance.map(|name| name.as_str().to_owned()),
+            partitions: held,
+            client: None,
+            heard: None,
+            is_shared: false,
+        }
+    }
+}
+
+/// Skips the unused offsets at the start of an origin log. Descriptions hide a commit of 0 there, and so its lag.
+fn first_used_offset(topic: &Topic, index: PartitionIndex) -> Offset {
+    let holes = topic.led(index).map(|log| log.origin.skipped.ranges());
+    let mut holes = holes.into_iter().flatten();
+    let first = holes.find(|(from, _)| *from == Offset::ZERO);
+    first.map_or(Offset::ZERO, |(_, to)| to)
+}
+
+/// Estimates the encoded size of a description.
+pub(super) const fn size_estimate(group: &GroupDescription) -> usize {
+    64 + 300 * (group.members.len() + group.commits.len() + 4 * group.queue.is_some() as usize)
+}
+
+const fn state(state: StateName) -> &'static str {
+    match state {
+        StateName::Empty => "empty",
+        StateName::PreparingRebalance => "preparing_rebalance",
+        StateName::CompletingRebalance => "completing_rebalance",
+        StateName::Stable => "stable",
+    }
+}

@@ -1,0 +1,88 @@
+//! Reads the timestamp of the first uncommitted record in each partition of a group.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::{GroupCommit, GroupReport};
+use broker_partitions::topic::Topic;
+use broker_partitions::topic::lookup::timestamp_at;
+use broker_remote::message::survey::{SurveyRequest, SurveyResponse};
+use futures_util::future::join_all;
+use model::limits::BACKLOG_POSITIONS_MAX;
+use model::{NodeId, Offset, PartitionId, Timestamp};
+
+use super::Groups;
+
+/// The time after which a node stops reading, and leaves the remaining timestamps unknown.
+const READ_TIME_MAX: Duration = Duration::from_millis(200);
+/// The number of positions that are read regardless of the time, so that a busy node still reports on small groups.
+const POSITIONS_MIN: usize = 64;
+
+type Position = (PartitionId, Offset);
+
+impl Groups {
+    /// Returns the timestamp at each position with lag, with one request per node.
+    pub(super) async fn backlog_timestamps(
+        &self,
+        reports: &[GroupReport],
+    ) -> BTreeMap<Position, Timestamp> {
+        let mut by_node = BTreeMap::<NodeId, Vec<Position>>::new();
+        let mut seen = BTreeSet::new();
+        for commit in reports.iter().flat_map(|report| report.group.lagging()) {
+            if seen.len() == BACKLOG_POSITIONS_MAX {
+                break;
+            }
+            let Some(topic) = self.topic_of_next_record(commit) else {
+                continue;
+            };
+            let position = (topic.partition_id(commit.partition), commit.offset);
+            if seen.insert(position)
+                && let Some(node) = self.source_of(&topic, commit.partition)
+            {
+                by_node.entry(node).or_default().push(position);
+            }
+        }
+        let asked = by_node.into_iter().map(async |(node, positions)| {
+            let request = SurveyRequest::Timestamps {
+                positions: positions.clone(),
+            };
+            match self.survey(node, request).await {
+                Ok(SurveyResponse::Timestamps(found)) => positions.into_iter().zip(found).collect(),
+                _ => Vec::new(),
+            }
+        });
+        let found = join_all(asked).await.into_iter().flatten();
+        found.filter_map(|(at, time)| Some((at, time?))).collect()
+    }
+
+    /// Returns the topic, or the predecessor, that holds the unread records of a position with lag.
+    pub(super) fn topic_of_next_record(&self, commit: &GroupCommit) -> Option<Arc<Topic>> {
+        let current = self.topics.by_name(&commit.topic)?;
+        // The position's offset does not identify the log, because every origin log starts at 0.
+        let end = commit.end?;
+        let mut predecessors = self.topics.predecessors_of(&current).into_iter().rev();
+        let found = predecessors.find(|topic| self.is_in(topic, commit.partition, end));
+        Some(found.unwrap_or(current))
+    }
+
+    pub(super) async fn local_timestamps(
+        &self,
+        positions: Vec<Position>,
+    ) -> Vec<Option<Timestamp>> {
+        let positions = positions.into_iter().take(BACKLOG_POSITIONS_MAX);
+        let positions = Vec::from_iter(positions.map(|(id, at)| (self.topics.replica(id), at)));
+        let node = Arc::clone(&self.node);
+        let read = self.node.on_disk(move |store| {
+            let (until, mut found) = (node.now().after(READ_TIME_MAX), Vec::new());
+            for (replica, at) in positions {
+                if found.len() >= POSITIONS_MIN && node.now() > until {
+                    break;
+                }
+                found.push(replica.and_then(|replica| timestamp_at(store, &replica, at)));
+            }
+            found
+        });
+        read.await.unwrap_or_default()
+    }
+}

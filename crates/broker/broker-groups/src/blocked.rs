@@ -1,0 +1,41 @@
+//! Detects that a group cannot be changed until failed nodes return, so that requests can fail fast.
+
+use broker_api::error::{FetchError, GroupError, Outage};
+use broker_remote::GroupRequest;
+use broker_topics::internal::GROUPS_ID;
+use model::{NodeId, PartitionIndex};
+
+use super::Groups;
+use super::route::partition_of;
+
+impl Groups {
+    /// Rejects a reset or deletion that cannot be persisted while nodes are down. Polls and commits wait instead.
+    pub(crate) fn check_not_blocked(&self, request: &GroupRequest) -> Result<(), GroupError> {
+        match request {
+            GroupRequest::Reset { group, .. } | GroupRequest::Delete { group } => {
+                let why = self.blocked_reason(group);
+                why.map_or(Ok(()), |why| Err(FetchError::Unavailable(why).into()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn blocked_reason(&self, group: &str) -> Option<Outage> {
+        let catalog = self.node.catalog();
+        let topic = catalog.topic_by_id(GROUPS_ID)?;
+        self.partition_blocked_reason(partition_of(topic, group))
+    }
+
+    pub(super) fn partition_blocked_reason(&self, index: PartitionIndex) -> Option<Outage> {
+        let catalog = self.node.catalog();
+        let state = catalog.topic_by_id(GROUPS_ID)?.partition(index)?;
+        let me = self.node.id();
+        let is_down = |id: &NodeId| *id != me && self.node.cluster.is_down(*id);
+        let down = state.isr.iter().find(|id| is_down(id))?;
+        if state.isr.iter().all(is_down) {
+            return Some(Outage::CoordinatorDown(*down));
+        }
+        let why = Outage::GroupReplicaDown(*down);
+        (!self.node.cluster.has_majority()).then_some(why)
+    }
+}

@@ -1,0 +1,237 @@
+//! Serves *classic* members: clients that join, sync and send heartbeats in separate requests, and read by themselves.
+//!
+//! Their requests reach the state machine almost unchanged. They get no fallback coordinator: without the regular one
+//! they can neither join nor commit.
+
+mod links;
+mod offsets;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::ClassicError;
+use broker_api::error::{GroupError, Outage};
+use broker_remote::GroupRequest;
+use broker_remote::message::GroupResponse;
+use broker_remote::message::classic::{ClassicRequest, ClassicResponse};
+use groups::consumer_protocol::{TopicPartitions, encode_assignment, encode_subscription};
+use groups::{
+    Answer, Assignment, Description, Error, Fence, GroupName, InstanceId, Join, MemberSubscription,
+    Request, Summary, Synced,
+};
+use model::PartitionId;
+use tokio::time::{Instant, sleep};
+
+use super::coordinator::Coordinator;
+use super::error::stopping;
+use super::member::new_name;
+use super::{FALLBACK_PARTITION, Groups};
+
+/// The time that a sync waits for other members to commit the records that they hold. It is below the usual session and
+/// request timeouts of clients. After it, the member joins again.
+const HANDOVER_WAIT_MAX: Duration = Duration::from_secs(3);
+const HANDOVER_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// The assignor that a description names if the group has no classic member.
+const SERVER_ASSIGNOR: &str = "sticky";
+
+type Served = Result<ClassicResponse, ClassicError>;
+
+impl Groups {
+    /// Sends a request to the group's coordinator, which may be this node.
+    pub async fn call_classic(&self, request: ClassicRequest) -> Served {
+        let request = GroupRequest::Classic(Box::new(request));
+        match self.call_group(request).await? {
+            GroupResponse::Classic(response) => match *response {
+                ClassicResponse::Refused(error) => Err(error.into()),
+                response => Ok(response),
+            },
+            _ => Err(unexpected_answer()),
+        }
+    }
+
+    /// Returns the groups that this node coordinates. Fails while some of them are still being restored.
+    pub async fn local_summaries(&self) -> Result<Vec<Summary>, GroupError> {
+        let mut coordinators = self.local_coordinators().await;
+        if self.late_coordinators().is_some() {
+            return Err(GroupError::CoordinatorUnavailable(
+                Outage::CoordinatorLoading,
+            ));
+        }
+        if let Some(fallback) = self.coordinators.at(FALLBACK_PARTITION) {
+            coordinators.retain(|it| !Arc::ptr_eq(it, &fallback));
+        }
+        let mut all = Vec::new();
+        for coordinator in coordinators {
+            match coordinator.call_now(Request::List) {
+                Some(Ok(Answer::List(groups))) => all.extend(groups),
+                _ => return Err(stopping()),
+            }
+        }
+        Ok(all)
+    }
+
+    /// Handles a request on this node, which is the group's coordinator.
+    pub(super) async fn serve_classic(
+        &self,
+        coordinator: &Coordinator,
+        request: ClassicRequest,
+    ) -> Result<ClassicResponse, GroupError> {
+        let served = match request {
+            ClassicRequest::Join(join) => coordinator.join_classic(join).await,
+            ClassicRequest::Sync(sync) => self.sync_classic(coordinator, sync).await,
+            ClassicRequest::Heartbeat { group, fence } => {
+                let alive = coordinator.ask_now(Request::Heartbeat { group, fence });
+                alive.map(|_| ClassicResponse::Alive)
+            }
+            ClassicRequest::Leave(leave) => coordinator.leave_classic(leave),
+            ClassicRequest::Commit {
+                group,
+                fence,
+                offsets,
+            } => {
+                let failures = self.commit_offsets(coordinator, &group, fence, offsets);
+                failures.await.map(ClassicResponse::Failures)
+            }
+            ClassicRequest::FetchOffsets { group, partitions } => {
+                let offsets = self.fetch_offsets(coordinator, &group, partitions);
+                offsets.map(ClassicResponse::Offsets)
+            }
+            ClassicRequest::DeleteOffsets { group, partitions } => {
+                let failures = self.delete_offsets(coordinator, &group, partitions);
+                failures.await.map(ClassicResponse::Failures)
+            }
+            ClassicRequest::Describe(group) => {
+                let described = coordinator.description(&group);
+                described.map(|group| ClassicResponse::Described(self.encoded(group)))
+            }
+        };
+        match served {
+            Ok(response) => Ok(response),
+            Err(ClassicError::Refused(error)) => Ok(ClassicResponse::Refused(error)),
+            Err(ClassicError::Failed(error)) => Err(error),
+        }
+    }
+
+    async fn sync_classic(&self, coordinator: &Coordinator, sync: groups::Sync) -> Served {
+        let (group, fence) = (sync.group.clone(), sync.fence.clone());
+        let answer = coordinator.call(Request::Sync(sync)).await;
+        let Answer::Synced(synced) = answer.ok_or_else(stopping)?? else {
+            return Err(unexpected_answer());
+        };
+        if let Some(partitions) = synced.assignment.partitions() {
+            coordinator.await_handover(group, fence, partitions).await?;
+        }
+        Ok(ClassicResponse::Synced(Synced {
+            assignment: self.encoded_assignment(synced.assignment),
+            ..synced
+        }))
+    }
+
+    /// Adds the consumer protocol's form of the subscriptions and assignments that the coordinator keeps in its own.
+    fn encoded(&self, mut group: Description) -> Description {
+        for member in &mut group.members {
+            let mut topics = std::mem::take(&mut member.topics);
+            if let Some(partitions) = member.assignment.partitions()
+                && member.metadata.is_empty()
+            {
+                // A member that reads a predecessor subscribes to its internal name.
+                topics.retain(|name| !name.is_internal());
+                topics.extend(self.in_chains(partitions).into_keys());
+                member.metadata = encode_subscription(&topics);
+                group.protocol.get_or_insert_with(|| SERVER_ASSIGNOR.into());
+            }
+            member.assignment = self.encoded_assignment(std::mem::take(&mut member.assignment));
+        }
+        group
+    }
+
+    fn encoded_assignment(&self, assignment: Assignment) -> Assignment {
+        match assignment.partitions() {
+            Some(partitions) => Assignment::Opaque(encode_assignment(&self.in_chains(partitions))),
+            None => assignment,
+        }
+    }
+
+    /// Groups sorted partitions by the name that a topic shares with its predecessors.
+    fn in_chains(&self, partitions: &[PartitionId]) -> TopicPartitions {
+        let mut all = TopicPartitions::new();
+        for share in partitions.chunk_by(|a, b| a.topic == b.topic) {
+            if let Some(topic) = share.first().and_then(|it| self.topics.by_id(it.topic)) {
+                let indexes: &mut BTreeSet<_> = all.entry(topic.name.clone()).or_default();
+                indexes.extend(share.iter().map(|it| it.index));
+            }
+        }
+        all
+    }
+}
+
+impl Coordinator {
+    async fn join_classic(&self, join: Join) -> Served {
+        new_name::<GroupName>(join.group.as_str())?;
+        if let Some(instance) = &join.instance {
+            new_name::<InstanceId>(instance.as_str())?;
+        }
+        if matches!(join.subscription, MemberSubscription::ByServer { .. }) {
+            return Err(Error::InconsistentProtocol.into());
+        }
+        let group = join.group.clone();
+        let answer = self.request(Request::Join(join));
+        self.slots.notify(&group);
+        match answer.await.map_err(|_| stopping())?? {
+            Answer::Joined(mut joined) => {
+                // A classic member gets its partitions when it syncs.
+                joined.partitions = None;
+                Ok(ClassicResponse::Joined(joined))
+            }
+            _ => Err(unexpected_answer()),
+        }
+    }
+
+    fn leave_classic(&self, leave: groups::Leave) -> Served {
+        let group = leave.group.clone();
+        let Answer::Left(results) = self.ask_now(Request::Leave(leave))? else {
+            return Err(unexpected_answer());
+        };
+        self.slots.notify(&group);
+        let errors = results.into_iter().map(|(_, result)| result.err());
+        Ok(ClassicResponse::Left(errors.collect()))
+    }
+
+    /// Waits until the members that read through the coordinator have committed what they received of `partitions`. The
+    /// classic member fetches the group's commits next, so it would otherwise get those records a second time.
+    async fn await_handover(
+        &self,
+        group: GroupName,
+        fence: Fence,
+        partitions: &[PartitionId],
+    ) -> Result<(), ClassicError> {
+        let until = Instant::now() + HANDOVER_WAIT_MAX;
+        let reader = fence.member.as_str().parse().map_err(Error::InvalidName)?;
+        while !self.hand_over(&group, partitions, &reader) {
+            if Instant::now() >= until {
+                return Err(Error::RebalanceInProgress.into());
+            }
+            sleep(HANDOVER_CHECK_INTERVAL).await;
+            let (group, fence) = (group.clone(), fence.clone());
+            self.ask_now(Request::Heartbeat { group, fence })?;
+        }
+        Ok(())
+    }
+
+    fn description(&self, group: &GroupName) -> Result<Description, ClassicError> {
+        match self.ask_now(Request::Describe(group.clone()))? {
+            Answer::Description(description) => Ok(description),
+            _ => Err(unexpected_answer()),
+        }
+    }
+
+    fn ask_now(&self, request: Request) -> Result<Answer, ClassicError> {
+        Ok(self.call_now(request).ok_or_else(stopping)??)
+    }
+}
+
+pub const fn unexpected_answer() -> ClassicError {
+    let why = Outage::UnexpectedGroupResponse;
+    ClassicError::Failed(GroupError::CoordinatorUnavailable(why))
+}

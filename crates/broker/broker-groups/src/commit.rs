@@ -1,0 +1,267 @@
+//! Commits and fetches a group's offsets.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_api::error::{FetchError, GroupError};
+use broker_api::{Commit, is_unresolved};
+use broker_partitions::topic::Topic;
+use broker_read::check_cursor;
+use groups::{
+    Answer, Commit as GroupsCommit, CommitRequest, Error, Fence, FetchCommits, GroupName, Request,
+};
+use model::{Offset, PartitionId};
+use wire::cursor::Cursor;
+
+use super::Groups;
+use super::coordinator::Coordinator;
+use super::error::refused;
+use super::member::new_name;
+use super::slot::{ConsumerSlot, Membership};
+
+pub(super) type Positions = Vec<(PartitionId, Offset)>;
+
+impl Coordinator {
+    /// Commits offsets if `fence` names a member of the current generation. Without a fence, the group must be empty.
+    pub(super) async fn commit(
+        &self,
+        group: &GroupName,
+        fence: Option<Fence>,
+        positions: Positions,
+    ) -> Result<(), Error> {
+        self.commit_by(Request::Commit, group, fence, positions)
+            .await
+    }
+
+    /// Commits initial offsets in partitions without a commit, including partitions of other members.
+    pub(super) async fn begin_at(
+        &self,
+        slot: &ConsumerSlot,
+        membership: &Membership,
+        positions: Positions,
+    ) -> Result<(), GroupError> {
+        let fence = Some(slot.fence(membership));
+        let begun = self.commit_by(Request::Begin, &slot.group, fence, positions);
+        Self::outcome_for(slot, membership, begun.await)
+    }
+
+    /// Commits for a consumer that no longer owns the partitions, without checking its generation.
+    pub(super) async fn commit_late(
+        &self,
+        group: &GroupName,
+        positions: Positions,
+    ) -> Result<(), Error> {
+        self.commit_by(Request::LateCommit, group, None, positions)
+            .await
+    }
+
+    async fn commit_by(
+        &self,
+        request: impl FnOnce(CommitRequest) -> Request,
+        group: &GroupName,
+        fence: Option<Fence>,
+        positions: Positions,
+    ) -> Result<(), Error> {
+        if positions.is_empty() {
+            return Ok(());
+        }
+        let count = positions.len();
+        let offsets = positions.into_iter().map(|(partition, offset)| {
+            let commit = GroupsCommit {
+                offset,
+                leader_epoch: None,
+                metadata: Arc::from(""),
+            };
+            (partition, commit)
+        });
+        let request = request(CommitRequest {
+            group: group.clone(),
+            fence,
+            offsets: offsets.collect(),
+        });
+        match self.call_with_permits(request, count).await {
+            Some(Ok(Answer::Committed(results))) => {
+                results.into_iter().try_for_each(|(_, result)| result)
+            }
+            Some(Err(error)) => Err(error),
+            // The coordinator stopped, or returned an unexpected response type.
+            Some(Ok(_)) | None => Err(Error::NotPersisted),
+        }
+    }
+
+    /// Commits offsets for a consumer, fenced by its cached membership.
+    pub(super) async fn commit_as(
+        &self,
+        slot: &ConsumerSlot,
+        membership: &Membership,
+        positions: Positions,
+    ) -> Result<(), GroupError> {
+        let fence = Some(slot.fence(membership));
+        let committed = self.commit(&slot.group, fence, positions).await;
+        Self::outcome_for(slot, membership, committed)
+    }
+
+    fn outcome_for(
+        slot: &ConsumerSlot,
+        membership: &Membership,
+        committed: Result<(), Error>,
+    ) -> Result<(), GroupError> {
+        committed.map_err(|error| {
+            // The cached membership is stale.
+            if matches!(error, Error::UnknownMember | Error::FencedInstance) {
+                slot.forget(membership);
+            }
+            match error {
+                Error::UnknownMember => GroupError::Rebalanced,
+                other => slot.refused(&other),
+            }
+        })
+    }
+
+    /// Returns the group's committed offsets, merged with the progress gossiped by other coordinators.
+    pub(super) fn commits(
+        &self,
+        group: &GroupName,
+        partitions: Option<Vec<PartitionId>>,
+    ) -> BTreeMap<PartitionId, Offset> {
+        let fetch = FetchCommits {
+            group: group.clone(),
+            partitions: partitions.clone(),
+        };
+        let mut known = match self.call_now(Request::FetchCommits(fetch)) {
+            Some(Ok(Answer::Commits(commits))) => {
+                let known = |(partition, commit): (_, Option<GroupsCommit>)| {
+                    commit.map(|commit| (partition, commit.offset))
+                };
+                commits.into_iter().filter_map(known).collect()
+            }
+            _ => BTreeMap::new(),
+        };
+        self.progress
+            .merge(group, partitions.as_deref(), &mut known);
+        known
+    }
+
+    /// Returns a consumer's cached membership, or looks it up by consumer name, as after a restart.
+    pub(super) fn known_membership(
+        &self,
+        slot: &ConsumerSlot,
+    ) -> Result<Arc<Membership>, GroupError> {
+        let known = slot.membership().or_else(|| self.described(slot));
+        known.ok_or_else(|| GroupError::NotMember {
+            consumer: slot.consumer.as_str().to_owned(),
+        })
+    }
+
+    /// Returns the member's current membership if the group has rebalanced since `before`.
+    pub(super) fn since_rebalanced(
+        &self,
+        slot: &ConsumerSlot,
+        before: &Membership,
+    ) -> Option<Arc<Membership>> {
+        let now = self.described(slot)?;
+        (now.member == before.member && now.generation != before.generation).then_some(now)
+    }
+
+    fn described(&self, slot: &ConsumerSlot) -> Option<Arc<Membership>> {
+        let described = self.call_now(Request::Describe(slot.group.clone()));
+        let Some(Ok(Answer::Description(group))) = described else {
+            return None;
+        };
+        let generation = group.generation;
+        let mut members = group.members.into_iter();
+        let member = members.find(|member| member.instance.as_ref() == Some(&slot.consumer))?;
+        Some(Arc::new(Membership {
+            member: member.member,
+            generation,
+            session_timeout: std::time::Duration::ZERO,
+            topics: member.topics,
+            partitions: member.assignment.partitions().cloned().unwrap_or_default(),
+        }))
+    }
+}
+
+impl Groups {
+    pub(crate) async fn commit(
+        &self,
+        coordinator: &Coordinator,
+        commit: Commit,
+    ) -> Result<(), GroupError> {
+        match &commit.consumer {
+            Some(consumer) => {
+                let slot = coordinator.known_slot(&commit.group, consumer)?;
+                self.commit_explicitly(coordinator, &slot, &commit.cursor)
+                    .await
+            }
+            None => {
+                let positions =
+                    positions_of(&*self.topic_of(&commit.cursor).await?, &commit.cursor);
+                let group = new_name::<GroupName>(&commit.group)?;
+                self.set_positions(coordinator, &group, positions).await?;
+                self.node.counts.commits.add(1);
+                Ok(())
+            }
+        }
+    }
+
+    pub(super) async fn set_positions(
+        &self,
+        coordinator: &Coordinator,
+        group: &GroupName,
+        positions: Positions,
+    ) -> Result<(), GroupError> {
+        let gossiped = self.in_gossip_topics(&positions);
+        let ledger = coordinator.ledgers.of(group);
+        let exclusive = ledger.commits.write().await;
+        let committed = coordinator.commit(group, None, positions).await;
+        committed.map_err(|error| refused(&error, group.as_str(), ""))?;
+        ledger.clear();
+        drop(exclusive);
+        if !gossiped.is_empty() {
+            self.progress.set(group, &gossiped);
+            Box::pin(self.publish_progress()).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the topic of a cursor, and validates the cursor against it.
+    pub(super) async fn topic_of(&self, cursor: &Cursor) -> Result<Arc<Topic>, FetchError> {
+        self.topics.refresh_for(cursor).await?;
+        let topic = self
+            .topics
+            .by_id(cursor.topic())
+            .ok_or(FetchError::ForeignCursor)?;
+        check_cursor(&topic, cursor)?;
+        Ok(topic)
+    }
+
+    /// Commits offsets for a member, and updates the gossiped progress and the commit counter.
+    pub(super) async fn commit_positions(
+        &self,
+        coordinator: &Coordinator,
+        slot: &ConsumerSlot,
+        membership: &Membership,
+        positions: Positions,
+    ) -> Result<(), GroupError> {
+        if positions.is_empty() {
+            return Ok(());
+        }
+        let gossiped = self.in_gossip_topics(&positions);
+        coordinator.commit_as(slot, membership, positions).await?;
+        self.progress.advance(&slot.group, &gossiped);
+        self.node.counts.commits.add(1);
+        Ok(())
+    }
+}
+
+pub(super) fn positions_of(topic: &Topic, cursor: &Cursor) -> Positions {
+    let id = |index| topic.partition_id(index);
+    // An unresolved end is a placeholder, not an offset that can be committed.
+    let positions = cursor
+        .positions()
+        .iter()
+        .filter(|(_, at)| !is_unresolved(*at));
+    positions
+        .map(|(index, offset)| (id(*index), *offset))
+        .collect()
+}

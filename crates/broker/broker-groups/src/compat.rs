@@ -1,0 +1,84 @@
+//! Migrates group state from earlier releases, in which each node kept its groups in one log outside any topic.
+//!
+//! That log is left unchanged, so that a cluster that is rolled back finds its groups as they were before the upgrade.
+
+use std::collections::BTreeMap;
+use std::sync::mpsc;
+
+use bytes::Bytes;
+use groups::StateRecord;
+use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
+use seglog::{Store, StoreError};
+
+use super::log::{batches, decode, encode, replay_log};
+
+/// Returns the id of the legacy groups log, which is the same in every data directory.
+pub const fn legacy_log() -> PartitionId {
+    PartitionId {
+        topic: TopicId::from_bytes(*b"hark-__groups-v1"),
+        index: PartitionIndex(0),
+    }
+}
+
+/// Copies group state from the legacy log into newly created partitions of `__groups` that this node leads. Safe to
+/// repeat after a crash. `count` is the topic's partition count. Blocks on the disk.
+pub fn migrate_legacy_groups(
+    store: &dyn Store,
+    created: &[(PartitionId, LeaderEpoch)],
+    count: u32,
+    now: Timestamp,
+) -> Result<(), StoreError> {
+    if created.is_empty() || !store.partitions().contains(&legacy_log()) {
+        return Ok(());
+    }
+    let mut latest: BTreeMap<Bytes, StateRecord> = BTreeMap::new();
+    let read = replay_log(store, legacy_log(), |record| {
+        let record = decode(&record)?;
+        latest.insert(record.key(), record);
+        Ok(())
+    });
+    read.map_err(StoreError::Damaged)?;
+    latest.retain(|_, record| record.value().is_some());
+    for (id, epoch) in created {
+        let is_local = |record: &&StateRecord| {
+            wire::partition_for_key(record.group().as_str().as_bytes(), count) == id.index
+        };
+        let records = latest.values().filter(is_local).cloned();
+        fill(store, *id, *epoch, now, records)?;
+    }
+    Ok(())
+}
+
+fn fill(
+    store: &dyn Store,
+    id: PartitionId,
+    epoch: LeaderEpoch,
+    now: Timestamp,
+    records: impl Iterator<Item = StateRecord>,
+) -> Result<(), StoreError> {
+    let invalid = |error: &dyn std::fmt::Display| StoreError::Invalid(error.to_string());
+    let batches = batches(now, records.map(|it| encode(&it))).map_err(|error| invalid(&error))?;
+    if batches.is_empty() {
+        return Ok(());
+    }
+    store.set_end(id, Offset::ZERO)?;
+    let mut next = Offset::ZERO;
+    let (done, results) = mpsc::channel();
+    for batch in batches {
+        let batch = batch.placed_at(next, epoch);
+        next = batch.header().last_offset.saturating_add(1);
+        let done = done.clone();
+        let appended = store.append(
+            id,
+            batch,
+            Box::new(move |result| {
+                let _ = done.send(result);
+            }),
+        );
+        appended.map_err(|error| invalid(&error))?;
+    }
+    drop(done);
+    results
+        .into_iter()
+        .try_for_each(|result| result.map_err(|error| invalid(&error)))
+}

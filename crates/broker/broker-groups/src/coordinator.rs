@@ -1,0 +1,275 @@
+//! Drives the group state machine for one partition of `__groups`.
+//!
+//! Requests enter under one lock, and each response returns through a channel. Records are appended to the log under
+//! the same lock, so tickets are in log order. One task waits for the writes to commit, reports them in order, and runs
+//! the timers.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use broker_api::error::QueueError;
+use broker_partitions::node::Node;
+use broker_partitions::topic::Topic;
+use broker_remote::GroupRequest;
+use groups::{Answer, CommitRequest, Input, Join, Output, Request, StateRecord, Ticket, Token};
+use model::LeaderEpoch;
+use model::limits::COMMIT_POSITIONS_IN_FLIGHT_MAX;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+
+use super::Progress;
+use super::duplicate_names::DuplicateNames;
+use super::handover::Ledgers;
+use super::log::{Log, PendingBatch, encode};
+use super::queues::Queues;
+use super::slot::ConsumerSlots;
+
+/// The coordinator of the groups in one partition of `__groups`, while this node leads that partition.
+#[derive(Debug)]
+pub struct Coordinator {
+    epoch: LeaderEpoch,
+    pub(super) machine: Mutex<Machine>,
+    pub(super) queues: Queues,
+    pub(super) slots: ConsumerSlots,
+    /// The records that consumers have received and not committed.
+    pub(super) ledgers: Ledgers,
+    pub(super) duplicate_names: DuplicateNames,
+    pub(super) node: Arc<Node>,
+    pub(super) log: Arc<Log>,
+    /// Offsets in gossip topics, shared with the coordinators on other nodes.
+    pub(super) progress: Arc<Progress>,
+    /// Limits the number of committed positions that are not yet on disk.
+    permits: Arc<Semaphore>,
+    pub(super) task: TaskInputs,
+}
+
+/// The events that wake [`Coordinator::drive`].
+#[derive(Debug)]
+pub(super) struct TaskInputs {
+    pub(super) deadline_moved: Notify,
+    /// Writes submitted to the log. The driver task takes the receiver.
+    pub(super) written: Mutex<Option<mpsc::UnboundedReceiver<SubmittedWrite>>>,
+    pub(super) stopped: watch::Sender<bool>,
+}
+
+#[derive(Debug)]
+pub(super) struct Machine {
+    pub(super) coordinator: groups::Coordinator,
+    answers: BTreeMap<Token, PendingRequest>,
+    last_token: u64,
+    /// Number of submitted writes whose outcome the state machine has not seen yet.
+    pub(super) in_flight: usize,
+    /// Writes that are held back during a log rewrite; `None` at other times.
+    pub(super) held: Option<VecDeque<(Ticket, Vec<StateRecord>)>>,
+    writes: mpsc::UnboundedSender<SubmittedWrite>,
+    is_stopped: bool,
+}
+
+#[derive(Debug)]
+struct PendingRequest {
+    answer: oneshot::Sender<MachineResponse>,
+    /// Released with the response, even if the caller was cancelled.
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+/// A write submitted to the log. It succeeds if all its batches are committed.
+#[derive(Debug)]
+pub(crate) struct SubmittedWrite {
+    pub(super) ticket: Ticket,
+    pub(super) batches: Vec<PendingBatch>,
+}
+
+type MachineResponse = Result<Answer, groups::Error>;
+
+impl Coordinator {
+    pub(super) fn new(
+        coordinator: groups::Coordinator,
+        queues: Queues,
+        epoch: LeaderEpoch,
+        log: Arc<Log>,
+        node: Arc<Node>,
+        progress: Arc<Progress>,
+    ) -> Self {
+        let (writes, written) = mpsc::unbounded_channel();
+        Self {
+            epoch,
+            machine: Mutex::new(Machine {
+                coordinator,
+                answers: BTreeMap::new(),
+                last_token: 0,
+                in_flight: 0,
+                held: None,
+                writes,
+                is_stopped: false,
+            }),
+            queues,
+            slots: ConsumerSlots::default(),
+            ledgers: Ledgers::default(),
+            duplicate_names: DuplicateNames::default(),
+            node,
+            log,
+            progress,
+            permits: Arc::new(Semaphore::new(COMMIT_POSITIONS_IN_FLIGHT_MAX)),
+            task: TaskInputs {
+                deadline_moved: Notify::new(),
+                written: Mutex::new(Some(written)),
+                stopped: watch::Sender::new(false),
+            },
+        }
+    }
+
+    /// Returns whether this node still leads the partition in the epoch in which this coordinator started.
+    pub(crate) fn is_current(&self) -> bool {
+        !*self.task.stopped.borrow() && self.log.is_led_in(self.epoch)
+    }
+
+    /// Reports a topic's new partition count to the state machine; 0 means that the topic was deleted.
+    pub(crate) fn partitions_changed(&self, topic: &Topic, count: u32) {
+        if let Some(succession) = self.node.catalog().succession(topic.id) {
+            let (topic, next) = (topic.id, succession.next);
+            self.feed(Input::Superseded { topic, next });
+        }
+        self.feed(Input::PartitionsChanged {
+            topic: topic.id,
+            name: topic.agreed().name.clone(),
+            count,
+        });
+        if count == 0 {
+            self.queues.on_topic_deleted(topic.id);
+        }
+        self.slots.notify_all();
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.queues.all().len() + self.machine.lock().coordinator.group_count()
+    }
+
+    /// Rejects a consumer's request if its group is a queue.
+    pub(super) fn check_kind(&self, request: &GroupRequest) -> Result<(), QueueError> {
+        use GroupRequest::{Classic, Delete, Describe, Queue, Reset};
+        let is_allowed = matches!(
+            request,
+            Queue(_) | Describe { .. } | Reset { .. } | Delete { .. } | Classic(_)
+        );
+        let is_queue =
+            |name| self.queues.get(&name).is_some() || self.progress.queue(&name).is_some();
+        match is_allowed || !request.group().parse().is_ok_and(is_queue) {
+            true => Ok(()),
+            false => Err(QueueError::IsQueue),
+        }
+    }
+
+    pub(crate) fn stop(&self) {
+        let mut machine = self.machine.lock();
+        machine.is_stopped = true;
+        machine.answers.clear();
+        drop(machine);
+        self.task.stopped.send_replace(true);
+        self.queues.stop();
+        self.slots.notify_all();
+    }
+
+    pub(crate) fn forget_silent(&self) {
+        self.slots.forget_silent(self.node.now());
+        let catalog = self.node.catalog();
+        self.ledgers
+            .prune(self.node.now(), |topic| catalog.is_deleted(topic));
+        self.duplicate_names.forget();
+    }
+
+    /// Submits a request and waits for the response. Returns `None` if the coordinator stops first.
+    pub(crate) async fn call(&self, request: Request) -> Option<MachineResponse> {
+        self.request(request).await.ok()
+    }
+
+    /// Submits a request that the state machine handles without waiting for the disk.
+    pub(crate) fn call_now(&self, request: Request) -> Option<MachineResponse> {
+        self.request(request).try_recv().ok()
+    }
+
+    /// Submits a commit of this many positions once the in-flight limit allows it, and waits for the response.
+    pub(crate) async fn call_with_permits(
+        &self,
+        request: Request,
+        positions: usize,
+    ) -> Option<MachineResponse> {
+        // Requesting more permits than exist would wait forever.
+        let positions = positions.min(COMMIT_POSITIONS_IN_FLIGHT_MAX);
+        let permits = u32::try_from(positions).unwrap_or(u32::MAX);
+        let permits = Arc::clone(&self.permits).acquire_many_owned(permits).await;
+        self.request_holding(request, permits.ok()).await.ok()
+    }
+
+    pub(crate) fn request(&self, request: Request) -> oneshot::Receiver<MachineResponse> {
+        self.request_holding(request, None)
+    }
+
+    fn request_holding(
+        &self,
+        request: Request,
+        permits: Option<OwnedSemaphorePermit>,
+    ) -> oneshot::Receiver<MachineResponse> {
+        let (answer, receiver) = oneshot::channel();
+        let mut machine = self.machine.lock();
+        if machine.is_stopped {
+            return receiver;
+        }
+        if let Request::Join(Join { group, .. }) | Request::Commit(CommitRequest { group, .. }) =
+            &request
+            && self.queues.get(group).is_some()
+        {
+            let _ = answer.send(Err(groups::Error::InconsistentProtocol));
+            return receiver;
+        }
+        machine.last_token += 1;
+        let token = Token(machine.last_token);
+        let pending = PendingRequest {
+            answer,
+            _permit: permits,
+        };
+        machine.answers.insert(token, pending);
+        self.step(&mut machine, Input::Request { token, request });
+        receiver
+    }
+
+    pub(crate) fn feed(&self, input: Input) {
+        self.step(&mut self.machine.lock(), input);
+    }
+
+    pub(super) fn step(&self, machine: &mut Machine, input: Input) {
+        let before = machine.coordinator.deadline();
+        machine.coordinator.handle(self.node.now(), input);
+        while let Some(output) = machine.coordinator.poll() {
+            match output {
+                Output::Reply { token, result } => {
+                    if let Some(pending) = machine.answers.remove(&token) {
+                        let _ = pending.answer.send(result);
+                    }
+                }
+                Output::Persist { ticket, records } => self.persist(machine, ticket, records),
+            }
+        }
+        let after = machine.coordinator.deadline();
+        if after.is_some_and(|after| before.is_none_or(|before| after < before)) {
+            self.task.deadline_moved.notify_one();
+        }
+    }
+
+    fn persist(&self, machine: &mut Machine, ticket: Ticket, records: Vec<StateRecord>) {
+        match &mut machine.held {
+            Some(held) => held.push_back((ticket, records)),
+            None => self.write(machine, ticket, records),
+        }
+    }
+
+    /// Submits a write to the log. Immediate failures are reported through the same queue as later ones.
+    pub(super) fn write(&self, machine: &mut Machine, ticket: Ticket, records: Vec<StateRecord>) {
+        let batches = self.log.append(
+            &*self.node.store,
+            self.node.clock.wall(),
+            records.iter().map(encode),
+        );
+        machine.in_flight += 1;
+        let _ = machine.writes.send(SubmittedWrite { ticket, batches });
+    }
+}

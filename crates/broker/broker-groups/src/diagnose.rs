@@ -1,0 +1,74 @@
+//! Collects the evidence for the diagnosis of groups: the age of their backlog, and their stalled partitions.
+
+mod rules;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use broker_api::GroupReport;
+use broker_remote::message::survey::{StalledPartition, SurveyRequest, SurveyResponse};
+use futures_util::future::join_all;
+use model::Mode;
+
+use self::rules::{Evidence, LaggingPartition};
+use super::Groups;
+
+impl Groups {
+    /// Adds timestamps and findings to reports whose lags are already measured. Only the partitions in a report are
+    /// examined, so the caller must remove hidden topics first.
+    pub async fn diagnose(&self, reports: &mut [GroupReport]) {
+        let (timestamps, mut stalls) =
+            tokio::join!(self.backlog_timestamps(reports), self.stalls(reports));
+        for report in reports {
+            let mut lagging = Vec::new();
+            for position in report.group.lagging() {
+                let Some(topic) = self.topic_of_next_record(position) else {
+                    continue;
+                };
+                let at = (topic.partition_id(position.partition), position.offset);
+                let oldest = timestamps.get(&at).copied();
+                let entry = oldest.map(|time| (position.key(), time));
+                report.timestamps.extend(entry);
+                lagging.push(LaggingPartition {
+                    position,
+                    oldest,
+                    is_predecessor: topic.is_superseded(),
+                    is_gossip: topic.mode() == Mode::Gossip,
+                });
+            }
+            let evidence = Evidence {
+                group: &report.group,
+                lagging,
+                stalls: stalls.remove(&report.group.name).unwrap_or_default(),
+                idle_members: report.idle_members,
+                now: self.node.time(),
+            };
+            report.diagnosis = evidence.findings();
+        }
+    }
+
+    /// Returns the stalled partitions by group, longest stall first.
+    async fn stalls(&self, reports: &[GroupReport]) -> BTreeMap<String, Vec<StalledPartition>> {
+        let mut by_node = BTreeMap::<_, Vec<String>>::new();
+        for GroupReport { group, .. } in reports {
+            if !group.members.is_empty() && group.lagging().next().is_some() {
+                for node in self.coordinator_nodes(&group.name) {
+                    by_node.entry(node).or_default().push(group.name.clone());
+                }
+            }
+        }
+        let asked = by_node.into_iter();
+        let asked = asked.map(|(node, groups)| self.survey(node, SurveyRequest::Stalls { groups }));
+        let mut by_group = BTreeMap::<_, Vec<_>>::new();
+        for response in join_all(asked).await {
+            let Ok(SurveyResponse::Stalls(stalls)) = response else {
+                continue;
+            };
+            for stall in stalls {
+                by_group.entry(stall.group.clone()).or_default().push(stall);
+            }
+        }
+        by_group
+    }
+}

@@ -1,0 +1,268 @@
+//! Detects two clients that use the same consumer name. The group treats them as one member, so both get the same
+//! messages.
+//!
+//! A client has at most one poll per topic in flight, and a poll that it abandons is cancelled here too. So polls that
+//! overlap for long, or repeatedly, come from different clients.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::future::pending;
+use std::pin::Pin;
+use std::time::Duration;
+
+use broker_api::error::GroupError;
+use broker_remote::message::groups::Visit;
+use groups::{GroupName, InstanceId};
+use model::TopicName;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use super::Groups;
+use super::coordinator::Coordinator;
+
+/// Two polls that overlap for this long come from different clients.
+const OVERLAP_DURATION: Duration = Duration::from_millis(1500);
+/// This many responses during an overlap, each within [`FLAG_DURATION`] of the last, also indicate two clients.
+const OVERLAP_COUNT: u32 = 10;
+/// The time for which a name stays flagged after a detection. The warning repeats only after a longer gap.
+const FLAG_DURATION: Duration = Duration::from_secs(60);
+
+type PollKey = (GroupName, InstanceId, TopicName);
+
+#[derive(Debug, Default)]
+pub(super) struct DuplicateNames(Mutex<BTreeMap<PollKey, PollStats>>);
+
+#[derive(Debug, Default)]
+struct PollStats {
+    open: usize,
+    /// The number of polls that completed while another poll was open.
+    overlaps: u32,
+    last_overlap: Option<Instant>,
+    flagged_at: Option<Instant>,
+}
+
+impl PollStats {
+    fn flag(&mut self, now: Instant) -> bool {
+        let before = self.flagged_at.replace(now);
+        before.is_none_or(|before| now.duration_since(before) >= FLAG_DURATION)
+    }
+
+    fn is_shared(&self, now: Instant) -> bool {
+        is_recent(self.flagged_at, now)
+    }
+
+    fn is_expired(&self, now: Instant) -> bool {
+        self.open == 0 && !self.is_shared(now) && !is_recent(self.last_overlap, now)
+    }
+}
+
+fn is_recent(flagged_at: Option<Instant>, now: Instant) -> bool {
+    flagged_at.is_some_and(|flagged_at| now.duration_since(flagged_at) < FLAG_DURATION)
+}
+
+#[derive(Debug)]
+pub(super) struct PollGuard<'a> {
+    duplicate_names: &'a DuplicateNames,
+    reader: PollKey,
+}
+
+impl DuplicateNames {
+    async fn watch_poll<T>(
+        &self,
+        reader: PollKey,
+        answer: Pin<&mut impl Future<Output = Result<T, GroupError>>>,
+    ) -> Result<T, GroupError> {
+        let polling = self.begin(reader);
+        let watch = async {
+            polling.until_long_overlap().await;
+            if polling.check(PollStats::flag) {
+                polling.warn();
+            }
+            pending::<Infallible>().await
+        };
+        tokio::select! {
+            biased;
+            answer = answer => {
+                if answer.is_ok() && polling.record_completion() {
+                    polling.warn();
+                }
+                answer
+            }
+            never = watch => match never {},
+        }
+    }
+
+    fn begin(&self, reader: PollKey) -> PollGuard<'_> {
+        self.0.lock().entry(reader.clone()).or_default().open += 1;
+        PollGuard {
+            duplicate_names: self,
+            reader,
+        }
+    }
+
+    pub(super) fn forget(&self) {
+        let now = Instant::now();
+        self.0.lock().retain(|_, polls| !polls.is_expired(now));
+    }
+
+    pub(super) fn of(&self, group: &GroupName) -> Vec<InstanceId> {
+        let (now, polls) = (Instant::now(), self.0.lock());
+        let shared = polls.iter().filter(|(_, polls)| polls.is_shared(now));
+        let of_group = shared.filter(|((of, ..), _)| of == group);
+        of_group
+            .map(|((_, consumer, _), _)| consumer.clone())
+            .collect()
+    }
+}
+
+impl PollGuard<'_> {
+    fn check(&self, check: impl FnOnce(&mut PollStats, Instant) -> bool) -> bool {
+        let mut polls = self.duplicate_names.0.lock();
+        let known = polls.get_mut(&self.reader);
+        known.is_some_and(|known| check(known, Instant::now()))
+    }
+
+    /// Completes if this poll overlaps an earlier one for [`OVERLAP_DURATION`]. Only the later poll runs the timer.
+    async fn until_long_overlap(&self) {
+        let is_overlapping = || self.check(|polls, _| polls.open > 1);
+        if !is_overlapping() {
+            pending::<()>().await;
+        }
+        sleep(OVERLAP_DURATION).await;
+        if !is_overlapping() {
+            pending::<()>().await;
+        }
+    }
+
+    /// Records that the poll has completed. Returns true if that newly flags the name.
+    fn record_completion(&self) -> bool {
+        self.check(|polls, now| {
+            if polls.open < 2 {
+                return false;
+            }
+            let last = polls.last_overlap.replace(now);
+            if !is_recent(last, now) {
+                polls.overlaps = 0;
+            }
+            polls.overlaps += 1;
+            polls.overlaps >= OVERLAP_COUNT && polls.flag(now)
+        })
+    }
+
+    fn warn(&self) {
+        let (group, consumer, topic) = &self.reader;
+        tracing::warn!(
+            group = group.as_str(),
+            consumer = consumer.as_str(),
+            %topic,
+            "two programs use the same consumer name, so both get the same messages: give each its own name"
+        );
+    }
+}
+
+impl Drop for PollGuard<'_> {
+    fn drop(&mut self) {
+        let mut polls = self.duplicate_names.0.lock();
+        if let Some(known) = polls.get_mut(&self.reader) {
+            known.open = known.open.saturating_sub(1);
+            if known.is_expired(Instant::now()) {
+                polls.remove(&self.reader);
+            }
+        }
+    }
+}
+
+impl Coordinator {
+    /// Runs a poll while watching for another client with the same consumer name. The future is borrowed, because each
+    /// async function that owned it would store another copy.
+    pub(crate) async fn watch_poll<T>(
+        &self,
+        (group, consumer, topic): (&str, &str, &TopicName),
+        answer: Pin<&mut impl Future<Output = Result<T, GroupError>>>,
+    ) -> Result<T, GroupError> {
+        match (group.parse(), consumer.parse()) {
+            (Ok(group), Ok(consumer)) => {
+                let reader = (group, consumer, topic.clone());
+                self.duplicate_names.watch_poll(reader, answer).await
+            }
+            _ => answer.await,
+        }
+    }
+}
+
+impl Groups {
+    /// Returns this node's activity records for a group's consumers. A duplicate name is encoded by listing it twice.
+    pub fn activity_of(&self, group: &str) -> Vec<Visit> {
+        let mut visits = self.visits.of(group);
+        let Ok(name) = group.parse() else {
+            return visits;
+        };
+        let shared = self.coordinators.all().into_iter();
+        for consumer in shared.flat_map(|groups| groups.duplicate_names.of(&name)) {
+            let visit = || Visit {
+                consumer: consumer.as_str().to_owned(),
+                ..Visit::default()
+            };
+            visits.extend([visit(), visit()]);
+        }
+        visits
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::timeout;
+
+    use super::*;
+
+    /// Runs a poll that takes `time` milliseconds, and that its client abandons after `limit`.
+    async fn poll(shared: &DuplicateNames, topic: &str, time: u64, limit: u64) {
+        let reader = (
+            "g".parse().unwrap(),
+            "one".parse().unwrap(),
+            topic.parse().unwrap(),
+        );
+        let answer = async {
+            sleep(Duration::from_millis(time)).await;
+            Ok(())
+        };
+        let answer = std::pin::pin!(answer);
+        let polled = shared.watch_poll(reader, answer);
+        let _ = timeout(Duration::from_millis(limit), polled).await;
+    }
+
+    async fn program(shared: &DuplicateNames, topic: &str, time: u64, limit: u64, pause: u64) {
+        for _ in 0..40 {
+            poll(shared, topic, time, limit).await;
+            sleep(Duration::from_millis(pause)).await;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_overlapping_polls_of_one_topic_flag_a_name() {
+        // Columns: second client's topic, poll duration, client timeout, pause between polls, expected detection.
+        let cases = [
+            ("t", 9000, 9999, 0, true),
+            ("t", 50, 9999, 10, true),
+            ("u", 9000, 9999, 0, false),
+            // Abandoned polls do not count as a second client.
+            ("none", 9000, 3000, 0, false),
+            ("none", 50, 9999, 10, false),
+        ];
+        for (second, time, limit, pause, expected) in cases {
+            let shared = DuplicateNames::default();
+            let first = program(&shared, "t", time, limit, pause);
+            if second == "none" {
+                first.await;
+            } else {
+                tokio::join!(first, program(&shared, second, time, limit, pause));
+            }
+            let found = shared.of(&"g".parse().unwrap());
+            assert_eq!(!found.is_empty(), expected, "{second} {time} {pause}");
+            sleep(FLAG_DURATION).await;
+            assert_eq!(shared.of(&"g".parse().unwrap()), [], "the flag has expired");
+            shared.forget();
+            assert!(shared.0.lock().is_empty());
+        }
+    }
+}

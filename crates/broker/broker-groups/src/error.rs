@@ -1,0 +1,35 @@
+//! Converts the state machine's errors into [`GroupError`]s.
+
+use broker_api::error::{GroupError, Limit, Outage};
+use groups::Error;
+
+pub(super) fn refused(error: &Error, group: &str, consumer: &str) -> GroupError {
+    match error {
+        Error::InvalidName(_) => GroupError::InvalidName,
+        Error::UnknownMember => GroupError::NotMember {
+            consumer: consumer.to_owned(),
+        },
+        Error::IllegalGeneration
+        | Error::RebalanceInProgress
+        | Error::FencedInstance
+        | Error::MemberIdRequired(_)
+        | Error::NotOwner => GroupError::Rebalanced,
+        Error::InvalidSessionTimeout => GroupError::SessionTimeout,
+        Error::GroupNotEmpty => GroupError::NotEmpty,
+        Error::GroupNotFound => GroupError::Unknown {
+            group: group.to_owned(),
+        },
+        Error::NotPersisted => GroupError::NotDurable(Outage::CommitNotStored),
+        Error::InconsistentProtocol => GroupError::Limit(Limit::AssignmentProtocols),
+        Error::GroupFull => GroupError::Limit(Limit::GroupMembers),
+        Error::TooManyGroups => GroupError::Limit(Limit::Groups),
+        Error::TooLarge => GroupError::Limit(Limit::MemberTopics),
+        Error::MetadataTooLarge => GroupError::Limit(Limit::CommitMetadata),
+        Error::TooManyCommits => GroupError::Limit(Limit::GroupCommits),
+    }
+}
+
+/// Returns the error for a request whose coordinator stopped before responding.
+pub(super) const fn stopping() -> GroupError {
+    GroupError::CoordinatorUnavailable(Outage::CoordinatorStopped)
+}

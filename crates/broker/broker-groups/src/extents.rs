@@ -1,0 +1,120 @@
+//! Finds the offset ranges of the topics that groups read.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use broker_api::Extent;
+use broker_partitions::partition::extent;
+use broker_partitions::topic::Topic;
+use broker_remote::message::origin::LogExtent;
+use broker_remote::message::survey::{SurveyRequest, SurveyResponse};
+use futures_util::future::join_all;
+use futures_util::{StreamExt as _, stream};
+use model::{NodeId, PartitionIndex, TopicId};
+
+use super::Groups;
+use super::survey::is_unsupported;
+
+const CONCURRENT_TOPICS_MAX: usize = 16;
+const TOPICS_PER_REQUEST_MAX: usize = 5_000;
+
+/// A topic with the offset range of each partition, or the reason why that is unknown.
+pub(super) struct TopicExtents {
+    pub(super) topic: Arc<Topic>,
+    pub(super) partitions: BTreeMap<PartitionIndex, Result<LogExtent, String>>,
+}
+
+/// The logs of a topic that a node has reported, or the reason why it did not respond.
+type Reports = BTreeMap<(TopicId, NodeId), Result<Vec<LogExtent>, String>>;
+
+impl Groups {
+    /// Returns the offset ranges of the topics, in order. Many topics share one request per node. Partitions that it
+    /// misses, because their leader has moved or runs an earlier release, are then queried topic by topic.
+    pub(super) async fn extents_of(&self, topics: Vec<Arc<Topic>>) -> Vec<TopicExtents> {
+        let mut by_node = BTreeMap::<NodeId, Vec<TopicId>>::new();
+        if topics.len() > CONCURRENT_TOPICS_MAX {
+            for topic in &topics {
+                for node in self.remote_sources(topic) {
+                    by_node.entry(node).or_default().push(topic.id);
+                }
+            }
+        }
+        let asked = by_node.iter().map(|(node, it)| self.extents_on(*node, it));
+        let reports: Reports = join_all(asked).await.into_iter().flatten().collect();
+        let measured = stream::iter(topics).map(|topic| self.topic_extents(topic, &reports));
+        measured.buffered(CONCURRENT_TOPICS_MAX).collect().await
+    }
+
+    /// Returns the partitions that this node leads, or the origin logs that it stores.
+    pub(super) fn local_extents(&self, topic: &Arc<Topic>) -> Vec<LogExtent> {
+        if let Some(topic) = topic.as_gossip() {
+            return self.gossip.local_logs(&topic);
+        }
+        let led = |index| Some(contiguous(index, extent(&*topic.led(index)?)));
+        topic.indexes().filter_map(led).collect()
+    }
+
+    fn remote_sources(&self, topic: &Arc<Topic>) -> BTreeSet<NodeId> {
+        // All logs of a gossip topic have the same source.
+        let count = if topic.needs_leaders() { usize::MAX } else { 1 };
+        let indexes = topic.indexes().take(count);
+        let sources = indexes.filter_map(|index| self.source_of(topic, index));
+        sources.filter(|node| *node != self.node.id()).collect()
+    }
+
+    async fn extents_on(&self, node: NodeId, topics: &[TopicId]) -> Reports {
+        let mut reports = Reports::new();
+        for topics in topics.chunks(TOPICS_PER_REQUEST_MAX) {
+            let keys = topics.iter().map(|topic| (*topic, node));
+            let topics = topics.to_vec();
+            match self.survey(node, SurveyRequest::Extents { topics }).await {
+                Ok(SurveyResponse::Extents(logs)) => {
+                    reports.extend(keys.zip(logs.into_iter().map(Ok)));
+                }
+                Err(error) if !is_unsupported(&error) => {
+                    let why = error.into_text();
+                    reports.extend(keys.map(|key| (key, Err(why.clone()))));
+                }
+                Ok(_) | Err(_) => break,
+            }
+        }
+        reports
+    }
+
+    async fn topic_extents(&self, topic: Arc<Topic>, reports: &Reports) -> TopicExtents {
+        let reported = reports.range((topic.id, NodeId(0))..=(topic.id, NodeId(u16::MAX)));
+        let reported = Vec::from_iter(reported.filter_map(|(_, logs)| logs.as_ref().ok()));
+        let mut logs = match topic.as_gossip().filter(|_| reported.is_empty()) {
+            Some(gossip) => self.gossip.logs_anywhere(&gossip).await,
+            None => self.local_extents(&topic),
+        };
+        logs.extend(reported.into_iter().flatten().cloned());
+        // The longest replica of a log comes last, and replaces the others.
+        logs.sort_by_key(|log| log.extent.end);
+        let mut partitions = BTreeMap::new();
+        partitions.extend(logs.into_iter().map(|log| (log.index, Ok(log))));
+        if topic.needs_leaders() {
+            let mut missing = Vec::from_iter(topic.indexes());
+            missing.retain(|index| !partitions.contains_key(index));
+            missing.retain(|index| {
+                let source = self.source_of(&topic, *index);
+                let Some(Err(why)) = source.and_then(|node| reports.get(&(topic.id, node))) else {
+                    return true;
+                };
+                partitions.insert(*index, Err(why.clone()));
+                false
+            });
+            let found = self.remote.extents(topic.id, missing).await.into_iter();
+            partitions.extend(found.map(|(index, it)| (index, it.map(|it| contiguous(index, it)))));
+        }
+        TopicExtents { topic, partitions }
+    }
+}
+
+const fn contiguous(index: PartitionIndex, extent: Extent) -> LogExtent {
+    LogExtent {
+        index,
+        extent,
+        skipped: Vec::new(),
+    }
+}

@@ -1,0 +1,180 @@
+//! The fallback coordinator, which keeps groups reading gossip topics while their regular coordinator is unreachable or
+//! has too few replicas to commit.
+//!
+//! The reachable node with the lowest id takes this role. It resumes from the offsets in [`super::progress`], and keeps
+//! members in memory only. Once the regular coordinator works again, it rejects requests so that members return there.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::environment::Cluster;
+use broker_api::error::{GroupError, Outage, QueueError};
+use broker_api::{LeaseAnswer, LeaseResult};
+use broker_remote::GroupRequest;
+use broker_remote::message::queues::QueueRequest;
+use broker_topics::internal::GROUPS_ID;
+use catalog::PartitionState;
+use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
+use queue::LeaseError;
+use tokio::time::sleep;
+
+use super::Groups;
+use super::coordinator::Coordinator;
+use super::error::stopping;
+use super::log::{Loaders, Log};
+use super::member::name;
+use super::queues::is_fallback_lease;
+use super::route::partition_of;
+
+/// The pseudo partition of `__groups` that addresses the fallback coordinator.
+pub const FALLBACK_PARTITION: PartitionIndex = PartitionIndex(u32::MAX);
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+impl Groups {
+    /// Returns the fallback coordinator's node if the request is about gossip topics and its group needs one.
+    pub(crate) fn fallback_for(&self, request: &GroupRequest) -> Option<NodeId> {
+        match self.is_about_gossip(request) {
+            true => self.fallback_node(request.group()),
+            false => None,
+        }
+    }
+
+    /// Answers for leases. If the coordinator of a gossip topic's queue stays unavailable, reports them as lost: a worker
+    /// that retried the answer would not return to taking messages from the fallback coordinator.
+    pub async fn answer_or_abandon(
+        &self,
+        answer: LeaseAnswer,
+    ) -> Result<Vec<LeaseResult>, GroupError> {
+        let (group, count) = (answer.group.clone(), answer.leases.len());
+        match self.answer_for_client(answer).await {
+            Err(
+                GroupError::CoordinatorUnavailable(_)
+                | GroupError::NotDurable(_)
+                | GroupError::Queue(QueueError::NotStored),
+            ) if self.queue_uses_fallback(&group) => Ok(vec![Err(LeaseError::Foreign); count]),
+            results => results,
+        }
+    }
+
+    fn queue_uses_fallback(&self, group: &str) -> bool {
+        let shared = name(group).ok().and_then(|it| self.progress.queue(&it));
+        shared.is_some_and(|(topic, _)| self.topics.gossip_by_name(&topic).is_some())
+            && self.fallback_node(group).is_some()
+            && !self.node.is_closed()
+    }
+
+    fn is_about_gossip(&self, request: &GroupRequest) -> bool {
+        let is_found = |name: &TopicName| self.topics.gossip_by_name(name).is_some();
+        match request {
+            GroupRequest::Poll(poll)
+            | GroupRequest::PollAfter(poll, _)
+            | GroupRequest::PollWith(poll, _) => is_found(&poll.topic),
+            GroupRequest::Commit(commit) => {
+                self.topics.gossip_by_id(commit.cursor.topic()).is_some()
+            }
+            GroupRequest::PollTopics(poll) => {
+                !poll.names.is_empty() && poll.names.iter().all(is_found)
+            }
+            GroupRequest::CommitTopics(commit) => {
+                let mut topics = commit
+                    .cursors
+                    .iter()
+                    .map(|it| self.topics.gossip_by_id(it.topic()));
+                !commit.cursors.is_empty() && topics.all(|topic| topic.is_some())
+            }
+            GroupRequest::Subscribe(asked) => asked.topics.iter().all(is_found),
+            GroupRequest::Unsubscribe { .. } => {
+                self.topics.gossip_topics().iter().any(|it| it.is_listed())
+            }
+            GroupRequest::Queue(request) => match &**request {
+                QueueRequest::Take(take, _) => is_found(&take.topic),
+                QueueRequest::Answer(answer) => {
+                    answer.leases.iter().any(|it| is_fallback_lease(it))
+                }
+                _ => false,
+            },
+            GroupRequest::Describe { .. }
+            | GroupRequest::Reset { .. }
+            | GroupRequest::Delete { .. }
+            | GroupRequest::Classic(_) => false,
+        }
+    }
+
+    /// Returns the fallback coordinator's node if the group needs one, regardless of the group's topics.
+    pub(crate) fn fallback_node(&self, group: &str) -> Option<NodeId> {
+        if !is_needed(&*self.node.cluster, Some(group)) {
+            return None;
+        }
+        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let mut nodes = catalog.nodes().map(|node| node.id);
+        nodes.find(|id| *id == me || !self.node.cluster.is_down(*id))
+    }
+
+    /// Waits until the request must switch to the fallback coordinator. Never completes if it already uses that one.
+    pub(crate) async fn until_fallback_needed(&self, request: &GroupRequest) {
+        if !self.is_about_gossip(request) || self.fallback_for(request).is_some() {
+            pending::<()>().await;
+        }
+        while self.fallback_for(request).is_none() {
+            sleep(WATCH_INTERVAL).await;
+        }
+    }
+
+    pub(crate) async fn local_fallback(&self, group: &str) -> Result<Arc<Coordinator>, GroupError> {
+        if self.node.is_closed() {
+            return Err(stopping());
+        }
+        if !is_needed(&*self.node.cluster, Some(group)) {
+            return Err(GroupError::CoordinatorUnavailable(
+                Outage::CoordinatorRestored,
+            ));
+        }
+        let inventory = self.topics.applied.inventory.lock().await;
+        if let Some(known) = self.coordinators.at(FALLBACK_PARTITION) {
+            return Ok(known);
+        }
+        let epoch = LeaderEpoch(0);
+        let groups = self.restored(Loaders::default(), &inventory, epoch, Log::discarding());
+        self.coordinators.begin(FALLBACK_PARTITION, &groups);
+        tracing::info!(
+            "group coordinators are unreachable; this node is the fallback coordinator for gossip topics"
+        );
+        let (cluster, groups_too) = (Arc::clone(&self.node.cluster), Arc::clone(&groups));
+        tokio::spawn(async move {
+            tokio::select! {
+                () = Arc::clone(&groups_too).drive() => {}
+                () = until_not_needed(&*cluster) => groups_too.stop(),
+            }
+        });
+        Ok(groups)
+    }
+}
+
+async fn until_not_needed(cluster: &dyn Cluster) {
+    while is_needed(cluster, None) {
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Returns whether the regular coordinator of `group` (of any group, if `None`) is unavailable.
+fn is_needed(cluster: &dyn Cluster, group: Option<&str>) -> bool {
+    if !cluster.has_majority() {
+        return true;
+    }
+    let catalog = cluster.catalog();
+    let Some(topic) = catalog.topic_by_id(GROUPS_ID) else {
+        return false;
+    };
+    let is_lacking = |state: &Arc<PartitionState>| {
+        let is_down = |leader| catalog.node(leader).is_none_or(|node| node.fenced);
+        state.leader.is_none_or(is_down) || state.isr.len() < state.replicas.len().div_ceil(2)
+    };
+    match group {
+        Some(group) => topic
+            .partition(partition_of(topic, group))
+            .is_some_and(is_lacking),
+        None => topic.partitions.iter().any(is_lacking),
+    }
+}

@@ -1,0 +1,169 @@
+//! Connects polls to the [`Deliveries`] of their group, so that a partition has one reader at a time.
+
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::Polled;
+use groups::{
+    Answer, Claim, Deliveries, Delivery, Grant, GroupName, GroupState, InstanceId, Request, Stall,
+};
+use model::{Instant, Offset, PartitionId, TopicId};
+use parking_lot::Mutex;
+use tokio::sync::RwLock;
+
+use super::coordinator::Coordinator;
+use super::slot::ConsumerSlot;
+
+#[derive(Debug, Default)]
+pub(super) struct Ledgers(Mutex<BTreeMap<GroupName, Arc<Ledger>>>);
+
+/// The in-memory state of one group that outlives its members' sessions.
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    /// Locked before the coordinator's machine, never after it.
+    deliveries: Mutex<Deliveries>,
+    /// Orders commits, which are invisible until stored. Partition owners share the lock, because their partitions
+    /// differ. Late commits and resets take it exclusively, so that no commit undoes another.
+    pub(super) commits: RwLock<()>,
+}
+
+/// The coordinator's view of one group while a poll claims its partitions.
+struct View<'a> {
+    coordinator: &'a Coordinator,
+    group: &'a GroupName,
+    members: OnceCell<BTreeSet<InstanceId>>,
+}
+
+impl Ledgers {
+    /// Returns a group's ledger, or a temporary empty one if the group has none.
+    pub(super) fn of(&self, group: &GroupName) -> Arc<Ledger> {
+        self.0.lock().get(group).cloned().unwrap_or_default()
+    }
+
+    /// Forgets inactive consumers, deleted topics, and groups without consumers.
+    pub(super) fn prune(&self, now: Instant, is_deleted: impl Fn(TopicId) -> bool) {
+        self.0.lock().retain(|_, ledger| {
+            ledger.deliveries.lock().prune(now, &is_deleted) || Arc::strong_count(ledger) > 1
+        });
+    }
+}
+
+impl Ledger {
+    /// Forgets all deliveries, so that earlier cursors can no longer be committed late.
+    pub(super) fn clear(&self) {
+        *self.deliveries.lock() = Deliveries::default();
+    }
+}
+
+impl Coordinator {
+    /// Runs `change` on the deliveries of a consumer's group, and wakes the polls that it unblocks.
+    pub(super) fn with_deliveries<T>(
+        &self,
+        slot: &ConsumerSlot,
+        change: impl FnOnce(&mut Deliveries, Instant) -> T,
+    ) -> T {
+        let ledger = self.ledgers.of(&slot.group);
+        let mut deliveries = ledger.deliveries.lock();
+        let result = change(&mut deliveries, self.node.now());
+        if deliveries.take_released() {
+            slot.changed.notify_waiters();
+        }
+        result
+    }
+
+    pub(super) fn stalls(&self, group: &GroupName, age_min: Duration) -> Vec<Stall> {
+        let ledger = self.ledgers.of(group);
+        ledger.deliveries.lock().stalls(self.node.now(), age_min)
+    }
+
+    pub(super) fn claim(&self, slot: &ConsumerSlot, claim: &Claim<'_>) -> Grant {
+        // The clone keeps a new ledger from being pruned before it has its first consumer.
+        let _ledger = Arc::clone(self.ledgers.0.lock().entry(slot.group.clone()).or_default());
+        let view = View {
+            coordinator: self,
+            group: &slot.group,
+            members: OnceCell::new(),
+        };
+        self.with_deliveries(slot, |deliveries, now| deliveries.claim(now, claim, &view))
+    }
+
+    /// Makes a classic member the reader of partitions. Returns false while another member holds any of them.
+    pub(super) fn hand_over(
+        &self,
+        group: &GroupName,
+        partitions: &[PartitionId],
+        to: &InstanceId,
+    ) -> bool {
+        let view = View {
+            coordinator: self,
+            group,
+            members: OnceCell::new(),
+        };
+        let ledger = self.ledgers.of(group);
+        let mut deliveries = ledger.deliveries.lock();
+        deliveries.hand_over(self.node.now(), partitions, to, &view)
+    }
+
+    /// Records a poll response. If `will_commit`, its records count as held by the member until it commits them.
+    /// Returns false if the response must not be sent.
+    ///
+    /// A member that reads ahead keeps reassigned partitions in its cursor until it has finished them, so that a commit
+    /// of any later cursor completes their handover.
+    pub(super) fn deliver(
+        &self,
+        slot: &ConsumerSlot,
+        (claim, grant): (&Claim<'_>, &Grant),
+        polled: &mut Polled,
+        will_commit: bool,
+    ) -> bool {
+        let mut offsets = BTreeMap::new();
+        for record in polled.records.iter().filter(|_| will_commit) {
+            let end = record.offset.saturating_add(1);
+            offsets
+                .entry(record.partition)
+                .or_insert(record.offset..end)
+                .end = end;
+        }
+        self.with_deliveries(slot, |deliveries, now| {
+            if let Some(after) = claim.after {
+                for index in deliveries.held_by(claim.consumer, claim.topic) {
+                    if let (None, Some(at)) = (polled.cursor.position(index), after.position(index))
+                    {
+                        polled.cursor.set(index, at);
+                    }
+                }
+            }
+            let delivery = Delivery {
+                records: polled.records.len(),
+                offsets,
+                cursor: &polled.cursor,
+            };
+            deliveries.deliver(now, claim, grant, delivery)
+        })
+    }
+}
+
+impl GroupState for View<'_> {
+    fn is_member(&self, consumer: &InstanceId) -> bool {
+        let members = self.members.get_or_init(|| {
+            match self
+                .coordinator
+                .call_now(Request::Describe(self.group.clone()))
+            {
+                Some(Ok(Answer::Description(group))) => {
+                    let members = group.members.into_iter();
+                    members.filter_map(|member| member.instance).collect()
+                }
+                _ => BTreeSet::new(),
+            }
+        });
+        members.contains(consumer)
+    }
+
+    fn commit(&self, partition: PartitionId) -> Option<Offset> {
+        let mut commits = self.coordinator.commits(self.group, Some(vec![partition]));
+        commits.remove(&partition)
+    }
+}

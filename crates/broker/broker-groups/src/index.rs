@@ -1,0 +1,171 @@
+//! Lists groups in two steps, so that only those on a page are described: first all names, then the descriptions.
+
+use std::collections::BTreeMap;
+
+use broker_api::error::Outage;
+use broker_api::{GroupDescription, GroupFilter, SilentCoordinator, name_matcher};
+use broker_remote::message::survey::{SurveyRequest, SurveyResponse};
+use broker_remote::{RpcError, unexpected_response};
+use futures_util::future::join_all;
+use model::NodeId;
+
+use super::Groups;
+use super::lag::topics_of;
+use super::survey::is_unsupported;
+
+const NAMES_PER_REQUEST_MAX: usize = 5_000;
+
+/// The groups that match a filter, and the source of each description.
+#[derive(Debug, Default)]
+pub struct GroupIndex {
+    groups: BTreeMap<String, Source>,
+    pub silent: Vec<SilentCoordinator>,
+}
+
+#[derive(Debug)]
+enum Source {
+    Coordinator(NodeId),
+    /// A node of an earlier release can only send all of its descriptions.
+    Received(Box<GroupDescription>),
+}
+
+impl GroupIndex {
+    /// Returns the names, sorted.
+    pub fn names(&self) -> Vec<String> {
+        self.groups.keys().cloned().collect()
+    }
+
+    fn add_silent(&mut self, node: NodeId, why: &Outage) {
+        if self.silent.iter().all(|it| it.node != Some(node)) {
+            let (node, reason) = (Some(node), why.to_string());
+            self.silent.push(SilentCoordinator { node, reason });
+        }
+    }
+}
+
+impl Groups {
+    /// Finds the groups that match the filter's text and topic.
+    pub async fn index(&self, filter: &GroupFilter) -> GroupIndex {
+        let (others, leaderless) = self.other_coordinators();
+        let nodes = others.into_iter().chain([self.node.id()]);
+        let mut index = GroupIndex::default();
+        for part in join_all(nodes.map(|node| self.index_of(node, filter))).await {
+            index.groups.extend(part.groups);
+            index.silent.extend(part.silent);
+        }
+        index.silent.extend(leaderless);
+        index
+    }
+
+    /// Describes groups of an index, with lags, sorted by name. Skips those that were deleted or have moved since.
+    pub async fn describe_indexed(
+        &self,
+        index: &mut GroupIndex,
+        names: &[String],
+    ) -> Vec<GroupDescription> {
+        self.describe_matching(index, names, |_| true).await
+    }
+
+    /// Like [`Self::describe_indexed`], but skips the groups that do not match before it measures lags.
+    pub async fn describe_matching(
+        &self,
+        index: &mut GroupIndex,
+        names: &[String],
+        matches: impl Fn(&GroupDescription) -> bool,
+    ) -> Vec<GroupDescription> {
+        let (mut groups, mut by_node) = (Vec::new(), BTreeMap::<NodeId, Vec<String>>::new());
+        for name in names {
+            match index.groups.remove_entry(name) {
+                Some((name, Source::Coordinator(id))) => by_node.entry(id).or_default().push(name),
+                Some((_, Source::Received(group))) => groups.push(*group),
+                None => {}
+            }
+        }
+        let asked = by_node.iter();
+        let responses = join_all(asked.map(|(node, names)| self.describe_on(*node, names))).await;
+        for (node, response) in by_node.keys().zip(responses) {
+            match response {
+                Ok(described) => groups.extend(described),
+                Err(error) => index.add_silent(*node, &error.into_cause()),
+            }
+        }
+        groups.retain(matches);
+        groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        self.add_offsets_and_lags(&mut groups).await;
+        groups
+    }
+
+    async fn index_of(&self, node: NodeId, filter: &GroupFilter) -> GroupIndex {
+        let mut index = GroupIndex::default();
+        let error = loop {
+            let request = SurveyRequest::GroupNames {
+                contains: filter.names.contains.clone(),
+                topic: filter.topic.clone(),
+                after: index.groups.keys().next_back().cloned(),
+            };
+            match self.survey(node, request).await {
+                Ok(SurveyResponse::GroupNames {
+                    names,
+                    more,
+                    is_loading,
+                }) => {
+                    let (known, names) = (index.groups.len(), names.into_iter());
+                    let entries = names.map(|name| (name, Source::Coordinator(node)));
+                    index.groups.extend(entries);
+                    if is_loading {
+                        index.add_silent(node, &Outage::CoordinatorLoading);
+                    }
+                    if !more || index.groups.len() == known {
+                        return index;
+                    }
+                }
+                Ok(_) => break unexpected_response(node),
+                Err(error) if is_unsupported(&error) => {
+                    return self.index_of_older_node(node, filter).await;
+                }
+                Err(error) => break error,
+            }
+        };
+        index.add_silent(node, &error.into_cause());
+        index
+    }
+
+    async fn index_of_older_node(&self, node: NodeId, filter: &GroupFilter) -> GroupIndex {
+        let revision = self.node.catalog().revision();
+        let (mut groups, silent) = self.groups_on(node, revision).await;
+        let matches = name_matcher(filter.names.contains.as_deref());
+        groups.retain(|group| {
+            let reads = |topic| topics_of(group).contains(topic);
+            matches(&group.name) && filter.topic.as_ref().is_none_or(reads)
+        });
+        let entry = |it: GroupDescription| (it.name.clone(), Source::Received(Box::new(it)));
+        GroupIndex {
+            groups: groups.into_iter().map(entry).collect(),
+            silent: Vec::from_iter(silent),
+        }
+    }
+
+    /// Fetches the descriptions of a node's groups. `names` must be sorted.
+    async fn describe_on(
+        &self,
+        node: NodeId,
+        mut names: &[String],
+    ) -> Result<Vec<GroupDescription>, RpcError> {
+        let mut all = Vec::new();
+        while let Some(asked) = names.chunks(NAMES_PER_REQUEST_MAX).next() {
+            let request = SurveyRequest::Groups {
+                names: asked.to_vec(),
+            };
+            let SurveyResponse::Groups { groups, more } = self.survey(node, request).await? else {
+                return Err(unexpected_response(node));
+            };
+            let handled = match groups.last().filter(|_| more) {
+                Some(last) => asked.partition_point(|name| *name <= last.name).max(1),
+                None => asked.len(),
+            };
+            names = names.get(handled..).unwrap_or_default();
+            all.extend(groups);
+        }
+        Ok(all)
+    }
+}

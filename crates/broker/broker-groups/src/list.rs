@@ -1,0 +1,89 @@
+//! Lists all groups by querying every coordinator node.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_api::{GroupDescription, GroupList, SilentCoordinator};
+use broker_remote::message::{RequestKind, Response};
+use broker_remote::{no_leader, unexpected_response};
+use broker_topics::internal::GROUPS_ID;
+use futures_util::future::join_all;
+use model::NodeId;
+
+use super::Groups;
+
+impl Groups {
+    pub async fn all_groups(&self) -> GroupList {
+        let (elsewhere, mut silent) = self.groups_elsewhere().await;
+        let (mine, _) = self.local_groups(None, usize::MAX).await;
+        silent.extend(self.late_coordinators());
+        let all = elsewhere.into_iter().chain(mine);
+        let all: BTreeMap<String, GroupDescription> =
+            all.map(|group| (group.name.clone(), group)).collect();
+        let mut groups: Vec<_> = all.into_values().collect();
+        self.add_offsets_and_lags(&mut groups).await;
+        GroupList { groups, silent }
+    }
+
+    /// Returns the other nodes that coordinate groups, and an entry for the groups without a coordinator, if any.
+    pub(super) fn other_coordinators(&self) -> (Vec<NodeId>, Option<SilentCoordinator>) {
+        let catalog = self.node.cluster.catalog();
+        let states = catalog.topic_by_id(GROUPS_ID);
+        let states = states
+            .map(|topic| topic.partitions.as_slice())
+            .unwrap_or_default();
+        let leaders: BTreeSet<Option<NodeId>> = states.iter().map(|state| state.leader).collect();
+        let leaderless = leaders.contains(&None).then(|| SilentCoordinator {
+            node: None,
+            reason: no_leader().into_text(),
+        });
+        let others = leaders.into_iter().flatten();
+        let others = others.filter(|node| *node != self.node.cluster.me());
+        (others.collect(), leaderless)
+    }
+
+    async fn groups_elsewhere(&self) -> (Vec<GroupDescription>, Vec<SilentCoordinator>) {
+        let (others, leaderless) = self.other_coordinators();
+        let revision = self.node.cluster.catalog().revision();
+        let asked = others
+            .into_iter()
+            .map(|node| self.groups_on(node, revision));
+        let (groups, silent): (Vec<_>, Vec<_>) = join_all(asked).await.into_iter().unzip();
+        let silent = silent.into_iter().flatten().chain(leaderless);
+        (groups.into_iter().flatten().collect(), silent.collect())
+    }
+
+    /// Fetches a node's groups page by page. On failure, returns the pages received so far and the reason.
+    pub(super) async fn groups_on(
+        &self,
+        node: NodeId,
+        revision: u64,
+    ) -> (Vec<GroupDescription>, Option<SilentCoordinator>) {
+        let mut all: Vec<GroupDescription> = Vec::new();
+        loop {
+            let after = all.last().map(|group| group.name.clone());
+            let asked = self.remote.request(
+                node,
+                revision,
+                RequestKind::Groups { after },
+                self.remote.request_timeout(node),
+            );
+            let error = match asked.await {
+                Ok(Response::Groups { groups, more }) => {
+                    let more = more && !groups.is_empty();
+                    all.extend(groups);
+                    if more {
+                        continue;
+                    }
+                    return (all, None);
+                }
+                Ok(_) => unexpected_response(node),
+                Err(error) => error,
+            };
+            let silent = SilentCoordinator {
+                node: Some(node),
+                reason: error.into_text(),
+            };
+            return (all, Some(silent));
+        }
+    }
+}

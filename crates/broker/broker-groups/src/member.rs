@@ -1,0 +1,280 @@
+//! Group membership: joins, heartbeats and leaves.
+//!
+//! A consumer's name is its instance id (Kafka's static membership), so the coordinator recognizes it after a node
+//! restart. A join runs in its own task, so a cancelled request cannot leave the consumer half joined.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::GroupError;
+use broker_api::{Assignment, GroupSubscribe};
+use groups::{
+    Alive, Answer, Departure, Error, GroupName, InstanceId, Join, Leave, MemberSubscription,
+    Request,
+};
+use model::limits::{SESSION_TIMEOUT_MAX, SESSION_TIMEOUT_MIN};
+use model::{PartitionId, TopicName};
+
+use super::Groups;
+use super::coordinator::Coordinator;
+use super::error::stopping;
+use super::slot::{ConsumerSlot, Membership};
+
+impl Coordinator {
+    /// Validates the names, and returns the consumer's slot, or a temporary one if the consumer is unknown.
+    pub(super) fn known_slot(
+        &self,
+        group: &str,
+        consumer: &str,
+    ) -> Result<Arc<ConsumerSlot>, GroupError> {
+        let group = name::<GroupName>(group)?;
+        let consumer = name::<InstanceId>(consumer)?;
+        Ok(self.slots.known(&group, &consumer, self.node.now()))
+    }
+
+    pub(super) fn slot(
+        &self,
+        group: &str,
+        consumer: &str,
+    ) -> Result<Arc<ConsumerSlot>, GroupError> {
+        let group = new_name::<GroupName>(group)?;
+        let consumer = new_name::<InstanceId>(consumer)?;
+        Ok(self.slots.slot(&group, &consumer, self.node.now()))
+    }
+
+    /// Sends a heartbeat. Returns the current membership, or `None` if the consumer must rejoin.
+    pub(super) async fn heartbeat(
+        &self,
+        slot: &ConsumerSlot,
+        membership: &Arc<Membership>,
+    ) -> Result<Option<Arc<Membership>>, GroupError> {
+        self.with_deliveries(slot, |it, now| it.touch(now, &slot.consumer));
+        let beat = Request::Heartbeat {
+            group: slot.group.clone(),
+            fence: slot.fence(membership),
+        };
+        match self.call(beat).await.ok_or_else(stopping)? {
+            Ok(Answer::Alive(alive)) => Ok(Some(updated(slot, membership, alive))),
+            Ok(_) | Err(Error::RebalanceInProgress) => Ok(None),
+            Err(Error::UnknownMember | Error::IllegalGeneration | Error::FencedInstance) => {
+                slot.forget(membership);
+                Ok(None)
+            }
+            Err(error) => Err(slot.refused(&error)),
+        }
+    }
+
+    /// Joins the group for at least `topics`, unless the consumer is already such a member. The caller must hold
+    /// [`ConsumerSlot::joining`].
+    async fn join(
+        &self,
+        slot: &ConsumerSlot,
+        topics: BTreeSet<TopicName>,
+        session_timeout: Duration,
+        replace_topics: bool,
+    ) -> Result<Arc<Membership>, GroupError> {
+        let known = slot.membership();
+        let topics = match &known {
+            Some(known) if !replace_topics => known.topics.union(&topics).cloned().collect(),
+            _ => topics,
+        };
+        // The heartbeat comes first, because it forgets a member id that has expired.
+        if let Some(known) = &known
+            && let Some(alive) = self.heartbeat(slot, known).await?
+            && known.topics == topics
+            && known.session_timeout == session_timeout
+        {
+            return Ok(alive);
+        }
+        self.join_now(slot, topics, session_timeout).await
+    }
+
+    async fn join_now(
+        &self,
+        slot: &ConsumerSlot,
+        topics: BTreeSet<TopicName>,
+        session_timeout: Duration,
+    ) -> Result<Arc<Membership>, GroupError> {
+        if slot.has_left() {
+            return Err(GroupError::NotMember {
+                consumer: slot.consumer.as_str().to_owned(),
+            });
+        }
+        let answer = self.request(Request::Join(Join {
+            group: slot.group.clone(),
+            member: slot.membership().map(|known| known.member.clone()),
+            instance: Some(slot.consumer.clone()),
+            client: Arc::from(slot.consumer.as_str()),
+            host: Arc::from(""),
+            session_timeout,
+            rebalance_timeout: session_timeout,
+            subscription: MemberSubscription::ByServer {
+                topics: topics.clone(),
+            },
+            member_id_required: false,
+        }));
+        // Wake the other members' polls, so that they rejoin now and not at their next heartbeat.
+        slot.changed.notify_waiters();
+        match answer.await.map_err(|_| stopping())? {
+            Ok(Answer::Joined(joined)) => Ok(slot.remember(Membership {
+                member: joined.member,
+                generation: joined.generation,
+                session_timeout,
+                topics,
+                partitions: joined.partitions.unwrap_or_default(),
+            })),
+            Ok(_) => Err(GroupError::Rebalanced),
+            Err(error) => {
+                self.slots.remove(slot);
+                Err(slot.refused(&error))
+            }
+        }
+    }
+
+    async fn leave(&self, slot: &ConsumerSlot) -> Result<(), GroupError> {
+        let leave = Request::Leave(Leave {
+            group: slot.group.clone(),
+            members: vec![Departure {
+                member: None,
+                instance: Some(slot.consumer.clone()),
+            }],
+        });
+        // Retire the slot first, so that a concurrent request joins as a new member.
+        slot.leave();
+        self.with_deliveries(slot, |it, _| it.leave(&slot.consumer));
+        self.slots.remove(slot);
+        let answer = self.call(leave).await.ok_or_else(stopping)?;
+        slot.changed.notify_waiters();
+        match answer {
+            Ok(Answer::Left(results)) => {
+                let refusal = results.into_iter().find_map(|(_, result)| result.err());
+                refusal.map_or(Ok(()), |error| Err(slot.refused(&error)))
+            }
+            Ok(_) => Ok(()),
+            Err(error) => Err(slot.refused(&error)),
+        }
+    }
+}
+
+impl Coordinator {
+    pub(crate) async fn unsubscribe(&self, group: &str, consumer: &str) -> Result<(), GroupError> {
+        let slot = self.known_slot(group, consumer)?;
+        self.leave(&slot).await
+    }
+
+    /// Joins the group in a task that survives cancellation of the caller. Concurrent calls for one consumer queue up
+    /// here, where they can still be cancelled, and then find the join done.
+    pub(super) async fn join_group(
+        self: &Arc<Self>,
+        slot: &Arc<ConsumerSlot>,
+        topics: BTreeSet<TopicName>,
+        session_timeout: Duration,
+        replace_topics: bool,
+    ) -> Result<Arc<Membership>, GroupError> {
+        let joining = Arc::clone(&slot.joining).lock_owned().await;
+        let (this, slot) = (Arc::clone(self), Arc::clone(slot));
+        let join = tokio::spawn(async move {
+            let _joining = joining;
+            this.join(&slot, topics, session_timeout, replace_topics)
+                .await
+        });
+        join.await.map_err(|_| stopping())?
+    }
+}
+
+impl Groups {
+    pub(crate) async fn group_subscribe(
+        &self,
+        coordinator: &Arc<Coordinator>,
+        subscribe: GroupSubscribe,
+    ) -> Result<Assignment, GroupError> {
+        check_session_timeout(subscribe.session_timeout)?;
+        let slot = coordinator.slot(&subscribe.group, &subscribe.consumer)?;
+        coordinator
+            .slots
+            .earliest_origin(&slot.group, self.topics.origin());
+        let is_missing = |topic: &&TopicName| self.topics.by_name(topic).is_none();
+        let missing: Vec<_> = subscribe
+            .topics
+            .iter()
+            .filter(is_missing)
+            .cloned()
+            .collect();
+        let topics = subscribe.topics.into_iter().collect();
+        slot.begin_subscribe(&topics).await;
+        let membership = coordinator
+            .join_group(&slot, topics, subscribe.session_timeout, true)
+            .await?;
+        missing
+            .iter()
+            .for_each(|topic| slot.mark_subscribed_early(topic));
+        Ok(self.assignment(&membership))
+    }
+
+    /// Returns a member's assignment by topic name, omitting deleted topics and predecessors.
+    pub(super) fn assignment(&self, membership: &Membership) -> Assignment {
+        Assignment {
+            generation: membership.generation,
+            partitions: self.by_topic(&membership.partitions),
+        }
+    }
+
+    pub(super) fn by_topic(
+        &self,
+        partitions: &[PartitionId],
+    ) -> Vec<(TopicName, Vec<model::PartitionIndex>)> {
+        let mut by_topic: BTreeMap<TopicName, Vec<_>> = BTreeMap::new();
+        for partition in partitions {
+            let topic = self.topics.by_id(partition.topic);
+            if let Some(topic) = topic.filter(|topic| !topic.is_superseded()) {
+                by_topic
+                    .entry(topic.name.clone())
+                    .or_default()
+                    .push(partition.index);
+            }
+        }
+        by_topic.into_iter().collect()
+    }
+}
+
+pub(crate) fn check_name(group: &str) -> Result<(), GroupError> {
+    name::<GroupName>(group).map(drop)
+}
+
+/// Parses a group or consumer name. Rejects control characters, which would reach terminals and logs.
+pub(super) fn name<N: std::str::FromStr>(text: &str) -> Result<N, GroupError> {
+    if text.chars().any(char::is_control) {
+        return Err(GroupError::InvalidName);
+    }
+    text.parse().map_err(|_| GroupError::InvalidName)
+}
+
+/// Parses a name that will be stored and listed, and so must not contain a secret.
+pub(super) fn new_name<N: std::str::FromStr>(text: &str) -> Result<N, GroupError> {
+    let name = name(text)?;
+    match redact::group_name_contains_credential(text) {
+        true => Err(GroupError::InvalidName),
+        false => Ok(name),
+    }
+}
+
+pub(super) fn check_session_timeout(timeout: Duration) -> Result<(), GroupError> {
+    if (SESSION_TIMEOUT_MIN..=SESSION_TIMEOUT_MAX).contains(&timeout) {
+        Ok(())
+    } else {
+        Err(GroupError::SessionTimeout)
+    }
+}
+
+fn updated(slot: &ConsumerSlot, membership: &Arc<Membership>, alive: Alive) -> Arc<Membership> {
+    let partitions = alive.partitions.unwrap_or_default();
+    if alive.generation == membership.generation && partitions == membership.partitions {
+        return Arc::clone(membership);
+    }
+    slot.remember(Membership {
+        generation: alive.generation,
+        partitions,
+        ..Membership::clone(membership)
+    })
+}

@@ -1,0 +1,190 @@
+//! Commits by consumers: regular commits in partitions that they own, and late commits in those they used to own.
+//!
+//! A cursor says that its consumer has processed all records from an earlier commit up to the cursor. That stays true
+//! after a rebalance or a timeout, so a late commit is safe if it moves forward and the group has not been reset.
+
+use broker_api::error::GroupError;
+use groups::Request;
+use model::{Offset, PartitionId};
+use wire::cursor::Cursor;
+
+use super::Groups;
+use super::commit::{Positions, positions_of};
+use super::coordinator::Coordinator;
+use super::slot::{ConsumerSlot, Membership};
+
+impl Groups {
+    /// Commits the `done` cursor of a poll. Never moves a committed offset back.
+    pub(super) async fn commit_done(
+        &self,
+        coordinator: &Coordinator,
+        slot: &ConsumerSlot,
+        done: &Cursor,
+    ) -> Result<(), GroupError> {
+        let positions = positions_of(&*self.topic_of(done).await?, done);
+        self.commit_done_at(coordinator, slot, positions).await
+    }
+
+    pub(super) async fn commit_done_at(
+        &self,
+        coordinator: &Coordinator,
+        slot: &ConsumerSlot,
+        positions: Positions,
+    ) -> Result<(), GroupError> {
+        let owned = self
+            .commit_owned(coordinator, slot, &positions, false)
+            .await;
+        if !is_incomplete(&owned) {
+            return self.finish_commit(coordinator, slot, &positions, owned.map(drop));
+        }
+        let result = match self.commit_late(coordinator, slot, &positions).await? {
+            Some(_) => Ok(()),
+            None => owned.map(drop),
+        };
+        self.finish_commit(coordinator, slot, &positions, result)
+    }
+
+    /// Handles a commit request, which may rewind owned partitions. Rejects a late commit that another member has
+    /// overtaken.
+    pub(super) async fn commit_explicitly(
+        &self,
+        coordinator: &Coordinator,
+        slot: &ConsumerSlot,
+        cursor: &Cursor,
+    ) -> Result<(), GroupError> {
+        let positions = positions_of(&*self.topic_of(cursor).await?, cursor);
+        self.commit_explicitly_at(coordinator, slot, positions, cursor)
+            .await
+    }
+
+    /// Commits `positions`. That ends the consumer's batch if the batch was recorded with `cursor`.
+    pub(super) async fn commit_explicitly_at(
+        &self,
+        coordinator: &Coordinator,
+        slot: &ConsumerSlot,
+        positions: Positions,
+        cursor: &Cursor,
+    ) -> Result<(), GroupError> {
+        let name = &slot.consumer;
+        let (is_overtaken, is_displaced) = coordinator.with_deliveries(slot, |deliveries, now| {
+            deliveries.begin_commit(now, name, cursor);
+            (deliveries.is_overtaken(name), deliveries.is_displaced(name))
+        });
+        let owned = self
+            .commit_owned(coordinator, slot, &positions, !is_overtaken)
+            .await;
+        if !is_incomplete(&owned) {
+            return self.finish_commit(coordinator, slot, &positions, owned.map(drop));
+        }
+        let result = match self.commit_late(coordinator, slot, &positions).await? {
+            Some(has_advanced) if has_advanced || !is_displaced => Ok(()),
+            _ => owned.and(Err(GroupError::Rebalanced)),
+        };
+        self.finish_commit(coordinator, slot, &positions, result)
+    }
+
+    /// Commits the positions in the member's own partitions. Returns whether that covered all positions.
+    async fn commit_owned(
+        &self,
+        coordinator: &Coordinator,
+        slot: &ConsumerSlot,
+        positions: &Positions,
+        may_rewind: bool,
+    ) -> Result<bool, GroupError> {
+        let _turn = slot.committing.lock().await;
+        let ledger = coordinator.ledgers.of(&slot.group);
+        let _shared = ledger.commits.read().await;
+        let commit = async |membership: &Membership, may_rewind: bool| {
+            let is_owned =
+                |(id, _): &(PartitionId, Offset)| membership.partitions.binary_search(id).is_ok();
+            let mut owned = positions.clone();
+            owned.retain(is_owned);
+            let is_all = owned.len() == positions.len();
+            if !may_rewind {
+                owned = advancing(coordinator, slot, owned);
+            }
+            let committed = self.commit_positions(coordinator, slot, membership, owned);
+            committed.await.map(|()| is_all)
+        };
+        let membership = coordinator.known_membership(slot)?;
+        match commit(&membership, may_rewind).await {
+            Err(GroupError::Rebalanced) => match coordinator.since_rebalanced(slot, &membership) {
+                Some(current) => {
+                    // The request counts as a heartbeat even if nothing is left to commit.
+                    let (group, fence) = (slot.group.clone(), slot.fence(&current));
+                    coordinator.call_now(Request::Heartbeat { group, fence });
+                    // Retry without rewinding: another member may have committed further during the rebalance.
+                    commit(&current, false).await
+                }
+                None => Err(GroupError::Rebalanced),
+            },
+            result => result,
+        }
+    }
+
+    /// Commits the positions that advance the group, whichever member owns them. Returns whether there were any, or
+    /// `None` if the consumer may not commit late.
+    async fn commit_late(
+        &self,
+        coordinator: &Coordinator,
+        slot: &ConsumerSlot,
+        positions: &Positions,
+    ) -> Result<Option<bool>, GroupError> {
+        let ledger = coordinator.ledgers.of(&slot.group);
+        let _exclusive = ledger.commits.write().await;
+        if !coordinator.with_deliveries(slot, |it, _| it.is_known(&slot.consumer)) {
+            return Ok(None);
+        }
+        let positions = advancing(coordinator, slot, positions.clone());
+        if positions.is_empty() {
+            return Ok(Some(false));
+        }
+        coordinator.with_deliveries(slot, |it, _| it.overtake(&slot.consumer, &positions));
+        let gossiped = self.in_gossip_topics(&positions);
+        let committed = coordinator.commit_late(&slot.group, positions).await;
+        committed.map_err(|error| slot.refused(&error))?;
+        self.progress.advance(&slot.group, &gossiped);
+        self.node.counts.commits.add(1);
+        Ok(Some(true))
+    }
+
+    /// Releases the records that a commit covers. In a gossip topic even a refused commit counts, because the consumer
+    /// may have been a member on the other side of a network partition.
+    fn finish_commit(
+        &self,
+        coordinator: &Coordinator,
+        slot: &ConsumerSlot,
+        positions: &Positions,
+        result: Result<(), GroupError>,
+    ) -> Result<(), GroupError> {
+        if let Err(error) = result {
+            let gossiped = self.in_gossip_topics(positions);
+            if gossiped.is_empty() || !is_fenced(&error) {
+                return Err(error);
+            }
+            self.progress.advance(&slot.group, &gossiped);
+        }
+        coordinator.with_deliveries(slot, |it, now| it.committed(now, &slot.consumer, positions));
+        Ok(())
+    }
+}
+
+/// Returns whether a commit of owned partitions has left positions for a late commit.
+fn is_incomplete(owned: &Result<bool, GroupError>) -> bool {
+    owned.as_ref().map_or_else(is_fenced, |is_all| !is_all)
+}
+
+const fn is_fenced(error: &GroupError) -> bool {
+    matches!(error, GroupError::NotMember { .. } | GroupError::Rebalanced)
+}
+
+fn advancing(
+    coordinator: &Coordinator,
+    slot: &ConsumerSlot,
+    mut positions: Positions,
+) -> Positions {
+    let asked = positions.iter().map(|(partition, _)| *partition).collect();
+    let known = coordinator.commits(&slot.group, Some(asked));
+    positions.retain(|(partition, offset)| known.get(partition).is_none_or(|known| offset > known));
+    positions
+}

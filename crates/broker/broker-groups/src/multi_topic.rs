@@ -1,0 +1,235 @@
+//! Polls and commits of group members that follow several topics, on the node that the client connects to.
+//!
+//! This node knows the client's rights, so it matches the patterns, and the coordinator gets a list of names. When other
+//! topics match, the waiting poll is cancelled and sent again. That loses nothing, because the coordinator never commits
+//! the records that it returns: for `auto_commit`, this node commits them before it responds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use broker_api::error::{Denied, FetchError, GroupError, Limit, PermissionError};
+use broker_api::{
+    MemberOptions, MultiCommit, MultiCursor, MultiGroupPoll, MultiPolled, TopicSet, deadline,
+};
+use broker_partitions::topic::Topic;
+use broker_remote::GroupRequest;
+use broker_remote::message::multi_topic::{TopicsCommit, TopicsPoll, TopicsPolled, TopicsRead};
+use broker_topics::matching::{Matches, MayRead, check_followed};
+use model::limits::GROUP_TOPICS_PER_MEMBER_MAX;
+use model::{Offset, PartitionId, StartAt, TopicName};
+use tokio::time::Instant;
+use wire::cursor::Cursor;
+
+use super::Groups;
+use super::commit::{Positions, positions_of};
+use super::coordinator::Coordinator;
+use super::error::stopping;
+use super::member::new_name;
+
+impl Groups {
+    pub async fn poll_topics_for_client(
+        &self,
+        client: Option<SocketAddr>,
+        poll: MultiGroupPoll,
+        may_read: MayRead<'_>,
+    ) -> Result<MultiPolled, GroupError> {
+        let (begun, until) = (self.node.time(), deadline(poll.wait));
+        let mut request = Box::pin(self.first_request(&poll, may_read)).await?;
+        let (mut read, mut matched) = loop {
+            let mut matches = self.topics.matches(&poll.topics, may_read);
+            request.names = names_to_join(&poll.topics, &matches)?;
+            request.revision = matches.revision;
+            request.wait = until.saturating_duration_since(Instant::now());
+            let call = self.call_group(GroupRequest::PollTopics(Box::new(request.clone())));
+            let answer = tokio::select! {
+                biased;
+                answer = Box::pin(call) => answer?.topics_polled()?,
+                () = matches.changed() => match self.node.is_closed() {
+                    true => return Err(stopping()),
+                    false => continue,
+                },
+            };
+            match answer {
+                TopicsPolled::Read(read) => break (read, matches.topics),
+                TopicsPolled::Outdated(revision) => {
+                    // Joining with outdated topics costs only another rebalance.
+                    let _ = self.topics.catch_up_with(revision).await;
+                    request.is_repeated = true;
+                    request.done.clear();
+                }
+            }
+        };
+        // A right may have been revoked while the coordinator was reading.
+        read.topics.retain(|topic| may_read(&topic.name));
+        read.cursors.retain(|(name, _)| may_read(name));
+        read.unavailable.retain(|(name, _)| may_read(name));
+        matched.retain(|topic| may_read(&topic.name));
+        if poll.auto_commit && !read.topics.is_empty() {
+            let commit = TopicsCommit {
+                group: poll.group.clone(),
+                consumer: Some(poll.consumer.clone()),
+                cursors: read.cursors.iter().map(|(_, it)| it.clone()).collect(),
+            };
+            let call = self.call_group(GroupRequest::CommitTopics(commit));
+            Box::pin(call).await?.done()?;
+        }
+        self.note_topics_poll(client, &poll, begun, !read.topics.is_empty());
+        Ok(response(read, &matched, poll.after))
+    }
+
+    /// Commits the positions in the topics that the client may read. Fails afterwards if the cursor has others.
+    pub async fn commit_topics_for_client(
+        &self,
+        commit: MultiCommit,
+        may_read: MayRead<'_>,
+    ) -> Result<(), GroupError> {
+        let (cursors, has_denied) = self.split(&commit.cursor, may_read).await?;
+        if !has_denied || !cursors.is_empty() {
+            let request = GroupRequest::CommitTopics(TopicsCommit {
+                group: commit.group.clone(),
+                consumer: commit.consumer.clone(),
+                cursors,
+            });
+            self.call_group(request).await?.done()?;
+            self.note_commit(&commit.group, commit.consumer.as_deref());
+        }
+        match has_denied {
+            true => Err(Denied::Right(PermissionError::CursorTopic).into()),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns the names with which a member that follows `set` joins its group now.
+    pub fn names_in(
+        &self,
+        set: &TopicSet,
+        may_read: MayRead<'_>,
+    ) -> Result<Vec<TopicName>, GroupError> {
+        names_to_join(set, &self.topics.matches(set, may_read))
+    }
+
+    /// Handles a commit on this node, which is the group's coordinator.
+    pub(super) async fn commit_topics(
+        &self,
+        coordinator: &Coordinator,
+        commit: TopicsCommit,
+    ) -> Result<(), GroupError> {
+        let mut positions = self.positions_in(&commit.cursors).await?;
+        let Some(consumer) = &commit.consumer else {
+            let group = new_name(&commit.group)?;
+            self.set_positions(coordinator, &group, positions).await?;
+            self.node.counts.commits.add(1);
+            return Ok(());
+        };
+        let slot = coordinator.known_slot(&commit.group, consumer)?;
+        // Idle topics cost no write.
+        let partitions = positions.iter().map(|(id, _)| *id).collect();
+        let known = coordinator.commits(&slot.group, Some(partitions));
+        positions.retain(|(id, at): &(PartitionId, Offset)| known.get(id) != Some(at));
+        self.commit_explicitly_at(coordinator, &slot, positions, &Cursor::awaiting())
+            .await
+    }
+
+    /// Returns the positions of the cursors, except those in deleted topics.
+    pub(super) async fn positions_in(&self, cursors: &[Cursor]) -> Result<Positions, FetchError> {
+        let mut positions = Vec::new();
+        for cursor in cursors {
+            match self.topic_of(cursor).await {
+                Ok(topic) => positions.extend(positions_of(&topic, cursor)),
+                Err(_) if self.topics.has_no_topic(cursor) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(positions)
+    }
+
+    async fn first_request(
+        &self,
+        poll: &MultiGroupPoll,
+        may_read: MayRead<'_>,
+    ) -> Result<TopicsPoll, FetchError> {
+        let (mut done, mut after) = (Vec::new(), Vec::new());
+        if let Some(cursor) = &poll.done {
+            (done, _) = self.split(cursor, may_read).await?;
+        }
+        if let Some(cursor) = &poll.after {
+            (after, _) = self.split(cursor, may_read).await?;
+        }
+        let origin = poll.done.as_ref().or(poll.after.as_ref());
+        if origin.is_none() {
+            self.topics.check_named(&poll.topics).await?;
+        }
+        Ok(TopicsPoll {
+            group: poll.group.clone(),
+            consumer: poll.consumer.clone(),
+            set: poll.topics.clone(),
+            names: Vec::new(),
+            revision: 0,
+            is_repeated: false,
+            origin: origin.map(|cursor| cursor.origin),
+            done,
+            after,
+            start: poll.start.clone(),
+            options: MemberOptions {
+                after: None,
+                prefer: poll.prefer,
+                never_commits: poll.never_commits,
+                max_uncommitted: poll.max_uncommitted,
+            },
+            max_records: poll.max_records,
+            wait: poll.wait,
+            session_timeout: poll.session_timeout,
+        })
+    }
+
+    /// Returns a cursor for each topic that exists and that the client may read, and whether it may not read another.
+    async fn split(
+        &self,
+        cursor: &MultiCursor,
+        may_read: MayRead<'_>,
+    ) -> Result<(Vec<Cursor>, bool), FetchError> {
+        self.topics.catch_up_with(cursor.revision).await?;
+        let topics = cursor.topics.keys();
+        let topics = topics.filter_map(|key| self.topics.by_prefix(*key));
+        let (readable, denied): (Vec<_>, Vec<_>) = topics.partition(|it| may_read(&it.name));
+        let cursors = readable.iter().filter_map(|it| cursor.of_topic(it.id));
+        Ok((cursors.collect(), !denied.is_empty()))
+    }
+}
+
+fn response(read: TopicsRead, matched: &[Arc<Topic>], after: Option<MultiCursor>) -> MultiPolled {
+    let mut cursor = MultiCursor::new(read.origin, StartAt::Earliest);
+    cursor.revision = read.revision;
+    read.cursors.iter().for_each(|(_, it)| cursor.insert(it));
+    // The member has no partitions in a topic without a cursor. The group reads that topic's current id.
+    let mut ids: BTreeMap<_, _> = matched.iter().map(|it| (it.name.clone(), it.id)).collect();
+    for (name, _) in &read.unavailable {
+        ids.remove(name);
+    }
+    ids.extend(
+        read.cursors
+            .into_iter()
+            .map(|(name, it)| (name, it.topic())),
+    );
+    MultiPolled {
+        ids,
+        topics: read.topics,
+        unavailable: read.unavailable,
+        // While the group is rebalancing, a member that reads ahead keeps its cursor.
+        cursor: after
+            .filter(|_| read.assignment.generation == 0)
+            .unwrap_or(cursor),
+        assignment: Some(read.assignment),
+    }
+}
+
+fn names_to_join(set: &TopicSet, matches: &Matches<'_>) -> Result<Vec<TopicName>, GroupError> {
+    let matched = matches.topics.iter().map(|topic| &topic.name);
+    let names: BTreeSet<_> = matched.chain(set.names()).collect();
+    if names.len() > GROUP_TOPICS_PER_MEMBER_MAX {
+        return Err(GroupError::Limit(Limit::MemberTopics));
+    }
+    check_followed(matches.topics.iter())?;
+    Ok(names.into_iter().cloned().collect())
+}

@@ -1,0 +1,283 @@
+//! Polls a topic as a member of a group.
+//!
+//! Each poll is a heartbeat, and a waiting poll sends another every few seconds. A rebalance or a partition handover
+//! ends the wait: the member rejoins, and the poll returns at once with the new assignment.
+
+mod multi_topic;
+mod positions;
+mod wait;
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{FetchError, GroupError};
+use broker_api::{
+    Assignment, GroupPoll, GroupPolled, MemberOptions, Order, Polled, ReadMode, Share, Start,
+    deadline,
+};
+use broker_partitions::node::budget::ResponseMemory;
+use broker_partitions::topic::Topic;
+use broker_read::{Decoder, Purpose, Read, Scan};
+use groups::{Claim, Grant};
+use model::{PartitionId, TopicId, TopicName};
+use tokio::time::{Instant, timeout_at};
+use wire::cursor::Cursor;
+
+pub(super) use self::wait::heartbeat_interval;
+use super::Groups;
+use super::commit::positions_of;
+use super::coordinator::Coordinator;
+use super::member::check_session_timeout;
+use super::slot::{ConsumerSlot, Membership};
+
+const PREDECESSOR_WAIT_MAX: Duration = Duration::from_millis(500);
+const RECORD_OVERHEAD_BYTES: usize = 64;
+const JOIN_WAIT_MIN: Duration = Duration::from_millis(500);
+
+struct PollAttempt<'a> {
+    coordinator: &'a Coordinator,
+    slot: &'a ConsumerSlot,
+    membership: &'a Arc<Membership>,
+    topic: &'a Arc<Topic>,
+    poll: &'a GroupPoll,
+    options: &'a MemberOptions,
+    claim: Claim<'a>,
+    grant: Grant,
+    /// The end of the wait for records; `None` to respond without waiting.
+    deadline: Option<Instant>,
+}
+
+impl Coordinator {
+    /// Joins the group if necessary. Returns `None` if the rebalance outlasts the deadline; the join then continues in
+    /// the background for the next poll.
+    pub(super) async fn join_before(
+        self: &Arc<Self>,
+        slot: &Arc<ConsumerSlot>,
+        poll: &GroupPoll,
+        topic: TopicName,
+        deadline: Instant,
+    ) -> Result<Option<Arc<Membership>>, GroupError> {
+        let topics = BTreeSet::from([topic]);
+        let join = self.join_group(slot, topics, poll.session_timeout, false);
+        // Even a poll without a wait must allow time to persist a new member.
+        let until = deadline.max(Instant::now() + JOIN_WAIT_MIN);
+        timeout_at(until, Box::pin(join)).await.ok().transpose()
+    }
+}
+
+impl Groups {
+    pub(crate) async fn group_poll(
+        &self,
+        coordinator: &Arc<Coordinator>,
+        poll: &mut GroupPoll,
+        options: &MemberOptions,
+        memory: &mut ResponseMemory,
+    ) -> Result<GroupPolled, GroupError> {
+        let requested_session = poll.session_timeout;
+        check_session_timeout(requested_session)?;
+        let deadline = deadline(poll.wait);
+        let begun = self.begin_poll(coordinator, poll, deadline);
+        if let Some(nothing) = Box::pin(begun).await? {
+            return Ok(nothing);
+        }
+        // Create the slot only now, so that an invalid poll leaves no state behind.
+        let slot = coordinator.slot(&poll.group, &poll.consumer)?;
+        if slot.subscribed_early(&poll.topic) {
+            poll.start = Start::Earliest;
+        }
+        let mut options = Cow::Borrowed(options);
+        loop {
+            let (topic, start) = self
+                .topic_of_member(coordinator, &slot.group, poll, &options)
+                .await?;
+            poll.start = start;
+            let answer = self.poll_topic(
+                coordinator,
+                &slot,
+                &topic,
+                (poll, &options),
+                requested_session,
+                deadline,
+                memory,
+            );
+            match answer.await? {
+                ControlFlow::Continue(next) => options.to_mut().after = Some(Cursor::new(next, [])),
+                ControlFlow::Break(answer) => return Ok(answer),
+            }
+        }
+    }
+
+    /// Joins the group, and reads the member's partitions of one topic. A member that never commits moves to the
+    /// topic's successor on its own, because the group's commits will never reach the end.
+    #[expect(clippy::too_many_arguments, reason = "the state of one poll")]
+    async fn poll_topic(
+        &self,
+        coordinator: &Arc<Coordinator>,
+        slot: &Arc<ConsumerSlot>,
+        topic: &Arc<Topic>,
+        (poll, options): (&GroupPoll, &MemberOptions),
+        requested_session: Duration,
+        mut deadline: Instant,
+        memory: &mut ResponseMemory,
+    ) -> Result<ControlFlow<GroupPolled, TopicId>, GroupError> {
+        let after = options.after.as_ref().filter(|it| it.topic() == topic.id);
+        coordinator.with_deliveries(slot, |it, _| it.give_up(&slot.consumer, topic.id, after));
+        if topic.is_superseded() {
+            // Wait only briefly: the group moves to the successor as soon as the other members finish.
+            deadline = deadline.min(Instant::now() + PREDECESSOR_WAIT_MAX);
+        }
+        let name = topic.agreed().name.clone();
+        let mut wait_until = Some(deadline);
+        let epoch = slot.subscription_epoch();
+        while slot.subscription_epoch() == epoch {
+            let joined = coordinator.join_before(slot, poll, name.clone(), deadline);
+            let Some(membership) = joined.await? else {
+                break;
+            };
+            let assigned = membership
+                .partitions
+                .iter()
+                .filter(|id| id.topic == topic.id);
+            let assigned: Vec<PartitionId> = assigned.copied().collect();
+            let claim = Claim {
+                consumer: &slot.consumer,
+                topic: topic.id,
+                assigned: &assigned,
+                after,
+                max_records: poll.max_records,
+                max_uncommitted: options.max_uncommitted,
+                requested_session,
+                session: poll.session_timeout,
+            };
+            let attempt = PollAttempt {
+                coordinator,
+                slot,
+                membership: &membership,
+                topic,
+                poll,
+                options,
+                grant: coordinator.claim(slot, &claim),
+                claim,
+                deadline: wait_until.take(),
+            };
+            if let Some(polled) = self.read_as_member(&attempt, memory).await? {
+                if options.never_commits
+                    && let Some(next) = self.successor_after(topic, &assigned, &polled)
+                {
+                    return Ok(ControlFlow::Continue(next));
+                }
+                let assignment = self.assignment(&membership);
+                return Ok(ControlFlow::Break(GroupPolled { polled, assignment }));
+            }
+        }
+        Ok(ControlFlow::Break(empty_response(topic, options)))
+    }
+
+    /// Sets the session timeout, waits for the topic to exist, and commits the `done` cursor. Returns an empty response
+    /// if the topic is not created in time.
+    async fn begin_poll(
+        &self,
+        coordinator: &Arc<Coordinator>,
+        poll: &mut GroupPoll,
+        deadline: Instant,
+    ) -> Result<Option<GroupPolled>, GroupError> {
+        let slot = coordinator.known_slot(&poll.group, &poll.consumer)?;
+        poll.session_timeout = coordinator.with_deliveries(&slot, |deliveries, now| {
+            deliveries.begin_poll(now, &slot.consumer, poll.session_timeout)
+        });
+        if let Some(done) = &poll.done {
+            let known = self.topics.refresh_if_unknown(done.topic()).await;
+            known.map_err(FetchError::from)?;
+        }
+        if self.topics.by_name(&poll.topic).is_none()
+            && let Some(nothing) = self.wait_for_topic(coordinator, poll, deadline).await?
+        {
+            return Ok(Some(nothing));
+        }
+        self.read
+            .topic_to_read_from(&poll.topic, &poll.start, ReadMode::Subscribing)
+            .await?;
+        if let Some(done) = &poll.done {
+            self.commit_done(coordinator, &slot, done).await?;
+        }
+        Ok(None)
+    }
+
+    /// Reads the partitions that the member may read now. Returns `None` if those or its assignment changed meanwhile.
+    async fn read_as_member(
+        &self,
+        attempt: &PollAttempt<'_>,
+        memory: &mut ResponseMemory,
+    ) -> Result<Option<Polled>, GroupError> {
+        let PollAttempt {
+            coordinator,
+            slot,
+            topic,
+            poll,
+            grant,
+            ..
+        } = attempt;
+        // Fetch the commits after claiming the partitions, so that they include the previous owner's last one.
+        let positions = Box::pin(self.member_positions(attempt)).await?;
+        let (positions, paused) = match grant.max_records {
+            0 => (Vec::new(), positions),
+            _ => (positions, Vec::new()),
+        };
+        let output = Decoder::new(grant.max_records, Order::Partition);
+        let scan = Scan::new(
+            Arc::clone(topic),
+            positions,
+            Purpose::Group,
+            Share::default(),
+            output,
+        );
+        let read = Read::new(scan, attempt.deadline.unwrap_or_else(Instant::now));
+        let Some(mut read) = self.wait_as_member(attempt, read, memory).await? else {
+            return Ok(None);
+        };
+        read.stop();
+        read.scan.positions.extend(paused);
+        Box::pin(self.drop_committed_records(coordinator, &slot.group, &mut read.scan)).await;
+        let (records, bytes) = read.scan.output.size();
+        let is_forwarded = read.is_forwarded;
+        let mut polled = read.into_polled(None);
+
+        let will_commit = !poll.auto_commit && !attempt.options.never_commits;
+        if !coordinator.deliver(slot, (&attempt.claim, grant), &mut polled, will_commit) {
+            return Ok(None);
+        }
+        memory.shrink_to(bytes + RECORD_OVERHEAD_BYTES * records);
+        if poll.auto_commit {
+            // If the commit fails, the records are not returned; the partitions' new owner reads them instead.
+            let positions = positions_of(topic, &polled.cursor);
+            Box::pin(self.commit_positions(coordinator, slot, attempt.membership, positions))
+                .await?;
+        }
+        if !is_forwarded {
+            self.read.count_delivery((records, bytes));
+        }
+        Ok(Some(polled))
+    }
+}
+
+impl PollAttempt<'_> {
+    /// Returns whether records are withheld until a previous owner, or the member itself, commits.
+    fn is_withheld(&self) -> bool {
+        self.grant.partitions.len() < self.claim.assigned.len() || self.grant.max_records == 0
+    }
+}
+
+/// Returns the empty response for a group that is still rebalancing. A member that reads ahead keeps its cursor.
+fn empty_response(topic: &Topic, options: &MemberOptions) -> GroupPolled {
+    let cursor = options.after.clone();
+    GroupPolled {
+        polled: Polled {
+            cursor: cursor.unwrap_or_else(|| Cursor::new(topic.id, [])),
+            ..Polled::before_topic()
+        },
+        assignment: Assignment::default(),
+    }
+}

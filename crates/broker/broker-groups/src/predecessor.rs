@@ -1,0 +1,125 @@
+//! Moves groups from a predecessor topic to its successor after a mode change. All members must read and commit the
+//! predecessor to its end before any member continues in the successor.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_api::error::FetchError;
+use broker_api::{GroupPoll, MemberOptions, Polled, ReadMode, Start};
+use broker_partitions::topic::Topic;
+use groups::GroupName;
+use model::{Offset, PartitionId, PartitionIndex, TopicId};
+
+use super::Groups;
+use super::coordinator::Coordinator;
+
+impl Groups {
+    /// Returns the topic that a member reads under this name, and where it starts in partitions without a commit.
+    /// A member that never commits follows its own cursor from topic to topic.
+    pub(super) async fn topic_of_member(
+        &self,
+        coordinator: &Coordinator,
+        group: &GroupName,
+        poll: &GroupPoll,
+        options: &MemberOptions,
+    ) -> Result<(Arc<Topic>, Start), FetchError> {
+        let (topic, start) = self.topic_of_group(coordinator, group, poll).await?;
+        let after = options.after.as_ref().filter(|_| options.never_commits);
+        let Some(after) = after.filter(|after| after.topic() != topic.id) else {
+            return Ok((topic, start));
+        };
+        self.topics.refresh_if_unknown(after.topic()).await?;
+        let own = self.topics.by_id(after.topic());
+        Ok(match own.filter(|own| own.name == poll.topic) {
+            Some(own) => (own, Start::Earliest),
+            None => (topic, start),
+        })
+    }
+
+    /// Returns the successor of a topic if a response is empty and at the end of all `assigned` partitions.
+    pub(super) fn successor_after(
+        &self,
+        topic: &Topic,
+        assigned: &[PartitionId],
+        polled: &Polled,
+    ) -> Option<TopicId> {
+        if !polled.records.is_empty() || !polled.gaps.is_empty() {
+            return None;
+        }
+        let position = |id: &PartitionId| {
+            (
+                id.index,
+                polled.cursor.position(id.index).unwrap_or_default(),
+            )
+        };
+        let positions = Vec::from_iter(assigned.iter().map(position));
+        let next = self
+            .topics
+            .by_id(self.topics.next_after(topic, &positions)?)?;
+        (next.name == topic.name).then_some(next.id)
+    }
+
+    /// Returns the oldest topic of this name that the group has not finished, and the start for uncommitted partitions.
+    async fn topic_of_group(
+        &self,
+        coordinator: &Coordinator,
+        group: &GroupName,
+        poll: &GroupPoll,
+    ) -> Result<(Arc<Topic>, Start), FetchError> {
+        let current = self
+            .read
+            .topic_to_read(&poll.topic, ReadMode::Subscribing)
+            .await?;
+        let mut all = self.topics.predecessors_of(&current);
+        if all.is_empty() {
+            return Ok((current, poll.start.clone()));
+        }
+        all.reverse();
+        let commits = |topic: &Arc<Topic>| {
+            let ids = topic.indexes().map(|index| topic.partition_id(index));
+            coordinator.commits(group, Some(ids.collect()))
+        };
+        let committed: Vec<_> = all.iter().map(commits).collect();
+        let has_begun = |commits: &BTreeMap<_, _>| !commits.is_empty();
+        let first = match committed.iter().position(has_begun) {
+            Some(first) => first,
+            None if has_begun(&commits(&current)) => all.len(),
+            None => {
+                let first = self.topics.predecessor_at(&current, &poll.start);
+                let place = |first: Arc<Topic>| all.iter().position(|topic| topic.id == first.id);
+                first.and_then(place).unwrap_or(all.len())
+            }
+        };
+        for (at, (topic, commits)) in all.iter().zip(&committed).enumerate().skip(first) {
+            if !self.is_finished(topic, commits) {
+                let start = if at == first {
+                    poll.start.clone()
+                } else {
+                    Start::Earliest
+                };
+                return Ok((Arc::clone(topic), start));
+            }
+        }
+        let start = if first < all.len() {
+            Start::Earliest
+        } else {
+            poll.start.clone()
+        };
+        Ok((current, start))
+    }
+
+    /// Returns whether `commits` have reached the final offset of every partition of a predecessor.
+    fn is_finished(&self, topic: &Topic, commits: &BTreeMap<PartitionId, Offset>) -> bool {
+        let partitions = self
+            .topics
+            .succession(topic)
+            .map_or(0, |after| after.partitions);
+        let positions = (0..partitions).map(PartitionIndex).map(|index| {
+            let at = commits.get(&topic.partition_id(index));
+            (index, at.copied().unwrap_or_default())
+        });
+        self.topics
+            .next_after(topic, &positions.collect::<Vec<_>>())
+            .is_some()
+    }
+}

@@ -1,0 +1,317 @@
+//! Replicates groups' committed offsets in gossip topics to every node.
+//!
+//! A coordinator writes such commits to its origin log of `__progress`, an internal gossip topic that every node
+//! stores. So a node that is partitioned from the coordinator can resume the group at its last known offsets. When the
+//! partition heals, the higher commit wins: one side or the other has processed all records before it.
+
+mod catch_up;
+mod queues;
+mod record;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::TopicSettings;
+use broker_partitions::revision::RevisionWatcher;
+use broker_partitions::topic::GossipTopic;
+use broker_partitions::topic::replay::replay;
+use broker_remote::version::VERSION_OF_COMPACTION;
+use broker_topics::internal::PROGRESS_ID;
+use catalog::Command;
+use groups::GroupName;
+use model::{NodeId, Offset, PartitionId, PartitionIndex, Record};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+use wire::Batch;
+
+pub use self::record::reread_progress;
+use super::Groups;
+use super::commit::Positions;
+use super::queues::SharedQueue;
+
+const PROGRESS_TOPIC: &str = "__progress";
+const SETTINGS: TopicSettings = TopicSettings {
+    retention: None,
+    retention_bytes: None,
+    segment_bytes: Some(1 << 20),
+    max_message_bytes: Some(model::limits::BATCH_BYTES_MAX),
+};
+/// The delay during which commits are collected into one write.
+const LINGER: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// A group's offset in one origin log. In a conflict, the greater value wins.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct GroupOffset {
+    /// The number of rewinds and deletions. Compared first, so that a rewind beats a higher, older offset.
+    resets: u32,
+    offset: Option<Offset>,
+}
+
+type GroupOffsets = BTreeMap<PartitionId, GroupOffset>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    groups: Mutex<BTreeMap<GroupName, GroupOffsets>>,
+    queues: Mutex<BTreeMap<GroupName, SharedQueue>>,
+    /// Groups with local changes that are not written to `__progress` yet.
+    unwritten: Mutex<BTreeSet<GroupName>>,
+    /// The next offset to read in each log of `__progress`.
+    read: Mutex<BTreeMap<PartitionIndex, Offset>>,
+    /// Nodes whose progress has been pulled since they last became reachable.
+    pulled_from: Mutex<BTreeSet<NodeId>>,
+    changed: Arc<Notify>,
+}
+
+impl Progress {
+    pub(super) fn new(changed: Arc<Notify>) -> Self {
+        Self {
+            changed,
+            ..Self::default()
+        }
+    }
+
+    /// Raises a coordinator's `commits` to the gossiped offsets where those are higher.
+    pub(super) fn merge(
+        &self,
+        group: &GroupName,
+        partitions: Option<&[PartitionId]>,
+        commits: &mut BTreeMap<PartitionId, Offset>,
+    ) {
+        let groups = self.groups.lock();
+        let Some(logs) = groups.get(group) else {
+            return;
+        };
+        let mut add = |replica: &PartitionId, progress: &GroupOffset| {
+            if let Some(offset) = progress.offset {
+                let known = commits.entry(*replica).or_insert(offset);
+                *known = offset.max(*known);
+            }
+        };
+        match partitions {
+            None => logs
+                .iter()
+                .for_each(|(replica, progress)| add(replica, progress)),
+            Some(partitions) => partitions
+                .iter()
+                .filter_map(|replica| logs.get_key_value(replica))
+                .for_each(|(replica, progress)| add(replica, progress)),
+        }
+    }
+
+    pub(super) fn advance(&self, group: &GroupName, positions: &Positions) {
+        self.change(group, positions, |progress, offset| GroupOffset {
+            offset: progress.offset.max(Some(offset)),
+            ..progress
+        });
+    }
+
+    pub(super) fn set(&self, group: &GroupName, positions: &Positions) {
+        self.change(group, positions, |progress, offset| GroupOffset {
+            resets: progress.resets + u32::from(progress.offset > Some(offset)),
+            offset: Some(offset),
+        });
+    }
+
+    /// Clears a deleted group's offsets, so that a new group of the same name starts afresh.
+    pub(super) fn forget(&self, group: &GroupName) {
+        let mut groups = self.groups.lock();
+        let Some(logs) = groups.get_mut(group).filter(|logs| !logs.is_empty()) else {
+            return;
+        };
+        for progress in logs.values_mut() {
+            progress.resets += 1;
+            progress.offset = None;
+        }
+        drop(groups);
+        self.write_soon(group);
+    }
+
+    /// Clears a group's offsets in some partitions.
+    pub(super) fn forget_partitions(&self, group: &GroupName, partitions: &[PartitionId]) {
+        let mut groups = self.groups.lock();
+        let mut is_changed = false;
+        for partition in partitions {
+            let progress = groups.get_mut(group).and_then(|it| it.get_mut(partition));
+            if let Some(progress) = progress.filter(|it| it.offset.is_some()) {
+                progress.resets += 1;
+                progress.offset = None;
+                is_changed = true;
+            }
+        }
+        drop(groups);
+        if is_changed {
+            self.write_soon(group);
+        }
+    }
+
+    fn change(
+        &self,
+        group: &GroupName,
+        positions: &Positions,
+        change: impl Fn(GroupOffset, Offset) -> GroupOffset,
+    ) {
+        let mut groups = self.groups.lock();
+        let mut is_changed = false;
+        for (partition, offset) in positions {
+            let logs = groups.entry(group.clone()).or_default();
+            let progress = logs.entry(*partition).or_default();
+            let changed = change(*progress, *offset);
+            is_changed |= std::mem::replace(progress, changed) != changed;
+        }
+        drop(groups);
+        if is_changed {
+            self.write_soon(group);
+        }
+    }
+
+    fn write_soon(&self, group: &GroupName) {
+        self.unwritten.lock().insert(group.clone());
+        self.changed.notify_one();
+    }
+
+    fn learn(&self, batch: &Batch) {
+        if batch.header().is_control {
+            return;
+        }
+        let records = compress::records(batch).into_iter().flatten();
+        let records = records.filter_map(|item| Some(item.ok()?.1));
+        for record in records {
+            if self.learn_queue(&record).is_some() {
+                continue;
+            }
+            let group = record
+                .key
+                .as_deref()
+                .and_then(|key| str::from_utf8(key).ok());
+            let group = group.and_then(|group| group.parse::<GroupName>().ok());
+            let logs = record.value.as_deref().and_then(record::decode);
+            let (Some(group), Some(logs)) = (group, logs) else {
+                continue;
+            };
+            let mut groups = self.groups.lock();
+            let known = groups.entry(group).or_default();
+            for (partition, progress) in logs {
+                let known = known.entry(partition).or_default();
+                *known = progress.max(*known);
+            }
+        }
+    }
+}
+
+impl Groups {
+    pub async fn exchange_progress(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        loop {
+            self.track_down_nodes();
+            self.read_progress().await;
+            self.publish_progress().await;
+            tokio::select! {
+                biased;
+                () = stopped.changed() => return,
+                () = self.progress.changed.notified() => {}
+                () = sleep(CHECK_INTERVAL) => {}
+            }
+            sleep(LINGER).await;
+        }
+    }
+
+    pub(super) fn in_gossip_topics(&self, positions: &Positions) -> Positions {
+        let mut positions = positions.clone();
+        positions.retain(|(id, _)| self.topics.gossip_by_id(id.topic).is_some());
+        positions
+    }
+
+    async fn read_progress(&self) {
+        let Some(topic) = self.topics.gossip_by_id(PROGRESS_ID) else {
+            return;
+        };
+        for log in topic.replicas() {
+            let index = log.id.index;
+            let next = self.progress.read.lock().get(&index).copied();
+            let offsets = next.unwrap_or_default().max(log.start())..log.end();
+            if offsets.is_empty() {
+                continue;
+            }
+            let (progress, end) = (Arc::clone(&self.progress), offsets.end);
+            let learn = move |batch: &Batch| progress.learn(batch);
+            let learnt = self
+                .node
+                .on_disk(move |store| replay(store, log.id, offsets, learn));
+            match learnt.await {
+                Ok(Ok(())) => drop(self.progress.read.lock().insert(index, end)),
+                Ok(Err(error)) => {
+                    tracing::warn!(%index, %error, "could not read the gossiped offsets of groups; retrying");
+                }
+                Err(_) => return,
+            }
+        }
+    }
+
+    pub(super) async fn publish_progress(&self) {
+        let groups = std::mem::take(&mut *self.progress.unwritten.lock());
+        // A single node need not share its progress.
+        if groups.is_empty() || self.node.catalog().nodes().count() < 2 {
+            return;
+        }
+        if let Err(why) = self.write_progress(&groups).await {
+            tracing::debug!(why, "could not gossip the offsets of groups; retrying");
+            self.progress.unwritten.lock().extend(groups);
+        }
+    }
+
+    async fn write_progress(&self, groups: &BTreeSet<GroupName>) -> Result<(), String> {
+        let topic = match self.topics.gossip_by_id(PROGRESS_ID) {
+            Some(topic) => topic,
+            None => self.create_progress_topic().await?,
+        };
+
+        let catalog = self.node.catalog();
+        for group in groups {
+            let mut logs = self.progress.groups.lock().get(group).cloned();
+            if let Some(logs) = &mut logs {
+                logs.retain(|partition, _| !catalog.is_deleted(partition.topic));
+            }
+
+            let record = Record {
+                key: Some(group.as_str().as_bytes().to_vec().into()),
+                value: Some(record::encode(&logs.unwrap_or_default())),
+                ..Record::default()
+            };
+            // The definition comes first: a node that has only offsets takes the group for a consumer group.
+            for record in self.progress.queue_record(group).iter().chain([&record]) {
+                let appended = self.gossip.append_internal(&topic, record).await;
+                appended.map_err(|error| error.to_string())?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn create_progress_topic(&self) -> Result<GossipTopic, String> {
+        let created = self
+            .topics
+            .create_internal_topic(PROGRESS_ID, PROGRESS_TOPIC, SETTINGS);
+        created.await.map_err(|error| error.to_string())?;
+        // Only each group's newest record matters. Skip compaction while older nodes do not support it.
+        if self
+            .remote
+            .require_version(VERSION_OF_COMPACTION)
+            .await
+            .is_ok()
+        {
+            let compact = Command::Compact {
+                id: PROGRESS_ID,
+                is_on: true,
+            };
+            let compacted = self.node.cluster.propose(compact).await;
+            compacted.map_err(|error| error.to_string())?;
+        }
+        self.topics
+            .applied
+            .reached(self.node.catalog().revision())
+            .await;
+        let topic = self.topics.gossip_by_id(PROGRESS_ID);
+        topic.ok_or_else(|| "this node has not opened the topic yet".to_owned())
+    }
+}

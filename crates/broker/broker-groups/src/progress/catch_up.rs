@@ -1,0 +1,98 @@
+//! Pulls group progress from nodes that return after a network partition, to avoid delivering records twice.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_partitions::topic::GossipTopic;
+use broker_read::{Decoder, Scan};
+use broker_topics::internal::PROGRESS_ID;
+use futures_util::future::join_all;
+use groups::GroupName;
+use model::NodeId;
+use tokio::time::timeout;
+
+use crate::Groups;
+use crate::coordinator::Coordinator;
+
+const PULL_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Groups {
+    /// Drops the scanned records that members on the other side of a network partition have already committed.
+    pub(crate) async fn drop_committed_records(
+        &self,
+        coordinator: &Coordinator,
+        group: &GroupName,
+        scan: &mut Scan<Decoder>,
+    ) {
+        let found = &mut scan.output.found;
+        if scan.topic.needs_leaders()
+            || found.records.is_empty()
+            || !self.pull_from_returned_nodes().await
+        {
+            return;
+        }
+        let topic = Arc::clone(&scan.topic);
+        let partitions = scan.positions.iter();
+        let partitions = partitions.map(|(index, _)| topic.partition_id(*index));
+        let handled = coordinator.commits(group, Some(partitions.collect()));
+        let handled_to = |index| handled.get(&topic.partition_id(index)).copied();
+        found
+            .records
+            .retain(|record| handled_to(record.partition).is_none_or(|to| record.offset >= to));
+        for (index, next) in &mut scan.positions {
+            *next = handled_to(*index).map_or(*next, |to| to.max(*next));
+        }
+    }
+
+    /// Pulls the progress of all nodes that have become reachable again. Returns false if there are none.
+    pub(crate) async fn pull_from_returned_nodes(&self) -> bool {
+        let Some(topic) = self.topics.gossip_by_id(PROGRESS_ID) else {
+            return false;
+        };
+        let returned = self.returned();
+        if returned.is_empty() {
+            return false;
+        }
+        let asked = returned
+            .iter()
+            .map(|node| self.pull_progress(*node, &topic));
+        // On a timeout, some records may be delivered twice.
+        let _ = timeout(PULL_TIMEOUT, join_all(asked)).await;
+        self.read_progress().await;
+        true
+    }
+
+    /// Returns the reachable nodes whose progress has not been pulled since they were last down.
+    fn returned(&self) -> Vec<NodeId> {
+        let others = self.node.others().into_iter();
+        let others: BTreeSet<NodeId> = others
+            .filter(|id| !self.node.cluster.is_down(*id))
+            .collect();
+        let mut pulled_from = self.progress.pulled_from.lock();
+        pulled_from.retain(|node| others.contains(node));
+        others.difference(&pulled_from).copied().collect()
+    }
+
+    async fn pull_progress(&self, node: NodeId, topic: &GossipTopic) {
+        let heads = topic.replicas().map(|log| (log.id.index, log.synced_end()));
+        let revision = topic.agreed().changed;
+        let request = self
+            .remote
+            .exchange_heads(node, topic.id, revision, heads.collect(), true);
+        let Ok(ahead) = request.await else {
+            return;
+        };
+        for (index, end) in ahead {
+            if !self.gossip.pull_up_to(topic, index, end, node).await {
+                return;
+            }
+        }
+        self.progress.pulled_from.lock().insert(node);
+    }
+
+    /// Records which nodes are down, so that their progress is pulled when they return.
+    pub(super) fn track_down_nodes(&self) {
+        let _ = self.returned();
+    }
+}

@@ -1,0 +1,58 @@
+//! The definitions of queues in `__progress`. The key is the queue's name and a zero byte, which no name contains.
+
+use groups::GroupName;
+use model::{Record, TopicName};
+use queue::Settings;
+
+use super::Progress;
+use crate::queues::SharedQueue;
+
+impl Progress {
+    /// Returns the topic and the settings of a queue on a gossip topic.
+    pub(crate) fn queue(&self, name: &GroupName) -> Option<(TopicName, Settings)> {
+        self.queues.lock().get(name)?.definition()
+    }
+
+    /// Shares a definition unless it is the known one. `None` shares that the queue was deleted.
+    pub(crate) fn define_queue(
+        &self,
+        name: &GroupName,
+        definition: Option<(&TopicName, &Settings)>,
+    ) {
+        if self
+            .queue(name)
+            .as_ref()
+            .map(|(topic, settings)| (topic, settings))
+            == definition
+        {
+            return;
+        }
+        let mut queues = self.queues.lock();
+        let known = queues.entry(name.clone()).or_default();
+        *known = known.revised(definition);
+        drop(queues);
+        self.write_soon(name);
+    }
+
+    pub(super) fn queue_record(&self, name: &GroupName) -> Option<Record> {
+        Some(Record {
+            key: Some(format!("{name}\0").into()),
+            value: Some(self.queues.lock().get(name)?.bytes().to_vec().into()),
+            ..Record::default()
+        })
+    }
+
+    /// Merges the definition in a record. Returns `None` for any other record.
+    pub(super) fn learn_queue(&self, record: &Record) -> Option<()> {
+        let name = str::from_utf8(record.key.as_deref()?)
+            .ok()?
+            .strip_suffix('\0')?
+            .parse()
+            .ok()?;
+        let shared = SharedQueue::parse(record.value.as_deref()?)?;
+        let mut queues = self.queues.lock();
+        let known = queues.entry(name).or_default();
+        *known = shared.max(std::mem::take(known));
+        Some(())
+    }
+}

@@ -1,0 +1,197 @@
+//! Work queues: the driver of the state machine in the `queue` crate.
+//!
+//! A queue is a kind of group. It runs at the group's coordinator, and stores its state in the same partition of
+//! `__groups`, so one line of waiting workers covers all partitions of its topic.
+//!
+//! ```text
+//! topic ─► reader ─► machine ─► take ─► records, from the cache or the log ─► worker
+//!                    │  ▲  └──► failed ─► failed topic
+//!                    ▼  └── answers
+//!                 __groups
+//! ```
+
+mod admin;
+mod cache;
+mod copy;
+mod diagnose;
+mod failed;
+mod gossip;
+mod host;
+mod list;
+mod reader;
+mod records;
+mod requests;
+mod stored;
+mod take;
+mod task;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+
+use broker_api::error::GroupError;
+use broker_partitions::node::Node;
+use broker_publish::PublishService;
+use broker_read::ReadService;
+use broker_topics::Topics;
+use futures_util::future::join_all;
+use groups::GroupName;
+use model::TopicId;
+use parking_lot::{Mutex, RwLock};
+use queue::{Input, Queue, Request};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+pub(super) use self::diagnose::findings;
+pub(super) use self::gossip::{SharedQueue, is_fallback_lease};
+pub(super) use self::host::QueueHost;
+pub(super) use self::stored::{QueueLoaders, is_queue_record};
+use super::Progress;
+use super::error::stopping;
+use super::log::Log;
+
+/// The services that all queues of a node use.
+#[derive(Debug)]
+pub(super) struct QueueServices {
+    pub(super) node: Arc<Node>,
+    pub(super) topics: Arc<Topics>,
+    pub(super) read: Arc<ReadService>,
+    pub(super) publish: Arc<PublishService>,
+    pub(super) progress: Arc<Progress>,
+    /// The estimated memory of open messages and cached records.
+    pub(super) bytes: AtomicUsize,
+}
+
+/// The queues of one coordinator.
+#[derive(Debug)]
+pub(super) struct Queues {
+    services: Arc<QueueServices>,
+    log: Arc<Log>,
+    /// `None` once the coordinator has stopped.
+    hosts: RwLock<Option<BTreeMap<GroupName, Arc<QueueHost>>>>,
+    /// Passes new queues to [`Self::drive`], which takes the receiver.
+    added: mpsc::UnboundedSender<Arc<QueueHost>>,
+    to_drive: Mutex<Option<mpsc::UnboundedReceiver<Arc<QueueHost>>>>,
+}
+
+impl Queues {
+    pub(super) fn restored(
+        services: Arc<QueueServices>,
+        log: Arc<Log>,
+        loaders: QueueLoaders,
+    ) -> Self {
+        let (added, to_drive) = mpsc::unbounded_channel();
+        let this = Self {
+            services,
+            log,
+            hosts: RwLock::new(Some(BTreeMap::new())),
+            added,
+            to_drive: Mutex::new(Some(to_drive)),
+        };
+        for (name, loader) in loaders.0 {
+            if let Some(queue) = loader.start(this.services.node.now(), this.new_id()) {
+                this.add(name, queue);
+            }
+        }
+        this
+    }
+
+    pub(super) fn get(&self, name: &GroupName) -> Option<Arc<QueueHost>> {
+        let found = self.hosts.read().as_ref()?.get(name).cloned();
+        found.filter(|host| !host.is_stopped())
+    }
+
+    pub(super) fn all(&self) -> Vec<Arc<QueueHost>> {
+        self.running().unwrap_or_default()
+    }
+
+    fn running(&self) -> Option<Vec<Arc<QueueHost>>> {
+        let hosts = self.hosts.read();
+        Some(
+            hosts
+                .as_ref()?
+                .values()
+                .filter(|host| !host.is_stopped())
+                .cloned()
+                .collect(),
+        )
+    }
+
+    /// Runs the tasks of all queues until the future is dropped.
+    pub(super) async fn drive(&self, tasks: &mut JoinSet<Arc<QueueHost>>) {
+        let Some(mut added) = self.to_drive.lock().take() else {
+            return;
+        };
+        loop {
+            tokio::select! {
+                biased;
+                Some(Ok(ended)) = tasks.join_next() => self.remove(&ended),
+                Some(host) = added.recv() => {
+                    tasks.spawn(Arc::clone(&host).drive());
+                    tasks.spawn(host.drive_reader());
+                }
+            }
+        }
+    }
+
+    pub(super) fn stop(&self) {
+        let hosts = self.hosts.write().take().unwrap_or_default();
+        hosts.values().for_each(|host| host.stop());
+    }
+
+    pub(super) fn on_topic_deleted(&self, topic: TopicId) {
+        for host in self.all() {
+            host.feed(Input::TopicDeleted(topic));
+        }
+    }
+
+    /// Writes the whole state of each queue, so that all earlier records can be deleted.
+    pub(super) async fn write_snapshots(&self) -> Result<(), GroupError> {
+        // A stopped coordinator has dropped its queues, and must not mistake that for having none.
+        let hosts = self.running().ok_or_else(stopping)?;
+        let written = join_all(hosts.iter().map(|host| host.call(Request::Snapshot))).await;
+        written.into_iter().try_for_each(|it| it.map(drop))
+    }
+
+    /// Returns the queue with this name, which is `queue` unless one exists. `None` if the coordinator has stopped.
+    fn add(&self, name: GroupName, queue: Queue) -> Option<Arc<QueueHost>> {
+        let mut hosts = self.hosts.write();
+        let hosts = hosts.as_mut()?;
+        if let Some(existing) = hosts.get(&name).filter(|it| !it.is_stopped()) {
+            return Some(Arc::clone(existing));
+        }
+        let host = Arc::new(QueueHost::new(
+            name.clone(),
+            queue,
+            Arc::clone(&self.services),
+            Arc::clone(&self.log),
+        ));
+        hosts.insert(name, Arc::clone(&host));
+        let _ = self.added.send(Arc::clone(&host));
+        Some(host)
+    }
+
+    fn remove(&self, host: &Arc<QueueHost>) {
+        if let Some(hosts) = &mut *self.hosts.write()
+            && hosts
+                .get(&host.name)
+                .is_some_and(|it| Arc::ptr_eq(it, host))
+        {
+            hosts.remove(&host.name);
+        }
+    }
+
+    fn is_fallback(&self) -> bool {
+        self.log.partition().is_none()
+    }
+
+    fn new_id(&self) -> u64 {
+        gossip::queue_id(random(&self.services.node), self.is_fallback())
+    }
+}
+
+fn random(node: &Node) -> u64 {
+    let mut bytes = [0; 8];
+    node.entropy.fill(&mut bytes);
+    u64::from_le_bytes(bytes)
+}

@@ -1,0 +1,311 @@
+//! Creates, configures, describes, resets and deletes queues at their coordinator.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_api::error::{FetchError, GroupError, Outage, QueueError};
+use broker_api::{
+    BlockingMessage, GroupCommit, GroupDescription, NewQueue, QueueDescription, ReadMode, Start,
+    Take, is_unresolved,
+};
+use broker_remote::version::VERSION_OF_QUEUES;
+use groups::GroupName;
+use model::TopicName;
+use model::limits::QUEUES_PER_COORDINATOR_MAX;
+use queue::{Queue, Request, Settings, SettingsChange};
+use wire::Cursor;
+
+use super::QueueHost;
+use super::host::stored_reply;
+use crate::Groups;
+use crate::coordinator::Coordinator;
+use crate::error::stopping;
+use crate::member::{name, new_name};
+
+impl Groups {
+    /// Returns the queue of a take. Creates it, or binds it to the topic, if necessary.
+    pub(super) async fn queue_of_take(
+        &self,
+        coordinator: &Coordinator,
+        take: &Take,
+    ) -> Result<Arc<QueueHost>, GroupError> {
+        if self.topics.by_name(&take.topic).is_none() {
+            Box::pin(self.topics.find_expected(&take.topic)).await?;
+        }
+        if let Some(host) = coordinator.queues.get(&name(&take.group)?) {
+            let is_own = host.state.lock().queue.topic().map(|it| *it == take.topic);
+            match is_own {
+                Some(true) => return Ok(host),
+                Some(false) => return Err(QueueError::WrongTopic.into()),
+                None => {}
+            }
+        }
+        Box::pin(self.start_queue(coordinator, take)).await
+    }
+
+    async fn start_queue(
+        &self,
+        coordinator: &Coordinator,
+        take: &Take,
+    ) -> Result<Arc<QueueHost>, GroupError> {
+        let group = new_name(&take.group)?;
+        let (settings, start) = match (
+            self.progress.queue(&group),
+            self.topics.gossip_by_name(&take.topic),
+        ) {
+            (Some((topic, _)), _) if topic != take.topic => {
+                return Err(QueueError::WrongTopic.into());
+            }
+            // The queue continues the work of another coordinator, at the shared marks.
+            (Some((_, settings)), Some(topic)) => (settings, Cursor::new(topic.id, [])),
+            _ => {
+                if coordinator.queues.is_fallback() {
+                    self.check_unknown_to_fallback(&group, &take.start)?;
+                }
+                (
+                    Settings::default(),
+                    self.read
+                        .resolve(&take.topic, take.start.clone(), ReadMode::Subscribing)
+                        .await?,
+                )
+            }
+        };
+        let host = self.add_queue(coordinator, group, settings).await?;
+        host.call(Request::Bind {
+            topic: take.topic.clone(),
+            start,
+        })
+        .await?;
+        host.update(|state| host.exchange_marks(state));
+        Ok(host)
+    }
+
+    /// Checks that a fallback coordinator may create a queue, although the regular one may have a group of that name.
+    fn check_unknown_to_fallback(
+        &self,
+        group: &GroupName,
+        start: &Start,
+    ) -> Result<(), GroupError> {
+        let mut commits = BTreeMap::new();
+        self.progress.merge(group, None, &mut commits);
+        if !commits.is_empty() && self.progress.queue(group).is_none() {
+            return Err(QueueError::NotQueue.into());
+        }
+        // The marks of a later start would make an existing queue skip messages.
+        match start {
+            Start::Earliest => Ok(()),
+            _ => Err(GroupError::CoordinatorUnavailable(Outage::NoMajority)),
+        }
+    }
+
+    pub(super) async fn create_queue(
+        &self,
+        coordinator: &Coordinator,
+        new: NewQueue,
+    ) -> Result<Arc<QueueHost>, GroupError> {
+        let topic = new.topic.as_ref().map(|(topic, _)| topic);
+        let settings = Settings::default().changed(&new.settings, topic)?;
+        let mut requests = Vec::new();
+        if let Some((topic, start)) = new.topic {
+            let start = self
+                .read
+                .resolve(&topic, start, ReadMode::Subscribing)
+                .await?;
+            requests.push(Request::Bind { topic, start });
+        }
+        let group = new_name(&new.name)?;
+        if coordinator.queues.get(&group).is_none() {
+            let cursor = coordinator
+                .queues
+                .services
+                .end_of(settings.failed_topic.as_ref())
+                .await?;
+            requests.push(skip_copies(cursor));
+        }
+        let host = self.add_queue(coordinator, group, settings.clone()).await?;
+        if *host.state.lock().queue.settings() != settings {
+            return Err(QueueError::Exists.into());
+        }
+        requests.push(Request::Configure(SettingsChange::default()));
+        host.call_all(requests).await.map(|()| host)
+    }
+
+    async fn add_queue(
+        &self,
+        coordinator: &Coordinator,
+        group: GroupName,
+        settings: Settings,
+    ) -> Result<Arc<QueueHost>, GroupError> {
+        let queues = &coordinator.queues;
+        if let Some(host) = queues.get(&group) {
+            return Ok(host);
+        }
+        if coordinator.machine.lock().coordinator.has_group(&group) {
+            return Err(QueueError::NotQueue.into());
+        }
+        if queues.all().len() >= QUEUES_PER_COORDINATOR_MAX {
+            return Err(QueueError::TooManyQueues.into());
+        }
+        if !queues.is_fallback() {
+            self.remote
+                .require_version(VERSION_OF_QUEUES)
+                .await
+                .map_err(FetchError::from)?;
+        }
+        // Checked again under the lock that creates consumer groups, so that no name gets both kinds.
+        let machine = coordinator.machine.lock();
+        if machine.coordinator.has_group(&group) {
+            return Err(QueueError::NotQueue.into());
+        }
+        if self.progress.queue(&group).is_none() {
+            // An expired consumer group of this name may have left offsets, which are not this queue's marks.
+            self.progress.forget(&group);
+        }
+        let queue = Queue::new(self.node.now(), queues.new_id(), settings);
+        queues.add(group, queue).ok_or_else(stopping)
+    }
+
+    pub(crate) async fn reset_queue(
+        &self,
+        host: &QueueHost,
+        topic: &TopicName,
+        start: &Start,
+    ) -> Result<GroupDescription, GroupError> {
+        if host
+            .state
+            .lock()
+            .queue
+            .topic()
+            .is_some_and(|own| own != topic)
+        {
+            return Err(QueueError::WrongTopic.into());
+        }
+        self.topics
+            .find_topic(topic)
+            .await
+            .map_err(FetchError::from)?;
+        let start = self
+            .read
+            .resolve(topic, start.clone(), ReadMode::Subscribing)
+            .await?;
+        let bind = Request::Bind {
+            topic: topic.clone(),
+            start: start.clone(),
+        };
+        host.call(bind).await?;
+        let (_, mut reply) = host.update(|state| {
+            self.progress.forget(&host.name);
+            state.marks.clear();
+            host.interrupt_reader();
+            host.submit(state, Request::Reset(start))
+        });
+        stored_reply(&mut reply).await?;
+        Ok(host.describe())
+    }
+
+    pub(crate) async fn delete_queue(&self, host: &QueueHost) -> Result<(), GroupError> {
+        host.call(Request::Delete).await?;
+        self.progress.define_queue(&host.name, None);
+        self.progress.forget(&host.name);
+        Box::pin(self.publish_progress()).await;
+        Ok(())
+    }
+}
+
+impl QueueHost {
+    pub(super) async fn configure(&self, change: SettingsChange) -> Result<(), GroupError> {
+        let _lock = self.failed_lock.lock().await;
+        let (topic, before) =
+            self.update(|state| (state.queue.topic().cloned(), state.queue.settings().clone()));
+        let after = before.changed(&change, topic.as_ref())?;
+        let mut requests = vec![Request::Configure(change)];
+        if after.failed_topic != before.failed_topic {
+            // A redrive reads only the current failed topic.
+            let exists = |it| self.services.topics.by_name(&it).is_some();
+            if self.state.lock().queue.totals().in_failed_topic > 0
+                && before.failed_topic.is_some_and(exists)
+            {
+                return Err(QueueError::FailedTopicInUse.into());
+            }
+            requests.push(skip_copies(
+                self.services.end_of(after.failed_topic.as_ref()).await?,
+            ));
+        }
+        self.call_all(requests).await
+    }
+
+    /// Submits requests that are stored in one write.
+    async fn call_all(&self, requests: Vec<Request>) -> Result<(), GroupError> {
+        let replies: Vec<_> = self.update(|state| {
+            requests
+                .into_iter()
+                .map(|it| self.submit(state, it).1)
+                .collect()
+        });
+        for mut reply in replies {
+            stored_reply(&mut reply).await?;
+        }
+        Ok(())
+    }
+
+    /// Describes the queue as a group without members, whose commits are the queue's cursor.
+    pub(crate) fn describe(&self) -> GroupDescription {
+        let state = self.state.lock();
+        let summary = state.queue.summary();
+        let positions = state
+            .queue
+            .cursor()
+            .positions()
+            .iter()
+            .filter(|(_, at)| !is_unresolved(*at));
+        let commits = positions.filter_map(|&(partition, offset)| {
+            let topic = summary.topic.clone()?;
+            Some(GroupCommit {
+                topic,
+                partition,
+                offset,
+                end: None,
+                lag: None,
+                reason: None,
+            })
+        });
+        GroupDescription {
+            name: self.name.as_str().to_owned(),
+            state: if summary.waiting_takes + summary.open.leased > 0 {
+                "stable"
+            } else {
+                "empty"
+            },
+            generation: 0,
+            members: Vec::new(),
+            commits: commits.collect(),
+            uncommitted: Vec::new(),
+            committed: None,
+            queue: Some(Box::new(QueueDescription {
+                topic: summary.topic,
+                settings: summary.settings,
+                open: summary.open,
+                totals: summary.totals,
+                waiting_takes: summary.waiting_takes,
+                idle: self.services.node.now().since(state.reader.last_take),
+                oldest: summary.oldest,
+                is_full: self.room(&state) == 0,
+                blocker: summary.blocker.map(|it| BlockingMessage {
+                    partition: it.message.partition.index,
+                    offset: it.message.offset,
+                    blocked: it.blocked,
+                }),
+                copy_error: state.copy_error.clone(),
+            })),
+        }
+    }
+}
+
+/// Returns the request that excludes the earlier records of a new failed topic from redrives.
+const fn skip_copies(cursor: Cursor) -> Request {
+    Request::RedriveCopies {
+        messages: Vec::new(),
+        cursor,
+        is_at_end: true,
+    }
+}

@@ -1,0 +1,245 @@
+//! Moves failed messages to the failed topic, and redrives or discards them.
+//!
+//! A failed message closes only when its copy is on disk. A redrive opens the copies as messages of this queue, so no
+//! other reader of the original topic sees them again, and that topic's retention does not matter.
+
+use std::time::Duration;
+
+use broker_access::Permit;
+use broker_api::error::{FetchError, GroupError, Outage, PublishError};
+use broker_api::{Acks, Polled, Publish, ReadMode, Redriven, Start, is_unresolved};
+use model::limits::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
+use model::{Record, TopicName};
+use queue::{Answer, Input, Lease, MessageNumber, OpenMessage, Request, Verdict};
+use tokio::time::{Instant, sleep};
+use wire::Cursor;
+
+use super::reader::message;
+use super::records::Lookup;
+use super::{QueueHost, QueueServices, copy};
+
+const COPY_RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// The time after which a request stops reading the failed topic, and reports that more is left.
+pub(super) const SEARCH_TIME_MAX: Duration = Duration::from_secs(2);
+
+impl QueueHost {
+    pub(super) async fn copy_failed_messages(&self) {
+        loop {
+            self.signals.message_failed.notified().await;
+            let (mut first, mut error) = (Some(MessageNumber::default()), None);
+            while let Some(from) = first {
+                let _lock = self.failed_lock.lock().await;
+                let (next, copied) = Box::pin(self.copy_some(from)).await;
+                (first, error) = (next, error.or_else(|| copied.err()));
+            }
+            let before = std::mem::replace(&mut self.state.lock().copy_error, error.clone());
+            if let Some(why) = error {
+                if before.is_none() {
+                    tracing::warn!(queue = %self.name, why, "could not copy failed messages to the failed topic; retrying");
+                }
+                sleep(COPY_RETRY_INTERVAL).await;
+                self.signals.message_failed.notify_one();
+            }
+        }
+    }
+
+    pub(super) async fn redrive(&self, max: u64) -> Result<Redriven, GroupError> {
+        let _lock = self.failed_lock.lock().await;
+        // After a failover, the first failed messages may have copies already. Copying them again closes them.
+        let _ = Box::pin(self.copy_some(MessageNumber::default())).await;
+        let max = usize::try_from(max).unwrap_or(usize::MAX);
+        let mut count = count_of(&self.call(Request::Redrive { max }).await?);
+        let until = Instant::now() + SEARCH_TIME_MAX;
+        while Instant::now() < until {
+            let (room, cursor) =
+                self.update(|state| (self.room(state), state.queue.failed_cursor().clone()));
+            let wanted = room
+                .min(max.saturating_sub(count as usize))
+                .min(TAKE_RECORDS_MAX);
+            let Some((copies, is_at_end)) = self.read_copies(&cursor, wanted).await? else {
+                break;
+            };
+            let messages = copies
+                .records
+                .iter()
+                .map(|it| message(copies.cursor.topic(), it))
+                .collect();
+            let cursor = copies.cursor;
+            count += count_of(
+                &self
+                    .call(Request::RedriveCopies {
+                        messages,
+                        cursor,
+                        is_at_end,
+                    })
+                    .await?,
+            );
+            if is_at_end {
+                break;
+            }
+        }
+        Ok(self.redriven(count))
+    }
+
+    pub(super) async fn discard_failed(&self) -> Result<Redriven, GroupError> {
+        let _lock = self.failed_lock.lock().await;
+        let topic = self.state.lock().queue.settings().failed_topic.clone();
+        let cursor = self.services.end_of(topic.as_ref()).await?;
+        Ok(self.redriven(count_of(
+            &self.call(Request::DiscardFailed { cursor }).await?,
+        )))
+    }
+
+    /// Reads up to `max` records of the failed topic, and keeps this queue's copies. Also returns whether the topic has
+    /// ended. `None` if there is nothing to read from.
+    pub(super) async fn read_copies(
+        &self,
+        cursor: &Cursor,
+        max: usize,
+    ) -> Result<Option<(Polled, bool)>, FetchError> {
+        let Some((own, failed)) = self.topics().filter(|_| max > 0) else {
+            return Ok(None);
+        };
+        let is_deleted = self.services.node.catalog().is_deleted(cursor.topic());
+        let cursor = if is_deleted {
+            &Cursor::awaiting()
+        } else {
+            cursor
+        };
+        let mut polled = self
+            .poll(&failed, cursor, None, max, Duration::ZERO)
+            .await?;
+        let is_at_end = polled.cursor == *cursor;
+        if is_at_end && !polled.unavailable.is_empty() {
+            return Err(FetchError::LeaderUnavailable(Outage::NoLeader));
+        }
+        polled
+            .records
+            .retain(|it| copy::is_of(self.name.as_str(), &own, &it.record));
+        Ok(Some((polled, is_at_end)))
+    }
+
+    /// Returns the queue's topic and its failed topic, if it has both.
+    fn topics(&self) -> Option<(TopicName, TopicName)> {
+        let queue = &self.state.lock().queue;
+        queue
+            .topic()
+            .cloned()
+            .zip(queue.settings().failed_topic.clone())
+    }
+
+    fn redriven(&self, count: u64) -> Redriven {
+        let summary = self.state.lock().queue.summary();
+        let remaining = summary.open.failed + summary.totals.in_failed_topic;
+        Redriven { count, remaining }
+    }
+
+    /// Copies one batch of failed messages, from `first` on. Also returns the start of the next batch, if there is one.
+    async fn copy_some(&self, first: MessageNumber) -> (Option<MessageNumber>, Result<(), String>) {
+        let failed = first_page(self.state.lock().queue.failed(first), TAKE_RECORDS_MAX);
+        let (Some((own, target)), Some(last)) = (self.topics(), failed.last()) else {
+            return (None, Ok(()));
+        };
+        let next = Some(MessageNumber(last.lease.number.0 + 1));
+        // An empty answer waits until the failures are on disk. Otherwise a failover could deliver a copied message again.
+        if let Err(error) = self.answer(&[], Verdict::Ack).await {
+            return (None, Err(error.to_string()));
+        }
+        let messages: Vec<_> = failed.iter().map(|it| it.message).collect();
+        let (mut copies, mut missing, mut result) = (Vec::new(), Vec::new(), Ok(()));
+        for (failed, lookup) in failed.iter().zip(self.look_up(&messages).await) {
+            match lookup {
+                Lookup::Found(it) => copies.push((
+                    failed.lease,
+                    copy::copy(self.name.as_str(), &own, failed, it),
+                )),
+                Lookup::Missing => missing.push(failed.lease),
+                Lookup::Unavailable => result = Err(format!("topic '{own}' cannot be read")),
+            }
+        }
+        self.feed(Input::Missing(missing));
+        match self.publish_copies(&target, &copies).await {
+            Ok(()) => (next, result),
+            Err(error)
+                if error.code().is_transient() || matches!(error, PublishError::Topic(_)) =>
+            {
+                (None, Err(error.to_string()))
+            }
+            // A message that the topic refuses must not hold back the others.
+            Err(_) => {
+                for one in copies.chunks(1) {
+                    let published = self.publish_copies(&target, one).await;
+                    if let Err(error) = published {
+                        result = Err(error.to_string());
+                    }
+                }
+                (next, result)
+            }
+        }
+    }
+
+    async fn publish_copies(
+        &self,
+        topic: &TopicName,
+        copies: &[(Lease, Record)],
+    ) -> Result<(), PublishError> {
+        if copies.is_empty() {
+            return Ok(());
+        }
+        let publish = Publish::new(
+            topic,
+            copies.iter().map(|(_, record)| record.clone()).collect(),
+        );
+        let published = self
+            .services
+            .publish
+            .publish_each(publish, Acks::Usual, Permit::Node)
+            .await?;
+        let stored = copies
+            .iter()
+            .zip(&published.receipts)
+            .filter(|(_, receipt)| receipt.is_some());
+        self.feed(Input::Copied(
+            stored.map(|((lease, _), _)| *lease).collect(),
+        ));
+        published.refusal.map_or(Ok(()), Err)
+    }
+}
+
+impl QueueServices {
+    /// Returns the current end of a failed topic. Fails unless all its leaders respond.
+    pub(super) async fn end_of(&self, topic: Option<&TopicName>) -> Result<Cursor, FetchError> {
+        let Some(topic) = topic else {
+            return Ok(Cursor::awaiting());
+        };
+        let end = self
+            .read
+            .resolve(topic, Start::Latest, ReadMode::Subscribing)
+            .await?;
+        match end.positions().iter().any(|(_, at)| is_unresolved(*at)) {
+            true => Err(FetchError::LeaderUnavailable(Outage::NoLeader)),
+            false => Ok(end),
+        }
+    }
+}
+
+/// Returns the first messages, up to `max` and up to the size limit of a take.
+pub(super) fn first_page(
+    messages: impl Iterator<Item = OpenMessage>,
+    max: usize,
+) -> Vec<OpenMessage> {
+    let mut bytes = 0;
+    let fits = |it: &OpenMessage| {
+        let is_below = bytes < TAKE_BYTES_MAX;
+        bytes += it.message.bytes as usize;
+        is_below
+    };
+    messages.take(max).take_while(fits).collect()
+}
+
+const fn count_of(answer: &Answer) -> u64 {
+    match answer {
+        Answer::Count(count) => *count,
+        _ => 0,
+    }
+}

@@ -1,0 +1,134 @@
+//! Shares the definition and the progress of a queue on a gossip topic with all nodes, through `__progress`.
+//!
+//! The shared *mark* in each origin log is an offset. All messages before the highest mark are done, or the regular
+//! coordinator has them on disk for a retry or as failed. A fallback coordinator starts a queue of its own at the marks, and
+//! the regular one skips to them when the network heals. Messages after a mark may run on both sides.
+
+use broker_api::is_unresolved;
+use model::TopicName;
+use queue::{Input, Lease, Settings};
+
+use super::QueueHost;
+use super::host::HostState;
+
+const VERSION: u8 = 2;
+const FALLBACK_BIT: u64 = 1;
+
+/// The encoded definition of a queue. In a conflict, the greater value wins.
+///
+/// It is the byte 2 and a big-endian `u64` revision. Unless the queue was deleted, the length of the topic's name (one
+/// byte), that name and the [`Settings`] follow.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SharedQueue(Vec<u8>);
+
+impl SharedQueue {
+    pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
+        (bytes.len() >= 9 && bytes.starts_with(&[VERSION])).then(|| Self(bytes.to_vec()))
+    }
+
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    pub(crate) fn definition(&self) -> Option<(TopicName, Settings)> {
+        let (length, rest) = self.0.get(9..)?.split_first()?;
+        let (name, settings) = rest.split_at_checked((*length).into())?;
+        Some((
+            str::from_utf8(name).ok()?.parse().ok()?,
+            Settings::decode(settings).ok()?,
+        ))
+    }
+
+    /// Returns the next revision, with this definition.
+    pub(crate) fn revised(&self, definition: Option<(&TopicName, &Settings)>) -> Self {
+        let revision = self
+            .0
+            .get(1..)
+            .and_then(<[u8]>::first_chunk)
+            .map_or(0, |it| u64::from_be_bytes(*it));
+        let mut bytes = [&[VERSION][..], &revision.saturating_add(1).to_be_bytes()].concat();
+        if let Some((topic, settings)) = definition {
+            bytes.push(topic.as_str().len() as u8);
+            bytes.extend(topic.as_str().bytes().chain(settings.encode()));
+        }
+        Self(bytes)
+    }
+}
+
+/// Marks the ids of a fallback coordinator's queues, so that any node can route an answer by its lease.
+pub(super) const fn queue_id(random: u64, is_fallback: bool) -> u64 {
+    random & !FALLBACK_BIT | if is_fallback { FALLBACK_BIT } else { 0 }
+}
+
+pub(crate) fn is_fallback_lease(text: &str) -> bool {
+    text.parse()
+        .is_ok_and(|lease: Lease| lease.queue & FALLBACK_BIT != 0)
+}
+
+impl QueueHost {
+    /// Adopts the marks of other coordinators, and shares this queue's. Returns false if its topic is not a gossip topic.
+    pub(super) fn exchange_marks(&self, state: &mut HostState) -> bool {
+        let (topics, progress) = (&self.services.topics, &self.services.progress);
+        let Some(topic) = state
+            .queue
+            .topic()
+            .filter(|it| topics.gossip_by_name(it).is_some())
+        else {
+            return false;
+        };
+        if self.is_stopped() {
+            return false;
+        }
+        let is_fallback = self.log.partition().is_none();
+        // A fallback coordinator must not replace settings that were changed on the other side.
+        if !is_fallback || progress.queue(&self.name).is_none() {
+            progress.define_queue(&self.name, Some((topic, state.queue.settings())));
+        }
+        self.adopt_marks(state);
+        let mut marks = Vec::from_iter(match is_fallback {
+            true => state.queue.done_before(),
+            false => state.queue.attempted_before(&state.marks),
+        });
+        marks.retain(|(id, at)| {
+            let is_own = topics
+                .gossip_by_id(id.topic)
+                .is_some_and(|it| Some(&it.name) == state.queue.topic());
+            is_own && !is_unresolved(*at) && state.marks.get(id) < Some(at)
+        });
+        progress.advance(&self.name, &marks);
+        state.marks.extend(marks);
+        true
+    }
+
+    pub(super) fn adopt_marks(&self, state: &mut HostState) {
+        let mut marks = state.marks.clone();
+        self.services.progress.merge(&self.name, None, &mut marks);
+        if marks != state.marks {
+            self.handle(
+                state,
+                Input::DoneBefore(marks.clone().into_iter().collect()),
+            );
+            state.marks = marks;
+            self.interrupt_reader();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_format_of_definitions_is_stable() {
+        let (topic, settings) = ("jobs".parse().unwrap(), Settings::default());
+        let defined = SharedQueue::default().revised(Some((&topic, &settings)));
+        let deleted = defined.revised(None);
+        let expected = [b"\x02\0\0\0\0\0\0\0\x01\x04jobs", &*settings.encode()].concat();
+        assert_eq!(defined.bytes(), expected);
+        assert_eq!(deleted.bytes(), b"\x02\0\0\0\0\0\0\0\x02");
+        let definition = |bytes| SharedQueue::parse(bytes).unwrap().definition();
+        assert_eq!(definition(&expected), Some((topic, settings)));
+        assert_eq!(definition(deleted.bytes()), None);
+        assert!(deleted > defined);
+    }
+}

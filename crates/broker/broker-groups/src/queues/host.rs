@@ -1,0 +1,256 @@
+//! Hosts one queue's state machine. Inputs enter under one lock, and writes reach the log under the same lock.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use broker_api::error::{GroupError, QueueError};
+use groups::GroupName;
+use model::{Instant, Offset, PartitionId};
+use parking_lot::Mutex;
+use queue::{Answer, Grant, Input, Output, Queue, Request, Token};
+use tokio::sync::{Notify, SetOnce, oneshot};
+use tokio::time::timeout;
+
+use super::cache::RecordCache;
+use super::reader::{ReaderSignals, ReaderState};
+use super::{QueueServices, stored};
+use crate::error::stopping;
+use crate::log::{Log, PendingBatch};
+
+/// The approximate memory of an open message, with its share of the indexes.
+const OPEN_MESSAGE_BYTES: usize = 256;
+/// The number of open messages that a queue may have even when the node's budget is used up.
+const OPEN_MESSAGES_MIN: usize = 100;
+const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
+
+type Reply = Result<Answer, queue::Error>;
+pub(super) type PendingReply = oneshot::Receiver<Reply>;
+
+#[derive(Debug)]
+pub(crate) struct QueueHost {
+    pub(crate) name: GroupName,
+    pub(super) services: Arc<QueueServices>,
+    pub(super) log: Arc<Log>,
+    pub(super) state: Mutex<HostState>,
+    pub(super) signals: Signals,
+    /// Held while failed messages are copied, redriven or discarded, so that none is both copied and redriven.
+    pub(super) failed_lock: tokio::sync::Mutex<()>,
+}
+
+/// The events that wake the queue's tasks.
+#[derive(Debug, Default)]
+pub(super) struct Signals {
+    pub(super) write_submitted: Notify,
+    pub(super) deadline_moved: Notify,
+    pub(super) message_failed: Notify,
+    pub(super) reader: ReaderSignals,
+    pub(super) stopped: SetOnce<()>,
+}
+
+#[derive(Debug)]
+pub(super) struct HostState {
+    pub(super) queue: Queue,
+    replies: BTreeMap<Token, oneshot::Sender<Reply>>,
+    last_token: u64,
+    /// The write in flight, until the task starts to wait for it.
+    pub(super) write: Option<SubmittedWrite>,
+    /// The time at which the task's timer fires.
+    pub(super) armed: Option<Instant>,
+    pub(super) reader: ReaderState,
+    pub(super) cache: RecordCache,
+    /// The progress in a gossip topic that this queue has shared or adopted.
+    pub(super) marks: BTreeMap<PartitionId, Offset>,
+    pub(super) copy_error: Option<String>,
+    /// This queue's part of [`QueueServices::bytes`].
+    bytes: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct SubmittedWrite {
+    pub(super) batches: Vec<PendingBatch>,
+    pub(super) erases: bool,
+}
+
+impl QueueHost {
+    pub(super) fn new(
+        name: GroupName,
+        queue: Queue,
+        services: Arc<QueueServices>,
+        log: Arc<Log>,
+    ) -> Self {
+        let state = HostState {
+            queue,
+            replies: BTreeMap::new(),
+            last_token: 0,
+            write: None,
+            armed: None,
+            reader: ReaderState::new(services.node.now()),
+            cache: RecordCache::default(),
+            marks: BTreeMap::new(),
+            copy_error: None,
+            bytes: 0,
+        };
+        Self {
+            name,
+            services,
+            log,
+            state: Mutex::new(state),
+            signals: Signals::default(),
+            failed_lock: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Returns true once the coordinator has stopped, or the queue was deleted.
+    pub(super) fn is_stopped(&self) -> bool {
+        self.signals.stopped.initialized()
+    }
+
+    pub(super) fn stop(&self) {
+        let mut state = self.state.lock();
+        let _ = self.signals.stopped.set(());
+        state.replies.clear();
+        self.services
+            .bytes
+            .fetch_sub(std::mem::take(&mut state.bytes), Ordering::Relaxed);
+    }
+
+    /// Submits a request, and waits until its effect is on disk.
+    pub(super) async fn call(&self, request: Request) -> Result<Answer, GroupError> {
+        let (_, mut reply) = self.update(|state| self.submit(state, request));
+        stored_reply(&mut reply).await
+    }
+
+    pub(super) fn feed(&self, input: Input) {
+        self.update(|state| self.handle(state, input));
+    }
+
+    /// Runs `change` under the lock, then carries out the machine's outputs. All its inputs share one write.
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut HostState) -> T) -> T {
+        let mut state = self.state.lock();
+        let result = change(&mut state);
+        if self.is_stopped() {
+            state.replies.clear();
+        } else {
+            self.carry_out(&mut state);
+            self.account(&mut state);
+            self.wake_task(&mut state);
+        }
+        result
+    }
+
+    pub(super) fn submit(&self, state: &mut HostState, request: Request) -> (Token, PendingReply) {
+        let (sender, receiver) = oneshot::channel();
+        state.last_token += 1;
+        let token = Token(state.last_token);
+        state.replies.insert(token, sender);
+        self.handle(state, Input::Request { token, request });
+        (token, receiver)
+    }
+
+    pub(super) fn handle(&self, state: &mut HostState, input: Input) {
+        state.queue.handle(self.services.node.now(), input);
+    }
+
+    /// Returns the number of further messages that the queue may open, within its own limit and the node's budget.
+    pub(super) fn room(&self, state: &HostState) -> usize {
+        let free = self.free_bytes() / OPEN_MESSAGE_BYTES;
+        let guaranteed = OPEN_MESSAGES_MIN.saturating_sub(state.queue.open_count());
+        state.queue.room().min(free.max(guaranteed))
+    }
+
+    pub(super) fn free_bytes(&self) -> usize {
+        let used = self.services.bytes.load(Ordering::Relaxed);
+        self.services
+            .node
+            .options
+            .memory
+            .queues
+            .saturating_sub(used)
+    }
+
+    fn carry_out(&self, state: &mut HostState) {
+        while let Some(output) = state.queue.poll() {
+            match output {
+                Output::Reply { token, result } => {
+                    if let Some(Ok(Answer::Leased(grants))) = state.reply(token, result) {
+                        self.handle(state, undelivered(&grants, Duration::ZERO));
+                    }
+                }
+                Output::Persist(records) => self.write(state, records.iter().map(Some), false),
+                Output::Erase => self.write(state, [None].into_iter(), true),
+            }
+        }
+    }
+
+    fn write<'a>(
+        &self,
+        state: &mut HostState,
+        records: impl Iterator<Item = Option<&'a queue::Record>>,
+        erases: bool,
+    ) {
+        let node = &self.services.node;
+        let records = records.map(|it| stored::encode(&self.name, it));
+        let batches = self.log.append(&*node.store, node.clock.wall(), records);
+        state.write = Some(SubmittedWrite { batches, erases });
+        self.signals.write_submitted.notify_one();
+    }
+
+    fn account(&self, state: &mut HostState) {
+        let open = state.queue.open_count() * OPEN_MESSAGE_BYTES + state.queue.status_bytes();
+        let bytes = open + state.cache.bytes();
+        let before = std::mem::replace(&mut state.bytes, bytes);
+        self.services
+            .bytes
+            .fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+    }
+
+    fn wake_task(&self, state: &mut HostState) {
+        if let Some(deadline) = state.queue.deadline()
+            && state.armed.is_none_or(|armed| deadline < armed)
+        {
+            state.armed = Some(deadline);
+            self.signals.deadline_moved.notify_one();
+        }
+        if state.queue.counts().failed > 0 && state.queue.settings().failed_topic.is_some() {
+            self.signals.message_failed.notify_one();
+        }
+        self.wake_reader(state);
+    }
+}
+
+impl HostState {
+    /// Sends a reply. Returns it if its request was cancelled.
+    pub(super) fn reply(&mut self, token: Token, reply: Reply) -> Option<Reply> {
+        match self.replies.remove(&token) {
+            Some(sender) => sender.send(reply).err(),
+            None => Some(reply),
+        }
+    }
+}
+
+/// Waits for a reply that needs at most the write in flight and the next one.
+pub(super) async fn stored_reply(reply: &mut PendingReply) -> Result<Answer, GroupError> {
+    let received = timeout(WRITE_TIMEOUT, reply).await;
+    converted(received.map_err(|_| QueueError::NotStored)?)
+}
+
+pub(super) fn converted(
+    received: Result<Reply, oneshot::error::RecvError>,
+) -> Result<Answer, GroupError> {
+    received
+        .map_err(|_| stopping())?
+        .map_err(|error| match error {
+            queue::Error::Setting(why) => why.into(),
+            queue::Error::WrongTopic => QueueError::WrongTopic.into(),
+            queue::Error::InUse => QueueError::InUse.into(),
+            queue::Error::Deleted => stopping(),
+            queue::Error::NotPersisted => QueueError::NotStored.into(),
+        })
+}
+
+pub(super) fn undelivered(grants: &[Grant], delay: Duration) -> Input {
+    let leases = grants.iter().map(|it| it.lease).collect();
+    Input::Undelivered { leases, delay }
+}

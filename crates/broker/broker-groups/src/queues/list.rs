@@ -1,0 +1,112 @@
+//! Lists a queue's open messages, and the copies in its failed topic.
+
+use broker_api::error::{GroupError, QueueError};
+use broker_api::{Delivered, MessagePage, MessageQuery, MessageState, QueueMessage};
+use broker_read::detached;
+use model::limits::TAKE_BYTES_MAX;
+use queue::{MessageNumber, OpenMessage};
+use tokio::time::Instant;
+use wire::Cursor;
+
+use super::failed::{SEARCH_TIME_MAX, first_page};
+use super::records::Lookup;
+use super::{QueueHost, copy};
+
+impl QueueHost {
+    /// Returns a page. Its `next` is the number of an open message, or a cursor in the failed topic.
+    pub(super) async fn list(&self, query: &MessageQuery) -> Result<MessagePage, GroupError> {
+        let (topic, copies) = {
+            let queue = &self.state.lock().queue;
+            (queue.topic().cloned(), queue.failed_cursor().clone())
+        };
+        let mut page = MessagePage {
+            topic,
+            ..MessagePage::default()
+        };
+        let after = query.after.as_deref().unwrap_or("0");
+        let copies = match after.parse().map(MessageNumber) {
+            Ok(first) => {
+                self.list_open(&mut page, first, query).await;
+                copies
+            }
+            Err(_) => after.parse().map_err(|_| QueueError::InvalidPage)?,
+        };
+        if page.next.is_none() && query.state == Some(MessageState::Failed) {
+            self.list_copies(&mut page, copies, query.max).await?;
+        }
+        Ok(page)
+    }
+
+    async fn list_open(&self, page: &mut MessagePage, first: MessageNumber, query: &MessageQuery) {
+        let open = {
+            let queue = &self.state.lock().queue;
+            let open = first_page(queue.messages(first, query.state), query.max);
+            let after = open
+                .last()
+                .map_or(first, |it| MessageNumber(it.lease.number.0 + 1));
+            page.next = queue
+                .messages(after, query.state)
+                .next()
+                .map(|it| it.lease.number.0.to_string());
+            open
+        };
+        let messages: Vec<_> = open.iter().map(|it| it.message).collect();
+        let records = self.look_up(&messages).await;
+        page.messages.extend(
+            open.into_iter()
+                .zip(records)
+                .map(|(it, lookup)| described(it, lookup)),
+        );
+    }
+
+    async fn list_copies(
+        &self,
+        page: &mut MessagePage,
+        mut cursor: Cursor,
+        max: usize,
+    ) -> Result<(), GroupError> {
+        let (until, mut bytes) = (Instant::now() + SEARCH_TIME_MAX, 0);
+        // A full page reads one more record, to learn whether it is the last.
+        while let Some((copies, false)) = self
+            .read_copies(&cursor, (max - page.messages.len()).max(1))
+            .await?
+        {
+            let is_full = page.messages.len() == max || bytes >= TAKE_BYTES_MAX;
+            if is_full || Instant::now() >= until {
+                page.next = Some(cursor.encode());
+                break;
+            }
+            for found in &copies.records {
+                bytes += found.record.size();
+                page.messages.push(copy::describe(Delivered {
+                    record: detached(&found.record),
+                    ..*found
+                }));
+            }
+            cursor = copies.cursor;
+        }
+        Ok(())
+    }
+}
+
+fn described(open: OpenMessage, lookup: Lookup) -> QueueMessage {
+    let (partition, offset, record) = match lookup {
+        Lookup::Found(it) => (it.partition, it.offset, Some(it.record)),
+        _ => (open.message.partition.index, open.message.offset, None),
+    };
+    QueueMessage {
+        partition,
+        offset,
+        record,
+        state: open.state,
+        attempts: open.attempts,
+        consumer: open
+            .consumer
+            .as_deref()
+            .filter(|it| !it.is_empty())
+            .map(str::to_owned),
+        reason: open.reason.as_deref().map(str::to_owned),
+        remaining: open.remaining,
+        is_in_failed_topic: false,
+    }
+}

@@ -1,0 +1,46 @@
+//! The records of queues in `__groups`. The key is the byte 3, then the queue's name. The value is a [`queue::Record`], or
+//! absent if the queue was deleted.
+
+use std::collections::BTreeMap;
+
+use groups::GroupName;
+use model::Record;
+use queue::Loader;
+
+const KEY_TAG: u8 = 3;
+
+#[derive(Debug, Default)]
+pub(crate) struct QueueLoaders(pub(super) BTreeMap<GroupName, Loader>);
+
+pub(crate) fn is_queue_record(record: &Record) -> bool {
+    record
+        .key
+        .as_ref()
+        .is_some_and(|key| key.starts_with(&[KEY_TAG]))
+}
+
+pub(super) fn encode(name: &GroupName, record: Option<&queue::Record>) -> Record {
+    Record {
+        key: Some([&[KEY_TAG], name.as_str().as_bytes()].concat().into()),
+        value: record.map(|it| it.encode().into()),
+        ..Record::default()
+    }
+}
+
+impl QueueLoaders {
+    pub(crate) fn apply(&mut self, record: &Record) -> Result<(), String> {
+        let name = record
+            .key
+            .as_ref()
+            .and_then(|key| str::from_utf8(key.get(1..)?).ok()?.parse().ok());
+        let name: GroupName = name.ok_or("a record has an invalid queue name")?;
+        match &record.value {
+            Some(value) => {
+                let decoded = queue::Record::decode(value).map_err(|error| error.to_string())?;
+                self.0.entry(name).or_default().apply(decoded);
+            }
+            None => drop(self.0.remove(&name)),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,267 @@
+//! Serves takes and answers at the coordinator.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::GroupError;
+use broker_api::{Delivered, LeaseResult, LeasedRecord, Take, Taken};
+use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::message::groups::wrong_response;
+use broker_remote::message::queues::TakeId;
+use queue::{Answer, Grant, Input, Lease, LeaseError, Request, Token, Verdict};
+use tokio::time::{Instant, timeout_at};
+
+use super::QueueHost;
+use super::host::{HostState, PendingReply, converted, stored_reply, undelivered};
+use super::records::Lookup;
+
+/// A take with a shorter wait lets the reader catch up first.
+const SHORT_WAIT: Duration = Duration::from_secs(1);
+/// The delay before a message whose record could not be read is leased again.
+const UNREADABLE_DELAY: Duration = Duration::from_secs(1);
+const RECORD_OVERHEAD_BYTES: usize = 128;
+
+/// A take in progress. When dropped, it gives back the leases that it has not handed to its caller.
+struct RunningTake<'a> {
+    host: &'a QueueHost,
+    waiting: Option<(Token, PendingReply)>,
+    grants: Vec<Grant>,
+}
+
+/// An answer that waits for its write.
+struct PendingAnswer {
+    /// The error of each lease that did not parse, in the order of the request.
+    parsed: Vec<LeaseResult>,
+    reply: PendingReply,
+}
+
+impl QueueHost {
+    pub(super) async fn take(
+        &self,
+        take: &Take,
+        id: TakeId,
+        until: Instant,
+        memory: &mut ResponseMemory,
+    ) -> Result<Taken, GroupError> {
+        let (mut running, must_catch_up) = self.begin_take(take);
+        if must_catch_up {
+            self.catch_up().await;
+        }
+        let request = queue::Take {
+            id: id.random,
+            retries: id.retries,
+            consumer: Arc::from(take.consumer.as_str()),
+            max: take.max_records,
+            lease: take.lease,
+        };
+        let acks = self.update(|state| {
+            let acks = (!take.acks.is_empty())
+                .then(|| self.submit_answer(state, &take.acks, Verdict::Ack));
+            running.waiting = Some(self.submit(state, Request::Take(request.clone())));
+            acks
+        });
+        let mut taken = Taken::default();
+        if let Some(acks) = acks {
+            taken.acks = acks.results().await?;
+        }
+        loop {
+            running.receive(until).await?;
+            let has_grants = !running.grants.is_empty();
+            taken.records = running.deliver(memory).await;
+            // Messages without records do not end the take at its deadline, because others may be ready behind them.
+            let end = if has_grants {
+                until + SHORT_WAIT
+            } else {
+                until
+            };
+            if !taken.records.is_empty() || Instant::now() >= end {
+                return self.finish_take(taken);
+            }
+            memory.release();
+            if Instant::now() >= until {
+                self.catch_up().await;
+            }
+            running.waiting =
+                Some(self.update(|state| self.submit(state, Request::Take(request.clone()))));
+        }
+    }
+
+    pub(super) async fn answer(
+        &self,
+        leases: &[String],
+        verdict: Verdict,
+    ) -> Result<Vec<LeaseResult>, GroupError> {
+        let pending = self.update(|state| self.submit_answer(state, leases, verdict));
+        pending.results().await
+    }
+
+    /// Registers a take. Also returns whether the reader may lack records that the take should get.
+    fn begin_take(&self, take: &Take) -> (RunningTake<'_>, bool) {
+        let now = self.services.node.now();
+        let must_catch_up = self.update(|state| {
+            self.adopt_marks(state);
+            let is_first = !state.reader.has_workers(now);
+            state.reader.running_takes += 1;
+            (state.reader.last_take, state.reader.has_had_take) = (now, true);
+            !take.skips_catch_up
+                && (is_first || take.wait < SHORT_WAIT)
+                && state.queue.counts().ready < take.max_records as u64
+        });
+        let running = RunningTake {
+            host: self,
+            waiting: None,
+            grants: Vec::new(),
+        };
+        (running, must_catch_up)
+    }
+
+    fn finish_take(&self, mut taken: Taken) -> Result<Taken, GroupError> {
+        let mut state = self.state.lock();
+        match &state.reader.unavailable {
+            Ok(unavailable) => taken.unavailable.clone_from(unavailable),
+            Err(error) if taken.records.is_empty() && taken.acks.is_empty() => {
+                return Err(error.clone().into());
+            }
+            Err(_) => {}
+        }
+        taken.gaps = std::mem::take(&mut state.reader.gaps);
+        drop(state);
+        let bytes = taken
+            .records
+            .iter()
+            .map(|it| it.delivered.record.size())
+            .sum();
+        self.services
+            .read
+            .count_delivery((taken.records.len(), bytes));
+        Ok(taken)
+    }
+
+    fn submit_answer(
+        &self,
+        state: &mut HostState,
+        leases: &[String],
+        verdict: Verdict,
+    ) -> PendingAnswer {
+        let parsed: Vec<Result<Lease, LeaseError>> = leases.iter().map(|it| it.parse()).collect();
+        let leases = parsed.iter().flatten().copied().collect();
+        PendingAnswer {
+            parsed: parsed.into_iter().map(|it| it.map(drop)).collect(),
+            reply: self.submit(state, Request::Answer { leases, verdict }).1,
+        }
+    }
+}
+
+impl PendingAnswer {
+    async fn results(mut self) -> Result<Vec<LeaseResult>, GroupError> {
+        let Answer::Answered(results) = stored_reply(&mut self.reply).await? else {
+            return Err(wrong_response());
+        };
+        let valid = self.parsed.iter_mut().filter(|it| it.is_ok());
+        valid.zip(results).for_each(|(slot, result)| *slot = result);
+        Ok(self.parsed)
+    }
+}
+
+impl RunningTake<'_> {
+    /// Waits for leases. Leases that were granted before `until` are awaited until they are on disk.
+    async fn receive(&mut self, until: Instant) -> Result<(), GroupError> {
+        let Some((token, reply)) = &mut self.waiting else {
+            return Ok(());
+        };
+        let answer = match timeout_at(until, &mut *reply).await {
+            Ok(received) => converted(received),
+            Err(_) => {
+                self.host.feed(Input::EndWait(*token));
+                stored_reply(reply).await
+            }
+        };
+        if let Answer::Leased(grants) = answer? {
+            (self.waiting, self.grants) = (None, grants);
+        }
+        Ok(())
+    }
+
+    /// Attaches the records to the leases. Closes the messages whose records are gone, and defers unreadable ones.
+    async fn deliver(&mut self, memory: &mut ResponseMemory) -> Vec<LeasedRecord> {
+        let host = self.host;
+        if self.grants.is_empty() {
+            return Vec::new();
+        }
+        let bytes = self
+            .grants
+            .iter()
+            .map(|it| it.message.bytes as usize + RECORD_OVERHEAD_BYTES)
+            .sum();
+        memory.take(&host.services.node.budget, bytes).await;
+        let cached: Vec<_> = {
+            let mut state = host.state.lock();
+            self.grants
+                .iter()
+                .map(|it| state.cache.take(it.lease.number))
+                .collect()
+        };
+        let misses = self
+            .grants
+            .iter()
+            .zip(&cached)
+            .filter(|(_, record)| record.is_none());
+        let misses: Vec<_> = misses.map(|(grant, _)| grant.message).collect();
+        let mut read = match misses.is_empty() {
+            true => Vec::new().into_iter(),
+            false => Box::pin(host.look_up(&misses)).await.into_iter(),
+        };
+        let (mut records, mut missing, mut unreadable) =
+            (Vec::with_capacity(cached.len()), Vec::new(), Vec::new());
+        for (grant, cached) in std::mem::take(&mut self.grants).into_iter().zip(cached) {
+            let Grant {
+                lease,
+                duration,
+                message,
+                attempt,
+            } = grant;
+            let (partition, offset) = (message.partition.index, message.offset);
+            let cached = cached.map(|record| {
+                Lookup::Found(Delivered {
+                    partition,
+                    offset,
+                    record,
+                })
+            });
+            match cached.or_else(|| read.next()) {
+                Some(Lookup::Found(delivered)) => records.push(LeasedRecord {
+                    delivered,
+                    lease,
+                    duration,
+                    attempt,
+                }),
+                Some(Lookup::Missing) => missing.push(lease),
+                Some(Lookup::Unavailable) | None => unreadable.push(grant),
+            }
+        }
+        if !missing.is_empty() || !unreadable.is_empty() {
+            host.update(|state| {
+                host.handle(state, Input::Missing(missing));
+                host.handle(state, undelivered(&unreadable, UNREADABLE_DELAY));
+            });
+        }
+        records
+    }
+}
+
+impl Drop for RunningTake<'_> {
+    fn drop(&mut self) {
+        let host = self.host;
+        host.update(|state| {
+            state.reader.running_takes -= 1;
+            state.reader.last_take = host.services.node.now();
+            if let Some((token, mut reply)) = self.waiting.take() {
+                host.handle(state, Input::EndWait(token));
+                if let Ok(Ok(Answer::Leased(grants))) = reply.try_recv() {
+                    self.grants = grants;
+                }
+            }
+            host.handle(state, undelivered(&self.grants, Duration::ZERO));
+        });
+    }
+}

@@ -1,0 +1,465 @@
+//! Routes group requests from any node to the group's coordinator.
+//!
+//! The coordinator is the leader of the `__groups` partition that the group's name hashes to. That topic is created
+//! together with the first group.
+
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::environment::ProposeError;
+use broker_api::error::{FetchError, GroupError, Outage, QueueError};
+use broker_api::{GroupPoll, MemberOptions, NewTopic, Start, deadline};
+use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::message::{GroupRequest, GroupResponse, PartitionEpoch, RequestKind, Response};
+use broker_remote::version::{VERSION_OF_KAFKA, VERSION_OF_QUEUES};
+use broker_remote::{RpcError, no_leader, unexpected_response};
+use broker_topics::change::creation;
+use broker_topics::internal::GROUPS_ID;
+use catalog::{Refusal, Topic};
+use model::limits::GROUPS_PARTITIONS;
+use model::{LeaderEpoch, NodeId, PartitionIndex};
+use tokio::time::{Instant, timeout};
+
+use super::coordinator::Coordinator;
+use super::{FALLBACK_PARTITION, GROUPS_TOPIC, Groups, legacy_log};
+
+/// Upper limit on the timeout of a request to a remote coordinator, not counting a poll's own wait.
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(10);
+const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum time that a request is retried after its coordinator fails.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Location {
+    Local(PartitionIndex),
+    Remote {
+        node: NodeId,
+        partition: PartitionEpoch,
+        revision: u64,
+    },
+}
+
+impl Groups {
+    /// Sends a request to the group's coordinator, which may be this node. If the coordinator fails and can be
+    /// replaced, retries with the next one; group requests are idempotent.
+    pub async fn call_group(&self, mut request: GroupRequest) -> Result<GroupResponse, GroupError> {
+        self.check_not_blocked(&request)?;
+        // The deadline for retries counts from the first failure, which may come late in a long poll.
+        let mut retry_until = None;
+        loop {
+            let started = Instant::now();
+            let answer = tokio::select! {
+                biased;
+                answer = Box::pin(self.call_group_once(&request)) => answer,
+                // Switch to the fallback coordinator: the regular one may never get its writes committed.
+                () = self.until_fallback_needed(&request) => continue,
+            };
+            let until = retry_until.unwrap_or_else(|| Instant::now() + FAILOVER_TIMEOUT);
+            match answer {
+                Err(
+                    GroupError::CoordinatorUnavailable(_)
+                    | GroupError::NotDurable(_)
+                    | GroupError::Queue(QueueError::NotStored),
+                ) if started < until
+                    && (self.has_next_coordinator(request.group())
+                        || self.fallback_for(&request).is_some()) =>
+                {
+                    retry_until = Some(until);
+                    let mut changes = self.node.cluster.changes();
+                    changes.mark_unchanged();
+                    let _ = Box::pin(timeout(RETRY_INTERVAL, changes.changed())).await;
+                    request.prepare_retry(started.elapsed());
+                }
+                Err(GroupError::NotMember { .. } | GroupError::Unknown { .. })
+                    if retry_until.is_some() && request.is_removal() =>
+                {
+                    return Ok(GroupResponse::Done);
+                }
+                answer => return answer,
+            }
+        }
+    }
+
+    async fn call_group_once(&self, request: &GroupRequest) -> Result<GroupResponse, GroupError> {
+        if matches!(request, GroupRequest::Describe { .. })
+            && let Some(node) = self.fallback_node(request.group())
+            && let Ok(Ok(described)) = self
+                .call_coordinator(self.fallback_location(node), request)
+                .await
+        {
+            return Ok(described);
+        }
+        let Some(coordinator) = self.coordinator(request).await? else {
+            super::check_name(request.group())?;
+            return Err(request.error_without_groups());
+        };
+        let mut answer = self.call_coordinator(coordinator, request).await;
+        if matches!(answer, Err(RpcError::Moved(_))) {
+            self.remote.refresh().await;
+            let Some(next) = self.coordinator(request).await? else {
+                return Err(request.error_without_groups());
+            };
+            answer = self.call_coordinator(next, request).await;
+        }
+        answer.unwrap_or_else(|error| Err(unavailable(error)))
+    }
+
+    async fn call_coordinator(
+        &self,
+        location: Location,
+        request: &GroupRequest,
+    ) -> Result<Result<GroupResponse, GroupError>, RpcError> {
+        match location {
+            Location::Local(index) => {
+                let memory = &mut ResponseMemory::default();
+                Ok(self.serve_group(index, request.clone(), memory).await)
+            }
+            remote => Box::pin(self.call_remote_coordinator(remote, request.clone())).await,
+        }
+    }
+
+    /// Creates `__groups` unless it exists, so that `group` and all other groups have a coordinator.
+    pub async fn prepare_coordinators(&self, group: &str) -> Result<(), GroupError> {
+        if self.regular_coordinator(group).is_none() {
+            Box::pin(self.first_coordinator(group, true)).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the node that coordinates a group, if it serves classic members.
+    pub fn coordinator_node(&self, group: &str) -> Result<NodeId, GroupError> {
+        let location = self.regular_coordinator(group).unwrap_or(Err(no_leader()));
+        match location.map_err(unavailable)? {
+            Location::Local(_) => Ok(self.node.id()),
+            Location::Remote { node, .. } => {
+                self.check_version(node, VERSION_OF_KAFKA)
+                    .map_err(unavailable)?;
+                Ok(node)
+            }
+        }
+    }
+
+    /// Returns the nodes that may hold a group's state: its coordinator, and the fallback coordinator if it needs one.
+    pub(super) fn coordinator_nodes(&self, group: &str) -> BTreeSet<NodeId> {
+        let regular = match self.regular_coordinator(group) {
+            Some(Ok(Location::Local(_))) => Some(self.node.id()),
+            Some(Ok(Location::Remote { node, .. })) => Some(node),
+            Some(Err(_)) | None => None,
+        };
+        regular
+            .into_iter()
+            .chain(self.fallback_node(group))
+            .collect()
+    }
+
+    /// Returns this node's running coordinators that may have a group, the fallback coordinator first.
+    pub(super) fn running_coordinators_of(
+        &self,
+        group: &str,
+    ) -> impl Iterator<Item = Arc<Coordinator>> {
+        let catalog = self.node.catalog();
+        let regular = catalog
+            .topic_by_id(GROUPS_ID)
+            .map(|topic| partition_of(topic, group));
+        let indexes = [FALLBACK_PARTITION].into_iter().chain(regular);
+        indexes.filter_map(|index| self.coordinators.at(index))
+    }
+
+    fn has_next_coordinator(&self, group: &str) -> bool {
+        let catalog = self.node.catalog();
+        let topic = catalog.topic_by_id(GROUPS_ID);
+        let state = topic.and_then(|topic| topic.partition(partition_of(topic, group)));
+        !self.node.is_closed() && state.is_some_and(|state| state.replicas.len() > 1)
+    }
+
+    /// Handles a request on this node, which is the group's coordinator. A poll reserves `memory` before reading.
+    pub async fn serve_group(
+        &self,
+        index: PartitionIndex,
+        request: GroupRequest,
+        memory: &mut ResponseMemory,
+    ) -> Result<GroupResponse, GroupError> {
+        let groups = if index == FALLBACK_PARTITION {
+            self.local_fallback(request.group()).await?
+        } else {
+            if !matches!(request, GroupRequest::Describe { .. }) {
+                self.node.registration.check()?;
+            }
+            self.local_coordinator(index).await?
+        };
+        groups.check_kind(&request)?;
+        Ok(match request {
+            GroupRequest::Queue(request) => {
+                Box::pin(self.serve_queue(&groups, *request, memory)).await?
+            }
+            GroupRequest::Poll(poll) => {
+                self.answer_poll(&groups, poll, None.into(), memory).await?
+            }
+            GroupRequest::PollAfter(poll, after) => {
+                self.answer_poll(&groups, poll, Some(after).into(), memory)
+                    .await?
+            }
+            GroupRequest::PollWith(poll, options) => {
+                self.answer_poll(&groups, poll, options, memory).await?
+            }
+            GroupRequest::PollTopics(poll) => {
+                let polled = Box::pin(self.answer_topics_poll(&groups, &poll, memory)).await?;
+                GroupResponse::TopicsPolled(Box::new(polled))
+            }
+            GroupRequest::CommitTopics(commit) => {
+                Box::pin(self.commit_topics(&groups, commit)).await?;
+                GroupResponse::Done
+            }
+            GroupRequest::Commit(commit) => {
+                Box::pin(self.commit(&groups, commit)).await?;
+                GroupResponse::Done
+            }
+            GroupRequest::Subscribe(subscribe) => {
+                GroupResponse::Assigned(Box::pin(self.group_subscribe(&groups, subscribe)).await?)
+            }
+            GroupRequest::Unsubscribe { group, consumer } => {
+                Box::pin(groups.unsubscribe(&group, &consumer)).await?;
+                GroupResponse::Done
+            }
+            GroupRequest::Describe { group } => {
+                GroupResponse::Described(self.group(&groups, &group)?)
+            }
+            GroupRequest::Reset {
+                group,
+                topic,
+                start,
+            } => {
+                let reset = Box::pin(self.reset_group(&groups, &group, &topic, &start)).await;
+                GroupResponse::Described(reset?)
+            }
+            GroupRequest::Delete { group } => {
+                Box::pin(self.delete_group(&groups, &group)).await?;
+                GroupResponse::Done
+            }
+            GroupRequest::Classic(request) => {
+                let response = Box::pin(self.serve_classic(&groups, *request)).await?;
+                GroupResponse::Classic(Box::new(response))
+            }
+        })
+    }
+
+    async fn answer_poll(
+        &self,
+        coordinator: &Arc<Coordinator>,
+        mut poll: GroupPoll,
+        mut options: MemberOptions,
+        memory: &mut ResponseMemory,
+    ) -> Result<GroupResponse, GroupError> {
+        let until = deadline(poll.wait);
+        let (group, consumer) = (poll.group.clone(), poll.consumer.clone());
+        let (name, requested_session) = (poll.topic.clone(), poll.session_timeout);
+        loop {
+            let (known, topic) = (self.node.catalog(), self.topics.by_name(&name));
+            let is_gone = || topic.as_ref().is_none_or(|topic| topic.is_deleted());
+            let answer = {
+                // Pass the future by reference, so that a waiting poll stores it only once.
+                let answer = pin!(self.group_poll(coordinator, &mut poll, &options, memory));
+                coordinator
+                    .watch_poll((&group, &consumer, &name), answer)
+                    .await
+            };
+            match answer {
+                Err(GroupError::Fetch(FetchError::UnknownTopic(_)))
+                    if self.topics.would_create(&name) && is_gone() =>
+                {
+                    // The topic was deleted, so its cursors are void.
+                    (poll.done, options.after) = (None, None);
+                    poll.start = Start::Earliest;
+                    poll.wait = until.saturating_duration_since(Instant::now());
+                    poll.session_timeout = requested_session;
+                }
+                Err(GroupError::Fetch(error)) => {
+                    let confirmed = self.read.confirm_range(&known, &name, error);
+                    return Err(Box::pin(confirmed).await.into());
+                }
+                polled => return polled.map(GroupResponse::Polled),
+            }
+        }
+    }
+
+    /// Creates `__groups` if it does not exist. A node with groups from an earlier release leads all its partitions.
+    pub async fn create_groups_topic(&self) -> Result<(), ProposeError> {
+        let cluster = &self.node.cluster;
+        if cluster.catalog().topic_by_id(GROUPS_ID).is_some() {
+            return Ok(());
+        }
+        let sole_leader = self.has_legacy_groups().then(|| cluster.me());
+        let name = GROUPS_TOPIC.parse();
+        let name = name.map_err(|_| ProposeError::Refused(Refusal::UnknownTopic))?;
+        let places = match sole_leader {
+            Some(_) => None,
+            // If no placement is available now, replicas are added later.
+            None => {
+                let places = self.topics.places(GROUPS_ID, GROUPS_PARTITIONS, None).await;
+                places.ok().flatten()
+            }
+        };
+        let (new, now) = (NewTopic::named(name), self.node.time());
+        let places = (GROUPS_PARTITIONS, places);
+        let created = cluster.propose(creation(GROUPS_ID, new, places, now, sole_leader));
+        match created.await {
+            Err(ProposeError::Refused(Refusal::TopicExists(_))) => {
+                if sole_leader.is_some() {
+                    tracing::error!(
+                        "the cluster already has groups; this node's earlier groups stay on disk but are not served"
+                    );
+                }
+                self.remote.refresh().await;
+                Ok(())
+            }
+            other => other.map(drop),
+        }
+    }
+
+    pub fn has_legacy_groups(&self) -> bool {
+        let bounds = self.node.store.bounds(legacy_log());
+        bounds.is_ok_and(|bounds| bounds.start < bounds.end)
+    }
+
+    /// Locates the request's coordinator. Returns `None` if `__groups` does not exist and the request creates no group.
+    async fn coordinator(&self, request: &GroupRequest) -> Result<Option<Location>, GroupError> {
+        if let Some(node) = self.fallback_for(request) {
+            return Ok(Some(self.fallback_location(node)));
+        }
+        match self.regular_coordinator(request.group()) {
+            Some(known) => known.map(Some).map_err(unavailable),
+            None => {
+                let first = self.first_coordinator(request.group(), request.may_create_group());
+                Box::pin(first).await
+            }
+        }
+    }
+
+    /// Locates the coordinator when the local catalog lacks `__groups`, and creates the topic if `may_create`.
+    async fn first_coordinator(
+        &self,
+        group: &str,
+        may_create: bool,
+    ) -> Result<Option<Location>, GroupError> {
+        self.topics.refresh().await.map_err(FetchError::from)?;
+        if let Some(known) = self.regular_coordinator(group) {
+            return known.map(Some).map_err(unavailable);
+        }
+        if !may_create {
+            return Ok(None);
+        }
+        let created = timeout(CREATE_TIMEOUT, self.create_groups_topic()).await;
+        let why = match created {
+            Ok(Ok(())) => Outage::CoordinatorUnknown,
+            Ok(Err(error)) => error.into(),
+            Err(_) => Outage::NoMajority,
+        };
+        let known = self.regular_coordinator(group);
+        let known = known.unwrap_or(Err(RpcError::Unavailable(why)));
+        known.map(Some).map_err(unavailable)
+    }
+
+    fn fallback_location(&self, node: NodeId) -> Location {
+        let (index, epoch) = (FALLBACK_PARTITION, LeaderEpoch(0));
+        match node == self.node.id() {
+            true => Location::Local(index),
+            false => Location::Remote {
+                node,
+                partition: PartitionEpoch { index, epoch },
+                revision: 0,
+            },
+        }
+    }
+
+    fn regular_coordinator(&self, group: &str) -> Option<Result<Location, RpcError>> {
+        let catalog = self.node.cluster.catalog();
+        let topic = catalog.topic_by_id(GROUPS_ID)?;
+        let index = partition_of(topic, group);
+        let state = topic.partition(index)?;
+        Some(match state.leader {
+            None => Err(no_leader()),
+            Some(node) if node == self.node.cluster.me() => Ok(Location::Local(index)),
+            Some(node) => Ok(Location::Remote {
+                node,
+                partition: PartitionEpoch {
+                    index,
+                    epoch: state.leader_epoch,
+                },
+                revision: catalog.revision(),
+            }),
+        })
+    }
+
+    fn check_version(&self, node: NodeId, version: u8) -> Result<(), RpcError> {
+        match self.remote.has_announced(node, version) {
+            true => Ok(()),
+            false => Err(RpcError::Unavailable(Outage::UnknownVersion {
+                node,
+                version,
+            })),
+        }
+    }
+
+    async fn call_remote_coordinator(
+        &self,
+        location: Location,
+        request: GroupRequest,
+    ) -> Result<Result<GroupResponse, GroupError>, RpcError> {
+        let Location::Remote {
+            node,
+            partition: coordinator,
+            revision,
+        } = location
+        else {
+            return Err(no_leader());
+        };
+        match request {
+            GroupRequest::Classic(_) => self.check_version(node, VERSION_OF_KAFKA)?,
+            GroupRequest::Queue(_)
+            | GroupRequest::PollTopics(_)
+            | GroupRequest::CommitTopics(_) => self.check_version(node, VERSION_OF_QUEUES)?,
+            _ => {}
+        }
+        let max_wait =
+            request.wait() + COORDINATOR_TIMEOUT.min(self.remote.request_timeout(node) * 2);
+        // Earlier releases do not understand the newer poll requests. Retry with an older one, which may redeliver
+        // records.
+        let older_request = match &request {
+            GroupRequest::PollAfter(poll, _) => Some(GroupRequest::Poll(poll.clone())),
+            // A plain poll would commit initial offsets, so a member that never commits must not send one.
+            GroupRequest::PollWith(poll, options) if !options.never_commits => Some(
+                GroupRequest::poll(poll.clone(), options.after.clone().into()),
+            ),
+            _ => None,
+        };
+        let message = RequestKind::Group {
+            coordinator,
+            request,
+        };
+        let mut answer = self.remote.request(node, revision, message, max_wait).await;
+        if let (Err(RpcError::Unavailable(_)), Some(request)) = (&answer, older_request) {
+            let message = RequestKind::Group {
+                coordinator,
+                request,
+            };
+            answer = self.remote.request(node, revision, message, max_wait).await;
+        }
+        match answer? {
+            Response::Group(answer) => Ok(Ok(*answer)),
+            Response::GroupFailed(error) => Ok(Err(error)),
+            _ => Err(unexpected_response(node)),
+        }
+    }
+}
+
+pub(crate) fn partition_of(topic: &Topic, group: &str) -> PartitionIndex {
+    let count = u32::try_from(topic.partitions.len()).unwrap_or(1);
+    wire::partition_for_key(group.as_bytes(), count.max(1))
+}
+
+fn unavailable(error: RpcError) -> GroupError {
+    GroupError::CoordinatorUnavailable(error.into_cause())
+}

@@ -1,0 +1,287 @@
+//! Per-consumer state that is kept between requests.
+//!
+//! A slot caches the consumer's last known membership. The state machine is authoritative, so a lost or stale slot only
+//! costs an extra request to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::Origin;
+use broker_api::error::GroupError;
+use groups::{Error, Fence, GroupName, InstanceId, MemberId};
+use model::limits::SESSION_TIMEOUT_MAX;
+use model::{Instant, PartitionId, TopicName};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::error::refused;
+
+#[derive(Debug, Default)]
+pub(super) struct ConsumerSlots(Mutex<BTreeMap<GroupName, GroupSlots>>);
+
+#[derive(Debug, Default)]
+struct GroupSlots {
+    changed: Arc<Notify>,
+    beginning: Arc<tokio::sync::Mutex<()>>,
+    consumers: BTreeMap<InstanceId, Arc<ConsumerSlot>>,
+    /// The earliest moment at which a consumer subscribed, or polled several topics.
+    origin: Option<Origin>,
+}
+
+type GroupSync = (Arc<Notify>, Arc<tokio::sync::Mutex<()>>);
+
+impl GroupSlots {
+    fn shared(&self) -> GroupSync {
+        (Arc::clone(&self.changed), Arc::clone(&self.beginning))
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct ConsumerSlot {
+    pub(super) group: GroupName,
+    pub(super) consumer: InstanceId,
+    /// Notified when a member joins or leaves the group, or a topic changes.
+    pub(super) changed: Arc<Notify>,
+    /// Held while the group's initial offsets in a topic are committed.
+    pub(super) beginning: Arc<tokio::sync::Mutex<()>>,
+    pub(super) joining: Arc<tokio::sync::Mutex<()>>,
+    /// Serializes the consumer's commits, because a commit is invisible to the next one until it is stored.
+    pub(super) committing: tokio::sync::Mutex<()>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    /// The last known membership; `None` if the consumer is not known to be a member.
+    membership: Option<Arc<Membership>>,
+    /// True once the consumer has left, so that a poll that is still waiting does not rejoin.
+    has_left: bool,
+    subscription_epoch: SubscriptionEpoch,
+    last_active: Instant,
+    /// Topics that did not exist yet when the consumer subscribed to them.
+    subscribed_early: BTreeSet<TopicName>,
+}
+
+/// Changes when a consumer gives up topics by subscribing to others. A poll from an older epoch must not rejoin: it may
+/// belong to a crashed process, and would restore topics that the new process never reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct SubscriptionEpoch(u32);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Membership {
+    pub(super) member: MemberId,
+    pub(super) generation: u32,
+    pub(super) session_timeout: Duration,
+    pub(super) topics: BTreeSet<TopicName>,
+    /// Sorted.
+    pub(super) partitions: Arc<[PartitionId]>,
+}
+
+impl ConsumerSlots {
+    /// Returns a known consumer's slot, or else a temporary slot that is not stored.
+    pub(super) fn known(
+        &self,
+        group: &GroupName,
+        consumer: &InstanceId,
+        now: Instant,
+    ) -> Arc<ConsumerSlot> {
+        let groups = self.0.lock();
+        let slots = groups.get(group);
+        match slots.and_then(|slots| slots.consumers.get(consumer)) {
+            Some(slot) => Arc::clone(slot),
+            None => {
+                let shared = slots.map(GroupSlots::shared).unwrap_or_default();
+                Arc::new(ConsumerSlot::new(group, consumer, shared, now))
+            }
+        }
+    }
+
+    pub(super) fn slot(
+        &self,
+        group: &GroupName,
+        consumer: &InstanceId,
+        now: Instant,
+    ) -> Arc<ConsumerSlot> {
+        let mut groups = self.0.lock();
+        let slots = groups.entry(group.clone()).or_default();
+        let shared = slots.shared();
+        let new = || Arc::new(ConsumerSlot::new(group, consumer, shared, now));
+        let slot = slots.consumers.entry(consumer.clone()).or_insert_with(new);
+        slot.state.lock().last_active = now;
+        Arc::clone(slot)
+    }
+
+    /// Records that a consumer began at `origin`. Returns the earliest origin since the group last had no consumers.
+    pub(super) fn earliest_origin(&self, group: &GroupName, origin: Origin) -> Origin {
+        let mut groups = self.0.lock();
+        let Some(slots) = groups.get_mut(group) else {
+            return origin;
+        };
+        *slots
+            .origin
+            .insert(slots.origin.map_or(origin, |it| it.min(origin)))
+    }
+
+    /// Wakes the waiting polls of a group, so that they notice a rebalance at once.
+    pub(super) fn notify(&self, group: &GroupName) {
+        if let Some(slots) = self.0.lock().get(group) {
+            slots.changed.notify_waiters();
+        }
+    }
+
+    pub(super) fn notify_all(&self) {
+        let groups = self.0.lock();
+        groups
+            .values()
+            .for_each(|slots| slots.changed.notify_waiters());
+    }
+
+    pub(super) fn remove(&self, slot: &ConsumerSlot) {
+        slot.state.lock().membership = None;
+        let mut groups = self.0.lock();
+        let Some(slots) = groups.get_mut(&slot.group) else {
+            return;
+        };
+        let known = slots.consumers.get(&slot.consumer);
+        if known.is_some_and(|known| std::ptr::eq(&**known, slot)) {
+            slots.consumers.remove(&slot.consumer);
+        }
+        if slots.consumers.is_empty() {
+            groups.remove(&slot.group);
+        }
+    }
+
+    #[cfg(feature = "testing")]
+    pub(super) fn count(&self) -> usize {
+        let groups = self.0.lock();
+        groups.values().map(|slots| slots.consumers.len()).sum()
+    }
+
+    /// Drops unused slots that have been idle for longer than the maximum session timeout.
+    pub(super) fn forget_silent(&self, now: Instant) {
+        let is_recent = |slot: &Arc<ConsumerSlot>| {
+            Arc::strong_count(slot) > 1
+                || now.since(slot.state.lock().last_active) < SESSION_TIMEOUT_MAX
+        };
+        let mut groups = self.0.lock();
+        groups.retain(|_, slots| {
+            slots.consumers.retain(|_, slot| is_recent(slot));
+            !slots.consumers.is_empty()
+        });
+    }
+}
+
+impl ConsumerSlot {
+    fn new(
+        group: &GroupName,
+        consumer: &InstanceId,
+        (changed, beginning): GroupSync,
+        now: Instant,
+    ) -> Self {
+        Self {
+            group: group.clone(),
+            consumer: consumer.clone(),
+            changed,
+            beginning,
+            committing: tokio::sync::Mutex::default(),
+            joining: Arc::default(),
+            state: Mutex::new(State {
+                membership: None,
+                has_left: false,
+                subscription_epoch: SubscriptionEpoch(0),
+                last_active: now,
+                subscribed_early: BTreeSet::new(),
+            }),
+        }
+    }
+
+    pub(super) fn membership(&self) -> Option<Arc<Membership>> {
+        self.state.lock().membership.clone()
+    }
+
+    pub(super) fn subscription_epoch(&self) -> SubscriptionEpoch {
+        self.state.lock().subscription_epoch
+    }
+
+    /// Starts a new subscription epoch if the consumer has a topic that is not in `topics`.
+    pub(super) async fn begin_subscribe(&self, topics: &BTreeSet<TopicName>) {
+        // A join in progress may still add topics.
+        let _joining = self.joining.lock().await;
+        let mut state = self.state.lock();
+        let known = state.membership.as_ref();
+        if known.is_some_and(|known| !known.topics.is_subset(topics)) {
+            state.subscription_epoch.0 = state.subscription_epoch.0.wrapping_add(1);
+        }
+    }
+
+    /// Records that the consumer subscribed before the topic existed. The subscription limit bounds this set.
+    pub(super) fn mark_subscribed_early(&self, topic: &TopicName) {
+        self.state.lock().subscribed_early.insert(topic.clone());
+    }
+
+    pub(super) fn subscribed_early(&self, topic: &TopicName) -> bool {
+        self.state.lock().subscribed_early.contains(topic)
+    }
+
+    /// Retires the slot. A consumer that rejoins gets a new one.
+    pub(super) fn leave(&self) {
+        self.state.lock().has_left = true;
+    }
+
+    pub(super) fn has_left(&self) -> bool {
+        self.state.lock().has_left
+    }
+
+    /// Drops a membership that the state machine rejected, unless another request has cached a newer one.
+    pub(super) fn forget(&self, refused: &Membership) {
+        let mut state = self.state.lock();
+        let same = |known: &Arc<Membership>| {
+            known.member == refused.member && known.generation == refused.generation
+        };
+        state.membership.take_if(|known| same(known));
+    }
+
+    pub(super) fn remember(&self, membership: Membership) -> Arc<Membership> {
+        let membership = Arc::new(membership);
+        self.state.lock().membership = Some(Arc::clone(&membership));
+        membership
+    }
+
+    pub(super) fn fence(&self, membership: &Membership) -> Fence {
+        Fence {
+            member: membership.member.clone(),
+            instance: Some(self.consumer.clone()),
+            generation: membership.generation,
+        }
+    }
+
+    pub(super) fn refused(&self, error: &Error) -> GroupError {
+        refused(error, self.group.as_str(), self.consumer.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A late rejection of an old membership must not drop a newer one that another request has cached.
+    #[test]
+    fn only_the_rejected_membership_is_dropped() {
+        let (group, consumer) = ("g".parse().unwrap(), "one".parse().unwrap());
+        let slot = ConsumerSlots::default().slot(&group, &consumer, Instant::ZERO);
+        let membership = |generation| Membership {
+            member: "member".parse().unwrap(),
+            generation,
+            session_timeout: Duration::from_secs(30),
+            topics: BTreeSet::new(),
+            partitions: Arc::new([]),
+        };
+        let old = slot.remember(membership(1));
+        let new = slot.remember(membership(2));
+        slot.forget(&old);
+        assert_eq!(slot.membership(), Some(Arc::clone(&new)));
+        slot.forget(&new);
+        assert_eq!(slot.membership(), None);
+    }
+}

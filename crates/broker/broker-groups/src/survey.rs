@@ -1,0 +1,158 @@
+//! Sends and serves the queries that lists and diagnoses make about many groups or partitions at once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::Outage;
+use broker_api::{GroupDescription, name_matcher};
+use broker_partitions::topic::Topic;
+use broker_remote::message::survey::{StalledPartition, SurveyRequest, SurveyResponse};
+use broker_remote::message::{RequestKind, Response};
+use broker_remote::{RpcError, unexpected_response};
+use groups::GroupName;
+use model::limits::FETCH_BYTES_MAX;
+use model::{NodeId, PartitionIndex, TopicName};
+
+use super::Groups;
+use super::admin::size_estimate;
+use super::lag::topics_of;
+
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
+/// At most 2.5 MB of names.
+const NAMES_PER_RESPONSE_MAX: usize = 10_000;
+const STALLS_PER_GROUP_MAX: usize = 1_000;
+/// A healthy consumer may take this long for a batch, even while another member waits for its partition.
+const STALL_AGE_MIN: Duration = Duration::from_secs(5);
+
+impl Groups {
+    /// Sends a query to a node, which may be this one.
+    pub(super) async fn survey(
+        &self,
+        node: NodeId,
+        request: SurveyRequest,
+    ) -> Result<SurveyResponse, RpcError> {
+        if node == self.node.id() {
+            return Ok(self.serve_survey(request).await);
+        }
+        self.remote.check_monitoring(node)?;
+        let (revision, request) = (self.node.catalog().revision(), RequestKind::Survey(request));
+        let timeout = SURVEY_TIMEOUT.min(self.remote.request_timeout(node));
+        match self
+            .remote
+            .request(node, revision, request, timeout)
+            .await?
+        {
+            Response::Survey(response) => Ok(response),
+            _ => Err(unexpected_response(node)),
+        }
+    }
+
+    pub async fn serve_survey(&self, request: SurveyRequest) -> SurveyResponse {
+        match request {
+            SurveyRequest::GroupNames {
+                contains,
+                topic,
+                after,
+            } => self.local_names(contains.as_deref(), topic.as_ref(), after.as_deref()),
+            SurveyRequest::Groups { names } => self.local_descriptions(&names),
+            SurveyRequest::Extents { topics } => {
+                let topics = topics.into_iter().map(|id| self.topics.by_id(id));
+                let extents = topics.map(|it| it.map(|it| self.local_extents(&it)));
+                SurveyResponse::Extents(extents.map(Option::unwrap_or_default).collect())
+            }
+            SurveyRequest::Timestamps { positions } => {
+                SurveyResponse::Timestamps(self.local_timestamps(positions).await)
+            }
+            SurveyRequest::Stalls { groups } => {
+                let groups = groups.iter().filter_map(|name| name.parse().ok());
+                SurveyResponse::Stalls(groups.flat_map(|it| self.local_stalls(&it)).collect())
+            }
+        }
+    }
+
+    /// Returns the node to query about a partition: its leader, or a live node that stores the gossip topic.
+    pub(super) fn source_of(&self, topic: &Arc<Topic>, index: PartitionIndex) -> Option<NodeId> {
+        let Some(topic) = topic.as_gossip() else {
+            return topic.partition(index)?.agreed().leader;
+        };
+        let me = self.node.id();
+        if self.gossip.storing_nodes(&topic).contains(&me) {
+            return Some(me);
+        }
+        let mut others = self.gossip.others_nearest_first(&topic).into_iter();
+        others.find(|node| self.node.is_up(*node))
+    }
+
+    fn local_names(
+        &self,
+        contains: Option<&str>,
+        topic: Option<&TopicName>,
+        after: Option<&str>,
+    ) -> SurveyResponse {
+        let (matches, mut found) = (name_matcher(contains), BTreeMap::new());
+        let is_loading = self.late_coordinators().is_some();
+        let coordinators = self.coordinators.all();
+        for coordinator in &coordinators {
+            let names = coordinator.names().into_iter();
+            let names = names.filter(|it| Some(it.as_str()) > after && matches(it.as_str()));
+            found.extend(names.map(|name| (name, coordinator)));
+        }
+        let mut names = found.into_iter().filter_map(|(name, coordinator)| {
+            let reads = |topic| {
+                let group = self.group(coordinator, name.as_str());
+                group.is_ok_and(|group| topics_of(&group).contains(topic))
+            };
+            topic.is_none_or(reads).then(|| name.as_str().to_owned())
+        });
+        SurveyResponse::GroupNames {
+            names: names.by_ref().take(NAMES_PER_RESPONSE_MAX).collect(),
+            more: names.next().is_some(),
+            is_loading,
+        }
+    }
+
+    fn local_descriptions(&self, names: &[String]) -> SurveyResponse {
+        let (mut groups, mut size) = (Vec::<GroupDescription>::new(), 0);
+        for name in names {
+            if size > FETCH_BYTES_MAX {
+                return SurveyResponse::Groups { groups, more: true };
+            }
+            let mut coordinators = self.running_coordinators_of(name);
+            if let Some(group) = coordinators.find_map(|it| self.group(&it, name).ok()) {
+                size += size_estimate(&group);
+                groups.push(group);
+            }
+        }
+        let more = false;
+        SurveyResponse::Groups { groups, more }
+    }
+
+    fn local_stalls(&self, group: &GroupName) -> Vec<StalledPartition> {
+        let coordinators = self.running_coordinators_of(group.as_str());
+        let stalls = coordinators.flat_map(|it| it.stalls(group, STALL_AGE_MIN));
+        let stalls = stalls.filter_map(|stall| {
+            Some(StalledPartition {
+                group: group.as_str().to_owned(),
+                topic: self.topics.by_id(stall.partition.topic)?.name.clone(),
+                partition: stall.partition.index,
+                offset: stall.offset,
+                consumer: stall.consumer.as_str().to_owned(),
+                age: stall.age,
+                is_awaited: stall.is_awaited,
+            })
+        });
+        let mut stalls = Vec::from_iter(stalls);
+        stalls.sort_by_key(|stall| std::cmp::Reverse(stall.age));
+        stalls.truncate(STALLS_PER_GROUP_MAX);
+        stalls
+    }
+}
+
+/// Returns true if the node runs an earlier release. One that was rolled back refuses queries until it registers again.
+pub(super) const fn is_unsupported(error: &RpcError) -> bool {
+    matches!(
+        error,
+        RpcError::Unavailable(Outage::UnknownVersion { .. } | Outage::Rejected(..))
+    )
+}

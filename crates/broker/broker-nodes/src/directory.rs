@@ -1,0 +1,227 @@
+//! The names and subscriptions of all nodes.
+//!
+//! Each node is the only writer of its own [`Profile`], so the copy with the highest version is the current one and no
+//! majority is needed. Every node stores all profiles in `hark.db`, and so knows the nodes that are down.
+
+mod listeners;
+mod messages;
+mod names;
+mod sharing;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_api::error::{Corruption, Limit, OpenError, TopicError};
+use broker_partitions::node::Node;
+use broker_remote::Remote;
+pub use broker_remote::message::profile::Profile;
+use model::limits::TOPICS_AWAITED_MAX;
+use model::{NodeId, TopicName};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use self::listeners::Listeners;
+pub use self::messages::with_node_names;
+pub use self::names::{NodeNames, NodeSyntax};
+use self::sharing::Peer;
+
+#[derive(Debug)]
+pub struct Directory {
+    node: Arc<Node>,
+    remote: Remote,
+    profiles: Mutex<BTreeMap<NodeId, Arc<Profile>>>,
+    /// Held from reading a profile until its replacement is stored.
+    write_lock: tokio::sync::Mutex<()>,
+    peers: Mutex<BTreeMap<NodeId, Peer>>,
+    changed: Notify,
+    listeners: Listeners,
+}
+
+impl Directory {
+    /// Loads the stored profiles, and gives this node's profile the configured name.
+    pub async fn open(node: Arc<Node>, remote: Remote) -> Result<Arc<Self>, OpenError> {
+        let stored = node.metadata.run(|it| Ok((it.profiles()?, it.awaited()?)));
+        let (stored, awaited) = stored.await.map_err(|error| {
+            let error = TopicError::from(error);
+            OpenError::Corrupt(Corruption::Unreadable(format!(
+                "reading node profiles in hark.db: {error}"
+            )))
+        })?;
+        let mut profiles = BTreeMap::new();
+        for bytes in stored {
+            match Profile::from_stored(bytes) {
+                Ok(profile) => drop(profiles.insert(profile.node, Arc::new(profile))),
+                Err(error) => {
+                    tracing::warn!(%error, "ignoring an unreadable node profile in hark.db");
+                }
+            }
+        }
+        let me = node.id();
+        let before = profiles.get(&me).cloned();
+        let before = before.unwrap_or_else(|| Arc::new(Profile::empty(me)));
+        let own = profile_at_startup(&before, node.options.node_name.clone(), awaited);
+        let directory = Self {
+            profiles: Mutex::new(profiles),
+            write_lock: tokio::sync::Mutex::default(),
+            peers: Mutex::default(),
+            changed: Notify::new(),
+            listeners: Listeners::default(),
+            node,
+            remote,
+        };
+        if own != *before
+            && let Err(error) = directory.save(vec![own.clone()]).await
+        {
+            // The next boot derives the same profile again, so a full disk need not prevent startup.
+            tracing::warn!(%error, "cannot store the name of this node");
+            directory.profiles.lock().insert(me, Arc::new(own));
+        }
+        directory.update_names_in_messages();
+        Ok(Arc::new(directory))
+    }
+
+    pub fn own(&self) -> Arc<Profile> {
+        let me = self.node.id();
+        let own = self.profiles.lock().get(&me).cloned();
+        own.unwrap_or_else(|| Arc::new(Profile::empty(me)))
+    }
+
+    /// Returns the profiles of registered nodes, except nodes that were rolled back to a release without profiles.
+    pub fn current(&self) -> Vec<Arc<Profile>> {
+        let mut profiles = self.registered();
+        profiles.retain(|profile| !self.runs_older_release(profile.node));
+        profiles
+    }
+
+    pub fn names(&self) -> NodeNames {
+        let profiles = self.registered();
+        let names = profiles
+            .iter()
+            .filter_map(|it| Some((it.node, it.name.clone()?)));
+        NodeNames::new(self.node.catalog(), names.collect())
+    }
+
+    /// Changes this node's profile, and returns once the change is on disk.
+    pub async fn update(&self, change: impl FnOnce(&mut Profile)) -> Result<(), TopicError> {
+        let _lock = self.write_lock.lock().await;
+        let before = self.own();
+        let mut after = Profile::clone(&before);
+        change(&mut after);
+        if after == *before {
+            return Ok(());
+        }
+        if after.awaited().count() > TOPICS_AWAITED_MAX.max(before.awaited().count()) {
+            return Err(TopicError::TooMany(Limit::AwaitedSubscriptions));
+        }
+        after.version = before.version.saturating_add(1);
+        self.save(vec![after]).await
+    }
+
+    pub async fn receive(&self, received: Vec<Profile>) -> Result<(), TopicError> {
+        let _lock = self.write_lock.lock().await;
+        let me = self.node.id();
+        let newer = received.into_iter().filter_map(|profile| {
+            if profile.node == me {
+                return merge_own_profile(&self.own(), profile);
+            }
+            let known = self.profiles.lock().get(&profile.node).map(|it| it.version);
+            (Some(profile.version) > known).then_some(profile)
+        });
+        let newer: Vec<Profile> = newer.filter(|it| it.version > 0).collect();
+        if newer.is_empty() {
+            return Ok(());
+        }
+        newer.iter().for_each(|it| self.warn_of_duplicate_name(it));
+        self.save(newer).await
+    }
+
+    fn registered(&self) -> Vec<Arc<Profile>> {
+        let (catalog, profiles) = (self.node.catalog(), self.profiles.lock());
+        let registered = catalog.nodes().filter_map(|node| profiles.get(&node.id));
+        registered.cloned().collect()
+    }
+
+    async fn save(&self, profiles: Vec<Profile>) -> Result<(), TopicError> {
+        let rows: Vec<_> = profiles
+            .iter()
+            .map(|it| (it.node, it.to_stored()))
+            .collect();
+        let own = profiles.iter().find(|it| it.node == self.node.id());
+        let awaited: Option<Vec<_>> = own.map(|own| {
+            own.awaited()
+                .map(|(node, topic)| (node, topic.clone()))
+                .collect()
+        });
+        let metadata = &self.node.metadata;
+        metadata
+            .run(move |it| it.save_profiles(&rows, awaited.as_deref()))
+            .await?;
+        let profiles = profiles.into_iter().map(|it| (it.node, Arc::new(it)));
+        self.profiles.lock().extend(profiles);
+        self.update_names_in_messages();
+        self.changed.notify_one();
+        Ok(())
+    }
+
+    fn update_names_in_messages(&self) {
+        if self.node.options.names_nodes_in_messages {
+            let profiles = self.profiles.lock();
+            let names = profiles
+                .values()
+                .filter_map(|it| Some((it.node, it.name.clone()?)));
+            messages::set_names(names.collect());
+        }
+    }
+
+    fn warn_of_duplicate_name(&self, other: &Profile) {
+        let known = self.profiles.lock().get(&other.node).cloned();
+        let is_new_name = known.is_none_or(|known| known.name != other.name);
+        if let Some(name) = &other.name
+            && is_new_name
+            && other.node != self.node.id()
+            && !self.node.catalog().is_removed(other.node)
+            && other.name == self.node.options.node_name
+        {
+            tracing::warn!(
+                "node {} has the same name as this node, '{name}'; use their ids, or restart one with another --node-name",
+                other.node
+            );
+        }
+    }
+}
+
+/// Returns this node's profile at startup: the stored one, updated with the configured name and with the `awaited`
+/// table, which an earlier release may have changed.
+fn profile_at_startup(
+    stored: &Profile,
+    name: Option<String>,
+    awaited: Vec<(NodeId, TopicName)>,
+) -> Profile {
+    let mut own = Profile {
+        name,
+        ..stored.clone()
+    };
+    own.subscriptions.retain(|_, id| id.is_some());
+    own.pending.clear();
+    for (node, topic) in awaited {
+        if node == own.node {
+            own.subscriptions.entry(topic).or_default();
+        } else {
+            own.pending.insert((node, topic));
+        }
+    }
+    own.version = own.version.saturating_add(u64::from(own != *stored));
+    own
+}
+
+/// Merges in a remote copy of this node's profile that is not older than the local one, as after a disk replacement.
+fn merge_own_profile(own: &Profile, mut copy: Profile) -> Option<Profile> {
+    if copy.version < own.version || copy == *own {
+        return None;
+    }
+    copy.version = copy.version.saturating_add(1);
+    copy.name.clone_from(&own.name);
+    copy.subscriptions.extend(own.subscriptions.clone());
+    copy.pending.extend(own.pending.clone());
+    Some(copy)
+}

@@ -1,0 +1,195 @@
+//! Sends profiles to the other nodes.
+//!
+//! A node sends its own profile to every node. It relays all profiles to its two successors in the ring of live nodes, which
+//! is how a new node learns of nodes that are down. It also returns each node's own profile to it, in case that node has lost
+//! its disk. Nothing is sent while nothing changes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::Outage;
+use broker_partitions::revision::RevisionWatcher;
+use model::{Incarnation, Instant, NodeId};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::{Directory, Profile};
+
+/// Interval between checks for restarted nodes, and between retries of failed calls.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+const UPGRADE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The longest time that a slow node can delay a change of subscriptions.
+const SHARE_TIMEOUT: Duration = Duration::from_millis(300);
+const SHARE_POLL_INTERVAL: Duration = Duration::from_millis(2);
+const RELAY_SUCCESSORS: usize = 2;
+const CONCURRENT_CALLS: usize = 16;
+/// A message is full once its profiles have this many entries.
+const ENTRIES_PER_MESSAGE: usize = 4096;
+
+/// The state of the exchange with one other node. A restart of that node resets it.
+#[derive(Debug, Default)]
+pub(super) struct Peer {
+    incarnation: Incarnation,
+    /// True if the peer's release supports profiles; `None` until the peer has responded.
+    has_profiles: Option<bool>,
+    /// The version of each node's profile that the peer has acknowledged.
+    acknowledged: BTreeMap<NodeId, u64>,
+    is_call_running: bool,
+    retry_at: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Delivery {
+    to: NodeId,
+    incarnation: Incarnation,
+    profiles: Vec<Arc<Profile>>,
+}
+
+impl Directory {
+    pub async fn share_profiles(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut calls = JoinSet::new();
+        loop {
+            while calls.try_join_next().is_some() {}
+            for delivery in self.due_deliveries(CONCURRENT_CALLS.saturating_sub(calls.len())) {
+                let directory = Arc::clone(&self);
+                calls.spawn(async move { directory.deliver(delivery).await });
+            }
+            tokio::select! {
+                biased;
+                () = stopped.changed() => break,
+                () = self.changed.notified() => {}
+                () = sleep(CHECK_INTERVAL) => {}
+            }
+        }
+        calls.shutdown().await;
+    }
+
+    /// Waits briefly until the reachable nodes have this node's profile, so that a client sees its change on any of them.
+    pub async fn until_shared(&self) {
+        let (me, version) = (self.node.id(), self.own().version);
+        let is_awaited = |id: NodeId| {
+            let is_up = self.node.is_up(id);
+            let peers = self.peers.lock();
+            is_up
+                && peers.get(&id).is_some_and(|peer| {
+                    peer.has_profiles == Some(true)
+                        && peer.acknowledged.get(&me).copied().unwrap_or(0) < version
+                })
+        };
+        let shared = async {
+            while self.node.others().into_iter().any(is_awaited) {
+                sleep(SHARE_POLL_INTERVAL).await;
+            }
+        };
+        // The profile is on disk, and is delivered later if this times out.
+        let _ = timeout(SHARE_TIMEOUT, shared).await;
+    }
+
+    pub fn note_sender(&self, node: NodeId) {
+        if let Some(peer) = self.peers.lock().get_mut(&node) {
+            peer.has_profiles = Some(true);
+            peer.retry_at = None;
+        }
+    }
+
+    pub(super) fn runs_older_release(&self, node: NodeId) -> bool {
+        let peers = self.peers.lock();
+        peers
+            .get(&node)
+            .is_some_and(|it| it.has_profiles == Some(false))
+    }
+
+    /// Returns up to `limit` deliveries, and marks them as running.
+    fn due_deliveries(&self, limit: usize) -> Vec<Delivery> {
+        let profiles = self.profiles.lock().clone();
+        if profiles.is_empty() {
+            return Vec::new();
+        }
+        let (me, catalog, now) = (self.node.id(), self.node.catalog(), self.node.now());
+        let higher = catalog.nodes().filter(|node| node.id > me);
+        let ring = higher.chain(catalog.nodes().filter(|node| node.id < me));
+        let live: Vec<_> = ring.filter(|node| self.node.is_up(node.id)).collect();
+        let (mut peers, mut deliveries, mut successors) = (self.peers.lock(), Vec::new(), 0);
+        for node in live {
+            let peer = peers.entry(node.id).or_default();
+            if peer.incarnation != node.incarnation {
+                *peer = Peer {
+                    incarnation: node.incarnation,
+                    ..Peer::default()
+                };
+            }
+            let is_successor = successors < RELAY_SUCCESSORS;
+            successors += usize::from(peer.has_profiles != Some(false));
+            if peer.is_call_running || peer.retry_at > Some(now) || deliveries.len() == limit {
+                continue;
+            }
+            let profiles = match is_successor {
+                true => peer.unacknowledged(profiles.values()),
+                false => {
+                    peer.unacknowledged([me, node.id].iter().filter_map(|id| profiles.get(id)))
+                }
+            };
+            if !profiles.is_empty() {
+                peer.is_call_running = true;
+                deliveries.push(Delivery {
+                    to: node.id,
+                    incarnation: node.incarnation,
+                    profiles,
+                });
+            }
+        }
+        deliveries
+    }
+
+    async fn deliver(&self, delivery: Delivery) {
+        let sent = self.send(&delivery).await;
+        let (now, mut peers) = (self.node.now(), self.peers.lock());
+        let peer = peers.get_mut(&delivery.to);
+        let Some(peer) = peer.filter(|peer| peer.incarnation == delivery.incarnation) else {
+            return;
+        };
+        peer.is_call_running = false;
+        peer.has_profiles = sent.as_ref().ok().copied();
+        match sent {
+            Ok(true) => {
+                let versions = delivery.profiles.iter().map(|it| (it.node, it.version));
+                peer.acknowledged.extend(versions);
+                self.changed.notify_one();
+            }
+            Ok(false) => peer.retry_at = Some(now.after(UPGRADE_CHECK_INTERVAL)),
+            Err(reason) => {
+                tracing::debug!(node = %delivery.to, reason = reason.to_string(), "node profiles were not delivered");
+                peer.retry_at = Some(now.after(CHECK_INTERVAL));
+            }
+        }
+    }
+
+    /// Sends the profiles. Returns false if the node's release does not support profiles.
+    async fn send(&self, Delivery { to, profiles, .. }: &Delivery) -> Result<bool, Outage> {
+        let is_known = self.peers.lock().get(to).and_then(|it| it.has_profiles);
+        if is_known != Some(true) && !self.remote.supports_profiles(*to).await? {
+            return Ok(false);
+        }
+        let profiles = profiles.iter().map(|it| Profile::clone(it)).collect();
+        self.remote.send_profiles(*to, profiles).await?;
+        Ok(true)
+    }
+}
+
+impl Peer {
+    /// Returns the profiles that the node lacks, as many as fit in one message.
+    fn unacknowledged<'a>(
+        &self,
+        profiles: impl Iterator<Item = &'a Arc<Profile>>,
+    ) -> Vec<Arc<Profile>> {
+        let mut entries = 0;
+        let lacking = profiles.filter(|it| self.acknowledged.get(&it.node) < Some(&it.version));
+        let fitting = lacking.take_while(|profile| {
+            let has_room = entries < ENTRIES_PER_MESSAGE;
+            entries += profile.entries() + 1;
+            has_room
+        });
+        fitting.cloned().collect()
+    }
+}

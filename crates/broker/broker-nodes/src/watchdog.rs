@@ -1,0 +1,186 @@
+//! Monitors disk space, [`clocks`] and node [`failures`].
+//!
+//! Each node reports its health to all other nodes periodically, and at once when its disk fills up or has room again.
+//! The response carries the receiver's health, so one request per pair of nodes is enough.
+
+pub mod clocks;
+mod disk_events;
+mod failures;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::{Condition, NodeHealth};
+use broker_partitions::blocking::unblock;
+use broker_partitions::node::Node;
+use broker_partitions::revision::{RevisionWatcher, every};
+use broker_remote::Remote;
+use futures_util::{StreamExt, stream};
+use model::{Incarnation, Instant, NodeId};
+use parking_lot::Mutex;
+use seglog::DiskSpace;
+
+use self::clocks::Clocks;
+use self::disk_events::{DiskEvent, DiskEvents};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// Added to the report interval for each node, to limit the total traffic in a large cluster.
+const REPORT_INTERVAL_PER_NODE: Duration = Duration::from_millis(50);
+/// A health report expires after this many intervals.
+const INTERVALS_VALID: u32 = 4;
+const CONCURRENT_REPORTS_MAX: usize = 16;
+
+#[derive(Debug)]
+pub struct Watchdog {
+    node: Arc<Node>,
+    remote: Remote,
+    disks: DiskStates,
+    pub clocks: Clocks,
+}
+
+/// The local disk space, and the health reported by other nodes.
+#[derive(Debug, Default)]
+pub(crate) struct DiskStates {
+    local: Mutex<Option<DiskSpace>>,
+    others: Mutex<BTreeMap<NodeId, HealthExchange>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct HealthExchange {
+    incarnation: Incarnation,
+    /// The other node's health; `None` if its release does not support health reports.
+    health: Option<NodeHealth>,
+    reported: NodeHealth,
+    at: Instant,
+}
+
+fn describe_space(disk: Option<DiskSpace>) -> String {
+    const MIB: u64 = 1 << 20;
+    disk.map_or_else(String::new, |disk| {
+        let (free, used) = (disk.free_bytes / MIB, disk.used_bytes / MIB);
+        format!(" ({free} MiB are free, {used} MiB used)")
+    })
+}
+
+impl Watchdog {
+    pub fn new(node: Arc<Node>, remote: Remote) -> Arc<Self> {
+        Arc::new(Self {
+            disks: DiskStates::default(),
+            clocks: Clocks::default(),
+            node,
+            remote,
+        })
+    }
+
+    pub async fn watch_disk(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut ticks = every(CHECK_INTERVAL);
+        let mut events = DiskEvents::default();
+        while stopped.unless_changed(ticks.tick()).await.is_some() {
+            self.sample_disk().await;
+            let mine = self.own_health();
+            match events.next(mine.condition, self.node.now()) {
+                Some(DiskEvent::IsFull) => tracing::warn!(
+                    "the disk is full{}: this node refuses messages until there is room, but still serves readers",
+                    describe_space(mine.disk)
+                ),
+                Some(DiskEvent::HasSpace) => {
+                    tracing::info!(
+                        "the disk has room again{}: this node takes messages",
+                        describe_space(mine.disk)
+                    );
+                }
+                None => {}
+            }
+            // Only stores in tests have no disk.
+            if mine.disk.is_some() {
+                tokio::select! {
+                    biased;
+                    () = stopped.changed() => return,
+                    () = self.report_health(mine) => {}
+                }
+            }
+        }
+    }
+
+    pub(crate) fn own_health(&self) -> NodeHealth {
+        NodeHealth {
+            condition: Condition::from(&self.node.health()),
+            disk: *self.disks.local.lock(),
+        }
+    }
+
+    /// Returns a node's last reported health, unless the report has expired or the node is down. Sends no request.
+    pub fn health_of(&self, node: NodeId) -> Option<NodeHealth> {
+        if node == self.node.id() {
+            return Some(self.own_health());
+        }
+        let other = self.disks.others.lock().get(&node).copied()?;
+        let is_new = self.node.now().since(other.at) < self.report_interval() * INTERVALS_VALID;
+        other
+            .health
+            .filter(|_| is_new && !self.node.cluster.is_down(node))
+    }
+
+    pub fn on_health(&self, from: NodeId, health: NodeHealth) -> NodeHealth {
+        let mine = self.own_health();
+        self.note_health(from, Some(health), mine);
+        mine
+    }
+
+    /// Caches the disk usage, so that no other caller has to wait for a slow disk.
+    async fn sample_disk(&self) {
+        let store = Arc::clone(&self.node.store);
+        if let Ok(space) = unblock(move || store.space()).await {
+            *self.disks.local.lock() = space;
+        }
+    }
+
+    async fn report_health(&self, mine: NodeHealth) {
+        let reports = stream::iter(self.nodes_to_notify(mine)).map(async |node| {
+            match self.remote.exchange_health(node, mine).await {
+                Ok(health) => self.note_health(node, health, mine),
+                Err(why) => tracing::debug!(%node, why, "could not send a health report"),
+            }
+        });
+        reports
+            .buffer_unordered(CONCURRENT_REPORTS_MAX)
+            .collect::<()>()
+            .await;
+    }
+
+    fn nodes_to_notify(&self, mine: NodeHealth) -> Vec<NodeId> {
+        let (catalog, now, every) = (self.node.catalog(), self.node.now(), self.report_interval());
+        let others = self.disks.others.lock();
+        let is_due = |node: &&Arc<catalog::Node>| match others.get(&node.id) {
+            Some(other) if other.incarnation == node.incarnation => {
+                other.health.is_some()
+                    && (mine.is_urgent_after(other.reported) || now.since(other.at) >= every)
+            }
+            _ => true,
+        };
+        let up = catalog
+            .nodes()
+            .filter(|node| node.id != self.node.id() && !self.node.cluster.is_down(node.id));
+        up.filter(is_due).map(|node| node.id).collect()
+    }
+
+    fn note_health(&self, node: NodeId, health: Option<NodeHealth>, reported: NodeHealth) {
+        let Some(incarnation) = self.node.catalog().node(node).map(|node| node.incarnation) else {
+            return;
+        };
+        let other = HealthExchange {
+            incarnation,
+            health,
+            reported,
+            at: self.node.now(),
+        };
+        self.disks.others.lock().insert(node, other);
+    }
+
+    fn report_interval(&self) -> Duration {
+        let nodes = u32::try_from(self.node.catalog().nodes().count()).unwrap_or(u32::MAX);
+        REPORT_INTERVAL + REPORT_INTERVAL_PER_NODE.saturating_mul(nodes)
+    }
+}

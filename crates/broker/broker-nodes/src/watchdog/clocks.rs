@@ -1,0 +1,223 @@
+//! Compares the nodes' wall clocks, so that a wrong clock is reported and cannot expire records. See [`ClockVotes`].
+
+mod jumps;
+mod votes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_partitions::revision::RevisionWatcher;
+use broker_remote::version::VERSION_OF_CLOCKS;
+use futures_util::future::join_all;
+use model::{Instant, NodeId, Timestamp};
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+use self::jumps::JumpFilter;
+pub(crate) use self::votes::TimeBounds;
+use self::votes::{ClockVotes, millis};
+use super::Watchdog;
+
+const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
+/// The comparison interval during the first [`STARTUP_PERIOD`] after startup, until all live nodes have responded.
+const STARTUP_INTERVAL: Duration = Duration::from_millis(500);
+const STARTUP_PERIOD: Duration = Duration::from_secs(60);
+/// Maximum number of nodes queried. That is enough to outvote a wrong clock in a cluster of any size.
+const QUERIED_NODES_MAX: usize = 8;
+/// The minimum skew at which a clock counts as wrong.
+const SKEW_MIN_MS: i64 = 1_000;
+
+#[derive(Debug, Default)]
+pub struct Clocks {
+    known: Mutex<ClockState>,
+}
+
+#[derive(Debug, Default)]
+struct ClockState {
+    votes: ClockVotes,
+    jumps: JumpFilter,
+    asked: Vec<NodeId>,
+    /// The nodes whose release is known to support the time request.
+    supported: BTreeSet<NodeId>,
+    /// The skew of this node's clock that was last logged, in milliseconds ahead.
+    logged_skew: i64,
+}
+
+impl Clocks {
+    /// Returns bounds on the cluster time at which this process started, when its monotonic clock was 0.
+    pub fn began(&self) -> TimeBounds {
+        let known = self.known.lock();
+        known.votes.began(&known.asked)
+    }
+
+    /// Returns an upper bound on the current cluster time, if one is known.
+    pub fn latest(&self, now: Instant) -> Option<Timestamp> {
+        let began = self.began().latest?;
+        Some(began.after(now.since(Instant::ZERO)))
+    }
+
+    /// Returns the milliseconds to add to the local wall clock, or 0 if its skew is tolerable.
+    fn correction(&self, wall: Timestamp, now: Instant) -> i64 {
+        let began = wall.as_millis().saturating_sub(millis(now));
+        let TimeBounds { earliest, latest } = self.began();
+        let late = earliest.map_or(0, |it| it.as_millis().saturating_sub(began));
+        let early = latest.map_or(0, |it| it.as_millis().saturating_sub(began));
+        match (late, early) {
+            (late, _) if late >= SKEW_MIN_MS => late,
+            (_, early) if early <= -SKEW_MIN_MS => early,
+            _ => 0,
+        }
+    }
+
+    pub fn ahead(&self, me: NodeId) -> i64 {
+        let ahead = self.known.lock().votes.ahead(me);
+        ahead.get(&me).copied().unwrap_or_default()
+    }
+
+    /// Returns the nodes with wrong clocks, and how many milliseconds each is ahead.
+    pub fn off(&self, me: NodeId) -> BTreeMap<NodeId, i64> {
+        let mut ahead = self.known.lock().votes.ahead(me);
+        ahead.retain(|_, ahead| ahead.abs() >= SKEW_MIN_MS);
+        ahead
+    }
+}
+
+impl Watchdog {
+    pub async fn watch_clocks(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        loop {
+            let compared = async {
+                let have_all_answered = self.compare_clocks().await;
+                // Limit the fast retries, because nodes of earlier releases never respond.
+                let is_new = self.node.now() < Instant::ZERO.after(STARTUP_PERIOD);
+                let pause = match is_new && !have_all_answered {
+                    true => STARTUP_INTERVAL,
+                    false => COMPARE_INTERVAL,
+                };
+                sleep(pause).await;
+            };
+            tokio::select! {
+                biased;
+                () = stopped.changed() => return,
+                () = compared => {}
+            }
+        }
+    }
+
+    /// Returns the earliest and the latest value that the cluster's time may have now, or `None` if too few clocks have
+    /// been compared. Unlike [`Clocks::began`], it accepts a jump of the local clock that lasts.
+    pub fn cluster_time(&self) -> Option<(Timestamp, Timestamp)> {
+        let (now, wall) = (self.node.now(), self.node.clock.wall());
+        let elapsed = millis(now);
+        let bounds = |ignores_silent: bool| {
+            let mut known = self.clocks.known.lock();
+            let own = known.jumps.record(wall.as_millis() - elapsed, now);
+            let mut asked = known.asked.clone();
+            asked.retain(|node| !ignores_silent || known.votes.has_reading(*node));
+            let (earliest, latest) = known.votes.began_given(own, &asked)?;
+            let time = |began: i64| Timestamp::from_millis(began.saturating_add(elapsed));
+            time(earliest).zip(time(latest))
+        };
+        // A cluster can have a majority of its voters although most of its nodes are down.
+        let is_settled = now >= Instant::ZERO.after(STARTUP_PERIOD);
+        bounds(false).or_else(|| (is_settled && self.node.can_propose()).then(|| bounds(true))?)
+    }
+
+    /// Returns true if a live node has yet to report its time.
+    pub fn awaits_clock(&self) -> bool {
+        let known = self.clocks.known.lock();
+        let mut silent = known
+            .asked
+            .iter()
+            .filter(|node| !known.votes.has_reading(**node));
+        silent.any(|node| !self.node.cluster.is_down(*node))
+    }
+
+    /// Reads the local clock, warns if it has jumped, and selects the nodes to query.
+    pub fn sample_clock(&self) {
+        // Take the next nodes in id order, wrapping around, so that each node queries a different set.
+        let mut asked = self.node.others();
+        asked.sort_by_key(|id| *id < self.node.id());
+        asked.truncate(QUERIED_NODES_MAX);
+        let mut known = self.clocks.known.lock();
+        known.votes.keep(&asked);
+        known.supported.retain(|id| asked.contains(id));
+        known.asked = asked;
+        let (wall, now) = (self.node.clock.wall(), self.node.now());
+        known.jumps.record(wall.as_millis() - millis(now), now);
+        let set = known.votes.record_local(wall, now);
+        if set.abs() >= SKEW_MIN_MS {
+            let by = Duration::from_millis(set.unsigned_abs());
+            let way = if set > 0 { "forward" } else { "back" };
+            tracing::warn!(
+                seconds = by.as_secs_f64(),
+                "the clock of this machine was set {way} while the node runs; messages are kept as long as they would have been"
+            );
+        }
+    }
+
+    /// Queries the other clocks and updates the local correction. Returns whether all live nodes responded.
+    async fn compare_clocks(&self) -> bool {
+        self.sample_clock();
+        let asked = self.clocks.known.lock().asked.clone();
+        let up = asked
+            .iter()
+            .filter(|node| !self.node.cluster.is_down(**node));
+        let answered = join_all(up.map(|node| self.query_time(*node))).await;
+        let correction = self
+            .clocks
+            .correction(self.node.clock.wall(), self.node.now());
+        self.node.correct_clock(correction);
+        self.log_skew();
+        answered.into_iter().all(|it| it)
+    }
+
+    async fn query_time(&self, node: NodeId) -> bool {
+        if !self.clocks.known.lock().supported.contains(&node) {
+            let understands = self.remote.understands(node, VERSION_OF_CLOCKS).await;
+            if understands.is_err() {
+                return false;
+            }
+            self.clocks.known.lock().supported.insert(node);
+        }
+        let asked = self.node.now();
+        let Some(time) = self.remote.time(node).await else {
+            return false;
+        };
+        let now = self.node.now();
+        self.clocks
+            .known
+            .lock()
+            .votes
+            .record_remote(node, time, asked, now);
+        true
+    }
+
+    fn log_skew(&self) {
+        let off = self.clocks.off(self.node.id());
+        let ahead = off.get(&self.node.id()).copied().unwrap_or_default();
+        let logged_skew = std::mem::replace(&mut self.clocks.known.lock().logged_skew, ahead);
+        let by = Duration::from_millis(ahead.unsigned_abs());
+        match (logged_skew, ahead) {
+            (0, 0) => {}
+            (_, 0) => tracing::info!(
+                "the clock of this machine agrees with those of the other nodes again"
+            ),
+            // Do not warn again unless the skew has doubled: small changes come from drift or latency.
+            (logged_skew, ahead)
+                if logged_skew.signum() == ahead.signum()
+                    && logged_skew.abs() > ahead.abs() / 2 =>
+            {
+                self.clocks.known.lock().logged_skew = logged_skew;
+            }
+            (_, 1..) => tracing::warn!(
+                seconds = by.as_secs_f64(),
+                "the clock of this machine is ahead of those of the other nodes; set it, for example with NTP"
+            ),
+            (_, _) => tracing::warn!(
+                seconds = by.as_secs_f64(),
+                "the clock of this machine is behind those of the other nodes; set it, for example with NTP"
+            ),
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! Detects a crashed or hung node much sooner than the membership protocol does.
+//!
+//! A leader or follower suspects a node when a connection breaks or a request is overdue. If nothing listens on the
+//! node's port, its process has exited; otherwise the node is pinged. A failure is reported to the controller, which
+//! verifies it and fences the node, so that its partitions get new leaders. If the controller itself has failed, all
+//! nodes are notified, so that they elect a new controller first.
+
+use std::time::Duration;
+
+use catalog::Command;
+use futures_util::future::{join, join_all};
+use model::{Incarnation, NodeId, PartitionId};
+use tokio::time::{sleep, timeout};
+
+use super::Watchdog;
+
+/// The ping timeout on the node that first suspects a failure.
+const PING_TIMEOUT: Duration = Duration::from_millis(200);
+/// The ping timeout when verifying another node's report. Shorter, because the reporter has already waited.
+const VERIFY_TIMEOUT: Duration = Duration::from_millis(100);
+/// Round trips added to a timeout, because a ping may need a new connection.
+const ROUND_TRIPS: u32 = 4;
+/// The slice in which a ping timeout is counted down.
+const STEP: Duration = Duration::from_millis(10);
+/// The initial delay between checks for an exited process, whose port may close shortly after its connections.
+const EXIT_CHECK_DELAY: Duration = Duration::from_millis(2);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+impl Watchdog {
+    /// Checks a suspected node, and has it fenced if it has failed.
+    pub async fn check_alive(&self, node: NodeId) {
+        let catalog = self.node.catalog();
+        let Some(known) = catalog.node(node).filter(|known| !known.fenced) else {
+            return;
+        };
+        if !self.has_failed(node, PING_TIMEOUT).await {
+            return;
+        }
+        let (me, incarnation) = (self.node.id(), known.incarnation);
+        tracing::debug!(%node, "detected a failed node");
+        match self.controller_other_than(node) {
+            Some(controller) if controller == me => self.fence(node, incarnation).await,
+            Some(controller) => self.remote.report_exit(controller, node, incarnation).await,
+            None => {
+                let others = catalog.nodes().filter(|other| !other.fenced);
+                let others = others.filter(|other| other.id != node && other.id != me);
+                let reports =
+                    others.map(|other| self.remote.report_exit(other.id, node, incarnation));
+                join(self.elect_without(node, incarnation), join_all(reports)).await;
+            }
+        }
+    }
+
+    /// Repeats the fence of a node that still leads one of these partitions, although another replica is in sync. That
+    /// happens when a topic is placed just before the fence and created just after it.
+    pub async fn replace_if_fenced(
+        &self,
+        leader: NodeId,
+        partitions: impl Iterator<Item = PartitionId>,
+    ) {
+        let catalog = self.node.catalog();
+        let Some(fenced) = catalog.node(leader).filter(|node| node.fenced) else {
+            return;
+        };
+        let mut states = partitions.filter_map(|id| catalog.partition(id));
+        if states.any(|state| state.is_led_by(leader) && state.isr.len() > 1) {
+            self.fence(leader, fenced.incarnation).await;
+        }
+    }
+
+    /// Handles another node's failure report, after verifying the failure from this node.
+    pub async fn on_failure(&self, node: NodeId, incarnation: Incarnation) {
+        let catalog = self.node.catalog();
+        let is_unfenced = catalog.node(node).is_some_and(|known| !known.fenced);
+        if is_unfenced && self.has_failed(node, VERIFY_TIMEOUT).await {
+            self.elect_without(node, incarnation).await;
+        }
+    }
+
+    /// Joins the election of a new controller if `node` was the controller. Then fences `node` if this node is the
+    /// controller.
+    async fn elect_without(&self, node: NodeId, incarnation: Incarnation) {
+        if self.controller_other_than(node).is_none() {
+            self.node.cluster.heed_end(node).await;
+        }
+        let max_wait = ELECTION_TIMEOUT + self.node.farthest() * ROUND_TRIPS;
+        let elected = timeout(max_wait, async {
+            loop {
+                match self.controller_other_than(node) {
+                    Some(controller) => return controller,
+                    None => sleep(POLL_INTERVAL).await,
+                }
+            }
+        });
+        if elected.await == Ok(self.node.id()) {
+            self.fence(node, incarnation).await;
+        }
+    }
+
+    fn controller_other_than(&self, gone: NodeId) -> Option<NodeId> {
+        let controller = self.node.cluster.overview().controller;
+        controller.filter(|controller| *controller != gone)
+    }
+
+    /// Returns whether a node's process has exited or does not respond to pings.
+    async fn has_failed(&self, node: NodeId, max_wait: Duration) -> bool {
+        tokio::select! {
+            biased;
+            () = self.until_exited(node) => true,
+            is_silent = self.is_silent(node, max_wait) => is_silent,
+        }
+    }
+
+    async fn until_exited(&self, node: NodeId) {
+        let mut pause = EXIT_CHECK_DELAY;
+        while !self.node.cluster.has_ended(node).await {
+            sleep(pause).await;
+            pause *= 2;
+        }
+    }
+
+    async fn is_silent(&self, node: NodeId, max_wait: Duration) -> bool {
+        let max_wait = max_wait + self.node.round_trip(node) * ROUND_TRIPS;
+        let answers = async {
+            // A ping fails at once on a connection that just broke, so retry while it reconnects.
+            while !self.node.cluster.answers(node, max_wait).await {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        tokio::pin!(answers);
+        let mut left = max_wait;
+        // Count down in small steps. On an overloaded machine the timers fire late, which extends the timeout for a
+        // peer that may be just as overloaded.
+        while !left.is_zero() {
+            let step = STEP.min(left);
+            if timeout(step, &mut answers).await.is_ok() {
+                return false;
+            }
+            left -= step;
+        }
+        true
+    }
+
+    async fn fence(&self, node: NodeId, incarnation: Incarnation) {
+        let fence = Command::Fence {
+            id: node,
+            incarnation,
+            fenced: true,
+        };
+        match self.node.cluster.propose(fence).await {
+            Ok(_) => {
+                tracing::info!("node {node} does not answer and is fenced");
+            }
+            Err(error) => {
+                tracing::debug!(%node, %error, "could not fence a failed node");
+            }
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! The table `provisional`: topics that were created without a majority. It is created on first use, so that earlier
+//! releases still open the database. Rows are never deleted, because a returning node may query a topic's stage.
+
+use catalog::ProvisionalTopic;
+use model::{Timestamp, TopicId, TopicName};
+use rusqlite::{Params, Row, params};
+
+use super::Metadata;
+use super::rows::invalid_column;
+
+const TABLE: &str = "CREATE TABLE IF NOT EXISTS provisional (
+    id BLOB PRIMARY KEY CHECK (length(id) = 16),
+    name TEXT NOT NULL,
+    created_ms INTEGER NOT NULL,
+    stage INTEGER NOT NULL CHECK (stage IN (0, 1, 2))
+) STRICT, WITHOUT ROWID";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Entry {
+    pub topic: ProvisionalTopic,
+    pub stage: Stage,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stage {
+    /// Not yet adopted by the catalog, nor merged into a topic of the same name.
+    Open,
+    Adopted,
+    /// The node has republished its own messages to the topic that took the name.
+    Merged,
+}
+
+impl Metadata {
+    /// Returns the open topics, and the merged ones whose logs are still on this node.
+    pub fn unresolved_provisional(&self) -> rusqlite::Result<Vec<Entry>> {
+        let filter = "stage = 0 OR stage = 2 AND id IN (SELECT id FROM topics)";
+        self.select_provisional(filter, [])
+    }
+
+    /// Returns the stage of a topic, or `None` if it was never provisional on this node.
+    pub fn provisional_stage(&self, id: TopicId) -> rusqlite::Result<Option<Stage>> {
+        let entries = self.select_provisional("id = ?1", [id.as_bytes()])?;
+        Ok(entries.first().map(|entry| entry.stage))
+    }
+
+    pub fn put_provisional(&self, Entry { topic, stage }: &Entry) -> rusqlite::Result<()> {
+        let stage: u8 = match stage {
+            Stage::Open => 0,
+            Stage::Adopted => 1,
+            Stage::Merged => 2,
+        };
+        let (name, created) = (topic.name.as_str(), topic.created.as_millis());
+        self.change(|change| {
+            change.execute_batch(TABLE)?;
+            let insert = "INSERT OR REPLACE INTO provisional VALUES (?1, ?2, ?3, ?4)";
+            let values = params![topic.id.as_bytes(), name, created, stage];
+            change.execute(insert, values).map(drop)
+        })
+    }
+
+    fn select_provisional(
+        &self,
+        filter: &str,
+        values: impl Params,
+    ) -> rusqlite::Result<Vec<Entry>> {
+        let database = self.database.lock();
+        let connection = database.connection();
+        if !connection.table_exists(None, "provisional")? {
+            return Ok(Vec::new());
+        }
+        let query = format!("SELECT id, name, created_ms, stage FROM provisional WHERE {filter}");
+        let mut query = connection.prepare(&query)?;
+        query.query_map(values, entry)?.collect()
+    }
+}
+
+fn entry(row: &Row<'_>) -> rusqlite::Result<Entry> {
+    let name: String = row.get(1)?;
+    let topic = ProvisionalTopic {
+        id: TopicId::from_bytes(row.get(0)?),
+        name: name
+            .parse::<TopicName>()
+            .map_err(|error| invalid_column(1, error))?,
+        created: Timestamp::from_millis(row.get(2)?).unwrap_or_default(),
+    };
+    let stage = match row.get::<_, u8>(3)? {
+        0 => Stage::Open,
+        1 => Stage::Adopted,
+        _ => Stage::Merged,
+    };
+    Ok(Entry { topic, stage })
+}

@@ -1,0 +1,261 @@
+//! The node-wide state that every service uses: store, cluster, clock, registration and memory budget. Imports no
+//! service.
+
+pub mod budget;
+pub mod counts;
+pub mod provisional;
+pub mod registration;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Duration;
+
+use broker_api::environment::{Clock, Cluster, Entropy};
+use broker_api::error::{FetchError, StoreFailure, TopicError};
+use broker_api::{BrokerOptions, Counters};
+use catalog::{Catalog, Command};
+use model::{Instant, LeaderEpoch, NodeId, PartitionId, PartitionIndex, Timestamp};
+use seglog::{Health, Store, StoreError};
+use tokio::time::timeout;
+
+use self::budget::Budget;
+use self::counts::Counts;
+use self::provisional::Provisional;
+use self::registration::Registration;
+use crate::blocking::unblock;
+use crate::metadata::Metadata;
+
+const EPOCH_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub struct Node {
+    pub store: Arc<dyn Store>,
+    pub cluster: Arc<dyn Cluster>,
+    pub clock: Arc<dyn Clock>,
+    pub entropy: Arc<dyn Entropy>,
+    pub metadata: Metadata,
+    pub options: BrokerOptions,
+    pub registration: Registration,
+    pub provisional: Provisional,
+    pub budget: Budget,
+    pub counts: Arc<Counts>,
+    state: State,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Milliseconds to add to the wall clock; 0 unless the clock is known to be wrong.
+    clock_correction: AtomicI64,
+    leaving: AtomicBool,
+    closed: AtomicBool,
+}
+
+#[derive(Debug)]
+pub struct Environment {
+    pub store: Arc<dyn Store>,
+    pub cluster: Arc<dyn Cluster>,
+    pub clock: Arc<dyn Clock>,
+    pub entropy: Arc<dyn Entropy>,
+}
+
+impl Node {
+    pub fn new(
+        environment: Environment,
+        options: BrokerOptions,
+        metadata: Metadata,
+        registration: Registration,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            store: environment.store,
+            cluster: environment.cluster,
+            clock: environment.clock,
+            entropy: environment.entropy,
+            budget: Budget::new(&options.memory),
+            provisional: Provisional::default(),
+            counts: Arc::default(),
+            state: State::default(),
+            metadata,
+            options,
+            registration,
+        })
+    }
+
+    pub fn id(&self) -> NodeId {
+        self.cluster.me()
+    }
+
+    /// Returns the newest catalog that this node has, with its provisional topics.
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.provisional.view(self.cluster.catalog())
+    }
+
+    /// Returns true if this boot is registered and a majority of the voters is believed to be reachable.
+    pub fn can_propose(&self) -> bool {
+        self.registration.check().is_ok() && self.cluster.has_majority()
+    }
+
+    pub fn now(&self) -> Instant {
+        self.clock.now()
+    }
+
+    /// Returns the other nodes of the cluster, including those that are down.
+    pub fn others(&self) -> Vec<NodeId> {
+        let catalog = self.catalog();
+        let all = catalog.nodes().map(|node| node.id);
+        all.filter(|id| *id != self.id()).collect()
+    }
+
+    pub fn begin_close(&self) {
+        self.state.closed.store(true, Ordering::SeqCst);
+    }
+
+    /// Waits for all disk reads, then closes the store, which completes the accepted appends. Returns false if it was
+    /// already closed.
+    pub async fn close_store(&self) -> bool {
+        let all = u32::try_from(self.options.memory.disk_reads).unwrap_or(u32::MAX);
+        let Ok(_no_read) = self.budget.disk_reads.acquire_many(all).await else {
+            return false;
+        };
+        self.budget.disk_reads.close();
+        let store = Arc::clone(&self.store);
+        if unblock(move || store.close()).await.is_err() {
+            tracing::error!("the store did not close cleanly");
+        }
+        true
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.state.closed.load(Ordering::SeqCst)
+    }
+
+    /// Returns true once the node has begun to transfer its leaderships for a shutdown.
+    pub fn is_leaving(&self) -> bool {
+        self.state.leaving.load(Ordering::SeqCst)
+    }
+
+    pub fn begin_leave(&self) {
+        self.state.leaving.store(true, Ordering::SeqCst);
+    }
+
+    pub fn health(&self) -> Health {
+        if self.is_closed() {
+            Health::Failed("the node was stopped".to_owned())
+        } else {
+            self.store.health()
+        }
+    }
+
+    pub fn counters(&self) -> Counters {
+        self.counts.snapshot(self.budget.in_flight() as u64)
+    }
+
+    /// Runs a blocking read on the blocking pool, with a limit on concurrent reads.
+    pub async fn on_disk<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn Store) -> T + Send + 'static,
+    ) -> Result<T, FetchError> {
+        let stopping = || FetchError::Io(StoreFailure::Stopping);
+        let permit = Arc::clone(&self.budget.disk_reads).acquire_owned().await;
+        let permit = permit.map_err(|_| stopping())?;
+        let store = Arc::clone(&self.store);
+        let done = unblock(move || {
+            let answer = read(&*store);
+            drop(store);
+            // Released last: `close_store` acquires all permits to be sure that no read still uses the store.
+            drop(permit);
+            answer
+        });
+        done.await.map_err(|_| stopping())
+    }
+
+    pub async fn try_on_disk<T: Send + 'static, E: ToString + Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn Store) -> Result<T, E> + Send + 'static,
+    ) -> Result<T, String> {
+        let done = self.on_disk(work).await.map_err(|it| it.to_string())?;
+        done.map_err(|error| error.to_string())
+    }
+
+    pub async fn change_store(
+        &self,
+        change: impl FnOnce(&dyn Store) -> Result<(), StoreError> + Send + 'static,
+    ) -> Result<(), TopicError> {
+        let store = Arc::clone(&self.store);
+        match unblock(move || change(&*store)).await {
+            Ok(result) => result.map_err(TopicError::from),
+            Err(_) => Err(TopicError::Stopped(StoreFailure::Stopping)),
+        }
+    }
+
+    /// Returns the wall-clock time. If this machine's clock is wrong and enough other nodes agree, returns their time
+    /// instead.
+    pub fn time(&self) -> Timestamp {
+        let correction = self.state.clock_correction.load(Ordering::Relaxed);
+        let by = Duration::from_millis(correction.unsigned_abs());
+        let wall = self.clock.wall();
+        if correction < 0 {
+            wall.before(by)
+        } else {
+            wall.after(by)
+        }
+    }
+
+    pub fn correct_clock(&self, millis: i64) {
+        self.state.clock_correction.store(millis, Ordering::Relaxed);
+    }
+
+    pub fn is_up(&self, id: NodeId) -> bool {
+        id == self.cluster.me() || !self.cluster.is_down(id)
+    }
+
+    /// Returns the partition index of this node's origin logs.
+    pub fn own_slot(&self) -> Option<PartitionIndex> {
+        let catalog = self.cluster.catalog();
+        let me = catalog.node(self.cluster.me());
+        me.map(|node| PartitionIndex(node.slot.0))
+    }
+
+    pub fn round_trip(&self, node: NodeId) -> Duration {
+        round_trip(&*self.cluster, node)
+    }
+
+    pub fn farthest(&self) -> Duration {
+        let nodes = self.cluster.overview().nodes;
+        let farthest = nodes.iter().filter_map(|node| node.round_trip).max();
+        farthest.unwrap_or_default()
+    }
+
+    /// Proposes a command with a timeout. The error is text, for callers that only log it.
+    pub async fn propose_within(&self, limit: Duration, command: Command) -> Result<(), String> {
+        match timeout(limit, self.cluster.propose(command)).await {
+            Ok(outcome) => outcome.map(drop).map_err(|error| error.to_string()),
+            Err(_) => Err("the cluster did not answer in time".to_owned()),
+        }
+    }
+
+    /// Returns true if a linearizable read of the catalog confirms that `epoch` is the partition's current leader
+    /// epoch.
+    pub async fn is_epoch_now(&self, partition: PartitionId, epoch: LeaderEpoch) -> bool {
+        let Ok(Ok(now)) = timeout(EPOCH_CHECK_TIMEOUT, self.cluster.fresh()).await else {
+            return false;
+        };
+        let state = now.partition(partition);
+        state.is_some_and(|state| state.leader_epoch == epoch)
+    }
+
+    /// Returns an in-sync replica that is down, and that this node cannot remove from the ISR for lack of a majority.
+    pub fn blocking_replica(&self, partition: PartitionId) -> Option<NodeId> {
+        let catalog = self.catalog();
+        let mut others = catalog.partition(partition)?.isr.iter().copied();
+        let down = others.find(|node| *node != self.id() && self.cluster.is_down(*node))?;
+        (!self.cluster.has_majority()).then_some(down)
+    }
+}
+
+/// Returns the last measured round-trip time to a node, or zero.
+pub fn round_trip(cluster: &dyn Cluster, node: NodeId) -> Duration {
+    let overview = cluster.overview();
+    let known = overview.nodes.iter().find(|known| known.id == node);
+    let round_trip = known.and_then(|known| known.round_trip);
+    round_trip.unwrap_or_default()
+}

@@ -1,0 +1,221 @@
+//! Memory budgets for batches in flight and for responses to other nodes.
+//!
+//! Local appends and forwarded appends have separate budgets. Otherwise two nodes whose memory is full of batches for
+//! each other would deadlock. Each peer may use only part of a budget, so an unresponsive one cannot starve the rest.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_api::error::PublishError;
+use memory::Plan;
+use model::NodeId;
+use model::limits::{PEER_ANSWER_BYTES_PER_NODE_MAX, PEER_APPEND_BYTES_PER_NODE_MAX};
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+const DISK_READS_PER_BROWSE: usize = 8;
+
+#[derive(Debug)]
+pub struct Budget {
+    local: Arc<Semaphore>,
+    local_bytes: usize,
+    remote: PeerBudget,
+    answers: PeerBudget,
+    pub(super) disk_reads: Arc<Semaphore>,
+    /// One permit for each page that is being built, because a page holds the batches of several reads at once.
+    pub browses: Semaphore,
+}
+
+/// A byte budget shared by all peers, with a lower limit per peer.
+#[derive(Debug)]
+struct PeerBudget {
+    all: Arc<Semaphore>,
+    all_bytes: usize,
+    by_node: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
+    node_bytes: usize,
+}
+
+#[derive(Debug)]
+pub struct PeerPermit {
+    of_node: OwnedSemaphorePermit,
+    of_all: OwnedSemaphorePermit,
+}
+
+/// The memory reserved for one response. The default value is for a local response, which needs no reservation.
+#[derive(Debug, Default)]
+pub struct ResponseMemory {
+    to: Option<NodeId>,
+    taken: Option<PeerPermit>,
+}
+
+impl Budget {
+    pub(crate) fn new(plan: &Plan) -> Self {
+        Self {
+            local: Arc::new(Semaphore::new(plan.appends)),
+            local_bytes: plan.appends,
+            disk_reads: Arc::new(Semaphore::new(plan.disk_reads)),
+            browses: Semaphore::new(plan.disk_reads.div_ceil(DISK_READS_PER_BROWSE)),
+            remote: PeerBudget::new(plan.peer_appends, PEER_APPEND_BYTES_PER_NODE_MAX),
+            answers: PeerBudget::new(plan.peer_answers, PEER_ANSWER_BYTES_PER_NODE_MAX),
+        }
+    }
+
+    pub async fn reserve_local(&self, bytes: usize) -> Result<OwnedSemaphorePermit, PublishError> {
+        let taken = take(&self.local, bytes, self.local_bytes).await;
+        taken.ok_or_else(PublishError::stopping)
+    }
+
+    pub async fn reserve_remote(
+        &self,
+        to: NodeId,
+        bytes: usize,
+    ) -> Result<PeerPermit, PublishError> {
+        self.remote
+            .take(to, bytes)
+            .await
+            .ok_or_else(PublishError::stopping)
+    }
+
+    /// Reserves memory for a response to another node. Call it before reading the data, and while holding no other
+    /// reservation: a holder then waits only for the peer, which rules out deadlock.
+    pub async fn reserve_response(&self, to: NodeId, bytes: usize) -> Option<PeerPermit> {
+        self.answers.take(to, bytes).await
+    }
+
+    /// Returns the bytes of accepted batches that have no outcome yet.
+    pub(crate) fn in_flight(&self) -> usize {
+        let local = self.local_bytes - self.local.available_permits();
+        local + self.remote.taken()
+    }
+}
+
+impl PeerBudget {
+    fn new(all_bytes: usize, node_bytes: usize) -> Self {
+        Self {
+            all: Arc::new(Semaphore::new(all_bytes)),
+            all_bytes,
+            by_node: Mutex::default(),
+            node_bytes,
+        }
+    }
+
+    async fn take(&self, node: NodeId, bytes: usize) -> Option<PeerPermit> {
+        let (of_node, bytes) = (self.of_node(node), bytes.min(self.node_bytes));
+        // The per-peer permit comes first, so that waiting for a slow peer holds none of the shared budget.
+        let of_node = take(&of_node, bytes, self.node_bytes).await?;
+        let of_all = take(&self.all, bytes, self.all_bytes).await?;
+        Some(PeerPermit { of_node, of_all })
+    }
+
+    fn of_node(&self, node: NodeId) -> Arc<Semaphore> {
+        let mut by_node = self.by_node.lock();
+        let memory = by_node
+            .entry(node)
+            .or_insert_with(|| Arc::new(Semaphore::new(self.node_bytes)));
+        Arc::clone(memory)
+    }
+
+    fn taken(&self) -> usize {
+        self.all_bytes - self.all.available_permits()
+    }
+}
+
+impl PeerPermit {
+    pub fn shrink_to(&mut self, bytes: usize) {
+        for permit in [&mut self.of_node, &mut self.of_all] {
+            let surplus = permit.num_permits().saturating_sub(bytes);
+            drop(permit.split(surplus));
+        }
+    }
+}
+
+impl ResponseMemory {
+    pub const fn to(node: NodeId) -> Self {
+        Self {
+            to: Some(node),
+            taken: None,
+        }
+    }
+
+    /// Returns true if the response needs a reservation and has none yet.
+    pub const fn is_missing(&self) -> bool {
+        self.to.is_some() && self.taken.is_none()
+    }
+
+    /// Reserves `bytes`, unless the response is local or already has a reservation.
+    pub async fn take(&mut self, of: &Budget, bytes: usize) {
+        if let Some(to) = self.to.filter(|_| self.taken.is_none()) {
+            self.taken = of.reserve_response(to, bytes).await;
+        }
+    }
+
+    pub fn shrink_to(&mut self, bytes: usize) {
+        if let Some(memory) = &mut self.taken {
+            memory.shrink_to(bytes);
+        }
+    }
+
+    pub fn release(&mut self) {
+        self.taken = None;
+    }
+
+    pub fn into_taken(self) -> Option<PeerPermit> {
+        self.taken
+    }
+}
+
+/// Acquires up to `max` permits. Returns `None` only for a closed semaphore, which does not occur.
+async fn take(memory: &Arc<Semaphore>, bytes: usize, max: usize) -> Option<OwnedSemaphorePermit> {
+    // Asking for more than the capacity would wait forever.
+    let permits = u32::try_from(bytes.min(max)).unwrap_or(u32::MAX);
+    Arc::clone(memory).acquire_many_owned(permits).await.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn one_peer_cannot_exhaust_the_budget() {
+        let budget = Budget::new(&Plan::default());
+        let first = budget
+            .reserve_response(NodeId(1), usize::MAX)
+            .await
+            .unwrap();
+        let mut waiting = Box::pin(budget.reserve_response(NodeId(1), 1));
+        assert!(waiting.as_mut().now_or_never().is_none());
+        let all_nodes = Plan::default().peer_answers / PEER_ANSWER_BYTES_PER_NODE_MAX;
+        let mut others = Vec::new();
+        for node in 2..=all_nodes {
+            let node = NodeId(u16::try_from(node).unwrap());
+            others.push(budget.reserve_response(node, usize::MAX).await.unwrap());
+        }
+        assert!(
+            budget
+                .reserve_response(NodeId(99), 1)
+                .now_or_never()
+                .is_none()
+        );
+        assert_eq!(
+            budget.in_flight(),
+            0,
+            "responses do not count as batches in flight"
+        );
+        drop(first);
+        assert!(waiting.now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn shrinking_releases_the_surplus() {
+        let budget = Budget::new(&Plan::default());
+        let mut memory = budget.reserve_remote(NodeId(1), 1000).await.unwrap();
+        memory.shrink_to(2000);
+        assert_eq!(budget.in_flight(), 1000);
+        memory.shrink_to(300);
+        assert_eq!(budget.in_flight(), 300);
+        drop(memory);
+        assert_eq!(budget.in_flight(), 0);
+    }
+}

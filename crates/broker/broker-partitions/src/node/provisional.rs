@@ -1,0 +1,121 @@
+//! This node's provisional topics, and the view of the catalog that includes them.
+//!
+//! Services read the catalog through [`Provisional::view`], so they treat a provisional topic like any gossip topic, and
+//! one that has lost its name like a deleted topic. `adoption` resolves them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use catalog::Catalog;
+use model::{TopicId, TopicName};
+use parking_lot::Mutex;
+
+use crate::metadata::provisional::{Entry, Stage};
+use crate::revision::{Revision, RevisionWatcher};
+
+/// The provisional topics for which this node still has work to do.
+#[derive(Debug, Default)]
+pub struct Provisional {
+    /// Lets catalog readers skip the lock while there are no entries.
+    has_entries: AtomicBool,
+    state: Mutex<State>,
+    changes: Revision,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    entries: BTreeMap<TopicId, Entry>,
+    cached: Option<CachedView>,
+}
+
+#[derive(Debug)]
+struct CachedView {
+    agreed: Arc<Catalog>,
+    view: Arc<Catalog>,
+}
+
+impl Provisional {
+    /// Returns the committed catalog as it will be once the provisional topics are adopted or discarded.
+    pub fn view(&self, agreed: Arc<Catalog>) -> Arc<Catalog> {
+        if !self.has_entries.load(Ordering::Acquire) {
+            return agreed;
+        }
+        let mut state = self.state.lock();
+        if let Some(cached) = &state.cached
+            && Arc::ptr_eq(&cached.agreed, &agreed)
+        {
+            return Arc::clone(&cached.view);
+        }
+        let mut view = Catalog::clone(&agreed);
+        for entry in state.entries.values() {
+            entry.apply_to(&mut view);
+        }
+        let view = Arc::new(view);
+        state.cached = Some(CachedView {
+            agreed,
+            view: Arc::clone(&view),
+        });
+        view
+    }
+
+    pub fn put(&self, entry: Entry) {
+        let mut state = self.state.lock();
+        if let Some(cached) = &mut state.cached {
+            entry.apply_to(Arc::make_mut(&mut cached.view));
+        }
+        state.entries.insert(entry.topic.id, entry);
+        self.has_entries.store(true, Ordering::Release);
+        drop(state);
+        self.changes.advance();
+    }
+
+    /// Removes an entry. The committed catalog must already know its id, so that the view stays the same.
+    pub fn remove(&self, id: TopicId) {
+        let mut state = self.state.lock();
+        state.entries.remove(&id);
+        if state.entries.is_empty() {
+            state.cached = None;
+            self.has_entries.store(false, Ordering::Release);
+        }
+        drop(state);
+        self.changes.advance();
+    }
+
+    pub fn entries(&self) -> Vec<Entry> {
+        self.state.lock().entries.values().cloned().collect()
+    }
+
+    pub fn ids(&self) -> Vec<TopicId> {
+        self.state.lock().entries.keys().copied().collect()
+    }
+
+    pub fn contains(&self, id: TopicId) -> bool {
+        self.state.lock().entries.contains_key(&id)
+    }
+
+    pub fn count(&self) -> usize {
+        self.state.lock().entries.len()
+    }
+
+    /// Returns true while this node has messages to merge into the topic `id` of this name.
+    pub fn has_to_merge(&self, name: &TopicName, id: TopicId) -> bool {
+        let is_unmerged =
+            |it: &Entry| it.stage == Stage::Open && it.topic.name == *name && it.topic.id != id;
+        self.state.lock().entries.values().any(is_unmerged)
+    }
+
+    pub fn changes(&self) -> RevisionWatcher {
+        self.changes.watcher()
+    }
+}
+
+impl Entry {
+    fn apply_to(&self, view: &mut Catalog) {
+        match self.stage {
+            Stage::Open | Stage::Adopted => view.anticipate(&self.topic),
+            // Hide the merged topic even if a crash left the local catalog without its discard.
+            Stage::Merged => view.anticipate_discard(self.topic.id),
+        }
+    }
+}

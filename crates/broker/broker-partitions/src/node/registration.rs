@@ -1,0 +1,62 @@
+//! Keeps a node from acknowledging writes until the cluster has registered its boot.
+//!
+//! A node that starts without a majority cannot know whether its data directory is still valid: it may be a copy, or
+//! the node may have been replaced. Its stored records were acknowledged, so it serves reads. New records could be
+//! discarded with the directory later, so it rejects writes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use broker_api::environment::Cluster;
+use broker_api::error::NotRegistered;
+use model::{BootId, StorageId};
+
+#[derive(Debug)]
+pub struct Registration {
+    cluster: Arc<dyn Cluster>,
+    /// The identity of this boot, as recorded in `hark.db`.
+    pub start: (StorageId, BootId),
+    /// Stays true once set: if another process registers as this node, this one exits.
+    is_registered: AtomicBool,
+}
+
+impl Registration {
+    pub fn new(cluster: Arc<dyn Cluster>, storage: StorageId, boot: BootId) -> Self {
+        Self {
+            cluster,
+            start: (storage, boot),
+            is_registered: AtomicBool::new(false),
+        }
+    }
+
+    /// Returns the step that registration waits for, or `None` once this boot is registered.
+    pub fn waits_for(&self) -> Option<String> {
+        self.check().err().map(|why| why.to_string())
+    }
+
+    /// Checks registration for writes that need no majority. Passes while registration is pending, and fails only if
+    /// another process has replaced this one.
+    pub fn check_not_replaced(&self) -> Result<(), NotRegistered> {
+        match self.cluster.waits_for() {
+            Some(_) => Ok(()),
+            None => self.check(),
+        }
+    }
+
+    /// Checks that this boot is registered. Call it before accepting any write that will be acknowledged.
+    pub fn check(&self) -> Result<(), NotRegistered> {
+        if self.is_registered.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        if let Some(why) = self.cluster.waits_for() {
+            return Err(NotRegistered::Reported(why.into()));
+        }
+        let catalog = self.cluster.catalog();
+        let me = catalog.node(self.cluster.me());
+        if me.map(|node| (node.storage, node.boot)) != Some(self.start) {
+            return Err(NotRegistered::Replaced);
+        }
+        self.is_registered.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+}

@@ -1,0 +1,127 @@
+//! Reorders the batches of a producer that has several in flight on different connections.
+//!
+//! The leader rejects a batch that leaves a sequence gap. So a batch that overtook its predecessor waits here briefly.
+//! This is only an optimisation: the leader alone decides what to accept.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use model::{ProducerEpoch, ProducerId, Sequence};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+use wire::BatchHeader;
+use wire::batch::Producer;
+
+/// The maximum wait for the preceding batch, which may never arrive.
+const REORDER_TIMEOUT: Duration = Duration::from_millis(500);
+const PUBLISHERS_MAX: usize = 64;
+
+#[derive(Debug, Default)]
+pub struct Sequencer {
+    /// The next expected sequence number of each producer.
+    next: Mutex<BTreeMap<ProducerId, (ProducerEpoch, Sequence)>>,
+    passed: Notify,
+}
+
+impl Sequencer {
+    /// Waits until the producer's earlier batches have passed, or until the timeout.
+    pub async fn wait(&self, header: &BatchHeader) {
+        let Some(producer) = header.producer.filter(|it| self.is_early(*it)) else {
+            return;
+        };
+        let until = Instant::now() + REORDER_TIMEOUT;
+        loop {
+            let passed = self.passed.notified();
+            if !self.is_early(producer) || timeout_at(until, passed).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Records that a batch was accepted, and wakes the batches that wait for it.
+    pub fn pass(&self, header: &BatchHeader) {
+        let Some(producer) = header.producer else {
+            return;
+        };
+        let next = producer.base_sequence.wrapping_add(header.record_count);
+        let mut known = self.next.lock();
+        match known.get(&producer.id) {
+            Some((epoch, at)) if *epoch == producer.epoch && !next.is_after(*at) => return,
+            None if known.len() >= PUBLISHERS_MAX => drop(known.pop_first()),
+            _ => {}
+        }
+        known.insert(producer.id, (producer.epoch, next));
+        drop(known);
+        self.passed.notify_waiters();
+    }
+
+    /// Returns true if a batch directly follows the last accepted batch of its producer.
+    pub fn is_next(&self, producer: Producer) -> bool {
+        self.next.lock().get(&producer.id) == Some(&(producer.epoch, producer.base_sequence))
+    }
+
+    /// Returns true if an earlier batch is missing. Always false for an unknown producer.
+    fn is_early(&self, producer: Producer) -> bool {
+        let known = self.next.lock();
+        let next = known.get(&producer.id);
+        next.is_some_and(|(epoch, next)| {
+            *epoch == producer.epoch && producer.base_sequence.is_after(*next)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use model::{Record, Timestamp};
+    use wire::{Batch, BatchBuilder};
+
+    use super::*;
+
+    fn batch(id: u64, number: u32) -> Batch {
+        let mut builder = BatchBuilder::new(Timestamp::default()).producer(Producer {
+            id: ProducerId(id),
+            epoch: ProducerEpoch(0),
+            base_sequence: Sequence::ZERO.wrapping_add(number),
+        });
+        builder.push(&Record::default()).unwrap();
+        builder.build().unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_waits_for_the_one_before_it() {
+        let sequencer = Sequencer::default();
+        let [first, second, third] = [0, 1, 2].map(|number| batch(7, number).header());
+        assert!(
+            sequencer.wait(&second).now_or_never().is_some(),
+            "nothing is known yet"
+        );
+        sequencer.pass(&first);
+        let mut waiting = Box::pin(sequencer.wait(&third));
+        assert!(waiting.as_mut().now_or_never().is_none());
+        sequencer.pass(&batch(8, 1).header());
+        assert!(
+            waiting.as_mut().now_or_never().is_none(),
+            "another publisher's"
+        );
+        sequencer.pass(&second);
+        assert!(waiting.as_mut().now_or_never().is_some());
+
+        // A retry changes nothing, and the wait for a batch that never arrives times out.
+        sequencer.pass(&first);
+        assert!(sequencer.wait(&third).now_or_never().is_some());
+        let before = Instant::now();
+        sequencer.wait(&batch(7, 9).header()).await;
+        assert_eq!(before.elapsed(), REORDER_TIMEOUT);
+    }
+
+    #[test]
+    fn few_publishers_are_remembered() {
+        let sequencer = Sequencer::default();
+        for id in 0..1000 {
+            sequencer.pass(&batch(id, 0).header());
+        }
+        assert_eq!(sequencer.next.lock().len(), PUBLISHERS_MAX);
+    }
+}

@@ -1,0 +1,476 @@
+//! The local replica of a partition: assigns offsets, passes batches to the store, and notifies waiting clients.
+//!
+//! The `replica` crate's state machine computes the high watermark. Only records below it are visible to readers, and
+//! acknowledged with `acks=all`.
+//!
+//! There are two locks. `log` assigns offsets and is held across [`Appender::append`], so that offset order is store
+//! order. The store's thread takes only `outcomes` when a batch is durable or lost, and no callback runs under that
+//! lock. So appends and completions never wait for each other. A failed write is recorded in `outcomes`, and the next
+//! holder of `log` rolls it back.
+
+mod first_sequences;
+pub mod ids;
+pub mod origin;
+mod outcome;
+pub mod partial;
+pub mod producers;
+mod replication;
+pub mod signer;
+mod skipped;
+pub mod tail;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+#[cfg(test)]
+mod tests;
+
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use broker_api::Acks;
+use broker_api::error::{Outage, PublishError};
+use catalog::PartitionState;
+use model::{Instant, LeaderEpoch, Mode, NodeId, Offset, PartitionId};
+use parking_lot::Mutex;
+use seglog::{AppendError, Bounds, Store};
+use tokio::sync::{Notify, oneshot};
+use wire::Batch;
+use wire::batch::Producer;
+
+use self::first_sequences::FirstSequences;
+use self::ids::IdTable;
+use self::ids::marker::Fingerprint;
+use self::origin::{GrownLogs, Origin};
+pub use self::outcome::AppendOutcome;
+use self::outcome::{Original, Outcomes};
+use self::partial::PartialBatchCache;
+use self::producers::{ProducerTable, Verdict};
+pub use self::skipped::SkippedOffsets;
+use self::tail::TailCache;
+use crate::ages::AgeMarks;
+use crate::node::counts::Counts;
+use crate::waiters::Waiters;
+
+#[derive(Debug)]
+pub struct Replica {
+    pub id: PartitionId,
+    pub cache: Cache,
+    pub marks: Mutex<AgeMarks>,
+    context: Context,
+    log: Mutex<Log>,
+    outcomes: Mutex<Outcomes>,
+    role: Role,
+    extent: Watermarks,
+    pub snapshot: Snapshot,
+    pub origin: Origin,
+}
+
+/// The caches that let readers bypass the store.
+#[derive(Debug)]
+pub struct Cache {
+    pub tail: TailCache,
+    pub partial: PartialBatchCache,
+}
+
+#[derive(Debug)]
+pub struct Snapshot {
+    /// True once `hark.db` records that idempotent producers write to this partition.
+    pub has_producers: AtomicBool,
+    /// The bytes appended since the last snapshot.
+    pub unsaved_bytes: AtomicU64,
+    /// The offset from which a restart rebuilds the message ids; `None` if the partition never had any.
+    pub id_window_start: Mutex<Option<Offset>>,
+}
+
+/// The log's bounds and size, readable without a lock.
+#[derive(Debug)]
+struct Watermarks {
+    start: AtomicU64,
+    /// The size on disk: the store's last measurement plus later appends.
+    bytes: AtomicU64,
+    /// The high watermark. Written only under `outcomes`.
+    end: AtomicU64,
+    /// One past the last record that is durable on this node.
+    synced_end: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Role {
+    leader_epoch: AtomicU32,
+    serves: AtomicBool,
+    /// True during a leadership transfer, which rejects appends.
+    resigns: AtomicBool,
+    is_replicated: AtomicBool,
+    /// True if the topic's minimum ISR size is above one.
+    needs_followers: AtomicBool,
+}
+
+#[derive(Debug)]
+pub struct RecoveredState {
+    pub bounds: Bounds,
+    pub bytes: u64,
+    /// `None` if no idempotent producer has ever written to the partition.
+    pub producers: Option<ProducerTable>,
+    pub ids: IdTable,
+    pub id_window_start: Option<Offset>,
+    pub skipped: SkippedOffsets,
+    pub marks: AgeMarks,
+}
+
+#[derive(Debug)]
+pub struct Context {
+    pub me: NodeId,
+    pub waiters: Arc<Waiters>,
+    pub counts: Arc<Counts>,
+    /// Notified when followers have new batches to fetch.
+    pub replication: Arc<Notify>,
+    pub mode: Mode,
+    /// Notified when the log grows. Set only for this node's own origin log.
+    pub grown: Option<Arc<GrownLogs>>,
+    /// True once the topic is superseded, and accepts no new batches.
+    pub closed: Arc<AtomicBool>,
+    /// True if the topic has a predecessor.
+    pub follows_others: bool,
+}
+
+/// The state that appends are serialized on.
+#[derive(Debug)]
+struct Log {
+    /// A follower accepts only batches replicated from the leader.
+    leads: bool,
+    last_epoch: Option<LeaderEpoch>,
+    next: Offset,
+    /// The first offset of the latest origin epoch begun here, and the log's end before it.
+    epoch_start: Option<(Offset, Offset)>,
+    producers: ProducerTable,
+    ids: IdTable,
+    /// Set if producers may have written to a predecessor of this topic.
+    first_sequences: Option<FirstSequences>,
+    /// Incremented on each rollback, to distinguish late failures of earlier attempts from new failures.
+    attempt: u64,
+}
+
+/// A receiver for the outcome of a batch, or the store's immediate rejection.
+type Appending = Result<oneshot::Receiver<AppendOutcome>, AppendError>;
+
+impl Replica {
+    /// Creates a replica from its recovered state. It accepts no appends until [`Self::agree`] sets its role.
+    pub fn new(id: PartitionId, held: RecoveredState, cache: Cache, context: Context) -> Self {
+        let mut replica = replica::Replica::new(context.me, held.bounds.end);
+        // Only committed records are ever deleted.
+        replica.advance_committed(held.bounds.start);
+        Self {
+            id,
+            snapshot: Snapshot {
+                has_producers: AtomicBool::new(held.producers.is_some()),
+                unsaved_bytes: AtomicU64::new(0),
+                id_window_start: Mutex::new(held.id_window_start),
+            },
+            cache,
+            marks: Mutex::new(held.marks),
+            log: Mutex::new(Log {
+                leads: false,
+                last_epoch: None,
+                next: held.bounds.end,
+                epoch_start: None,
+                producers: held.producers.unwrap_or_default(),
+                ids: held.ids,
+                first_sequences: context.follows_others.then(FirstSequences::default),
+                attempt: 0,
+            }),
+            outcomes: Mutex::new(Outcomes::new(replica)),
+            role: Role::default(),
+            origin: Origin {
+                skipped: held.skipped,
+                signer: OnceLock::new(),
+            },
+            extent: Watermarks {
+                start: AtomicU64::new(held.bounds.start.get()),
+                bytes: AtomicU64::new(held.bytes),
+                end: AtomicU64::new(held.bounds.start.get()),
+                synced_end: AtomicU64::new(held.bounds.end.get()),
+            },
+            context,
+        }
+    }
+
+    pub fn start(&self) -> Offset {
+        Offset::new(self.extent.start.load(Ordering::SeqCst)).unwrap_or_default()
+    }
+
+    /// Returns the high watermark. Readers see only the records before it.
+    pub fn end(&self) -> Offset {
+        Offset::new(self.extent.end.load(Ordering::SeqCst)).unwrap_or_default()
+    }
+
+    pub fn synced_end(&self) -> Offset {
+        Offset::new(self.extent.synced_end.load(Ordering::SeqCst)).unwrap_or_default()
+    }
+
+    /// Returns true if this node is the leader and has committed the log that it inherited.
+    pub fn serves(&self) -> bool {
+        self.role.serves.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_one_of(&self, nodes: &[NodeId]) -> bool {
+        nodes.contains(&self.context.me)
+    }
+
+    pub const fn is_origin_log(&self) -> bool {
+        matches!(self.context.mode, Mode::Gossip)
+    }
+
+    /// Returns true if the partition has replicas on other nodes, or needs them to commit anything.
+    pub fn is_replicated(&self) -> bool {
+        self.is_origin_log()
+            || self.role.is_replicated.load(Ordering::Relaxed)
+            || self.role.needs_followers.load(Ordering::Relaxed)
+    }
+
+    /// Returns the approximate size on disk. The overhead of sealing is counted only after the next deletion.
+    pub fn bytes(&self) -> u64 {
+        self.extent.bytes.load(Ordering::Relaxed)
+    }
+
+    pub fn leader_epoch(&self) -> LeaderEpoch {
+        LeaderEpoch(self.role.leader_epoch.load(Ordering::Acquire))
+    }
+
+    pub fn require(&self, in_sync_min: Option<u16>) {
+        let needs_followers = in_sync_min.is_some_and(|min| min > 1);
+        self.role
+            .needs_followers
+            .store(needs_followers, Ordering::Relaxed);
+        let mut outcomes = self.outcomes.lock();
+        outcomes.replica.require(in_sync_min.map(usize::from));
+        let due = self.commit(&mut outcomes);
+        drop(outcomes);
+        due.send();
+    }
+
+    /// Applies the partition's catalog state. If this node loses leadership, its uncommitted batches fail with an
+    /// unknown outcome.
+    pub(crate) fn agree(&self, agreed: &PartitionState, now: Instant) {
+        let mut log = self.log.lock();
+        self.apply_losses(&mut log);
+        let led = std::mem::replace(&mut log.leads, agreed.leader == Some(self.context.me));
+        if log.leads && !led {
+            // After an unclean election, the producer table from the old leader may cover batches that this log lacks.
+            let end = log.next;
+            log.producers.roll_back(end);
+        }
+        if !log.leads {
+            self.cache.tail.clear();
+        }
+        // A resignation ends with its epoch, even if this node has skipped the states in which another node led.
+        if self.leader_epoch() != agreed.leader_epoch {
+            self.role.resigns.store(false, Ordering::Release);
+        }
+        self.role
+            .leader_epoch
+            .store(agreed.leader_epoch.0, Ordering::Release);
+        self.role
+            .is_replicated
+            .store(agreed.replicas.len() > 1, Ordering::Relaxed);
+        let mut outcomes = self.outcomes.lock();
+        outcomes.replica.apply_state(agreed, log.next, now);
+        let due = self.commit(&mut outcomes);
+        let given_up = (!log.leads).then(|| Self::give_up(&mut outcomes, outcome::MOVED));
+        drop(outcomes);
+        drop(log);
+        due.send();
+        if let Some(given_up) = given_up {
+            given_up.send();
+        }
+        self.context.waiters.notify(self.id.index);
+    }
+
+    /// Stops accepting appends, so that the next leader can catch up on all accepted batches.
+    pub fn resign(&self) {
+        let (_log, _outcome) = (self.log.lock(), self.outcomes.lock());
+        self.role.resigns.store(true, Ordering::Release);
+        self.role.serves.store(false, Ordering::Release);
+    }
+
+    pub fn resume(&self) {
+        self.role.resigns.store(false, Ordering::Release);
+        let due = self.commit(&mut self.outcomes.lock());
+        due.send();
+        self.context.waiters.notify(self.id.index);
+    }
+
+    /// Returns true if every accepted batch is committed.
+    pub fn is_drained(&self) -> bool {
+        let log = self.log.lock();
+        log.next == self.end()
+    }
+
+    pub fn moved_start(&self, start: Offset) -> bool {
+        self.extent.start.fetch_max(start.get(), Ordering::SeqCst) < start.get()
+    }
+
+    /// Updates the start offset and size after a deletion. May block.
+    pub fn shrunk(&self, store: &dyn Store, start: Offset) {
+        if self.moved_start(start) {
+            self.measure(store);
+        }
+    }
+
+    pub fn measure(&self, store: &dyn Store) {
+        if let Ok(bytes) = store.size(self.id) {
+            self.extent.bytes.store(bytes, Ordering::Relaxed);
+        }
+    }
+
+    /// Appends a batch as the leader. The receiver gets the outcome once the batch is as durable as `acks` requires, or
+    /// has failed. Dropping the receiver does not cancel the append. `budget` is dropped when the local write
+    /// completes.
+    pub fn append(
+        self: &Arc<Self>,
+        store: &dyn Store,
+        mut batch: Batch,
+        acks: Acks,
+        budget: impl Send + Sync + 'static,
+    ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
+        let (budget, id) = (Arc::new(budget), Fingerprint::of(&batch));
+        let mut log = self.log.lock();
+        loop {
+            self.apply_losses(&mut log);
+            // Checked under the lock that guards the epoch, so that no batch is written in the next leader's epoch.
+            if !log.leads || self.role.resigns.load(Ordering::Acquire) {
+                return Err(deposed());
+            }
+            let attempt = log.attempt;
+            let judged = match id.map(|id| log.ids.find(id)) {
+                Some(Err(PublishError::IdReused)) => return Ok(self.reused_id()),
+                Some(found) => Ok(found?),
+                None => check_producer(&log, &batch, self.is_origin_log()),
+            };
+            // A closed replica still answers retries of batches that it accepted.
+            if self.context.closed.load(Ordering::SeqCst) && !matches!(judged, Ok(Some(_))) {
+                return Err(PublishError::Superseded);
+            }
+            if let Some(original) = judged? {
+                match self.follow(&log, original) {
+                    Some(reply) => return Ok(reply),
+                    // The write of the original batch just failed, so roll back and check the retry again.
+                    None => continue,
+                }
+            }
+            if id.is_some() && !log.ids.has_room() {
+                return Err(PublishError::TooManyIds);
+            }
+            // Assign the offset while the buffer is unshared, which avoids a copy.
+            batch = batch.placed_at(log.next, self.leader_epoch());
+            match self.store(&mut log, store, (batch.clone(), acks), Arc::clone(&budget)) {
+                Err(AppendError::OutOfOrder { .. }) if self.apply_losses(&mut log) > attempt => {}
+                Err(error) => return Err(PublishError::from_append(error, self.id)),
+                Ok(outcome) => {
+                    id.inspect(|id| log.ids.record(*id, &batch.header()));
+                    return Ok(outcome);
+                }
+            }
+        }
+    }
+
+    /// Returns true if a batch directly follows its producer's last batch in this log.
+    pub fn is_next(&self, producer: Producer) -> bool {
+        self.log.lock().producers.is_next(producer)
+    }
+
+    /// Returns the encoded producer table up to the high watermark, and that offset. Uncommitted batches may still be
+    /// lost, so they are left out. Returns `None` while the high watermark is unknown.
+    pub fn saved_producers(&self) -> Option<(Vec<u8>, Offset)> {
+        let mut log = self.log.lock();
+        self.apply_losses(&mut log);
+        let end = self.end();
+        if end == self.start() && end < self.synced_end() {
+            return None;
+        }
+        self.snapshot.unsaved_bytes.store(0, Ordering::Relaxed);
+        Some((log.producers.encode(end), end))
+    }
+
+    fn store(
+        self: &Arc<Self>,
+        log: &mut Log,
+        store: &dyn Store,
+        (batch, acks): (Batch, Acks),
+        budget: impl Send + 'static,
+    ) -> Appending {
+        let next = log.next.checked_add(u64::from(batch.header().record_count));
+        let Some(next) = next else {
+            return Err(AppendError::Stopped(
+                "the partition is out of offsets".to_owned(),
+            ));
+        };
+        let batch = match self.origin.signer.get() {
+            Some(signer) => signer.sign(self.id, batch),
+            None => batch,
+        };
+        let (reply, receiver) = oneshot::channel();
+        let header = batch.header();
+        let (this, kept, attempt) = (Arc::clone(self), batch.clone(), log.attempt);
+        let done = Box::new(move |result| {
+            this.finish(attempt, (kept, acks), result, reply);
+            drop(budget);
+        });
+        store.append(self.id, batch, done)?;
+        log.next = next;
+        log.last_epoch = Some(header.leader_epoch);
+        if let Some(first_sequences) = &mut log.first_sequences {
+            first_sequences.note(&header);
+        }
+        log.producers.record(&header, self.end());
+        Ok(receiver)
+    }
+}
+
+pub fn bytes_of(batches: &[Batch]) -> usize {
+    batches.iter().map(|batch| batch.bytes().len()).sum()
+}
+
+pub const fn deposed() -> PublishError {
+    PublishError::LeaderUnavailable(Outage::Deposed)
+}
+
+/// Returns true if a batch was rejected because leadership has moved or is moving.
+pub const fn is_deposed(error: &PublishError) -> bool {
+    matches!(error, PublishError::LeaderUnavailable(Outage::Deposed))
+}
+
+/// Checks a batch against the producer table, and returns the original if it is a retry. An origin log allows sequence
+/// gaps, because the producer may have used another node.
+fn check_producer(
+    log: &Log,
+    batch: &Batch,
+    is_origin_log: bool,
+) -> Result<Option<Original>, PublishError> {
+    let header = batch.header();
+    let Some(producer) = header.producer else {
+        return Ok(None);
+    };
+    match log.producers.check(producer, header.record_count) {
+        Verdict::Append => Ok(None),
+        Verdict::Duplicate(original) => Ok(Some(Original {
+            offset: original.base_offset,
+            timestamp: original.timestamp,
+        })),
+        Verdict::Fenced => Err(PublishError::Fenced),
+        Verdict::OutOfOrder { expected, given } if is_origin_log && given.is_after(expected) => {
+            Ok(None)
+        }
+        // Accept a batch that was delayed across a mode change: it predates its producer's first batch here.
+        Verdict::OutOfOrder { .. }
+            if log
+                .first_sequences
+                .as_ref()
+                .is_some_and(|it| it.is_before(producer)) =>
+        {
+            Ok(None)
+        }
+        Verdict::OutOfOrder { expected, given } => {
+            let (expected, given) = (expected.to_wire(), given.to_wire());
+            Err(PublishError::OutOfOrder { expected, given })
+        }
+    }
+}

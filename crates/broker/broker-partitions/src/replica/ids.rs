@@ -1,0 +1,48 @@
+//! Deduplication by message id.
+//!
+//! A published record with an id gets a [marked](marker) batch of its own. Every replica adds the marked batches of its
+//! log to its [`IdTable`], so a new leader already knows the ids. `hark.db` holds the offset from which a restart
+//! rebuilds the table.
+
+pub mod marker;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use broker_api::error::PublishError;
+use model::Offset;
+use tokio::sync::oneshot;
+
+pub use self::table::{IdPool, IdTable};
+use super::{AppendOutcome, Replica};
+
+impl Replica {
+    /// Returns the offset of the oldest id in the window, or the high watermark if that is lower. No id that may have to
+    /// be recognised will ever lie before it.
+    pub fn id_window_start(&self) -> Offset {
+        // After a restart the high watermark is unknown for a while, and the saved offset is the better bound.
+        let saved = self.snapshot.id_window_start.lock().unwrap_or_default();
+        let committed = self.end().max(saved);
+        let mut log = self.log.lock();
+        log.ids.expire();
+        log.ids.start().unwrap_or(log.next).min(committed)
+    }
+
+    /// Returns the offset of the oldest remembered id.
+    pub fn oldest_id(&self) -> Option<Offset> {
+        self.log.lock().ids.start()
+    }
+
+    /// Ignores the ids before `start`, which have left the leader's window.
+    pub fn skip_ids_before(&self, start: Offset) {
+        self.log.lock().ids.skip_before(start);
+    }
+
+    /// Reports a reused id as the batch's outcome. A rejection would also stop the later batches of its publish.
+    pub(super) fn reused_id(&self) -> oneshot::Receiver<AppendOutcome> {
+        self.context.counts.publishes_failed.add(1);
+        let (reply, receiver) = oneshot::channel();
+        let _ = reply.send(Err(PublishError::IdReused));
+        receiver
+    }
+}

@@ -1,0 +1,94 @@
+//! Marks the batches that are deduplicated by message id.
+//!
+//! A marked batch has one uncompressed record, no producer id, and the bytes `ID` in the producer epoch, which Kafka
+//! ignores in a batch without a producer id. The marker separates these batches from raw ones that merely carry the
+//! header, and lets a replica skip all other batches without parsing a record.
+
+use std::ops::Range;
+
+use broker_api::{id_of, is_id};
+use bytes::BytesMut;
+use crc32c::{crc32c, crc32c_append};
+use model::Record;
+use ring::digest::{SHA256, digest};
+use wire::{Batch, BatchError};
+
+/// Positions in the [batch header](wire::BatchHeader). The checksum covers all bytes after it.
+const CHECKSUM: Range<usize> = 17..21;
+const PRODUCER_EPOCH: Range<usize> = 51..53;
+
+const MARKER: [u8; 2] = *b"ID";
+const NO_EPOCH: [u8; 2] = (-1_i16).to_be_bytes();
+
+/// A hash of a message: 96 bits of its id's SHA-256, then a 32-bit checksum of its content.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Fingerprint(u128);
+
+const CONTENT_BITS: u128 = u32::MAX as u128;
+
+impl Fingerprint {
+    /// Returns `None` unless the batch is marked.
+    pub fn of(batch: &Batch) -> Option<Self> {
+        if !is_marked(batch) {
+            return None;
+        }
+        let (_, record) = batch.records_in(batch.payload()).next()?.ok()?;
+        let hash = digest(&SHA256, id_of(&record)?);
+        let id = u128::from_be_bytes(*hash.as_ref().first_chunk()?);
+        Some(Self(id & !CONTENT_BITS | u128::from(content_of(&record))))
+    }
+
+    /// Returns the fingerprints of all messages with this id.
+    pub(super) const fn same_id(self) -> std::ops::RangeInclusive<Self> {
+        Self(self.0 & !CONTENT_BITS)..=Self(self.0 | CONTENT_BITS)
+    }
+}
+
+pub fn is_marked(batch: &Batch) -> bool {
+    batch.bytes().get(PRODUCER_EPOCH) == Some(MARKER.as_slice())
+        && batch.header().producer.is_none()
+}
+
+/// Marks a batch that holds one record with an id.
+pub fn mark(batch: &Batch) -> Result<Batch, BatchError> {
+    with_epoch(batch, MARKER)
+}
+
+/// Removes the marker from a client's batch, which may be a copy of a fetched one.
+pub fn unmark(batch: Batch) -> Result<Batch, BatchError> {
+    match is_marked(&batch) {
+        true => with_epoch(&batch, NO_EPOCH),
+        false => Ok(batch),
+    }
+}
+
+fn with_epoch(batch: &Batch, epoch: [u8; 2]) -> Result<Batch, BatchError> {
+    let write = |bytes: &mut BytesMut, at: Range<usize>, value: &[u8]| {
+        if let Some(field) = bytes.get_mut(at) {
+            field.copy_from_slice(value);
+        }
+    };
+    let mut bytes = BytesMut::from(batch.bytes().as_ref());
+    write(&mut bytes, PRODUCER_EPOCH, &epoch);
+    let checksum = crc32c(bytes.get(CHECKSUM.end..).unwrap_or_default());
+    write(&mut bytes, CHECKSUM, &checksum.to_be_bytes());
+    Batch::parse(bytes.freeze())
+}
+
+/// Sums the checksums of key, value and headers. A retry may have another timestamp, and another order of headers.
+fn content_of(record: &Record) -> u32 {
+    let pair = |first: Option<&[u8]>, second: Option<&[u8]>| {
+        [first, second].into_iter().fold(0, |sum, field| {
+            let size = field.map_or(u64::MAX, |bytes| bytes.len() as u64);
+            crc32c_append(
+                crc32c_append(sum, &size.to_be_bytes()),
+                field.unwrap_or_default(),
+            )
+        })
+    };
+    let headers = record.headers.iter().filter(|header| !is_id(header));
+    let headers = headers.map(|it| pair(Some(&it.name), it.value.as_deref()));
+    let message = pair(record.key.as_deref(), record.value.as_deref());
+    // The rotation distinguishes key and value from a header with the same bytes.
+    headers.fold(message.rotate_left(1), u32::wrapping_add)
+}

@@ -1,0 +1,201 @@
+//! The message ids of one partition, and the node-wide limit on their memory.
+//!
+//! Ids are grouped into generations by their arrival on this node's monotonic clock, and expire a generation at a time.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use broker_api::ID_WINDOW;
+use broker_api::error::PublishError;
+use model::{Clock, Instant, Offset};
+use wire::BatchHeader;
+
+use super::marker::Fingerprint;
+use crate::replica::outcome::Original;
+
+/// The time for which a generation takes new ids. An id outlives [`ID_WINDOW`] by at most this much.
+const GENERATION: Duration = Duration::from_secs(30);
+/// The memory of an entry: 32 bytes, in B-tree nodes that are about two thirds full.
+const ENTRY_BYTES: u64 = 52;
+/// The fixed cost of a generation, in entries. It covers its first B-tree node.
+const GENERATION_ENTRIES: usize = 8;
+/// Ids may use this fraction of the node's memory, up to [`POOL_BYTES_MAX`].
+const MEMORY_DIVISOR: u64 = 8;
+const POOL_BYTES_MAX: u64 = 2 << 30;
+/// Leaders leave this fraction of the pool to followers, which cannot refuse a batch.
+const FOLLOWER_DIVISOR: usize = 8;
+
+/// The number of entries in all tables of a node.
+#[derive(Debug)]
+pub struct IdPool {
+    clock: Arc<dyn Clock>,
+    capacity: usize,
+    used: AtomicUsize,
+}
+
+#[derive(Debug)]
+pub struct IdTable {
+    pool: Arc<IdPool>,
+    /// Oldest first, which is also offset order.
+    generations: VecDeque<Generation>,
+    /// Ids before this offset have expired on the leader.
+    skipped_before: Offset,
+}
+
+#[derive(Debug)]
+struct Generation {
+    opened: Instant,
+    offsets: Range<Offset>,
+    entries: BTreeMap<Fingerprint, Original>,
+    /// False if ids were left out, because the pool was exhausted.
+    is_complete: bool,
+}
+
+impl IdPool {
+    pub fn new(clock: Arc<dyn Clock>, node_memory_bytes: u64) -> Arc<Self> {
+        let bytes = (node_memory_bytes / MEMORY_DIVISOR).min(POOL_BYTES_MAX);
+        Arc::new(Self {
+            clock,
+            capacity: usize::try_from(bytes / ENTRY_BYTES).unwrap_or(usize::MAX),
+            used: AtomicUsize::new(0),
+        })
+    }
+
+    /// Returns the number of entries at which leaders refuse new ids.
+    pub(super) const fn leader_limit(&self) -> usize {
+        self.capacity - self.capacity / FOLLOWER_DIVISOR
+    }
+
+    pub(super) fn used(&self) -> usize {
+        self.used.load(Ordering::Relaxed)
+    }
+
+    fn take(&self, entries: usize) {
+        self.used.fetch_add(entries, Ordering::Relaxed);
+    }
+
+    fn release(&self, entries: usize) {
+        self.used.fetch_sub(entries, Ordering::Relaxed);
+    }
+}
+
+impl IdTable {
+    pub const fn new(pool: Arc<IdPool>) -> Self {
+        Self {
+            pool,
+            generations: VecDeque::new(),
+            skipped_before: Offset::ZERO,
+        }
+    }
+
+    /// Returns the original of a repeated message, or `None` for a new id. Fails if the id belongs to another message,
+    /// or may be one that was left out.
+    pub(crate) fn find(&mut self, message: Fingerprint) -> Result<Option<Original>, PublishError> {
+        self.expire();
+        // Newest first: a follower may still hold an id that expired on the leader and was used again.
+        for generation in self.generations.iter().rev() {
+            match generation.entries.range(message.same_id()).next() {
+                Some((known, original)) if *known == message => return Ok(Some(*original)),
+                Some(_) => return Err(PublishError::IdReused),
+                None => {}
+            }
+        }
+        match self.generations.iter().all(|it| it.is_complete) {
+            true => Ok(None),
+            false => Err(PublishError::TooManyIds),
+        }
+    }
+
+    /// Returns true if a leader may accept another id.
+    pub(crate) fn has_room(&self) -> bool {
+        self.pool.used() < self.pool.leader_limit()
+    }
+
+    /// Records a marked batch whose offset is assigned.
+    pub fn record(&mut self, message: Fingerprint, header: &BatchHeader) {
+        let (offset, now) = (header.base_offset, self.pool.clock.now());
+        if offset < self.skipped_before {
+            return;
+        }
+        let newest = self.generations.back();
+        if newest.is_none_or(|it| now.since(it.opened) >= GENERATION) {
+            self.pool.take(GENERATION_ENTRIES);
+            self.generations.push_back(Generation {
+                opened: now,
+                offsets: offset..offset,
+                entries: BTreeMap::new(),
+                is_complete: true,
+            });
+        }
+        let Some(generation) = self.generations.back_mut() else {
+            return;
+        };
+        generation.offsets.end = offset.saturating_add(1);
+        // A replay can put two uses of one id into the same generation.
+        let earlier = generation.entries.range(message.same_id()).next();
+        if let Some(earlier) = earlier.map(|(known, _)| *known) {
+            generation.entries.remove(&earlier);
+        } else if self.pool.used() < self.pool.capacity {
+            self.pool.take(1);
+        } else {
+            generation.is_complete = false;
+            return;
+        }
+        let timestamp = header.max_timestamp;
+        generation
+            .entries
+            .insert(message, Original { offset, timestamp });
+    }
+
+    /// Returns the offset of the oldest id.
+    pub(crate) fn start(&self) -> Option<Offset> {
+        Some(self.generations.front()?.offsets.start)
+    }
+
+    pub(crate) fn expire(&mut self) {
+        let now = self.pool.clock.now();
+        self.drop_oldest_while(|it| now.since(it.opened) >= ID_WINDOW + GENERATION);
+    }
+
+    pub(crate) fn skip_before(&mut self, start: Offset) {
+        self.skipped_before = start;
+        self.drop_oldest_while(|it| it.offsets.end <= start);
+    }
+
+    /// Removes the ids at or above `end`, whose records were lost or truncated.
+    pub(crate) fn roll_back(&mut self, end: Offset) {
+        self.skipped_before = self.skipped_before.min(end);
+        while let Some(lost) = self.generations.pop_back_if(|it| it.offsets.start >= end) {
+            self.pool.release(lost.cost());
+        }
+        if let Some(cut) = self.generations.back_mut()
+            && cut.offsets.end > end
+        {
+            let before = cut.entries.len();
+            cut.entries.retain(|_, original| original.offset < end);
+            cut.offsets.end = end;
+            self.pool.release(before - cut.entries.len());
+        }
+    }
+
+    fn drop_oldest_while(&mut self, is_over: impl Fn(&Generation) -> bool) {
+        while let Some(oldest) = self.generations.pop_front_if(|it| is_over(it)) {
+            self.pool.release(oldest.cost());
+        }
+    }
+}
+
+impl Drop for IdTable {
+    fn drop(&mut self) {
+        self.drop_oldest_while(|_| true);
+    }
+}
+
+impl Generation {
+    fn cost(&self) -> usize {
+        self.entries.len() + GENERATION_ENTRIES
+    }
+}

@@ -1,0 +1,132 @@
+//! The origin logs of gossip topics. Each has one writer, and other nodes replicate its batches unchanged. There is no
+//! ISR, so a record is committed once it is on the local disk.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+
+use broker_api::error::{PublishError, StoreFailure};
+use broker_api::{Acks, Receipt};
+use model::{LeaderEpoch, Offset, OriginEpoch, PartitionId, Timestamp};
+use parking_lot::Mutex;
+use seglog::Store;
+use tokio::sync::{Notify, oneshot};
+use wire::{Batch, EpochStart};
+
+use super::producers::Verdict;
+use super::replication::WriteCompletion;
+use super::signer::Signer;
+use super::{AppendOutcome, Replica, SkippedOffsets};
+
+#[derive(Debug)]
+pub struct Origin {
+    pub skipped: SkippedOffsets,
+    /// Set on this node's own log if the topic is signed.
+    pub signer: OnceLock<Arc<Signer>>,
+}
+
+#[derive(Debug, Default)]
+pub struct GrownLogs {
+    pub logs: Mutex<BTreeSet<PartitionId>>,
+    pub changed: Notify,
+}
+
+impl Replica {
+    /// Starts a new epoch in this node's own log, after every offset that an earlier boot may have used. `elsewhere` is
+    /// the highest end offset known on other nodes.
+    pub fn begin_epoch(
+        self: &Arc<Self>,
+        store: &dyn Store,
+        elsewhere: Offset,
+        now: Timestamp,
+    ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
+        let mut log = self.log.lock();
+        self.apply_losses(&mut log);
+        // Batches recovered from other nodes may still be in flight to the disk, and precede the new epoch.
+        let previous_end = log.next;
+        let epoch = OriginEpoch::after(previous_end.max(elsewhere), now);
+        let start = EpochStart { previous_end }.into_batch(now);
+        let start = start.ok_or(PublishError::Stopped(StoreFailure::EpochStart))?;
+        let leader_epoch = LeaderEpoch(epoch.get());
+        log.next = epoch.first_offset();
+        log.epoch_start = Some((log.next, previous_end));
+        self.role
+            .leader_epoch
+            .store(leader_epoch.0, Ordering::Release);
+        let batch = start.placed_at(log.next, leader_epoch);
+        self.origin.skipped.note(&batch);
+        let stored = self.store(&mut log, store, (batch, Acks::Leader), ());
+        stored.map_err(|error| {
+            // Undo the jump to the new epoch, or the next marker would name an end that the log never reached.
+            log.next = previous_end;
+            PublishError::from_append(error, self.id)
+        })
+    }
+
+    /// Appends batches of another node's origin log, skipping known ones and stopping at a gap.
+    pub fn take(
+        self: &Arc<Self>,
+        store: &dyn Store,
+        batches: Vec<Batch>,
+    ) -> Option<WriteCompletion> {
+        let mut log = self.log.lock();
+        let attempt = self.apply_losses(&mut log);
+        let mut last = None;
+        for batch in batches {
+            let size = batch.bytes().len() as u64;
+            if batch.header().last_offset < log.next {
+                self.context.counts.bytes_copied_again.add(size);
+                continue;
+            }
+            self.context.counts.bytes_copied.add(size);
+            let copied = self
+                .continues(&batch, log.next)
+                .then(|| self.store_replicated(&mut log, store, batch, attempt));
+            match copied.flatten() {
+                Some(copied) => last = Some(copied),
+                None => break,
+            }
+        }
+        last
+    }
+
+    /// Returns the receipt of a batch that this log has already committed. It names only this node.
+    pub fn receipt_of(&self, batch: &Batch) -> Option<Receipt> {
+        let header = batch.header();
+        let producer = header.producer?;
+        let log = self.log.lock();
+        let Verdict::Duplicate(original) = log.producers.check(producer, header.record_count)
+        else {
+            return None;
+        };
+        (original.base_offset < self.end()).then(|| Receipt {
+            duplicate: true,
+            ..self.receipt(original.base_offset, original.timestamp)
+        })
+    }
+
+    fn continues(&self, batch: &Batch, end: Offset) -> bool {
+        let base = batch.header().base_offset;
+        if base == end {
+            return true;
+        }
+        let Some(start) = EpochStart::read(batch).filter(|_| base > end) else {
+            return false;
+        };
+        if start.previous_end < end {
+            tracing::error!(
+                partition = %self.id, %end, known = %start.previous_end,
+                "a node has lost the end of its log, and others still have it; was an old backup put back?"
+            );
+        }
+        start.previous_end <= end
+    }
+}
+
+impl GrownLogs {
+    /// Called on the store's thread.
+    pub(crate) fn note(&self, log: PartitionId) {
+        self.logs.lock().insert(log);
+        self.changed.notify_one();
+    }
+}

@@ -1,0 +1,345 @@
+//! Tracks appended batches until they are committed or lost, and sends their receipts.
+//!
+//! The store reports local writes in order on its own thread, and followers report theirs through fetches. A failed
+//! write is only recorded here; the next holder of `log` rolls it back.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::Ordering;
+
+use broker_api::error::{Outage, PublishError};
+use broker_api::{Acks, NodeSet, Receipt};
+use model::{Instant, NodeId, Offset, Timestamp};
+use seglog::AppendError;
+use tokio::sync::oneshot;
+use wire::{Batch, BatchHeader};
+
+use super::{Log, Replica};
+
+/// The cause for batches that were uncommitted when leadership moved.
+pub(super) const MOVED: &Outage = &Outage::LeaderChanged;
+
+pub type AppendOutcome = Result<Receipt, PublishError>;
+
+#[derive(Debug)]
+pub(super) struct Outcomes {
+    pub(super) replica: replica::Replica,
+    /// The attempt and first offset of failed writes that are not rolled back yet.
+    lost_from: Option<(u64, Offset)>,
+    /// Retries of batches whose local write is still in flight. They share the outcome of the original, whose attempt
+    /// and offset are the key.
+    retries: BTreeMap<(u64, Offset), Vec<oneshot::Sender<AppendOutcome>>>,
+    /// Locally durable batches that are not committed yet, in offset order.
+    waiting: VecDeque<PendingBatch>,
+}
+
+/// The stored batch that a retry repeats.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Original {
+    pub(crate) offset: Offset,
+    pub(crate) timestamp: Timestamp,
+}
+
+#[derive(Debug)]
+struct PendingBatch {
+    /// One past its last record.
+    end: Offset,
+    receipt: Receipt,
+    /// `None` if the batch was already acknowledged.
+    reply: Option<oneshot::Sender<AppendOutcome>>,
+    retries: Vec<oneshot::Sender<AppendOutcome>>,
+}
+
+/// Outcomes to send once all locks are released.
+#[must_use]
+pub(super) struct Due(Vec<(PendingBatch, Result<NodeSet, PublishError>)>);
+
+impl Due {
+    pub(super) fn send(self) {
+        for (waiting, outcome) in self.0 {
+            let receipt = |duplicate| {
+                let nodes = outcome.clone()?;
+                Ok(Receipt {
+                    duplicate,
+                    copies: nodes.copies(),
+                    nodes,
+                    ..waiting.receipt
+                })
+            };
+            if let Some(reply) = waiting.reply {
+                let _ = reply.send(receipt(false));
+            }
+            for retry in waiting.retries {
+                let _ = retry.send(receipt(true));
+            }
+        }
+    }
+}
+
+impl Replica {
+    /// Handles the completion of a leader's local write. Runs on the store's thread, in offset order.
+    pub(super) fn finish(
+        &self,
+        attempt: u64,
+        (batch, acks): (Batch, Acks),
+        result: Result<(), AppendError>,
+        reply: oneshot::Sender<AppendOutcome>,
+    ) {
+        let header = batch.header();
+        match result {
+            Ok(()) => self.on_disk(attempt, batch, acks, reply),
+            Err(error) => {
+                let base = header.base_offset;
+                tracing::debug!(partition = %self.id, %base, %error, "append refused");
+                self.context.counts.publishes_failed.add(1);
+                let retries = self.lost(attempt, base);
+                let error = PublishError::from_append(error, self.id);
+                for reply in retries.into_iter().chain([reply]) {
+                    let _ = reply.send(Err(error.clone()));
+                }
+            }
+        }
+    }
+
+    fn on_disk(
+        &self,
+        attempt: u64,
+        batch: Batch,
+        acks: Acks,
+        reply: oneshot::Sender<AppendOutcome>,
+    ) {
+        let header = batch.header();
+        let size = batch.bytes().len() as u64;
+        if !header.is_control {
+            let records = u64::from(header.record_count);
+            self.context.counts.published.add(records, size);
+        }
+        // Cache the batch before it becomes visible, so that the cache never ends before the log.
+        if !self.context.waiters.is_empty() || self.is_replicated() {
+            self.cache.tail.push(batch);
+        } else {
+            self.cache.tail.clear();
+        }
+        let mut outcomes = self.outcomes.lock();
+        let retries = outcomes.take_retries(attempt, header.base_offset);
+        let receipt = Receipt {
+            leader_epoch: header.leader_epoch,
+            ..self.receipt(header.base_offset, header.max_timestamp)
+        };
+        let (early, reply) = match acks {
+            Acks::None | Acks::Leader => (Some((reply, receipt.clone())), None),
+            _ => (None, Some(reply)),
+        };
+        outcomes.waiting.push_back(PendingBatch {
+            end: next_of(&header),
+            receipt,
+            reply,
+            retries,
+        });
+        let due = self.synced(&mut outcomes, &header, size);
+        // Leadership moved during the write, so the new leader may have other records at these offsets.
+        let moved = (!outcomes.replica.leads()).then(|| Self::give_up(&mut outcomes, MOVED));
+        drop(outcomes);
+        // Only now, so that a publisher that has its receipt can read the batch.
+        if let Some((reply, receipt)) = early {
+            let _ = reply.send(Ok(receipt));
+        }
+        due.send();
+        if let Some(moved) = moved {
+            moved.send();
+        }
+        self.context.waiters.notify(self.id.index);
+    }
+
+    /// Handles the completion of a write of a replicated batch.
+    pub(super) fn copied(
+        &self,
+        attempt: u64,
+        header: &BatchHeader,
+        result: &Result<(), AppendError>,
+    ) {
+        match result {
+            Ok(()) => {
+                let due = self.synced(&mut self.outcomes.lock(), header, header.size as u64);
+                due.send();
+            }
+            Err(error) => {
+                tracing::debug!(partition = %self.id, %error, "could not write a replicated batch");
+                drop(self.lost(attempt, header.base_offset));
+            }
+        }
+    }
+
+    fn synced(&self, outcomes: &mut Outcomes, header: &BatchHeader, size: u64) -> Due {
+        self.snapshot
+            .unsaved_bytes
+            .fetch_add(size, Ordering::Relaxed);
+        self.extent.bytes.fetch_add(size, Ordering::Relaxed);
+        let end = next_of(header);
+        self.extent.synced_end.store(end.get(), Ordering::SeqCst);
+        outcomes.replica.synced(end);
+        if let Some(grown) = &self.context.grown {
+            grown.note(self.id);
+        } else if self.is_replicated() {
+            self.context.replication.notify_waiters();
+        }
+        self.commit(outcomes)
+    }
+
+    /// Publishes the new high watermark, and returns the outcomes of the batches that it commits.
+    pub(super) fn commit(&self, outcomes: &mut Outcomes) -> Due {
+        let committed = outcomes.replica.committed();
+        self.extent.end.fetch_max(committed.get(), Ordering::SeqCst);
+        let serves = outcomes.replica.serves() && !self.role.resigns.load(Ordering::Acquire);
+        self.role.serves.store(serves, Ordering::Release);
+        let done = outcomes.waiting.partition_point(|it| it.end <= committed);
+        let mut due = Vec::with_capacity(done);
+        for waiting in outcomes.waiting.drain(..done) {
+            let nodes = outcomes.replica.synced_replicas(waiting.end).collect();
+            due.push((waiting, Ok(nodes)));
+        }
+        Due(due)
+    }
+
+    /// Returns the number of disks that are known to have all committed records.
+    pub fn committed_copies(&self) -> u16 {
+        let outcomes = self.outcomes.lock();
+        let nodes: NodeSet = outcomes.replica.synced_replicas(self.end()).collect();
+        nodes.copies()
+    }
+
+    pub fn has_waiting(&self) -> bool {
+        !self.outcomes.lock().waiting.is_empty()
+    }
+
+    /// Fails all uncommitted batches at shutdown.
+    pub fn abandon(&self) {
+        let given_up = Self::give_up(&mut self.outcomes.lock(), &Outage::Stopping);
+        given_up.send();
+    }
+
+    /// Fails all uncommitted batches with an unknown outcome, because another replica may have them.
+    pub(super) fn give_up(outcomes: &mut Outcomes, why: &Outage) -> Due {
+        let unknown = || Err(PublishError::OutcomeUnknown(why.clone()));
+        let waiting = std::mem::take(&mut outcomes.waiting).into_iter();
+        Due(waiting.map(|waiting| (waiting, unknown())).collect())
+    }
+
+    pub fn follower_synced(&self, node: NodeId, start: Offset, end: Offset, now: Instant) {
+        self.update(|machine| {
+            machine.follower_synced(node, end, now);
+            machine.set_follower_start(node, start);
+        });
+    }
+
+    /// Applies a change to the state machine, then acknowledges and exposes any newly committed records.
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut replica::Replica) -> T) -> T {
+        let mut outcomes = self.outcomes.lock();
+        let before = self.end();
+        let result = change(&mut outcomes.replica);
+        let due = self.commit(&mut outcomes);
+        drop(outcomes);
+        due.send();
+        if self.end() > before {
+            self.context.waiters.notify(self.id.index);
+        }
+        result
+    }
+
+    fn lost(&self, attempt: u64, base: Offset) -> Vec<oneshot::Sender<AppendOutcome>> {
+        let mut outcomes = self.outcomes.lock();
+        // Failures of one attempt arrive in order, so the first one has the lowest offset.
+        if outcomes
+            .lost_from
+            .is_none_or(|(earlier, _)| earlier < attempt)
+        {
+            outcomes.lost_from = Some((attempt, base));
+        }
+        outcomes.take_retries(attempt, base)
+    }
+
+    /// Attaches a retry to the outcome of its original batch. Returns `None` if the original's write just failed.
+    pub(super) fn follow(
+        &self,
+        log: &Log,
+        original: Original,
+    ) -> Option<oneshot::Receiver<AppendOutcome>> {
+        let (reply, receiver) = oneshot::channel();
+        let mut guard = self.outcomes.lock();
+        let outcomes = &mut *guard;
+        let base = original.offset;
+        let at = outcomes.waiting.partition_point(|it| it.end <= base);
+        let waiting = outcomes.waiting.get_mut(at);
+        if base < self.end() {
+            let nodes: NodeSet = outcomes
+                .replica
+                .synced_replicas(base.saturating_add(1))
+                .collect();
+            let receipt = Receipt {
+                duplicate: true,
+                copies: nodes.copies(),
+                nodes,
+                ..self.receipt(base, original.timestamp)
+            };
+            let _ = reply.send(Ok(receipt));
+        } else if let Some(waiting) = waiting.filter(|it| it.receipt.offset == base) {
+            waiting.retries.push(reply);
+        } else if outcomes.lost_from.is_some_and(|lost| lost.0 == log.attempt) {
+            return None;
+        } else {
+            let retries = outcomes.retries.entry((log.attempt, base));
+            retries.or_default().push(reply);
+        }
+        Some(receiver)
+    }
+
+    /// Rolls the log state back over failed writes. Returns the current attempt.
+    pub(super) fn apply_losses(&self, log: &mut Log) -> u64 {
+        let lost = self.outcomes.lock().lost_from.take();
+        if let Some((attempt, from)) = lost
+            && attempt == log.attempt
+        {
+            debug_assert!(from >= self.synced_end(), "a durable batch cannot be lost");
+            // If an epoch marker was lost, the log ends where it did before the jump to that epoch.
+            let epoch_start = log.epoch_start.filter(|(first, _)| *first == from);
+            let end = epoch_start.map_or(from, |(_, previous_end)| previous_end);
+            log.next = log.next.min(end);
+            log.producers.roll_back(from);
+            log.ids.roll_back(from);
+            log.attempt += 1;
+        }
+        log.attempt
+    }
+
+    /// Returns the receipt of a new batch that is only on the local disk.
+    pub(super) fn receipt(&self, offset: Offset, timestamp: Timestamp) -> Receipt {
+        Receipt {
+            mode: self.context.mode,
+            partition: self.id.index,
+            offset,
+            leader_epoch: self.leader_epoch(),
+            copies: 1,
+            nodes: NodeSet::of(self.context.me),
+            timestamp,
+            duplicate: false,
+        }
+    }
+}
+
+impl Outcomes {
+    pub(super) const fn new(replica: replica::Replica) -> Self {
+        Self {
+            replica,
+            lost_from: None,
+            retries: BTreeMap::new(),
+            waiting: VecDeque::new(),
+        }
+    }
+
+    fn take_retries(&mut self, attempt: u64, base: Offset) -> Vec<oneshot::Sender<AppendOutcome>> {
+        self.retries.remove(&(attempt, base)).unwrap_or_default()
+    }
+}
+
+fn next_of(header: &BatchHeader) -> Offset {
+    header.last_offset.saturating_add(1)
+}

@@ -1,0 +1,368 @@
+//! Replication within a replica: the follower appends and truncates, and the leader tracks its followers.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use model::{Instant, LeaderEpoch, NodeId, Offset};
+use replica::{History, Lag, LogMatch, Tip, compare, truncation_offset};
+use seglog::{ReadError, Store, StoreError};
+use tokio::sync::oneshot;
+use wire::Batch;
+
+use super::ids::marker::Fingerprint;
+use super::producers::ProducerTable;
+use super::{Log, Replica};
+
+/// A receiver that yields true once all batches of one call are durable.
+pub(crate) type WriteCompletion = oneshot::Receiver<bool>;
+
+impl Replica {
+    /// Appends batches from the leader of `epoch`, for as long as they are contiguous with the log. Returns `None` if
+    /// none was appended, for example because the epoch changed or the store rejects appends.
+    pub fn append_replicated(
+        self: &Arc<Self>,
+        store: &dyn Store,
+        epoch: LeaderEpoch,
+        batches: Vec<Batch>,
+    ) -> Option<WriteCompletion> {
+        let mut log = self.log.lock();
+        if log.leads || self.leader_epoch() != epoch {
+            return None;
+        }
+        let attempt = self.apply_losses(&mut log);
+        let mut last = None;
+        for batch in batches {
+            let copied = (batch.header().base_offset == log.next)
+                .then(|| self.store_replicated(&mut log, store, batch, attempt));
+            match copied.flatten() {
+                Some(copied) => last = Some(copied),
+                None => break,
+            }
+        }
+        last
+    }
+
+    /// Passes a batch from another node to the store. Returns `None` if the store rejects it.
+    pub(super) fn store_replicated(
+        self: &Arc<Self>,
+        log: &mut Log,
+        store: &dyn Store,
+        batch: Batch,
+        attempt: u64,
+    ) -> Option<WriteCompletion> {
+        let header = batch.header();
+        // In a gossip topic, only the node that accepted a message remembers its id.
+        let id = (!self.is_origin_log()).then(|| Fingerprint::of(&batch));
+        let (reply, receiver) = oneshot::channel();
+        let this = Arc::clone(self);
+        // Cache batches of an origin log, because readers and other nodes will want them soon.
+        let kept = self.is_origin_log().then(|| batch.clone());
+        kept.iter().for_each(|it| self.origin.skipped.note(it));
+        let is_visible = kept.is_some();
+        let done = Box::new(move |result: Result<(), seglog::AppendError>| {
+            if let Some(kept) = kept.filter(|_| result.is_ok()) {
+                this.cache.tail.push(kept);
+            }
+            this.copied(attempt, &header, &result);
+            if is_visible {
+                this.context.waiters.notify(this.id.index);
+            }
+            // Completions arrive in order, so the caller waits only for the last one.
+            let _ = reply.send(result.is_ok());
+        });
+        store.append(self.id, batch, done).ok()?;
+        log.next = header.last_offset.saturating_add(1);
+        log.last_epoch = Some(header.leader_epoch);
+        log.producers.record(&header, self.end());
+        id.flatten().inspect(|id| log.ids.record(*id, &header));
+        Some(receiver)
+    }
+
+    /// Advances the high watermark to that of the leader of `epoch`. Call it only if the log matches the leader's:
+    /// otherwise it could commit records that only a deposed leader wrote.
+    pub fn heard_committed(&self, epoch: LeaderEpoch, committed: Offset) {
+        let mut outcomes = self.outcomes.lock();
+        if self.leader_epoch() != epoch {
+            return;
+        }
+        let before = self.end();
+        outcomes.replica.advance_committed(committed);
+        let due = self.commit(&mut outcomes);
+        drop(outcomes);
+        due.send();
+        if self.end() > before {
+            // Some clients read from followers.
+            self.context.waiters.notify(self.id.index);
+        }
+    }
+
+    pub fn is_written(&self) -> bool {
+        let mut log = self.log.lock();
+        self.apply_losses(&mut log);
+        log.next == self.synced_end()
+    }
+
+    /// Returns the log's end offset and last epoch, if they are cached and no write is in flight.
+    pub fn known_tip(&self) -> Option<Tip> {
+        let log = self.log.lock();
+        let end = self.synced_end();
+        let epoch = log.last_epoch;
+        let is_known = epoch.is_some() || end == Offset::ZERO;
+        (is_known && log.next == end).then_some(Tip { end, epoch })
+    }
+
+    /// Returns the durable log's end offset and last epoch. May block.
+    pub fn tip(&self, store: &dyn Store) -> Result<Tip, ReadError> {
+        let mut log = self.log.lock();
+        let end = self.synced_end();
+        let history = StoredHistory::of(self, store)?;
+        let is_empty = end <= history.start;
+        if is_empty || log.next != end {
+            // Do not cache the epoch, because a write in flight may change it.
+            let epoch = (!is_empty).then(|| history.epoch_before(end)).transpose()?;
+            return Ok(Tip { end, epoch });
+        }
+        let epoch = match log.last_epoch {
+            Some(epoch) => epoch,
+            None => history.epoch_before(end)?,
+        };
+        log.last_epoch = Some(epoch);
+        let epoch = Some(epoch);
+        Ok(Tip { end, epoch })
+    }
+
+    /// Truncates the log where it diverges from the leader's. `end` and `epoch` are the leader's divergence point and
+    /// the epoch of its preceding record.
+    pub fn truncate_diverged(
+        &self,
+        store: &dyn Store,
+        end: Offset,
+        epoch: LeaderEpoch,
+    ) -> Result<(), StoreError> {
+        let unreadable = |error: ReadError| StoreError::Damaged(error.to_string());
+        let history = StoredHistory::of(self, store).map_err(unreadable)?;
+        let end = truncation_offset(&history, end, epoch).map_err(unreadable)?;
+        self.truncate_before(store, end)
+    }
+
+    /// Truncates the log at `end`. Fails if that would drop committed records.
+    pub fn truncate_before(&self, store: &dyn Store, end: Offset) -> Result<(), StoreError> {
+        if end < self.end() {
+            let message = format!(
+                "the leader lacks committed records from {end} on, and this replica keeps them"
+            );
+            return Err(StoreError::Invalid(message));
+        }
+        self.end_at(store, end)
+    }
+
+    /// Discards all records, and restarts the log at the leader's start offset.
+    pub fn begin_at(&self, store: &dyn Store, start: Offset) -> Result<(), StoreError> {
+        self.end_at(store, start)?;
+        if self.start() < start {
+            let bounds = store.delete_before(self.id, start)?;
+            self.shrunk(store, bounds.start);
+        }
+        Ok(())
+    }
+
+    /// Truncates an origin log at `end`, after the later records were republished elsewhere.
+    pub fn take_back(&self, store: &dyn Store, end: Offset) -> Result<(), StoreError> {
+        self.end_at(store, end)?;
+        self.origin.skipped.truncate(end);
+        Ok(())
+    }
+
+    fn end_at(&self, store: &dyn Store, end: Offset) -> Result<(), StoreError> {
+        let mut log = self.log.lock();
+        if log.leads && !self.is_origin_log() {
+            return Ok(());
+        }
+        self.apply_losses(&mut log);
+        let bounds = store.set_end(self.id, end);
+        // Invalidate even after an error, because the truncation may have been partial.
+        self.cache.partial.forget();
+        let bounds = bounds?;
+        log.next = bounds.end;
+        log.last_epoch = None;
+        if bounds.start == bounds.end {
+            // The table may hold batches that only this replica had. Without it, producers may continue at any sequence
+            // number.
+            log.producers = ProducerTable::lacking();
+            log.ids.roll_back(Offset::ZERO);
+        } else {
+            log.producers.roll_back(bounds.end);
+            log.ids.roll_back(bounds.end);
+        }
+        self.cache.tail.clear();
+        self.marks.lock().cut(bounds.end);
+        let mut outcomes = self.outcomes.lock();
+        outcomes.replica.truncate(bounds.end);
+        self.extent
+            .start
+            .store(bounds.start.get(), Ordering::SeqCst);
+        self.extent
+            .synced_end
+            .store(bounds.end.get(), Ordering::SeqCst);
+        self.extent
+            .end
+            .fetch_min(bounds.end.get(), Ordering::SeqCst);
+        Ok(())
+    }
+
+    pub fn lacks_producers(&self, up_to: Offset, catches_up: bool) -> bool {
+        self.log.lock().producers.is_lacking(up_to, catches_up)
+    }
+
+    /// Installs the leader's producer table. With `None`, keeps the local table and treats it as complete up to
+    /// `up_to`.
+    pub fn learn_producers(&self, from_leader: Option<ProducerTable>, up_to: Offset) {
+        let mut log = self.log.lock();
+        if !log.leads {
+            log.producers = from_leader
+                .unwrap_or_else(|| std::mem::take(&mut log.producers).complete_before(up_to));
+        }
+    }
+
+    pub fn producers_for_follower(&self) -> (Vec<u8>, Offset) {
+        let mut log = self.log.lock();
+        self.apply_losses(&mut log);
+        (log.producers.encode(Offset::MAX), log.next)
+    }
+
+    /// Compares a follower's log with this one. Reads the disk only if the follower's position is not already known.
+    pub fn joint(
+        &self,
+        store: &dyn Store,
+        follower: NodeId,
+        tip: Tip,
+    ) -> Result<LogMatch, ReadError> {
+        if self.knows(follower, tip) {
+            return Ok(LogMatch::Matches);
+        }
+        compare(&StoredHistory::of(self, store)?, tip)
+    }
+
+    /// Returns true if a follower's log is known to match this one, without reading the disk.
+    pub(crate) fn knows(&self, follower: NodeId, tip: Tip) -> bool {
+        let start = self.start();
+        self.outcomes
+            .lock()
+            .replica
+            .can_skip_compare(follower, tip, start)
+    }
+
+    /// Returns true if no in-sync replica retains records before `start`.
+    pub fn is_deleted_before(&self, start: Offset) -> bool {
+        !self.is_replicated() || self.outcomes.lock().replica.is_deleted_before(start)
+    }
+
+    pub fn lags(&self, now: Instant) -> Vec<Lag> {
+        let start = self.start();
+        self.outcomes.lock().replica.lags(now, start)
+    }
+
+    /// Returns each follower's last reported end offset, and the time of the report. Empty unless this node leads.
+    pub fn follower_ends(&self) -> Vec<(NodeId, Offset, Instant)> {
+        self.outcomes.lock().replica.follower_ends().collect()
+    }
+
+    /// Returns the time for which this node has led with an unchanged ISR.
+    pub fn steady_for(&self, now: Instant) -> Duration {
+        self.outcomes.lock().replica.steady_for(now)
+    }
+
+    /// Returns the ISR to propose, if it should change.
+    pub fn next_isr(
+        &self,
+        now: Instant,
+        is_fenced: impl Fn(NodeId) -> bool,
+    ) -> Option<Vec<NodeId>> {
+        self.update(|machine| machine.next_isr(now, is_fenced))
+    }
+
+    pub fn isr_request_rejected(&self) {
+        self.update(replica::Replica::isr_request_rejected);
+    }
+
+    pub fn isr_request_unanswered(&self) {
+        self.update(replica::Replica::isr_request_unanswered);
+    }
+
+    pub fn silent_followers(&self, now: Instant, since: Duration) -> Vec<NodeId> {
+        if self.is_replicated() {
+            self.outcomes.lock().replica.silent(now, since)
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// Returns the actual and the required ISR size, if the ISR is too small to commit.
+    pub fn isr_shortfall(&self) -> Option<(usize, usize)> {
+        if self.is_replicated() {
+            self.outcomes.lock().replica.isr_shortfall()
+        } else {
+            None
+        }
+    }
+}
+
+/// The leader epoch history of the durable log, read from the store.
+struct StoredHistory<'a> {
+    replica: &'a Replica,
+    store: &'a dyn Store,
+    start: Offset,
+    end: Offset,
+}
+
+impl<'a> StoredHistory<'a> {
+    fn of(replica: &'a Replica, store: &'a dyn Store) -> Result<Self, ReadError> {
+        let bounds = store.bounds(replica.id)?;
+        let mut log = Self {
+            replica,
+            store,
+            start: bounds.start,
+            end: bounds.end,
+        };
+        if log.start < log.end {
+            // The start offset may lie inside a batch, and batches are replicated whole.
+            log.start = log.batch(log.start)?.header().base_offset;
+        }
+        Ok(log)
+    }
+
+    fn batch(&self, at: Offset) -> Result<Batch, ReadError> {
+        let batches = self.store.read(self.replica.id, at, 1)?;
+        let first = batches.into_iter().next();
+        first.ok_or_else(|| ReadError::Io(format!("there is no batch at offset {at}")))
+    }
+}
+
+impl History for StoredHistory<'_> {
+    type Error = ReadError;
+
+    fn bounds(&self) -> (Offset, Offset) {
+        (self.start, self.end)
+    }
+
+    fn epoch_before(&self, offset: Offset) -> Result<LeaderEpoch, ReadError> {
+        let last = Offset::new(offset.get().saturating_sub(1)).unwrap_or_default();
+        Ok(self.batch(last)?.header().leader_epoch)
+    }
+
+    /// Uses binary search, since epochs never decrease.
+    fn end_of(&self, epoch: LeaderEpoch) -> Result<Offset, ReadError> {
+        let (mut low, mut high) = (self.start, self.end);
+        while low < high {
+            let half = low.saturating_add(high.since(low) / 2);
+            let header = self.batch(half)?.header();
+            if header.leader_epoch <= epoch {
+                low = header.last_offset.saturating_add(1);
+            } else {
+                high = header.base_offset.max(low);
+            }
+        }
+        Ok(low)
+    }
+}

@@ -1,0 +1,65 @@
+//! The offsets of an origin log that have no message: the gaps between epochs, and the epoch markers.
+
+use std::ops::Range;
+
+use model::{OFFSETS_PER_EPOCH, Offset, PartitionId};
+use parking_lot::Mutex;
+use seglog::{Bounds, Store};
+use wire::{Batch, EpochStart};
+
+/// One range per epoch.
+#[derive(Debug, Default)]
+pub struct SkippedOffsets(Mutex<Vec<Range<Offset>>>);
+
+impl SkippedOffsets {
+    /// Recovers the ranges from a stored log. Reads one batch per epoch.
+    pub fn find(store: &dyn Store, log: PartitionId, bounds: Bounds) -> Self {
+        let mut ranges = Vec::new();
+        let mut end = bounds.end;
+        while let Some(last) = end.get().checked_sub(1).filter(|_| end > bounds.start) {
+            let base = Offset::new(last - last % OFFSETS_PER_EPOCH).unwrap_or_default();
+            let read = store.read(log, base.max(bounds.start), 1);
+            let first = read.ok().and_then(|batches| batches.into_iter().next());
+            let range = first.as_ref().and_then(range_of);
+            // A large epoch overflows into the offset blocks after its own, which then have no marker.
+            end = range.as_ref().map_or(base, |range| range.start.min(base));
+            ranges.extend(range);
+        }
+        Self(Mutex::new(ranges))
+    }
+
+    /// Records the range of an appended batch, if it is an epoch marker.
+    pub(super) fn note(&self, batch: &Batch) {
+        let mut ranges = self.0.lock();
+        // The same marker is appended again if its first write failed.
+        let range = range_of(batch).filter(|range| !ranges.contains(range));
+        ranges.extend(range);
+    }
+
+    pub(super) fn truncate(&self, end: Offset) {
+        self.0.lock().retain(|range| range.end <= end);
+    }
+
+    /// Returns the half-open ranges.
+    pub fn ranges(&self) -> Vec<(Offset, Offset)> {
+        let ranges = self.0.lock();
+        ranges
+            .iter()
+            .map(|range| (range.start, range.end))
+            .collect()
+    }
+
+    pub(crate) fn within(&self, offsets: &Range<Offset>) -> u64 {
+        let ranges = self.0.lock();
+        let shared = ranges.iter().map(|range| {
+            let (start, end) = (range.start.max(offsets.start), range.end.min(offsets.end));
+            end.since(start)
+        });
+        shared.sum()
+    }
+}
+
+fn range_of(batch: &Batch) -> Option<Range<Offset>> {
+    let start = EpochStart::read(batch)?;
+    Some(start.previous_end..batch.header().last_offset.saturating_add(1))
+}

@@ -1,0 +1,40 @@
+//! A replica without a store, for tests.
+
+use broker_api::environment::SystemClock;
+use tokio::runtime::Handle;
+
+use super::ids::{IdPool, IdTable};
+use super::partial::PartialBatchCache;
+use super::tail::TailCache;
+use super::*;
+
+/// Returns a replica on node 0 whose log ends at `end`.
+pub fn replica(id: PartitionId, mode: Mode, end: Offset) -> Replica {
+    let held = RecoveredState {
+        bounds: Bounds {
+            start: Offset::ZERO,
+            end,
+        },
+        bytes: 0,
+        producers: None,
+        ids: IdTable::new(IdPool::new(Arc::new(SystemClock::new()), 0)),
+        id_window_start: None,
+        skipped: Default::default(),
+        marks: Default::default(),
+    };
+    let context = Context {
+        me: NodeId(0),
+        mode,
+        waiters: Arc::new(Waiters::new(Handle::current(), Arc::default())),
+        counts: Arc::default(),
+        replication: Arc::default(),
+        grown: None,
+        closed: Arc::default(),
+        follows_others: false,
+    };
+    let cache = Cache {
+        tail: TailCache::new(Arc::default()),
+        partial: PartialBatchCache::new(Arc::default()),
+    };
+    Replica::new(id, held, cache, context)
+}

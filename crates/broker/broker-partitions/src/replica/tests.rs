@@ -1,0 +1,34 @@
+//! Tests of a replica's changes of leadership.
+
+use model::{PartitionIndex, TopicId};
+
+use super::testing::replica;
+use super::*;
+
+#[tokio::test]
+async fn a_resignation_ends_with_its_leader_epoch() {
+    // Columns: the leader and its epoch at the resignation, the epoch in which node 0 leads later, whether it serves.
+    let cases = [((0, 1), 1, false), ((0, 1), 3, true), ((1, 2), 3, true)];
+    for ((leader, epoch), later_epoch, serves) in cases {
+        let id = PartitionId {
+            topic: TopicId::from_bytes([1; 16]),
+            index: PartitionIndex(0),
+        };
+        let replica = replica(id, Mode::Leader, Offset::ZERO);
+        let elect = |leader, epoch| {
+            let nodes = vec![NodeId(0), NodeId(1)];
+            let state = PartitionState {
+                replicas: nodes.clone(),
+                isr: nodes,
+                leader: Some(NodeId(leader)),
+                leader_epoch: LeaderEpoch(epoch),
+                epoch: epoch.into(),
+            };
+            replica.agree(&state, Instant::ZERO);
+        };
+        elect(leader, epoch);
+        replica.resign();
+        elect(0, later_epoch);
+        assert_eq!(replica.serves(), serves, "{leader} {epoch} {later_epoch}");
+    }
+}

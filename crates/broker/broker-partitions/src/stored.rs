@@ -1,0 +1,167 @@
+//! Reads the messages in the data directory of a stopped node, without a cluster.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use broker_api::Delivered;
+use broker_api::error::OpenError;
+use model::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, TopicName};
+use seglog::{ReadError, Store};
+use wire::{Batch, EpochStart};
+
+use crate::metadata::{Metadata, TopicRow};
+
+const READ_BYTES: usize = 1 << 20;
+
+/// A topic in a data directory. A topic that changed its mode or partition count appears as several with the same name.
+#[derive(Debug, Clone)]
+pub struct StoredTopic(TopicRow);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Unreadable {
+    pub partition: PartitionId,
+    /// The first offset that is missing.
+    pub from: Offset,
+    pub why: String,
+}
+
+/// The identity of a batch of an idempotent producer.
+type BatchKey = (ProducerId, ProducerEpoch, Sequence);
+
+/// Returns the user topics in a data directory, sorted by name and then by creation time. Fails if `hark.db` is missing
+/// or unreadable.
+pub fn stored_topics(data: &Path) -> Result<Vec<StoredTopic>, OpenError> {
+    let metadata = Metadata::open(data, None)?;
+    let rows = metadata.topics().map_err(|source| OpenError::Control {
+        what: "reading the topics",
+        source,
+    })?;
+    let mut rows: Vec<TopicRow> = rows.into_values().collect();
+    rows.retain(|row| !row.name.is_internal());
+    rows.sort_by(|a, b| (&a.name, a.created).cmp(&(&b.name, b.created)));
+    Ok(rows.into_iter().map(StoredTopic).collect())
+}
+
+impl StoredTopic {
+    pub const fn name(&self) -> &TopicName {
+        &self.0.name
+    }
+
+    /// Passes each message to `take`, partition by partition, and stops at its first error. Returns the parts that
+    /// could not be read.
+    ///
+    /// Includes messages that were not yet replicated, whether or not they were acknowledged.
+    pub fn read<E>(
+        &self,
+        store: &dyn Store,
+        mut take: impl FnMut(Delivered) -> Result<(), E>,
+    ) -> Result<Vec<Unreadable>, E> {
+        let (mut unreadable, mut seen) = (Vec::new(), BTreeSet::new());
+        for id in self.0.held_ids() {
+            let mut reading = PartitionScan {
+                id,
+                store,
+                is_origin_log: false,
+                seen: &mut seen,
+                unreadable: &mut unreadable,
+            };
+            reading.run(&mut take)?;
+        }
+        Ok(unreadable)
+    }
+}
+
+struct PartitionScan<'a> {
+    id: PartitionId,
+    store: &'a dyn Store,
+    is_origin_log: bool,
+    /// The batches read from origin logs so far, for skipping duplicates that two nodes accepted.
+    seen: &'a mut BTreeSet<BatchKey>,
+    unreadable: &'a mut Vec<Unreadable>,
+}
+
+impl PartitionScan<'_> {
+    fn run<E>(&mut self, take: &mut impl FnMut(Delivered) -> Result<(), E>) -> Result<(), E> {
+        let bounds = match self.store.bounds(self.id) {
+            Ok(bounds) => bounds,
+            Err(error) => {
+                self.record_unreadable(Offset::ZERO, error.to_string());
+                return Ok(());
+            }
+        };
+        let mut next = bounds.start;
+        while next < bounds.end {
+            match self.store.read(self.id, next, READ_BYTES) {
+                Ok(batches) if batches.is_empty() => break,
+                Ok(batches) => {
+                    for batch in &batches {
+                        self.read_batch(batch, next, take)?;
+                        next = batch.header().last_offset.saturating_add(1);
+                    }
+                }
+                Err(ReadError::Damaged { at, resume_at }) if resume_at > next => {
+                    self.record_unreadable(at, "the records are damaged".to_owned());
+                    next = resume_at;
+                }
+                Err(error) => {
+                    self.record_unreadable(next, error.to_string());
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn read_batch<E>(
+        &mut self,
+        batch: &Batch,
+        from: Offset,
+        take: &mut impl FnMut(Delivered) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let header = batch.header();
+        self.is_origin_log |= EpochStart::read(batch).is_some();
+        if header.is_control {
+            return Ok(());
+        }
+        let number = header.producer.filter(|_| self.is_origin_log);
+        if let Some(producer) = number
+            && !self
+                .seen
+                .insert((producer.id, producer.epoch, producer.base_sequence))
+        {
+            return Ok(());
+        }
+        let records = match compress::records(batch) {
+            Ok(records) => records,
+            Err(error) => {
+                self.record_unreadable(header.base_offset, error.to_string());
+                return Ok(());
+            }
+        };
+        for item in records {
+            let (offset, record) = match item {
+                Ok(item) => item,
+                Err(error) => {
+                    self.record_unreadable(header.base_offset, error.to_string());
+                    return Ok(());
+                }
+            };
+            if offset >= from {
+                take(Delivered {
+                    partition: self.id.index,
+                    offset,
+                    record,
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn record_unreadable(&mut self, from: Offset, why: String) {
+        self.unreadable.push(Unreadable {
+            partition: self.id,
+            from,
+            why,
+        });
+    }
+}

@@ -1,0 +1,278 @@
+//! Detects batches that are stored in two origin logs of a gossip topic.
+//!
+//! A publisher that gets no response retries on another node, although the first node may have the batch or accept it
+//! later. Origin logs have one writer and are append-only, so both copies stay. A reader whose cursor has passed one
+//! copy skips the other.
+
+mod codec;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use model::{Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
+use parking_lot::Mutex;
+use seglog::{Bounds, ReadError, Store};
+use wire::{Batch, BatchHeader};
+
+const PRODUCERS_MAX: usize = 10_000;
+const PAIRS_MAX: usize = 100_000;
+/// The size and the maximum number of reads when searching another log for a batch.
+const READ_BYTES: usize = 1 << 20;
+const READS_MAX: usize = 16;
+
+/// An origin log and an offset in it.
+pub(crate) type Spot = (PartitionIndex, Offset);
+
+/// One topic's sequence ranges per producer and log, and its known pairs of duplicates.
+#[derive(Debug, Default)]
+pub struct Duplicates {
+    known: Mutex<DuplicateTable>,
+    /// Lets readers skip the lock in the usual case.
+    has_pairs: AtomicBool,
+    is_changed: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct DuplicateTable {
+    runs: BTreeMap<(ProducerId, ProducerEpoch), Vec<Run>>,
+    /// Each pair is stored in both directions.
+    pairs: BTreeMap<Spot, Spot>,
+    /// The end offset of each log when the table was saved.
+    ends: BTreeMap<PartitionIndex, Offset>,
+}
+
+/// A contiguous range of one producer's sequence numbers in one log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Run {
+    log: PartitionIndex,
+    from: u32,
+    to: u32,
+}
+
+impl DuplicateTable {
+    pub(crate) fn note(
+        &mut self,
+        log: PartitionIndex,
+        header: &BatchHeader,
+    ) -> Option<PartitionIndex> {
+        let producer = header.producer?;
+        let from = producer.base_sequence.to_wire().cast_unsigned();
+        let to = from.saturating_add(header.record_count);
+        let key = (producer.id, producer.epoch);
+        if !self.runs.contains_key(&key) && self.runs.len() >= PRODUCERS_MAX {
+            // Ids increase over time, so this evicts the oldest producer.
+            self.runs.pop_first();
+        }
+        let runs = self.runs.entry(key).or_default();
+        let has_it = |run: &&Run| run.from <= from && to <= run.to;
+        let other = runs.iter().filter(has_it).find(|run| run.log != log);
+        let other = other.map(|run| run.log);
+        if !runs.iter().filter(has_it).any(|run| run.log == log) {
+            match runs.iter_mut().find(|run| run.log == log && run.to == from) {
+                Some(run) => run.to = to,
+                None => runs.push(Run { log, from, to }),
+            }
+        }
+        other
+    }
+
+    fn pair(&mut self, a: Spot, b: Spot) {
+        self.pairs.insert(a, b);
+        self.pairs.insert(b, a);
+        while self.pairs.len() > PAIRS_MAX {
+            self.pairs.pop_first();
+        }
+    }
+}
+
+impl Duplicates {
+    /// Records a batch appended to `log`, and returns another log that also has it.
+    pub fn note(&self, log: PartitionIndex, batch: &BatchHeader) -> Option<PartitionIndex> {
+        let other = self.known.lock().note(log, batch);
+        self.is_changed.store(true, Ordering::Relaxed);
+        other
+    }
+
+    pub(super) fn pair(&self, a: Spot, b: Spot) {
+        self.known.lock().pair(a, b);
+        self.has_pairs.store(true, Ordering::Release);
+        self.is_changed.store(true, Ordering::Relaxed);
+    }
+
+    pub fn has_pairs(&self) -> bool {
+        self.has_pairs.load(Ordering::Acquire)
+    }
+
+    pub fn has_duplicate(&self, spot: Spot) -> bool {
+        self.has_pairs() && self.known.lock().pairs.contains_key(&spot)
+    }
+
+    /// Returns true if a reader at `positions` has already read the same batch in another log.
+    pub fn is_passed(&self, spot: Spot, positions: &[Spot]) -> bool {
+        if !self.has_pairs() {
+            return false;
+        }
+        let Some((log, at)) = self.known.lock().pairs.get(&spot).copied() else {
+            return false;
+        };
+        let position = positions.iter().find(|(index, _)| *index == log);
+        position.is_some_and(|(_, next)| *next > at && !broker_api::is_unresolved(*next))
+    }
+
+    /// Returns true if the same batch is also in a log with a lower index. Groups read only that copy.
+    pub fn is_second(&self, spot: Spot) -> bool {
+        self.has_pairs() && {
+            let known = self.known.lock();
+            known.pairs.get(&spot).is_some_and(|(log, _)| *log < spot.0)
+        }
+    }
+
+    /// Replays the batches appended to a log since the table was saved.
+    pub fn replay(
+        &self,
+        store: &dyn Store,
+        id: PartitionId,
+        bounds: Bounds,
+    ) -> Result<(), ReadError> {
+        let saved = self.known.lock().ends.get(&id.index).copied();
+        let since = saved.unwrap_or_default().max(bounds.start)..bounds.end;
+        crate::topic::replay::replay(store, id, since, |batch| {
+            let header = batch.header();
+            if let Some(other) = self.note(id.index, &header) {
+                self.find_and_pair(store, id, other, &header);
+            }
+        })
+    }
+
+    /// Finds a batch's duplicate in the log `other`, and records the pair. May block.
+    pub fn find_and_pair(
+        &self,
+        store: &dyn Store,
+        id: PartitionId,
+        other: PartitionIndex,
+        batch: &BatchHeader,
+    ) -> Option<Offset> {
+        let there = find(store, id.topic, other, batch)?;
+        let local = (id.index, batch.base_offset);
+        self.pair(local, (other, there));
+        Some(there)
+    }
+}
+
+/// Returns the offset of the duplicate of `wanted` in a log. Searches by timestamp, which duplicates share.
+pub fn find(
+    store: &dyn Store,
+    topic: TopicId,
+    log: PartitionIndex,
+    wanted: &BatchHeader,
+) -> Option<Offset> {
+    let id = PartitionId { topic, index: log };
+    let mut next = store.find_time(id, wanted.max_timestamp).ok()??;
+    for _ in 0..READS_MAX {
+        let batches = store.read(id, next, READ_BYTES).ok()?;
+        let mut headers = batches.iter().map(Batch::header);
+        let found = headers.find(|header| header.producer == wanted.producer);
+        if let Some(found) = found {
+            return Some(found.base_offset);
+        }
+        next = batches.last()?.header().last_offset.saturating_add(1);
+    }
+    None
+}
+
+/// Returns the pseudo-partition under which `hark.db` stores a topic's duplicates table.
+pub const fn duplicates_id(topic: TopicId) -> PartitionId {
+    PartitionId {
+        topic,
+        index: PartitionIndex(u32::MAX),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{Record, Sequence, Timestamp};
+    use wire::BatchBuilder;
+    use wire::batch::Producer;
+
+    use super::*;
+
+    fn batch(producer: u64, number: u32, records: u32) -> Batch {
+        let mut builder = BatchBuilder::new(Timestamp::default()).producer(Producer {
+            id: ProducerId(producer),
+            epoch: ProducerEpoch(0),
+            base_sequence: Sequence::ZERO.wrapping_add(number),
+        });
+        for _ in 0..records {
+            builder.push(&Record::default()).unwrap();
+        }
+        builder.build().unwrap()
+    }
+
+    fn at(offset: u64) -> Offset {
+        Offset::new(offset).unwrap()
+    }
+
+    #[test]
+    fn only_a_batch_in_another_log_is_a_duplicate() {
+        let (duplicates, [a, b]) = (Duplicates::default(), [0, 1].map(PartitionIndex));
+        assert_eq!(duplicates.note(a, &batch(7, 0, 3).header()), None);
+        assert_eq!(duplicates.note(a, &batch(7, 3, 2).header()), None);
+        assert_eq!(
+            duplicates.note(a, &batch(7, 3, 2).header()),
+            None,
+            "the same log again"
+        );
+        assert_eq!(
+            duplicates.note(b, &batch(8, 3, 2).header()),
+            None,
+            "another producer"
+        );
+        assert_eq!(
+            duplicates.note(b, &batch(7, 5, 2).header()),
+            None,
+            "the producer continues in another log"
+        );
+        assert_eq!(duplicates.note(b, &batch(7, 3, 2).header()), Some(a));
+    }
+
+    #[test]
+    fn a_reader_skips_batches_it_has_read_in_another_log() {
+        let (duplicates, [a, b]) = (Duplicates::default(), [0, 1].map(PartitionIndex));
+        duplicates.pair((a, at(10)), (b, at(70)));
+        for (spot, positions, is_passed) in [
+            ((a, at(10)), [(a, at(10)), (b, at(70))], false),
+            ((a, at(10)), [(a, at(10)), (b, at(71))], true),
+            ((b, at(70)), [(a, at(11)), (b, at(70))], true),
+            ((b, at(71)), [(a, at(11)), (b, at(71))], false),
+        ] {
+            assert_eq!(
+                duplicates.is_passed(spot, &positions),
+                is_passed,
+                "{spot:?}"
+            );
+        }
+        assert!(
+            !duplicates.is_passed((a, at(10)), &[(a, at(10))]),
+            "the reader reads only one log"
+        );
+        assert_eq!(
+            [(a, at(10)), (b, at(70)), (b, at(71))].map(|spot| duplicates.is_second(spot)),
+            [false, true, false]
+        );
+    }
+
+    #[test]
+    fn the_table_round_trips() {
+        let (duplicates, [a, b]) = (Duplicates::default(), [0, 1].map(PartitionIndex));
+        duplicates.note(a, &batch(7, 0, 3).header());
+        duplicates.pair((a, at(10)), (b, at(70)));
+        let bytes = duplicates.encode([(a, at(13))].into_iter());
+        let back = Duplicates::decode(&bytes).unwrap();
+        assert_eq!(back.note(b, &batch(7, 0, 3).header()), Some(a));
+        assert!(back.is_passed((a, at(10)), &[(b, at(71))]));
+        assert_eq!(back.known.lock().ends, BTreeMap::from([(a, at(13))]));
+        for end in 0..bytes.len() {
+            assert!(Duplicates::decode(&bytes[..end]).is_none(), "{end}");
+        }
+    }
+}

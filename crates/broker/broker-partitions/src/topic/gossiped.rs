@@ -1,0 +1,154 @@
+//! The node-local state of a gossip topic, apart from its logs.
+
+use std::ops::Deref;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use catalog::{Catalog, PartitionState};
+use model::{Instant, LeaderEpoch, NodeId, PartitionIndex, Timestamp};
+use wire::Batch;
+
+use super::Topic;
+use super::duplicates::Duplicates;
+use crate::partition::Partition;
+use crate::replica::Replica;
+
+/// The time that a node stays subscribed to a topic after its last local read.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(1);
+
+/// A topic that is statically known to be in gossip mode. Created by [`Topic::as_gossip`].
+#[derive(Debug, Clone)]
+pub struct GossipTopic {
+    topic: Arc<Topic>,
+    pub gossip: Arc<GossipState>,
+}
+
+#[derive(Debug, Default)]
+pub struct GossipState {
+    pub(super) is_signed: bool,
+    /// The index of this node's origin log, once its first epoch has started.
+    own: OnceLock<PartitionIndex>,
+    pub duplicates: Arc<Duplicates>,
+    pub demand: Demand,
+    /// The newest timestamp received from another node, in milliseconds.
+    newest_received: AtomicI64,
+}
+
+/// The state of the implicit subscription that local reads create.
+#[derive(Debug, Default)]
+pub struct Demand {
+    /// The monotonic time of the last read in milliseconds, plus one; 0 means never.
+    last: AtomicU64,
+    pub is_whole: AtomicBool,
+    /// Held while catching up from other nodes. Contains the time of the last attempt.
+    pub asking: tokio::sync::Mutex<Option<Instant>>,
+}
+
+impl Demand {
+    pub fn note(&self, now: Instant) {
+        let millis = u64::try_from(now.since(Instant::ZERO).as_millis()).unwrap_or(u64::MAX);
+        self.last.store(millis.saturating_add(1), Ordering::Relaxed);
+    }
+
+    /// Forgets the last read, which ends the implicit subscription.
+    pub fn end(&self) {
+        self.last.store(0, Ordering::Relaxed);
+    }
+
+    pub fn is_recent(&self, now: Instant) -> bool {
+        let last = self.last.load(Ordering::Relaxed).checked_sub(1);
+        let last = last.map(|millis| Instant::ZERO.after(Duration::from_millis(millis)));
+        last.is_some_and(|last| now.since(last) < IDLE_TIMEOUT)
+    }
+
+    /// Returns true if this node has caught up on the records that existed when it subscribed.
+    pub fn is_whole(&self) -> bool {
+        self.is_whole.load(Ordering::Acquire)
+    }
+
+    /// Records that this node no longer replicates the topic.
+    pub fn forget(&self) {
+        self.is_whole.store(false, Ordering::Release);
+    }
+}
+
+impl GossipState {
+    pub fn new(is_signed: bool, duplicates: Duplicates) -> Self {
+        Self {
+            is_signed,
+            duplicates: Arc::new(duplicates),
+            ..Self::default()
+        }
+    }
+
+    pub fn own(&self) -> Option<PartitionIndex> {
+        self.own.get().copied()
+    }
+}
+
+impl Deref for GossipTopic {
+    type Target = Arc<Topic>;
+
+    fn deref(&self) -> &Arc<Topic> {
+        &self.topic
+    }
+}
+
+impl GossipTopic {
+    pub(super) const fn new(topic: Arc<Topic>, gossip: Arc<GossipState>) -> Self {
+        Self { topic, gossip }
+    }
+
+    pub fn grow(&self, count: u32) {
+        let state = Arc::new(PartitionState {
+            replicas: vec![self.me],
+            isr: vec![self.me],
+            leader: Some(self.me),
+            leader_epoch: LeaderEpoch(0),
+            epoch: 0,
+        });
+        let make = |index| {
+            let partition = Partition::new(index, &state);
+            partition.agree(&state, self.me, Instant::ZERO);
+            partition
+        };
+        let count = usize::try_from(count).unwrap_or(usize::MAX);
+        self.partitions.grow(count, &make);
+    }
+
+    pub fn own_log(&self) -> Option<Arc<Replica>> {
+        self.replica(self.gossip.own()?)
+    }
+
+    pub fn begin(&self, own: PartitionIndex) {
+        self.gossip.own.get_or_init(|| own);
+    }
+
+    /// Records the timestamps of batches from other nodes, ignoring those too far in the future.
+    pub fn observe_timestamps(&self, batches: &[Batch], now: Timestamp) {
+        let times = batches.iter().map(|batch| batch.header().max_timestamp);
+        let newest = times.filter(|time| *time <= now.after(CLOCK_SKEW_MAX));
+        if let Some(newest) = newest.max() {
+            self.gossip
+                .newest_received
+                .fetch_max(newest.as_millis(), Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the timestamp for a new record, which is later than all received ones (a hybrid logical clock). A reply
+    /// therefore sorts after the message it answers, as long as the clock skew is below a second.
+    pub fn time_of_next(&self, now: Timestamp) -> Timestamp {
+        let newest_received = self.gossip.newest_received.load(Ordering::Relaxed);
+        let next = Timestamp::from_millis(newest_received.saturating_add(1));
+        next.map_or(now, |next| next.max(now))
+    }
+}
+
+/// Returns the node that writes an origin log, unless it was removed.
+pub fn origin_of(catalog: &Catalog, log: PartitionIndex) -> Option<NodeId> {
+    let origin = catalog.nodes().find(|node| node.slot.0 == log.0);
+    origin.map(|node| node.id)
+}

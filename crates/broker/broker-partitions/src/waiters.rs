@@ -1,0 +1,278 @@
+//! The readers that wait in a topic. A new batch wakes only those that read its partition.
+
+mod multi_topic;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use model::PartitionIndex;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
+use tokio::task::yield_now;
+
+pub use self::multi_topic::MultiWaiter;
+use crate::node::counts::Counts;
+
+/// The notifier wakes up to this many waiters itself. A task wakes larger numbers, so that the store's thread is not
+/// delayed.
+const WAKE_INLINE_MAX: usize = 8;
+/// The number of waiters that the task wakes before it yields. Each waiter has a response to write, and a publisher
+/// must not queue behind ten thousand of them.
+const WAKE_AT_ONCE: usize = 32;
+
+#[derive(Debug)]
+pub struct Waiters {
+    state: Mutex<State>,
+    waiting: AtomicUsize,
+    counts: Arc<Counts>,
+    runtime: Handle,
+}
+
+/// A registered reader. It misses no notification until it is dropped.
+#[derive(Debug)]
+pub struct Waiter {
+    waiters: Arc<Waiters>,
+    id: u64,
+    events: Vec<Event>,
+    signal: Arc<Notify>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    next_id: u64,
+    signals: BTreeMap<(Event, u64), Arc<Notify>>,
+    /// Undelivered events, each for the waiters with an id below its value. `None` while no wake-up task runs.
+    due: Option<BTreeMap<Event, u64>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Event {
+    Topic,
+    AnyPartition,
+    Partition(PartitionIndex),
+}
+
+impl Waiters {
+    pub fn new(runtime: Handle, counts: Arc<Counts>) -> Self {
+        Self {
+            state: Mutex::default(),
+            waiting: AtomicUsize::new(0),
+            counts,
+            runtime,
+        }
+    }
+
+    /// Returns true if no reader waits. A caller that has made a record visible sees every waiter that has not seen the
+    /// record.
+    pub fn is_empty(&self) -> bool {
+        self.waiting.load(Ordering::SeqCst) == 0
+    }
+
+    /// Registers a reader of these partitions. The reader must check for records again before it sleeps.
+    pub fn wait_for(
+        self: &Arc<Self>,
+        partitions: impl IntoIterator<Item = PartitionIndex>,
+    ) -> Waiter {
+        let events = partitions.into_iter().map(Event::Partition);
+        self.register(events.chain([Event::Topic]).collect())
+    }
+
+    pub fn wait_for_any(self: &Arc<Self>) -> Waiter {
+        self.register(vec![Event::AnyPartition, Event::Topic])
+    }
+
+    pub(crate) fn notify(self: &Arc<Self>, partition: PartitionIndex) {
+        self.deliver(&[Event::AnyPartition, Event::Partition(partition)]);
+    }
+
+    /// Wakes all readers, because the topic itself has changed.
+    pub fn notify_all(self: &Arc<Self>) {
+        self.deliver(&[Event::Topic]);
+    }
+
+    fn register(self: &Arc<Self>, events: Vec<Event>) -> Waiter {
+        let signal = Arc::new(Notify::new());
+        let id = self.add_signal(&events, &signal);
+        self.counts.polls_waiting.add(1);
+        Waiter {
+            waiters: Arc::clone(self),
+            id,
+            events,
+            signal,
+        }
+    }
+
+    /// Adds a reader's signal for these events, and returns the reader's id.
+    fn add_signal(&self, events: &[Event], signal: &Arc<Notify>) -> u64 {
+        self.waiting.fetch_add(1, Ordering::SeqCst);
+        let mut state = self.state.lock();
+        let id = state.next_id;
+        state.next_id += 1;
+        for event in events {
+            state.signals.insert((*event, id), Arc::clone(signal));
+        }
+        id
+    }
+
+    fn remove_signal(&self, events: &[Event], id: u64) {
+        self.waiting.fetch_sub(1, Ordering::SeqCst);
+        let mut state = self.state.lock();
+        for event in events {
+            state.signals.remove(&(*event, id));
+        }
+    }
+
+    fn deliver(self: &Arc<Self>, events: &[Event]) {
+        if self.is_empty() {
+            return;
+        }
+        let mut state = self.state.lock();
+        let below = state.next_id;
+        let signals = events.iter().flat_map(|it| state.signals_of(*it, 0..below));
+        let signals: Vec<_> = signals.take(WAKE_INLINE_MAX + 1).collect();
+        if signals.len() <= WAKE_INLINE_MAX {
+            drop(state);
+            return signals.iter().for_each(|(_, it)| it.notify_one());
+        }
+        let has_task = state.due.is_some();
+        let due = state.due.get_or_insert_default();
+        due.extend(events.iter().map(|event| (*event, below)));
+        drop(state);
+        if !has_task {
+            self.runtime.spawn(Arc::clone(self).deliver_due());
+        }
+    }
+
+    async fn deliver_due(self: Arc<Self>) {
+        while let Some(due) = self.take_due() {
+            for (event, below) in due {
+                let mut next = 0;
+                while let Some(last) = self.wake_some(event, next..below) {
+                    next = last + 1;
+                    yield_now().await;
+                }
+            }
+        }
+    }
+
+    fn take_due(&self) -> Option<BTreeMap<Event, u64>> {
+        let mut state = self.state.lock();
+        state.due.take_if(|due| due.is_empty());
+        state.due.as_mut().map(std::mem::take)
+    }
+
+    /// Returns the id of the last waiter that it woke.
+    fn wake_some(&self, event: Event, ids: Range<u64>) -> Option<u64> {
+        let state = self.state.lock();
+        let signals: Vec<_> = state.signals_of(event, ids).take(WAKE_AT_ONCE).collect();
+        drop(state);
+        signals.iter().for_each(|(_, it)| it.notify_one());
+        signals.last().map(|(id, _)| *id)
+    }
+}
+
+impl State {
+    fn signals_of(
+        &self,
+        event: Event,
+        ids: Range<u64>,
+    ) -> impl Iterator<Item = (u64, Arc<Notify>)> {
+        let signals = self.signals.range((event, ids.start)..(event, ids.end));
+        signals.map(|((_, id), signal)| (*id, Arc::clone(signal)))
+    }
+}
+
+impl Waiter {
+    /// Completes once a notification has arrived since the previous wait completed.
+    pub fn notified(&self) -> Notified<'_> {
+        self.signal.notified()
+    }
+}
+
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        self.waiters.counts.polls_waiting.subtract(1);
+        self.waiters.remove_signal(&self.events, self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::mpsc;
+    use tokio::task::JoinSet;
+
+    use super::*;
+
+    const FOLLOWERS: usize = 1000;
+
+    fn woken(woken: &AtomicUsize) -> usize {
+        woken.load(Ordering::SeqCst)
+    }
+
+    /// A publish passes through several tasks, and queues behind the woken readers at each step.
+    #[tokio::test]
+    async fn other_tasks_run_while_a_thousand_readers_are_woken() {
+        let waiters = Arc::new(Waiters::new(Handle::current(), Arc::default()));
+        let (count, mut followers) = (Arc::new(AtomicUsize::new(0)), JoinSet::new());
+        for _ in 0..FOLLOWERS {
+            let (waiters, count) = (Arc::clone(&waiters), Arc::clone(&count));
+            followers.spawn(async move {
+                waiters.wait_for_any().notified().await;
+                count.fetch_add(1, Ordering::SeqCst);
+            });
+        }
+        while waiters.waiting.load(Ordering::SeqCst) < FOLLOWERS {
+            yield_now().await;
+        }
+        let (first, mut inbox) = mpsc::channel(1);
+        for _ in 0..4 {
+            let (next, next_inbox) = mpsc::channel(1);
+            let mut inbox = std::mem::replace(&mut inbox, next_inbox);
+            tokio::spawn(async move {
+                inbox.recv().await;
+                next.send(()).await
+            });
+        }
+        waiters.notify(PartitionIndex(0));
+        while woken(&count) == 0 {
+            yield_now().await;
+        }
+        first.send(()).await.unwrap();
+        inbox.recv().await;
+        let before = woken(&count);
+        assert!(before < FOLLOWERS / 2, "{before} were woken before");
+        while followers.join_next().await.is_some() {}
+        assert_eq!(woken(&count), FOLLOWERS);
+    }
+
+    /// Notifications that arrive while the task is waking readers still reach every reader.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn no_notification_is_lost() {
+        let waiters = Arc::new(Waiters::new(Handle::current(), Arc::default()));
+        let (sent, mut followers) = (Arc::new(AtomicUsize::new(0)), JoinSet::new());
+        for _ in 0..100 {
+            let (waiters, sent) = (Arc::clone(&waiters), Arc::clone(&sent));
+            followers.spawn(async move {
+                loop {
+                    let waiter = waiters.wait_for([PartitionIndex(0)]);
+                    if sent.load(Ordering::SeqCst) == 500 {
+                        return;
+                    }
+                    waiter.notified().await;
+                }
+            });
+        }
+        for _ in 0..500 {
+            sent.fetch_add(1, Ordering::SeqCst);
+            waiters.notify(PartitionIndex(0));
+            yield_now().await;
+        }
+        let all = async { while followers.join_next().await.is_some() {} };
+        let in_time = tokio::time::timeout(std::time::Duration::from_secs(20), all);
+        in_time.await.unwrap();
+    }
+}

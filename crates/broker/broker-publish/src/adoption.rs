@@ -1,0 +1,207 @@
+//! Resolves provisional topics once a majority answers.
+//!
+//! ```text
+//! provisional ─► name is free ─► adopted: same id, same offsets
+//!             └► name is taken ─► discarded ─► each node republishes its own log under the name ─► logs dropped
+//! ```
+//!
+//! A provisional topic is also merged if the other side created and deleted a topic of the same id: no user has asked to
+//! delete its messages.
+
+mod announce;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_access::Permit;
+use broker_api::environment::ProposeError;
+use broker_api::error::{Outage, PublishError, TopicError};
+use broker_partitions::metadata::provisional::{Entry, Stage};
+use broker_partitions::node::Node;
+use broker_partitions::revision::RevisionWatcher;
+use broker_remote::Remote;
+use broker_remote::version::{VERSION_OF_GOSSIP, VERSION_OF_PROVISIONAL_TOPICS};
+use broker_topics::Topics;
+use catalog::{Command, ProvisionalTopic, Refusal};
+use model::{PartitionId, TopicId};
+use tokio::time::{sleep, timeout};
+
+use crate::PublishService;
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub struct Adoption {
+    pub node: Arc<Node>,
+    pub remote: Remote,
+    pub topics: Arc<Topics>,
+    pub publish: Arc<PublishService>,
+}
+
+/// State kept between rounds, to avoid repeating work and warnings.
+#[derive(Default)]
+struct RoundState {
+    /// Replicas of other nodes' logs that may now be dropped.
+    settled: BTreeSet<PartitionId>,
+    warned: BTreeSet<TopicId>,
+}
+
+impl Adoption {
+    pub async fn resolve_topics(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut changes = self.node.provisional.changes();
+        let mut progress = RoundState::default();
+        let work = async {
+            loop {
+                self.until_provisional(&mut changes).await;
+                self.resolve_round(&mut progress).await;
+                sleep(RETRY_INTERVAL).await;
+            }
+        };
+        stopped.unless_changed(work).await;
+    }
+
+    async fn until_provisional(&self, changes: &mut RevisionWatcher) {
+        while self.node.provisional.count() == 0 {
+            changes.changed().await;
+        }
+    }
+
+    async fn resolve_round(&self, progress: &mut RoundState) {
+        for entry in self.node.provisional.entries() {
+            if !self.node.can_propose() {
+                return;
+            }
+            let ProvisionalTopic { id, name, .. } = &entry.topic;
+            match Box::pin(self.resolve(&entry, progress)).await {
+                Ok(true) => {
+                    self.node.provisional.remove(*id);
+                    progress.settled.retain(|log| log.topic != *id);
+                }
+                Err(error) if self.node.can_propose() && progress.warned.insert(*id) => {
+                    tracing::warn!(
+                        topic = %name, %error,
+                        "cannot resolve a topic that was created without a majority; its messages are kept, and the node retries"
+                    );
+                }
+                Ok(false) | Err(_) => {}
+            }
+        }
+    }
+
+    /// Advances the adoption or merge of one topic. Returns true once the topic is resolved.
+    async fn resolve(
+        &self,
+        entry: &Entry,
+        progress: &mut RoundState,
+    ) -> Result<bool, PublishError> {
+        let topic = &entry.topic;
+        if !self.node.cluster.catalog().is_id_used(topic.id) {
+            let late = || TopicError::Unavailable(Outage::ClusterTimeout);
+            let agreed = timeout(AGREEMENT_TIMEOUT, self.propose(topic)).await;
+            agreed.map_err(|_| late())??;
+        }
+        let agreed = self.node.cluster.catalog();
+        // Wait for the reconciler to close the topic if it was discarded, so that all its batches are on disk.
+        self.topics.applied.reached(agreed.revision()).await;
+        if self.node.is_closed() || !agreed.is_id_used(topic.id) {
+            return Ok(false);
+        }
+        if !agreed.is_deleted(topic.id) {
+            self.topics.set_stage(topic.clone(), Stage::Adopted).await?;
+            tracing::info!(topic = %topic.name, id = %topic.id, "the cluster adopted a topic that was created without a majority");
+            return Ok(true);
+        }
+        self.merge(entry, progress).await
+    }
+
+    /// Proposes to adopt the topic, or to discard it if its name is taken. If a concurrent change wins, the next round
+    /// retries.
+    async fn propose(&self, topic: &ProvisionalTopic) -> Result<(), TopicError> {
+        let command = if self.node.catalog().is_deleted(topic.id) {
+            self.remote
+                .require_version(VERSION_OF_PROVISIONAL_TOPICS)
+                .await?;
+            Command::DiscardTopic { id: topic.id }
+        } else {
+            self.remote.require_version(VERSION_OF_GOSSIP).await?;
+            self.topics.create_subscriptions_topic().await?;
+            topic.adoption()
+        };
+        match self.node.cluster.propose(command).await {
+            Ok(_) | Err(ProposeError::Refused(Refusal::TopicExists(_) | Refusal::Stale)) => Ok(()),
+            Err(error) => Err(TopicError::Unavailable(error.into())),
+        }
+    }
+
+    /// Republishes this node's own log, then checks its replicas of other nodes' logs. Returns true when all are done.
+    async fn merge(&self, entry: &Entry, progress: &mut RoundState) -> Result<bool, PublishError> {
+        let topic = &entry.topic;
+        let inventory = self.topics.applied.inventory.lock().await;
+        let logs = inventory.rows.get(&topic.id).map(|row| row.held_ids());
+        drop(inventory);
+        let is_own = |log: &PartitionId| self.node.own_slot() == Some(log.index);
+        let (own, others): (Vec<_>, Vec<_>) = logs.into_iter().flatten().partition(is_own);
+        if entry.stage == Stage::Open {
+            for log in own {
+                self.republish(topic, log).await?;
+            }
+            self.topics.set_stage(topic.clone(), Stage::Merged).await?;
+        }
+        for log in &others {
+            if !progress.settled.contains(log) && self.settle_replica(topic, *log).await? {
+                progress.settled.insert(*log);
+            }
+        }
+        Ok(others.iter().all(|log| progress.settled.contains(log)))
+    }
+
+    /// Returns true once the replica of another node's log may be dropped. Republishes the replica first if its origin
+    /// node was removed or has lost its disk.
+    async fn settle_replica(
+        &self,
+        topic: &ProvisionalTopic,
+        log: PartitionId,
+    ) -> Result<bool, PublishError> {
+        let catalog = self.node.catalog();
+        let origin = catalog.nodes().find(|node| node.slot.0 == log.index.0);
+        if let Some(origin) = origin.filter(|node| !node.awaits_disk) {
+            let request = self.remote.announce(origin.id, catalog.revision(), topic);
+            match request.await {
+                Err(_) | Ok(Some(Stage::Open)) => return Ok(false),
+                Ok(Some(Stage::Adopted | Stage::Merged)) => return Ok(true),
+                Ok(None) => {}
+            }
+        }
+        self.republish(topic, log).await?;
+        Ok(true)
+    }
+
+    async fn republish(
+        &self,
+        topic: &ProvisionalTopic,
+        log: PartitionId,
+    ) -> Result<(), PublishError> {
+        let bounds = self.node.try_on_disk(move |store| store.bounds(log));
+        let bounds = bounds.await.map_err(PublishError::store_failed)?;
+        if bounds.start == bounds.end {
+            return Ok(());
+        }
+        let (target, _) = self
+            .topics
+            .find_or_create_gossip(&topic.name, Permit::Node)
+            .await?;
+        // Seed the producer id with the offset range: replicas of different lengths are split into different batches.
+        let seed = bounds.start.get() ^ bounds.end.get().rotate_left(32);
+        let republished = self
+            .publish
+            .republish(log, bounds.start..bounds.end, seed, &target);
+        let messages = republished.await?;
+        tracing::info!(
+            topic = %topic.name, messages,
+            "merged messages that were accepted without a majority into the topic of the same name"
+        );
+        Ok(())
+    }
+}

@@ -1,0 +1,83 @@
+//! Announces provisional topics to all reachable nodes, so that they replicate and serve them too.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use broker_api::error::TopicError;
+use broker_partitions::metadata::provisional::Stage;
+use broker_partitions::revision::RevisionWatcher;
+use broker_remote::version::VERSION_OF_PROVISIONAL_TOPICS;
+use catalog::ProvisionalTopic;
+use futures_util::future::join_all;
+use model::{NodeId, TopicId, TopicName};
+use tokio::time::sleep;
+
+use super::{Adoption, RETRY_INTERVAL};
+
+type Announcements = BTreeSet<(NodeId, TopicId)>;
+
+impl Adoption {
+    /// Announces each provisional topic once to each node, until shutdown.
+    pub async fn announce_topics(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut changes = self.node.provisional.changes();
+        let mut announced = Announcements::new();
+        let work = async {
+            loop {
+                self.until_provisional(&mut changes).await;
+                self.announce_round(&mut announced).await;
+                changes.unless_changed(sleep(RETRY_INTERVAL)).await;
+            }
+        };
+        stopped.unless_changed(work).await;
+    }
+
+    /// Opens an announced topic unless its name is taken, and returns its stage on this node.
+    pub async fn on_announcement(
+        &self,
+        id: TopicId,
+        name: &TopicName,
+    ) -> Result<Option<Stage>, TopicError> {
+        if self.topics.open_provisional(id, name).await? {
+            self.topics.until_opened(name).await?;
+        }
+        let stage = self.node.metadata.run(move |db| db.provisional_stage(id));
+        Ok(stage.await?)
+    }
+
+    async fn announce_round(&self, announced: &mut Announcements) {
+        let entries = self.node.provisional.entries().into_iter();
+        let mut topics: Vec<_> = entries.map(|entry| entry.topic).collect();
+        topics.retain(|topic| self.topics.is_provisional(topic.id));
+        announced.retain(|(_, id)| self.node.provisional.contains(*id));
+        let catalog = self.node.catalog();
+        // Skip nodes of older releases: they learn of the topic from the catalog later.
+        let current = catalog
+            .nodes()
+            .filter(|node| node.announced_version() >= Some(VERSION_OF_PROVISIONAL_TOPICS));
+        let up = current
+            .map(|node| node.id)
+            .filter(|id| *id != self.node.id() && self.node.is_up(*id));
+        let answered = join_all(up.map(|node| self.announce_to(node, &topics, announced))).await;
+        announced.extend(answered.into_iter().flatten());
+    }
+
+    /// Announces the topics that `node` has not acknowledged yet, and stops at the first failure.
+    async fn announce_to(
+        &self,
+        node: NodeId,
+        topics: &[ProvisionalTopic],
+        announced: &Announcements,
+    ) -> Announcements {
+        let mut answered = Announcements::new();
+        for topic in topics
+            .iter()
+            .filter(|it| !announced.contains(&(node, it.id)))
+        {
+            if self.remote.announce(node, 0, topic).await.is_err() {
+                break;
+            }
+            answered.insert((node, topic.id));
+        }
+        answered
+    }
+}

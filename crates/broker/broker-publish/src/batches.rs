@@ -1,0 +1,102 @@
+//! Builds the batches of a publish, and finds each record's receipt in their outcomes.
+
+use std::collections::BTreeMap;
+
+use broker_api::error::PublishError;
+use broker_api::{Publish, Receipt, id_of};
+use broker_partitions::replica::AppendOutcome;
+use broker_partitions::replica::ids::marker::mark;
+use model::limits::BATCH_RECORDS_MAX;
+use model::{PartitionIndex, Record, Timestamp};
+use wire::{Batch, BatchBuilder, BatchError};
+
+use super::check::CheckedPublish;
+
+pub(super) type PartitionBatch = (PartitionIndex, Batch);
+
+pub(super) struct Entry {
+    batch: usize,
+    index: u32,
+    timestamp: Timestamp,
+}
+
+impl Entry {
+    pub(super) fn receipt(&self, outcomes: &[AppendOutcome]) -> Option<Receipt> {
+        let of_batch = outcomes.get(self.batch)?.as_ref().ok()?.clone();
+        Some(Receipt {
+            offset: of_batch.offset.saturating_add(self.index.into()),
+            timestamp: match of_batch.duplicate {
+                true => of_batch.timestamp,
+                false => self.timestamp,
+            },
+            ..of_batch
+        })
+    }
+}
+
+/// Builds all batches up front, so that nothing is written unless every record fits. `now` is the default timestamp.
+pub(super) fn build(
+    checked: &CheckedPublish<'_>,
+    publish: &Publish,
+    now: Timestamp,
+) -> Result<(Vec<PartitionBatch>, Vec<Entry>), PublishError> {
+    let (max, mut spread) = (checked.topic.max_message_bytes(), checked.topic.spread());
+    let mut entries = Vec::with_capacity(publish.records.len());
+    let (mut open, mut full, mut alone) = (BTreeMap::new(), Vec::new(), Vec::new());
+    for record in &publish.records {
+        let partition = checked.choose(publish.partition, record, &mut spread)?;
+        let (size, number) = (size_at_most(record), open.len() + full.len() + alone.len());
+        let timestamp = record.timestamp.unwrap_or(now);
+        if id_of(record).is_some() {
+            // Close the partition's open batch, so that later records cannot overtake this one.
+            full.extend(open.remove(&partition).map(|it| (partition, it)));
+            alone.push((number, partition, with_id(record, now, max)?));
+            entries.push(Entry {
+                batch: number,
+                index: 0,
+                timestamp,
+            });
+            continue;
+        }
+        let new = || (number, BatchBuilder::with_capacity(now, size, max));
+        let current = open.entry(partition).or_insert_with(new);
+        let count = current.1.record_count() as usize;
+        if count >= BATCH_RECORDS_MAX || count > 0 && current.1.size() + size > max {
+            full.push((partition, std::mem::replace(current, new())));
+        }
+        let (batch, builder) = current;
+        entries.push(Entry {
+            batch: *batch,
+            index: builder.record_count(),
+            timestamp,
+        });
+        builder.push(record).map_err(|error| unfit(error, max))?;
+    }
+    let shared = full.into_iter().chain(open);
+    let mut built = alone;
+    built.extend(shared.filter_map(|(index, (number, it))| Some((number, index, it.build()?))));
+    built.sort_unstable_by_key(|(number, ..)| *number);
+    let built = built.into_iter().map(|(_, index, batch)| (index, batch));
+    Ok((built.collect(), entries))
+}
+
+/// Builds the batch of a record with an id. It holds no other record, so that the leader can drop a repeat as a whole.
+pub(super) fn with_id(record: &Record, now: Timestamp, max: usize) -> Result<Batch, PublishError> {
+    let mut builder = BatchBuilder::with_capacity(now, size_at_most(record), max);
+    builder.push(record).map_err(|error| unfit(error, max))?;
+    Ok(mark(&builder.build().ok_or(PublishError::Empty)?)?)
+}
+
+/// Reports a record above the format's size limit like one above the topic's limit.
+pub fn unfit(error: BatchError, max: usize) -> PublishError {
+    match error {
+        BatchError::TooLarge { bytes } => PublishError::TooLarge { size: bytes, max },
+        other => PublishError::Invalid(other),
+    }
+}
+
+/// Returns an upper bound on a record's encoded size: a length takes at most five bytes, and a delta ten.
+fn size_at_most(record: &Record) -> usize {
+    let headers = record.headers.len() * 10;
+    record.size() + headers + 40
+}

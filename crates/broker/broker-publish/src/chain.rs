@@ -1,0 +1,109 @@
+//! Appends a batch to a partition of a [chain](broker_topics::chain), whose clients know nothing of modes and successors.
+//!
+//! The batch goes to the current topic: in leader mode to its partition modulo the partition count, in gossip mode to this
+//! node's origin log.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{Outage, PublishError};
+use broker_api::{Acks, Receipt};
+use broker_partitions::replica::ids::marker::unmark;
+use broker_partitions::topic::Topic;
+use model::PartitionIndex;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+use wire::Batch;
+
+use super::PublishService;
+use super::check::check_flags;
+use super::successor::with_derived_producer;
+
+/// A shorter timeout would fail appends to healthy partitions, because every replica syncs.
+const REPLICATION_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub struct ChainAppend<'a> {
+    pub partition: PartitionIndex,
+    pub batch: Batch,
+    pub acks: Acks,
+    /// The time to wait for other replicas, if the acknowledgement depends on any.
+    pub replication_timeout: Duration,
+    /// Notified as soon as a later batch can no longer overtake this one. If it is not, the caller must wait for the outcome
+    /// before it appends the next batch of this partition.
+    pub placed: &'a Notify,
+}
+
+impl PublishService {
+    pub async fn append_to_chain(
+        &self,
+        topic: &Arc<Topic>,
+        mut append: ChainAppend<'_>,
+    ) -> Result<Option<Receipt>, PublishError> {
+        check_flags(&append.batch)?;
+        append.batch = unmark(append.batch)?;
+        let appended = self.append_to_current(Arc::clone(topic), &append);
+        let needs_followers = matches!(append.acks, Acks::Usual | Acks::All);
+        if !(needs_followers && topic.needs_leaders() && topic.has_copies()) {
+            return appended.await;
+        }
+        let limit = append.replication_timeout.max(REPLICATION_TIMEOUT_MIN);
+        let appended = timeout(limit, appended).await;
+        appended.unwrap_or(Err(PublishError::OutcomeUnknown(Outage::FollowersSilent)))
+    }
+
+    async fn append_to_current(
+        &self,
+        mut topic: Arc<Topic>,
+        append: &ChainAppend<'_>,
+    ) -> Result<Option<Receipt>, PublishError> {
+        loop {
+            if !topic.is_superseded() {
+                match self.append_to_link(&topic, append).await {
+                    Err(PublishError::Superseded) => {}
+                    appended => return appended,
+                }
+            }
+            topic = Box::pin(self.topics.successor_of(&topic)).await?;
+        }
+    }
+
+    async fn append_to_link(
+        &self,
+        topic: &Arc<Topic>,
+        append: &ChainAppend<'_>,
+    ) -> Result<Option<Receipt>, PublishError> {
+        let (index, mut batch) = place(topic, append.partition, &append.batch);
+        if append.acks != Acks::None && self.may_be_in_predecessor(topic, index, &batch) {
+            let found = self.find_in_predecessors(topic, append.partition, &append.batch);
+            if let Some(original) = Box::pin(found).await? {
+                return Ok(Some(original));
+            }
+        }
+        // The batch may be a slice of a much larger request, which no log or queue may keep alive. `append` shares the
+        // buffer, so setting the offset copies it. A local replica does that anyway.
+        if topic.needs_leaders() && topic.led(index).is_none() {
+            let header = batch.header();
+            batch = batch.placed_at(header.base_offset, header.leader_epoch);
+        }
+        let appended = self.append_in(topic, index, batch, append.acks, Some(append.placed));
+        appended.await
+    }
+}
+
+/// Returns the partition of `link` that takes a batch for a partition of the chain, and the batch as it is stored there.
+///
+/// Sequence numbers count per partition of the chain. Where several share a log, each gets a producer id of its own.
+pub(super) fn place(
+    link: &Topic,
+    partition: PartitionIndex,
+    batch: &Batch,
+) -> (PartitionIndex, Batch) {
+    let index = match link.needs_leaders() {
+        true if partition.0 < link.partition_count() => return (partition, batch.clone()),
+        true => PartitionIndex(partition.0 % link.partition_count().max(1)),
+        false => PartitionIndex(0),
+    };
+    let batch = with_derived_producer(link.partition_id(partition), batch.clone());
+    (index, batch)
+}

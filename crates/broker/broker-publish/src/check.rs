@@ -1,0 +1,221 @@
+//! Validates a publish of records or batches, and chooses its route from the topic's mode.
+
+use std::iter::once;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{InvalidSetting, PublishError, TopicError};
+use broker_api::{Acks, FailedCopies, id_of};
+use broker_gossip::RequiredDisks;
+use broker_partitions::partition::Partition;
+use broker_partitions::topic::{GossipTopic, Topic};
+use model::{PartitionIndex, Record, Timestamp};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use wire::{Batch, BatchError, Spread};
+
+use super::PublishService;
+
+/// The time that other nodes have to report the outcome of a publish or to confirm replication. Shorter than most
+/// client timeouts, because "outcome unknown" is more informative than a timeout.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
+/// Attribute bits that only a broker may write.
+const TRANSACTIONAL_BIT: u16 = 1 << 4;
+const CONTROL_BIT: u16 = 1 << 5;
+const SIGNED_BIT: u16 = 1 << 15;
+
+#[derive(Debug)]
+pub(super) struct CheckedPublish<'a> {
+    pub(super) topic: &'a Topic,
+    pub(super) route: Route,
+    pub(super) acks: Acks,
+    pub(super) options: AppendOptions,
+    /// Notified when a local replica has assigned the offsets of a single batch.
+    pub(super) placed: Option<&'a Notify>,
+}
+
+#[derive(Debug)]
+pub(super) enum Route {
+    /// The leader of each partition.
+    Leaders,
+    /// This node's origin log, from which gossip replicates to `disks`.
+    OwnLog {
+        topic: GossipTopic,
+        own: PartitionIndex,
+        disks: RequiredDisks,
+    },
+    /// Another node's origin log, because this node is drained.
+    OtherNode(GossipTopic),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct AppendOptions {
+    pub(super) acks: Acks,
+    pub(super) until: Instant,
+}
+
+impl AppendOptions {
+    pub(super) fn new(acks: Acks) -> Self {
+        let until = Instant::now() + PUBLISH_TIMEOUT;
+        Self { acks, until }
+    }
+}
+
+impl PublishService {
+    /// Validates `acks`, chooses the route, and waits until the topic accepts records.
+    pub(super) async fn check<'a>(
+        &self,
+        topic: &'a Arc<Topic>,
+        acks: Acks,
+    ) -> Result<CheckedPublish<'a>, PublishError> {
+        let (of_log, route) = match topic.as_gossip() {
+            None => {
+                let of_log = acks_of_leader(acks)?;
+                self.until_open(topic).await;
+                (of_log, Route::Leaders)
+            }
+            Some(topic) => self.check_gossip(topic, acks).await?,
+        };
+        Ok(CheckedPublish {
+            topic,
+            route,
+            acks,
+            options: AppendOptions::new(of_log),
+            placed: None,
+        })
+    }
+
+    /// Returns the acknowledgement level for this node's origin log, and the route.
+    async fn check_gossip(
+        &self,
+        topic: GossipTopic,
+        acks: Acks,
+    ) -> Result<(Acks, Route), PublishError> {
+        let (of_log, disks) = match acks {
+            Acks::None => (Acks::None, RequiredDisks::Own),
+            Acks::Usual | Acks::Leader => (Acks::Leader, RequiredDisks::Own),
+            Acks::All => (Acks::Leader, RequiredDisks::All),
+            Acks::Copies(count) => {
+                self.gossip.check_disks(&topic, count)?;
+                (Acks::Leader, RequiredDisks::AtLeast(count))
+            }
+        };
+        self.until_open(&topic).await;
+        if self.gossip.forwards_publishes(topic.id) {
+            return Ok((of_log, Route::OtherNode(topic)));
+        }
+        let own = self.gossip.begin_own_log(&topic).await?;
+        Ok((of_log, Route::OwnLog { topic, own, disks }))
+    }
+
+    async fn until_open(&self, topic: &Topic) {
+        if !topic.is_open() {
+            Box::pin(self.topics.until_open(topic)).await;
+        }
+    }
+}
+
+/// Resolves the requested acknowledgement level for a leader-mode topic.
+const fn acks_of_leader(acks: Acks) -> Result<Acks, TopicError> {
+    match acks {
+        Acks::Usual => Ok(Acks::All),
+        Acks::Copies(_) => Err(TopicError::Setting(InvalidSetting::CopiesWithoutGossip)),
+        acks => Ok(acks),
+    }
+}
+
+impl<'a> CheckedPublish<'a> {
+    pub(super) fn time(&self, now: Timestamp) -> Timestamp {
+        match &self.route {
+            Route::Leaders => now,
+            Route::OwnLog { topic, .. } | Route::OtherNode(topic) => topic.time_of_next(now),
+        }
+    }
+
+    /// Resolves a client's partition index. In a gossip topic, both 0 and this node's index mean this node's origin
+    /// log.
+    pub(super) fn partition(&self, index: PartitionIndex) -> Result<&'a Partition, PublishError> {
+        let found = match self.route {
+            Route::Leaders => self.topic.partition(index),
+            Route::OwnLog { own, .. } if index == own || index.0 == 0 => self.topic.partition(own),
+            Route::OwnLog { .. } | Route::OtherNode(_) => None,
+        };
+        found.ok_or_else(|| PublishError::Partition {
+            topic: self.topic.name.to_string(),
+            partition: index,
+        })
+    }
+
+    /// Chooses a record's partition: the requested one, else by key, else by id, else the next one that has a leader.
+    pub(super) fn choose(
+        &self,
+        requested: Option<PartitionIndex>,
+        record: &Record,
+        spread: &mut Spread,
+    ) -> Result<PartitionIndex, PublishError> {
+        let (topic, key) = (self.topic, record.key.as_ref().or_else(|| id_of(record)));
+        Ok(match (&self.route, requested, key) {
+            (Route::OtherNode(_), ..) => PartitionIndex(0),
+            (_, Some(index), _) => self.partition(index)?.index,
+            (Route::OwnLog { own, .. }, None, _) => *own,
+            (Route::Leaders, None, Some(key)) => {
+                wire::partition_for_key(key, topic.partition_count())
+            }
+            (Route::Leaders, None, None) => {
+                let next = spread.place(record.size());
+                let others = (1..topic.partition_count()).map(|_| spread.skip());
+                let has_leader = |index: &PartitionIndex| {
+                    topic.partition(*index).is_some_and(Partition::has_leader)
+                };
+                // If no partition has a leader, the publish fails on the first choice.
+                once(next).chain(others).find(has_leader).unwrap_or(next)
+            }
+        })
+    }
+}
+
+pub(super) fn check_size(topic: &Topic, batch: &Batch) -> Result<(), PublishError> {
+    let (size, max) = (batch.bytes().len(), topic.max_message_bytes());
+    match size > max {
+        true => Err(PublishError::TooLarge { size, max }),
+        false => Ok(()),
+    }
+}
+
+/// Checks that every record of a batch decodes within the limits, which the batch's own validation does not cover. A
+/// door calls this once before appending a client's batch. Costs as much as decompressing the batch.
+pub fn check_records(batch: &Batch) -> Result<FailedCopies, PublishError> {
+    let records = compress::records(batch);
+    let records = records.map_err(|error| PublishError::Undecodable {
+        why: error.to_string(),
+    })?;
+    let copies = FailedCopies::in_batch(&records);
+    let fault = records.without_contents().find_map(Result::err);
+    fault.map_or(Ok(copies), |error| {
+        Err(PublishError::Undecodable {
+            why: error.to_string(),
+        })
+    })
+}
+
+/// Rejects attribute bits that clients may not set. Transactions are not supported, but Kafka's transaction markers are
+/// allowed: they hold no messages, and occur in batches mirrored from Kafka.
+pub(super) fn check_flags(batch: &Batch) -> Result<(), PublishError> {
+    let header = batch.header();
+    let is_mark = batch.is_kafka_control();
+    let forbidden = [
+        (header.is_transactional && !is_mark, TRANSACTIONAL_BIT),
+        (header.is_control && !is_mark, CONTROL_BIT),
+        (header.is_signed, SIGNED_BIT),
+    ];
+    let bits = forbidden
+        .iter()
+        .filter(|(is_set, _)| *is_set)
+        .map(|(_, bit)| bit)
+        .sum();
+    if bits == 0 {
+        Ok(())
+    } else {
+        Err(PublishError::Invalid(BatchError::Attributes(bits)))
+    }
+}

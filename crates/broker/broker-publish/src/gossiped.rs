@@ -1,0 +1,230 @@
+//! Appends to a gossip topic: to this node's origin log, or through another node if this one is drained.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{Outage, PublishError, TopicRef};
+use broker_api::{Acks, NodeSet, Receipt};
+use broker_partitions::replica::{AppendOutcome, Replica};
+use broker_partitions::topic::GossipTopic;
+use broker_partitions::topic::duplicates::find;
+use broker_partitions::topic::gossiped::origin_of;
+use broker_remote::replication::CALL_TIMEOUT;
+use broker_remote::version::VERSION_OF_DRAINING;
+use model::{LeaderEpoch, Mode, PartitionIndex, TopicId};
+use tokio::time::Instant;
+use wire::{Batch, BatchHeader};
+
+use super::PublishService;
+use super::check::{CheckedPublish, Route};
+
+/// The time that a drained node appends locally after finding that all other nodes run an older release.
+const LOCAL_FALLBACK_PERIOD: Duration = Duration::from_secs(5);
+
+impl PublishService {
+    /// Appends a batch to this node's origin log, unless it is a retry of a batch in another origin log.
+    pub(super) async fn append_own(
+        &self,
+        checked: &CheckedPublish<'_>,
+        topic: &GossipTopic,
+        index: PartitionIndex,
+        batch: Batch,
+    ) -> Result<Option<Receipt>, PublishError> {
+        let acks = checked.acks;
+        let (own, mut header) = (checked.partition(index)?.index, batch.header());
+        let is_other = |log: &Arc<Replica>| log.id.index != own;
+        let known = header.producer.and_then(|_| {
+            topic
+                .replicas()
+                .filter(is_other)
+                .find_map(|log| log.receipt_of(&batch))
+        });
+        let mut receipt = if let Some(known) = known {
+            self.with_origin(known)
+        } else if let Some(found) = self.find_elsewhere(topic, own, header).await {
+            return Ok(Some(self.with_origin(found)));
+        } else {
+            match self.append_one(checked, own, batch.clone()).await {
+                Ok(Some(receipt)) => receipt,
+                Err(error) if is_drained(&error) => {
+                    let taken = Box::pin(self.append_elsewhere(topic, batch, acks)).await?;
+                    return Ok((acks != Acks::None).then_some(taken));
+                }
+                other => return other,
+            }
+        };
+        if header.producer.is_some() && !receipt.duplicate {
+            // Another node may have accepted the same batch concurrently.
+            header.base_offset = receipt.offset;
+            self.gossip
+                .note_duplicates(topic.partition_id(own), &[header])
+                .await;
+        }
+        let nodes = self
+            .until_spread(checked, &receipt, header.record_count)
+            .await?;
+        receipt.add_nodes(&nodes);
+        Ok(Some(receipt))
+    }
+
+    /// Returns the receipt of a batch that one of this node's copies of the origin logs has already committed.
+    pub(super) fn receipt_in_logs(&self, topic: &GossipTopic, batch: &Batch) -> Option<Receipt> {
+        let known = topic.replicas().find_map(|log| log.receipt_of(batch));
+        known.map(|receipt| self.with_origin(receipt))
+    }
+
+    /// Adds the writer of the origin log to the receipt of a batch that was found on this node's disk.
+    fn with_origin(&self, mut receipt: Receipt) -> Receipt {
+        if let Some(origin) = origin_of(&self.node.catalog(), receipt.partition) {
+            receipt.add_nodes(&NodeSet::of(origin));
+        }
+        receipt
+    }
+
+    /// Waits until gossip has replicated `count` records to as many disks as the publisher requested. Returns their
+    /// nodes, or none if the publish did not go to this node's origin log.
+    pub(super) async fn until_spread(
+        &self,
+        checked: &CheckedPublish<'_>,
+        first: &Receipt,
+        count: u32,
+    ) -> Result<NodeSet, PublishError> {
+        let Route::OwnLog { disks, .. } = checked.route else {
+            return Ok(NodeSet::EMPTY);
+        };
+        let (log, until) = (
+            checked.topic.partition_id(first.partition),
+            checked.options.until,
+        );
+        let end = first.offset.saturating_add(count.into());
+        self.gossip.until_on_disks(log, end, disks, until).await
+    }
+
+    /// Searches the other origin logs on disk for a batch that is too old for their producer tables. Also records that
+    /// this node's log is about to get the batch.
+    async fn find_elsewhere(
+        &self,
+        topic: &GossipTopic,
+        own: PartitionIndex,
+        header: BatchHeader,
+    ) -> Option<Receipt> {
+        let (id, log) = (topic.id, topic.gossip.duplicates.note(own, &header)?);
+        let found = self
+            .node
+            .on_disk(move |store| find(store, id, log, &header));
+        Some(Receipt {
+            mode: Mode::Gossip,
+            partition: log,
+            offset: found.await.ok()??,
+            leader_epoch: LeaderEpoch(0),
+            timestamp: header.max_timestamp,
+            duplicate: true,
+            copies: 1,
+            nodes: NodeSet::of(self.node.id()),
+        })
+    }
+
+    /// Forwards a batch of a gossip topic to another node's origin log.
+    pub(crate) async fn append_elsewhere(
+        &self,
+        topic: &GossipTopic,
+        batch: Batch,
+        acks: Acks,
+    ) -> AppendOutcome {
+        if let Some(known) = self.receipt_in_logs(topic, &batch) {
+            return Ok(known);
+        }
+        // Upgrade `Acks::None`: without a response, this node cannot know that the other node took the batch.
+        let acks = match acks {
+            Acks::None => Acks::Usual,
+            acks => acks,
+        };
+        let revision = topic.agreed().changed;
+        let until = Instant::now() + CALL_TIMEOUT;
+        let mut why = Outage::Isolated;
+        let mut is_older = Vec::new();
+        for node in self.gossip.active_peers(topic) {
+            let _permit = self
+                .node
+                .budget
+                .reserve_remote(node, batch.bytes().len())
+                .await?;
+            let request_timeout = until.saturating_duration_since(Instant::now());
+            let taken = self.remote.append_via(
+                node,
+                revision,
+                topic.id,
+                (batch.clone(), acks),
+                request_timeout,
+            );
+            match taken.await {
+                Ok(receipt) => return Ok(receipt),
+                // Without a producer id, a retry on another node could deliver the batch twice.
+                Err(error @ PublishError::OutcomeUnknown(_))
+                    if batch.header().producer.is_none() =>
+                {
+                    return Err(error);
+                }
+                Err(
+                    error @ (PublishError::Superseded
+                    | PublishError::Partial { .. }
+                    | PublishError::TooManyIds),
+                ) => {
+                    return Err(error);
+                }
+                Err(error)
+                    if error.code().is_transient()
+                        || error.code() == model::ErrorCode::StoreStopped =>
+                {
+                    is_older.push(self.remote.is_older(node, VERSION_OF_DRAINING).await);
+                    why = match error {
+                        PublishError::LeaderUnavailable(why) => why,
+                        error => Outage::Publish(Box::new(error)),
+                    };
+                }
+                Err(error) => return Err(error),
+            }
+            if Instant::now() >= until {
+                break;
+            }
+        }
+        if is_older.contains(&Some(true)) && !is_older.contains(&Some(false)) {
+            self.gossip
+                .assume_only_old_peers(self.node.now().after(LOCAL_FALLBACK_PERIOD));
+            return Err(drained());
+        }
+        Err(PublishError::LeaderUnavailable(Outage::NoOtherOrigin(
+            Box::new(why),
+        )))
+    }
+
+    pub async fn append_for_drained(
+        &self,
+        topic: TopicId,
+        batch: Batch,
+        acks: Acks,
+    ) -> AppendOutcome {
+        let unknown = || broker_api::error::TopicError::Unknown(TopicRef::Id(topic));
+        let topic = self.topics.by_id(topic).ok_or_else(unknown)?;
+        if let Some(closed) = topic.as_gossip().filter(|it| it.is_superseded())
+            && let Some(known) = self.receipt_in_logs(&closed, &batch)
+        {
+            return Ok(known);
+        }
+        if self.gossip.forwards_publishes(topic.id) {
+            return Err(drained());
+        }
+        let topic = topic.as_gossip().ok_or(PublishError::Superseded)?;
+        let own = self.gossip.begin_own_log(&topic).await?;
+        let taken = Box::pin(self.append_in(&topic, own, batch, acks, None)).await?;
+        taken.ok_or_else(PublishError::stopping)
+    }
+}
+
+pub(crate) const fn drained() -> PublishError {
+    PublishError::LeaderUnavailable(Outage::Drained)
+}
+
+pub(crate) const fn is_drained(error: &PublishError) -> bool {
+    matches!(error, PublishError::LeaderUnavailable(Outage::Drained))
+}

@@ -1,0 +1,441 @@
+//! Publishes records and batches.
+//!
+//! ```text
+//! records ─► check ─► batches ─► accept ─► local replica ──────► outcome ─► receipts
+//!                                       └► forward to its leader ─┘
+//! ```
+
+pub mod adoption;
+pub mod batches;
+pub mod chain;
+pub mod check;
+mod commit_checks;
+mod forward;
+mod gossiped;
+mod ids;
+pub(crate) mod producer_ids;
+mod republish;
+mod retries;
+pub mod sources;
+mod successor;
+pub mod switching;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_access::Permit;
+use broker_api::error::{PublishError, StoreFailure, TopicError, TopicRef};
+use broker_api::{Acks, Publish, Published, Receipt, check_id};
+use broker_gossip::Gossip;
+use broker_partitions::node::Node;
+use broker_partitions::partition::Partition;
+use broker_partitions::replica::ids::marker::{is_marked, unmark};
+use broker_partitions::replica::{AppendOutcome, Replica, is_deposed};
+use broker_partitions::topic::Topic;
+use broker_remote::{Remote, too_late};
+use broker_topics::Topics;
+use model::{PartitionId, PartitionIndex, TopicId, TopicName};
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, sleep, timeout_at};
+use wire::Batch;
+
+use self::batches::{PartitionBatch, build};
+use self::check::{AppendOptions, CheckedPublish, Route, check_flags, check_size};
+use self::forward::ForwardedBatch;
+use self::gossiped::{drained, is_drained};
+use self::producer_ids::ProducerIds;
+use self::sources::Publishers;
+
+const SERVING_INTERVAL: Duration = Duration::from_millis(2);
+
+#[derive(Debug)]
+pub struct PublishService {
+    node: Arc<Node>,
+    remote: Remote,
+    topics: Arc<Topics>,
+    gossip: Arc<Gossip>,
+    pub(crate) producer_ids: ProducerIds,
+    pub publishers: Publishers,
+}
+
+enum AcceptedBatch<'a> {
+    Local(oneshot::Receiver<AppendOutcome>),
+    Remote(ForwardedBatch<'a>),
+}
+
+impl PublishService {
+    pub fn new(
+        node: Arc<Node>,
+        remote: Remote,
+        topics: Arc<Topics>,
+        gossip: Arc<Gossip>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            producer_ids: ProducerIds::new(Arc::clone(&node.cluster), node.metadata.clone()),
+            publishers: Publishers::default(),
+            node,
+            remote,
+            topics,
+            gossip,
+        })
+    }
+
+    /// Publishes records, and returns their receipts in order; none with [`Acks::None`]. `permit` authorizes creating a
+    /// missing topic.
+    pub async fn publish(
+        &self,
+        publish: Publish,
+        acks: Acks,
+        permit: Permit<'_>,
+    ) -> Result<Vec<Receipt>, PublishError> {
+        let Published { receipts, refusal } = self.publish_each(publish, acks, permit).await?;
+        let Some(cause) = refusal else {
+            return Ok(receipts.into_iter().flatten().collect());
+        };
+        Err(match receipts.iter().flatten().count() {
+            0 => cause,
+            acknowledged => PublishError::Partial {
+                acknowledged,
+                of: receipts.len(),
+                cause: cause.to_string(),
+            },
+        })
+    }
+
+    /// Publishes records, and reports the outcome of each, so that a partial failure is visible.
+    pub async fn publish_each(
+        &self,
+        publish: Publish,
+        acks: Acks,
+        permit: Permit<'_>,
+    ) -> Result<Published, PublishError> {
+        if publish.records.is_empty() {
+            return Err(PublishError::Empty);
+        }
+        let mut has_ids = false;
+        for record in &publish.records {
+            has_ids |= check_id(record).inspect_err(|_| self.count_refusal())?;
+        }
+        let topic = self.topics.topic_to_publish(&publish.topic, permit).await?;
+        match has_ids {
+            true => Box::pin(self.publish_with_ids(&topic, publish, acks, permit)).await,
+            false => self.publish_to(&topic, publish, acks, permit).await,
+        }
+    }
+
+    async fn publish_to(
+        &self,
+        topic: &Arc<Topic>,
+        publish: Publish,
+        acks: Acks,
+        permit: Permit<'_>,
+    ) -> Result<Published, PublishError> {
+        let checked = &self.check(topic, acks).await?;
+        let now = checked.time(self.node.time());
+        let (batches, entries) =
+            build(checked, &publish, now).inspect_err(|_| self.count_refusal())?;
+        // Keep the records for a retry: a remote leader may report that the topic changed its mode.
+        let publish = topic.has_copies().then_some(publish);
+        let outcomes = self.append_all(checked, batches).await;
+        let refusals = outcomes.iter().filter_map(|it| it.as_ref().err());
+        // Report the first error, but prefer one that says that records may have been written.
+        let refusal = refusals.min_by_key(|it| match it {
+            PublishError::OutcomeUnknown(_) => 0,
+            // A reused id concerns one record, and must not hide an error that a retry can overcome.
+            PublishError::IdReused => 2,
+            _ => 1,
+        });
+        if acks == Acks::None {
+            let (receipts, refusal) = (Vec::new(), refusal.cloned());
+            return Ok(Published { receipts, refusal });
+        }
+        let mut receipts: Vec<_> = entries.iter().map(|it| it.receipt(&outcomes)).collect();
+        // The last record may be a repeat of an earlier one.
+        if let Some(last) = receipts.iter().flatten().max_by_key(|it| it.offset) {
+            let nodes = self.until_spread(checked, last, 1).await?;
+            receipts
+                .iter_mut()
+                .flatten()
+                .for_each(|it| it.add_nodes(&nodes));
+        }
+        let refusal = match (refusal, publish) {
+            (Some(cause), Some(rest))
+                if *cause == PublishError::Superseded || is_drained(cause) =>
+            {
+                let predecessor = (*cause == PublishError::Superseded).then_some(topic);
+                let published =
+                    Box::pin(self.publish_rest(predecessor, rest, &mut receipts, acks, permit));
+                published.await.err()
+            }
+            (refusal, _) => refusal.cloned(),
+        };
+        Ok(Published { receipts, refusal })
+    }
+
+    pub async fn append(
+        &self,
+        name: &TopicName,
+        id: Option<TopicId>,
+        index: PartitionIndex,
+        batch: Batch,
+        acks: Acks,
+        permit: Permit<'_>,
+    ) -> Result<Option<Receipt>, PublishError> {
+        check_flags(&batch)?;
+        let batch = unmark(batch)?;
+        let topic = match id {
+            Some(id) if self.topics.any_by_id(id).is_none() && self.topics.is_merged(id).await => {
+                let meant = PartitionId { topic: id, index };
+                return Box::pin(self.append_to_merged(name, meant, batch, acks, permit)).await;
+            }
+            Some(id) => self.topic_with_id(name, id).await?,
+            None => self.topics.topic_to_publish(name, permit).await?,
+        };
+        // Clone only if a retry is possible: a shared buffer must be copied to write the batch's offset.
+        let is_held = topic.is_superseded() || topic.has_copies();
+        let again = is_held.then(|| batch.clone());
+        match (
+            self.append_in(&topic, index, batch, acks, None).await,
+            again,
+        ) {
+            (Err(PublishError::Superseded), Some(again)) => {
+                Box::pin(self.append_to_successors(topic, index, again, acks)).await
+            }
+            (appended, _) => appended,
+        }
+    }
+
+    /// Appends a batch to one topic. Notifies `placed` if a local replica assigns the batch's offsets.
+    async fn append_in(
+        &self,
+        topic: &Arc<Topic>,
+        index: PartitionIndex,
+        batch: Batch,
+        acks: Acks,
+        placed: Option<&Notify>,
+    ) -> Result<Option<Receipt>, PublishError> {
+        check_size(topic, &batch).inspect_err(|_| self.count_refusal())?;
+        loop {
+            let checked = &CheckedPublish {
+                placed,
+                ..self.check(topic, acks).await?
+            };
+            return match &checked.route {
+                Route::Leaders => self.append_one(checked, index, batch).await,
+                Route::OwnLog { topic, .. } => {
+                    Box::pin(self.append_own(checked, topic, index, batch)).await
+                }
+                Route::OtherNode(topic) => {
+                    match Box::pin(self.append_elsewhere(topic, batch.clone(), acks)).await {
+                        // All other nodes run an older release, so this node appends the batch itself.
+                        Err(error) if is_drained(&error) => continue,
+                        taken => taken.map(|receipt| (acks != Acks::None).then_some(receipt)),
+                    }
+                }
+            };
+        }
+    }
+
+    async fn append_one(
+        &self,
+        checked: &CheckedPublish<'_>,
+        index: PartitionIndex,
+        batch: Batch,
+    ) -> Result<Option<Receipt>, PublishError> {
+        let CheckedPublish { topic, options, .. } = *checked;
+        let (partition, header) = (checked.partition(index)?, batch.header());
+        partition.sequencer.wait(&header).await;
+        let accepted = self.accept(topic, partition, batch, options).await?;
+        partition.sequencer.pass(&header);
+        if let (AcceptedBatch::Local(_), Some(placed)) = (&accepted, checked.placed) {
+            placed.notify_one();
+        }
+        if options.acks == Acks::None {
+            return Ok(None);
+        }
+        let outcome = self.outcome(topic, partition, accepted, options).await;
+        outcome
+            .map(Some)
+            .map_err(|it| self.or_unknown_topic(it, topic))
+    }
+
+    /// Appends batches in order and waits for all outcomes. Stops accepting at the first rejection.
+    async fn append_all(
+        &self,
+        checked: &CheckedPublish<'_>,
+        batches: Vec<PartitionBatch>,
+    ) -> Vec<AppendOutcome> {
+        let CheckedPublish { topic, options, .. } = *checked;
+        let mut outcomes = Vec::with_capacity(batches.len());
+        let mut accepted = Vec::with_capacity(batches.len());
+        let accepting = async {
+            for (index, batch) in batches {
+                if let Route::OtherNode(topic) = &checked.route {
+                    let taken = Box::pin(self.append_elsewhere(topic, batch, checked.acks));
+                    outcomes.push(match taken.await {
+                        Err(PublishError::IdReused) => Err(PublishError::IdReused),
+                        taken => Ok(taken?),
+                    });
+                } else {
+                    let partition = checked.partition(index)?;
+                    accepted.push((
+                        partition,
+                        self.accept(topic, partition, batch, options).await?,
+                    ));
+                }
+            }
+            Ok(())
+        };
+        let refusal = accepting.await.err();
+        if options.acks != Acks::None {
+            for (partition, accepted) in accepted {
+                outcomes.push(self.outcome(topic, partition, accepted, options).await);
+            }
+        }
+        outcomes.extend(refusal.map(Err));
+        let named = |it: AppendOutcome| it.map_err(|error| self.or_unknown_topic(error, topic));
+        outcomes.into_iter().map(named).collect()
+    }
+
+    /// Reserves memory, then passes the batch to the local replica or forwards it to the leader. An accepted batch runs
+    /// to completion even if the caller is cancelled.
+    async fn accept<'a>(
+        &self,
+        topic: &Topic,
+        partition: &'a Partition,
+        mut batch: Batch,
+        options: AppendOptions,
+    ) -> Result<AcceptedBatch<'a>, PublishError> {
+        let AppendOptions { acks, until } = options;
+        loop {
+            if partition.led().is_none() {
+                self.until_serving(partition, until).await;
+            }
+            if partition.led().is_none() {
+                break;
+            }
+            let _append_lock = partition.lock_appends().await;
+            let Some(replica) = partition.led() else {
+                continue;
+            };
+            // Clone only if a retry is possible: a shared buffer must be copied to write the batch's offset.
+            let again = replica.is_replicated().then(|| batch.clone());
+            match (self.append_local(&replica, batch, acks).await, again) {
+                // Leadership is moving, so retry with the next leader.
+                (Err(error), Some(again)) if is_deposed(&error) && Instant::now() < until => {
+                    batch = again;
+                }
+                (taken, _) => return taken.map(AcceptedBatch::Local),
+            }
+        }
+        let sent = timeout_at(until, self.forward(topic, partition, batch, options)).await;
+        sent.unwrap_or_else(|_| {
+            self.count_refusal();
+            Err(too_late())
+        })
+        .map(AcceptedBatch::Remote)
+    }
+
+    async fn append_local(
+        &self,
+        replica: &Arc<Replica>,
+        batch: Batch,
+        acks: Acks,
+    ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
+        let is_origin = replica.is_origin_log();
+        match is_origin {
+            true => self.node.registration.check_not_replaced()?,
+            false => self.check_replicas(replica, acks)?,
+        }
+        // This may write to `hark.db`. Do it before reserving memory that other partitions need too.
+        let has_id = is_marked(&batch);
+        if has_id {
+            self.topics.note_ids(replica).await?;
+        } else if batch.header().producer.is_some() {
+            self.topics.note_producer(replica, &batch).await?;
+        }
+        let memory = self.node.budget.reserve_local(batch.bytes().len()).await?;
+        if self.node.is_closed() {
+            // Reject the batch during shutdown: the followers may disconnect before they replicate it.
+            return Err(PublishError::stopping());
+        }
+        // Checked under the append lock, so a drain that takes the lock next sees every accepted batch.
+        if is_origin && self.gossip.forwards_publishes(replica.id.topic) {
+            return Err(drained());
+        }
+        match replica.append(&*self.node.store, batch, acks, memory) {
+            Ok(answer) => Ok(answer),
+            // No failure: this is how a predecessor says that it does not know the id.
+            Err(PublishError::Superseded) if has_id => Err(PublishError::Superseded),
+            Err(refusal) => {
+                self.count_refusal();
+                Err(Box::pin(self.confirm_refusal(replica, refusal)).await)
+            }
+        }
+    }
+
+    /// Waits while this node is a new leader that has not yet opened its replica, or committed the log it inherited.
+    async fn until_serving(&self, partition: &Partition, until: Instant) {
+        let begins = || {
+            let is_mine = partition.agreed().leader == Some(self.node.id());
+            let is_opening = || self.topics.applied.revision() < self.node.catalog().revision();
+            is_mine
+                && partition
+                    .replica()
+                    .map_or_else(is_opening, |replica| !replica.serves())
+        };
+        while begins() && Instant::now() < until && !self.node.is_closed() {
+            sleep(SERVING_INTERVAL).await;
+        }
+    }
+
+    async fn outcome(
+        &self,
+        topic: &Topic,
+        partition: &Partition,
+        accepted: AcceptedBatch<'_>,
+        options: AppendOptions,
+    ) -> AppendOutcome {
+        match (
+            accepted,
+            partition.replica().filter(|it| it.is_replicated()),
+        ) {
+            (AcceptedBatch::Remote(sent), _) => {
+                self.forwarded_outcome(topic, partition, sent, options)
+                    .await
+            }
+            (local, Some(replica)) => self.confirmed(&replica, options, local.outcome()).await,
+            (local, None) => local.outcome().await,
+        }
+    }
+
+    /// Reports a missing or leaderless partition as an unknown topic, by name, if the topic was deleted.
+    fn or_unknown_topic(&self, error: PublishError, topic: &Topic) -> PublishError {
+        let is_gone = match &error {
+            PublishError::Topic(TopicError::Unknown(_)) => true,
+            PublishError::LeaderUnavailable(_) => self.node.catalog().is_deleted(topic.id),
+            _ => false,
+        };
+        if is_gone {
+            TopicError::Unknown(TopicRef::from(&topic.name)).into()
+        } else {
+            error
+        }
+    }
+
+    fn count_refusal(&self) {
+        self.node.counts.publishes_failed.add(1);
+    }
+}
+
+impl AcceptedBatch<'_> {
+    async fn outcome(self) -> AppendOutcome {
+        match self {
+            // Only a crashed store drops its callback.
+            Self::Local(appended) => appended
+                .await
+                .unwrap_or(Err(PublishError::Stopped(StoreFailure::Gone))),
+            Self::Remote(forwarded) => forwarded.outcome().await,
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Republishes the records of an origin log to another topic.
+//!
+//! The batches and their producer id depend only on the log and the target. An attempt that is repeated after a failure or
+//! a crash therefore sends the same batches, and the target stores them once.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use broker_api::error::PublishError;
+use broker_partitions::topic::Topic;
+use model::{
+    Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence, Timestamp,
+};
+use wire::batch::Producer;
+use wire::{Batch, BatchBuilder};
+
+use super::PublishService;
+
+const READ_BYTES: usize = 1 << 20;
+/// The approximate size of a republished batch, unless a record is larger or the target accepts less.
+const BATCH_BYTES: usize = 256 << 10;
+
+impl PublishService {
+    /// Republishes a range of a log on this node's disk, and returns the number of records. `seed` must differ between
+    /// different ranges of one log.
+    pub(crate) async fn republish(
+        &self,
+        log: PartitionId,
+        offsets: Range<Offset>,
+        seed: u64,
+        target: &Arc<Topic>,
+    ) -> Result<u64, PublishError> {
+        let own = match target.as_gossip() {
+            Some(target) => Some(self.gossip.begin_own_log(&target).await?),
+            None => None,
+        };
+        let batch_bytes = BATCH_BYTES.min(target.max_message_bytes() / 2);
+        // A different batch size moves the batch boundaries, so it needs its own producer id.
+        let seed = seed.wrapping_add((BATCH_BYTES - batch_bytes) as u64);
+        let mut batcher = Batcher {
+            own,
+            partition_count: target.partition_count().max(1),
+            batch_bytes,
+            id: ProducerId::drawn(overlay::draw(log, seed)),
+            partitions: BTreeMap::new(),
+        };
+        let (mut from, mut count) = (offsets.start, 0);
+        while from < offsets.end {
+            let read = self
+                .node
+                .try_on_disk(move |store| store.read(log, from, READ_BYTES));
+            let batches = read.await.map_err(PublishError::store_failed)?;
+            let Some(last) = batches.last().map(|batch| batch.header().last_offset) else {
+                break;
+            };
+            for batch in batches.iter().filter(|batch| !batch.header().is_control) {
+                for item in compress::records(batch).map_err(PublishError::store_failed)? {
+                    let (offset, record) = item.map_err(PublishError::store_failed)?;
+                    count += 1;
+                    if let Some((index, batch)) = batcher.push(offset, &record)? {
+                        self.append_again(target, index, batch).await?;
+                    }
+                }
+            }
+            from = last.saturating_add(1);
+        }
+        for (index, batch) in batcher.finish() {
+            self.append_again(target, index, batch).await?;
+        }
+        Ok(count)
+    }
+}
+
+struct Batcher {
+    /// This node's origin log, if the target is a gossip topic.
+    own: Option<PartitionIndex>,
+    partition_count: u32,
+    batch_bytes: usize,
+    id: ProducerId,
+    /// The next sequence number and the open batch of each partition.
+    partitions: BTreeMap<PartitionIndex, (Sequence, BatchBuilder)>,
+}
+
+impl Batcher {
+    /// Adds a record, and returns the batch of its partition if that is full.
+    fn push(
+        &mut self,
+        offset: Offset,
+        record: &Record,
+    ) -> Result<Option<(PartitionIndex, Batch)>, PublishError> {
+        let count = self.partition_count;
+        let index = match (self.own, &record.key) {
+            (Some(own), _) => own,
+            (None, Some(key)) => wire::partition_for_key(key, count),
+            (None, None) => PartitionIndex((offset.get() % u64::from(count)) as u32),
+        };
+        let (id, new) = (self.id, || BatchBuilder::new(Timestamp::default()));
+        let (next, builder) = self
+            .partitions
+            .entry(index)
+            .or_insert_with(|| (Sequence::ZERO, new()));
+        let is_full =
+            builder.record_count() > 0 && builder.size() + record.size() > self.batch_bytes;
+        let full = is_full.then(|| std::mem::replace(builder, new()));
+        let full = full.and_then(|full| numbered(id, next, full));
+        builder.push(record)?;
+        Ok(full.map(|batch| (index, batch)))
+    }
+
+    fn finish(self) -> Vec<(PartitionIndex, Batch)> {
+        let open = self.partitions.into_iter();
+        let batches = open.filter_map(|(index, (mut next, builder))| {
+            Some((index, numbered(self.id, &mut next, builder)?))
+        });
+        batches.collect()
+    }
+}
+
+fn numbered(id: ProducerId, next: &mut Sequence, builder: BatchBuilder) -> Option<Batch> {
+    let batch = builder.build()?;
+    let producer = Producer {
+        id,
+        epoch: ProducerEpoch(0),
+        base_sequence: *next,
+    };
+    *next = next.wrapping_add(batch.header().record_count);
+    Some(batch.produced_by(producer))
+}

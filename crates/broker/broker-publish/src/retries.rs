@@ -1,0 +1,178 @@
+//! Recognises the retry of a batch that a predecessor of the topic has stored.
+//!
+//! A closed partition gives a retry its original receipt, and refuses every other batch. So a predecessor is asked by
+//! appending to it, which nodes of all releases understand. This happens once per producer and partition: a batch that
+//! follows another one in the current topic cannot be in an earlier topic.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{Outage, PublishError};
+use broker_api::{Acks, Receipt};
+use broker_partitions::replica::AppendOutcome;
+use broker_partitions::topic::gossiped::origin_of;
+use broker_partitions::topic::{GossipTopic, Topic};
+use catalog::Succession;
+use model::{Offset, PartitionIndex};
+use tokio::time::Instant;
+use wire::Batch;
+
+use super::PublishService;
+use super::chain::place;
+use super::check::AppendOptions;
+use super::gossiped::is_drained;
+
+/// The time after a change in which retries are likely: three times the longest default delivery timeout of Kafka's clients.
+/// Afterwards an unavailable predecessor no longer blocks new producers.
+const RETRY_PERIOD: Duration = Duration::from_secs(15 * 60);
+/// The time after a change in which predecessors are asked at all. Kafka forgets an idle producer after a day too.
+const LOOKUP_PERIOD: Duration = Duration::from_secs(24 * 3600);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+
+type Lookup = Result<Option<Receipt>, PublishError>;
+
+impl PublishService {
+    /// `index` and `batch` are as [`place`] returns them for `topic`.
+    pub(super) fn may_be_in_predecessor(
+        &self,
+        topic: &Arc<Topic>,
+        index: PartitionIndex,
+        batch: &Batch,
+    ) -> bool {
+        let Some(producer) = batch.header().producer else {
+            return false;
+        };
+        let log = match topic.as_gossip() {
+            Some(topic) => topic.gossip.own(),
+            None => Some(index),
+        };
+        let is_next = log.and_then(|it| topic.partition(it)).is_some_and(|it| {
+            it.sequencer.is_next(producer) || it.replica().is_some_and(|it| it.is_next(producer))
+        });
+        !is_next && !self.node.catalog().before(topic.id).is_empty()
+    }
+
+    /// Returns the original receipt, if a predecessor has this batch for a partition of the chain.
+    pub(super) async fn find_in_predecessors(
+        &self,
+        topic: &Topic,
+        partition: PartitionIndex,
+        batch: &Batch,
+    ) -> Lookup {
+        self.topics.until_open(topic).await;
+        let (catalog, now) = (self.node.catalog(), self.node.time());
+        for id in catalog.before(topic.id).into_iter().rev() {
+            let succession = catalog.succession(id);
+            let Some(succession) = succession.filter(|it| now < it.since.after(LOOKUP_PERIOD))
+            else {
+                break;
+            };
+            let is_recent = now < succession.since.after(RETRY_PERIOD);
+            // A gossip topic accepts records whichever nodes are unreachable.
+            let is_required = is_recent && topic.needs_leaders();
+            let link = match self.topics.by_id(id) {
+                Some(link) => link,
+                None if is_required => {
+                    return Err(PublishError::LeaderUnavailable(Outage::TopicNotOpen));
+                }
+                None => continue,
+            };
+            let (index, batch) = place(&link, partition, batch);
+            let found = match link.as_gossip() {
+                Some(link) => match self.receipt_in_logs(&link, &batch) {
+                    None if is_recent => {
+                        // A log that arrives meanwhile is not asked, so look again.
+                        let asked = self.ask_origins(&link, succession, &batch).await;
+                        asked.map(|found| found.or_else(|| self.receipt_in_logs(&link, &batch)))
+                    }
+                    known => Ok(known),
+                },
+                None => {
+                    let end = succession.end_of(index);
+                    self.ask_leader(&link, (index, end), batch, is_required)
+                        .await
+                }
+            };
+            match found {
+                Ok(None) => {}
+                Err(_) if !is_required => {}
+                found => return found,
+            }
+        }
+        Ok(None)
+    }
+
+    /// Asks a partition of a leader-mode predecessor, whose final offset is `end` if that is known.
+    async fn ask_leader(
+        &self,
+        link: &Topic,
+        (index, end): (PartitionIndex, Option<Offset>),
+        batch: Batch,
+        is_required: bool,
+    ) -> Lookup {
+        let Some(partition) = link.partition(index) else {
+            return Ok(None);
+        };
+        if let Some(replica) = partition.in_sync_replica() {
+            let is_complete = end.is_some_and(|end| replica.end() >= end);
+            let known = replica.receipt_of(&batch);
+            if known.is_some() || is_complete {
+                return Ok(known);
+            }
+        }
+        let leader = partition.agreed().leader;
+        if !is_required && !leader.is_some_and(|node| self.node.is_up(node)) {
+            return Ok(None);
+        }
+        let options = AppendOptions {
+            acks: Acks::All,
+            until: Instant::now() + LOOKUP_TIMEOUT,
+        };
+        found(match self.accept(link, partition, batch, options).await {
+            Ok(accepted) => self.outcome(link, partition, accepted, options).await,
+            Err(error) => Err(error),
+        })
+    }
+
+    /// Asks the live origins of a gossip predecessor whose logs this node does not have in full.
+    async fn ask_origins(
+        &self,
+        link: &GossipTopic,
+        succession: &Succession,
+        batch: &Batch,
+    ) -> Lookup {
+        let catalog = self.node.cluster.catalog();
+        for index in (0..succession.partitions).map(PartitionIndex) {
+            let local_end = link.replica(index).map_or(Offset::ZERO, |log| log.end());
+            if succession.end_of(index).is_some_and(|end| local_end >= end) {
+                continue;
+            }
+            let origin = origin_of(&catalog, index);
+            let Some(node) = origin.filter(|it| *it != self.node.id() && self.node.is_up(*it))
+            else {
+                continue;
+            };
+            let budget = &self.node.budget;
+            let _memory = budget.reserve_remote(node, batch.bytes().len()).await?;
+            let (revision, append) = (catalog.revision(), (batch.clone(), Acks::Usual));
+            let asked = self
+                .remote
+                .append_via(node, revision, link.id, append, LOOKUP_TIMEOUT);
+            if let Some(original) = found(asked.await)? {
+                return Ok(Some(original));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Interprets the response of a closed partition. Only an outage leaves open whether it has the batch.
+fn found(outcome: AppendOutcome) -> Lookup {
+    use PublishError::{LeaderUnavailable, OutcomeUnknown, Stopped};
+    match outcome {
+        Ok(receipt) => Ok(Some(receipt)),
+        Err(error) if is_drained(&error) => Ok(None),
+        Err(error @ (LeaderUnavailable(_) | OutcomeUnknown(_) | Stopped(_))) => Err(error),
+        Err(_) => Ok(None),
+    }
+}

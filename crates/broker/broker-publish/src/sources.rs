@@ -1,0 +1,236 @@
+//! Tracks the recent publishers of each topic in memory, so that operators can find the source of messages.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use broker_api::Publisher;
+use futures_util::future::join_all;
+use model::limits::{PUBLISHERS_PER_TOPIC_MAX, PUBLISHERS_REMEMBERED_MAX};
+use model::{Instant, ProducerId, TopicId, TopicName};
+use parking_lot::Mutex;
+use tokio::time::timeout;
+
+use super::PublishService;
+
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+const AGENT_CHARS_MAX: usize = 64;
+/// At the node-wide limit, the least recently active 1/N of the publishers is evicted.
+const FORGOTTEN_SHARE: usize = 10;
+
+#[derive(Debug, Clone, Copy)]
+pub struct Source<'a> {
+    pub client: IpAddr,
+    pub agent: Option<&'a str>,
+    pub producer: Option<ProducerId>,
+}
+
+#[derive(Debug, Default)]
+pub struct Publishers(Mutex<PublisherTable>);
+
+#[derive(Debug, Default)]
+struct PublisherTable {
+    topics: BTreeMap<TopicId, Vec<PublisherEntry>>,
+    count: usize,
+}
+
+#[derive(Debug)]
+struct PublisherEntry {
+    client: IpAddr,
+    agent: Box<str>,
+    producer: Option<ProducerId>,
+    last: Instant,
+    records: u64,
+}
+
+impl PublisherEntry {
+    fn is(&self, source: &Source<'_>) -> bool {
+        let agent = shortened(source.agent.unwrap_or_default());
+        self.client == source.client && *self.agent == *agent
+    }
+}
+
+impl Publishers {
+    pub(crate) fn note(&self, topic: TopicId, source: &Source<'_>, records: u64, now: Instant) {
+        let mut known = self.0.lock();
+        let PublisherTable { topics, count } = &mut *known;
+        let heard = topics.entry(topic).or_default();
+        if let Some(known) = heard.iter_mut().find(|heard| heard.is(source)) {
+            known.last = now;
+            known.records = known.records.saturating_add(records);
+            known.producer = source.producer.or(known.producer);
+            return;
+        }
+        if heard.len() >= PUBLISHERS_PER_TOPIC_MAX {
+            let longest_silent = heard.iter().enumerate().min_by_key(|(_, it)| it.last);
+            if let Some((place, _)) = longest_silent {
+                heard.swap_remove(place);
+                *count -= 1;
+            }
+        }
+        heard.push(PublisherEntry {
+            client: source.client,
+            agent: shortened(source.agent.unwrap_or_default()).into(),
+            producer: source.producer,
+            last: now,
+            records,
+        });
+        *count += 1;
+        if *count > PUBLISHERS_REMEMBERED_MAX {
+            let mut times: Vec<Instant> = topics.values().flatten().map(|it| it.last).collect();
+            let (_, limit, _) =
+                times.select_nth_unstable(PUBLISHERS_REMEMBERED_MAX / FORGOTTEN_SHARE);
+            let limit = *limit;
+            known.keep(|heard| heard.last > limit);
+        }
+    }
+
+    pub fn forget_silent(&self, now: Instant) {
+        let mut known = self.0.lock();
+        known.keep(|heard| now.since(heard.last) < IDLE_TIMEOUT);
+    }
+
+    /// Counts each topic's publishers that were active within `period`.
+    fn active(&self, period: Duration, now: Instant) -> Vec<(TopicId, usize)> {
+        let is_active = |entry: &&PublisherEntry| now.since(entry.last) < period;
+        let known = self.0.lock();
+        let counts = known.topics.iter();
+        let counts = counts.map(|(id, entries)| (*id, entries.iter().filter(is_active).count()));
+        counts.filter(|(_, count)| *count > 0).collect()
+    }
+
+    pub(crate) fn of(&self, topic: TopicId, now: Instant) -> Vec<Publisher> {
+        let known = self.0.lock();
+        let heard = known.topics.get(&topic).into_iter().flatten();
+        let publishers = heard.map(|heard| Publisher {
+            client: heard.client.to_string(),
+            agent: (!heard.agent.is_empty()).then(|| heard.agent.to_string()),
+            producer: heard.producer.map(|id| id.0),
+            silent: now.since(heard.last),
+            records: heard.records,
+        });
+        publishers.collect()
+    }
+}
+
+impl PublisherTable {
+    fn keep(&mut self, is_kept: impl Fn(&PublisherEntry) -> bool) {
+        self.topics.retain(|_, heard| {
+            heard.retain(&is_kept);
+            !heard.is_empty()
+        });
+        self.count = self.topics.values().map(Vec::len).sum();
+    }
+}
+
+impl PublishService {
+    pub fn note_publisher(&self, topic: &TopicName, source: &Source<'_>, records: u64) {
+        if let Some(topic) = self.topics.by_name(topic) {
+            let now = self.node.now();
+            self.publishers.note(topic.id, source, records, now);
+        }
+    }
+
+    pub fn active_publishers(&self, period: Duration) -> Vec<(TopicName, usize)> {
+        let counts = self.publishers.active(period, self.node.now());
+        let named = counts.into_iter().filter_map(|(id, count)| {
+            let topic = self.topics.by_id(id).filter(|it| !it.is_superseded())?;
+            Some((topic.name.clone(), count))
+        });
+        named.collect()
+    }
+
+    /// Returns a topic's publishers on all nodes that respond, most recent first.
+    pub async fn publishers_of(&self, topic: TopicId) -> Vec<Publisher> {
+        let others = self.node.others();
+        // Slow nodes are skipped, because a client is waiting.
+        let asked = others
+            .iter()
+            .map(|id| timeout(QUERY_TIMEOUT, self.remote.publishers(*id, topic)));
+        let elsewhere = join_all(asked).await.into_iter().flatten().flatten();
+        merged(self.local_publishers(topic).into_iter().chain(elsewhere))
+    }
+
+    /// Returns the clients that published through this node to a topic or to its predecessors.
+    pub fn local_publishers(&self, topic: TopicId) -> Vec<Publisher> {
+        let ids = self.node.catalog().before(topic).into_iter().chain([topic]);
+        merged(ids.flat_map(|id| self.publishers.of(id, self.node.now())))
+    }
+}
+
+fn merged(publishers: impl Iterator<Item = Publisher>) -> Vec<Publisher> {
+    let mut by_client = BTreeMap::<_, Publisher>::new();
+    for publisher in publishers {
+        match by_client.entry((publisher.client.clone(), publisher.agent.clone())) {
+            Entry::Occupied(known) => merge(known.into_mut(), &publisher),
+            Entry::Vacant(place) => {
+                place.insert(publisher);
+            }
+        }
+    }
+    let mut all: Vec<Publisher> = by_client.into_values().collect();
+    all.sort_by_key(|publisher| publisher.silent);
+    all
+}
+
+fn merge(total: &mut Publisher, other: &Publisher) {
+    total.records = total.records.saturating_add(other.records);
+    if other.silent < total.silent {
+        total.silent = other.silent;
+        total.producer = other.producer.or(total.producer);
+    }
+}
+
+fn shortened(agent: &str) -> &str {
+    let end = agent.char_indices().nth(AGENT_CHARS_MAX);
+    end.map_or(agent, |(end, _)| agent.get(..end).unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> Instant {
+        Instant::ZERO.after(Duration::from_secs(seconds))
+    }
+
+    fn source(client: u32) -> Source<'static> {
+        Source {
+            client: IpAddr::from(client.to_be_bytes()),
+            agent: Some("test/1"),
+            producer: None,
+        }
+    }
+
+    #[test]
+    fn the_most_recent_publishers_are_kept() {
+        let publishers = Publishers::default();
+        let topic = |number: u16| {
+            let mut id = [0; 16];
+            id[..2].copy_from_slice(&number.to_be_bytes());
+            TopicId::from_bytes(id)
+        };
+        for time in 0..1_000 {
+            publishers.note(topic(0), &source(7), 2, at(time));
+            publishers.note(topic(0), &source(1_000 + time as u32), 1, at(time));
+        }
+        let of = |number, now| publishers.of(topic(number), at(now));
+        let first = of(0, 1_000);
+        assert_eq!(first.len(), PUBLISHERS_PER_TOPIC_MAX);
+        let constant = first.iter().find(|it| it.client == "0.0.0.7").unwrap();
+        assert_eq!(
+            (constant.records, constant.silent),
+            (2_000, Duration::from_secs(1))
+        );
+        for number in 1..60_000 {
+            publishers.note(topic(number), &source(1), 1, at(1_000 + u64::from(number)));
+        }
+        let known = publishers.0.lock().count;
+        assert!(known <= PUBLISHERS_REMEMBERED_MAX, "{known}");
+        assert_eq!((of(1, 61_000).len(), of(59_999, 61_000).len()), (0, 1));
+        publishers.forget_silent(at(400_000));
+        assert_eq!(publishers.0.lock().count, 0);
+    }
+}

@@ -1,0 +1,295 @@
+//! Browsing: pages of a topic in either direction, with a bounded search.
+//!
+//! ```text
+//! Browse ─► for each generation: survey (log bounds) ─► lanes (one per partition) ─► merge ⟲ window ─► Browsed
+//! ```
+//!
+//! A topic and its predecessors are its *generations*, which are read one after the other. Logs can only be read
+//! forwards, so a page is built from short windows of offsets. Each window is an ordinary read, and so needs nothing
+//! new from the partition's leader.
+
+mod follow;
+mod lane;
+mod merge;
+mod survey;
+mod window;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::FetchError;
+use broker_api::{Browse, Browsed, ReadMode, Start};
+use broker_partitions::topic::{Topic, partition_in};
+use model::{Offset, PartitionIndex, StartAt};
+use wire::cursor::{BrowseCursor, BrowseKind, BrowsePosition, Generation};
+
+use self::lane::Lane;
+use self::merge::Page;
+use self::survey::{LogBounds, Survey};
+use super::ReadService;
+
+/// The result of reading one generation for a page.
+struct Visit {
+    generation: Generation,
+    has_unread: bool,
+    has_unavailable: bool,
+    /// True if later pages need the positions, even if nothing is unread.
+    may_grow: bool,
+}
+
+impl ReadService {
+    pub async fn browse(&self, request: Browse) -> Result<Browsed, FetchError> {
+        if let Some(topic) = request.cursor.topic {
+            self.topics.refresh_if_unknown(topic).await?;
+        }
+        let browsed = match request.cursor.kind {
+            BrowseKind::Head => self.follow(request).await?,
+            BrowseKind::Newest | BrowseKind::Oldest => self.page(&request).await?,
+        };
+        let bytes = browsed.records.iter().map(|it| it.delivered.record.size());
+        self.count_delivery((browsed.records.len(), bytes.sum()));
+        Ok(browsed)
+    }
+
+    async fn page(&self, request: &Browse) -> Result<Browsed, FetchError> {
+        let (current, mut chain) = self.generations(request).await?;
+        let cursor = &request.cursor;
+        let is_foreign = |id| !chain.iter().any(|topic| topic.id == id);
+        if cursor.topic.is_some_and(is_foreign) {
+            return Err(FetchError::ForeignCursor);
+        }
+        if !self.is_stored(request) {
+            return Ok(not_stored(request, &current));
+        }
+        // The head and the page share their surveys, so that following continues exactly where the page begins.
+        let (head, mut surveys) = self.first_head(request, &current, &chain).await;
+        if cursor.kind == BrowseKind::Newest {
+            chain.reverse();
+        }
+        let mut page = Page::new(request);
+        let (mut visits, mut is_stopped) = (Vec::new(), false);
+        for (topic, before) in unfinished(&chain, cursor) {
+            if is_stopped {
+                visits.extend(before.cloned().map(Visit::postponed));
+                continue;
+            }
+            let survey = match surveys.remove(&topic.id) {
+                Some(survey) if topic.id == current.id || topic.needs_leaders() => survey,
+                _ => self.subscribe_and_survey(request, topic).await,
+            };
+            let visit = self.visit(&mut page, topic, survey, before).await?;
+            is_stopped = visit.has_unread;
+            visits.push(visit);
+        }
+        Ok(Browsed {
+            next: next_cursor(cursor, &current, visits),
+            ..page.into_browsed(head)
+        })
+    }
+
+    /// Returns the topic that has the name, and all its generations, oldest first.
+    async fn generations(
+        &self,
+        request: &Browse,
+    ) -> Result<(Arc<Topic>, Vec<Arc<Topic>>), FetchError> {
+        let current = self.topic_to_read(&request.topic, request.mode).await?;
+        let mut chain = self.topics.predecessors_of(&current);
+        chain.reverse();
+        chain.push(Arc::clone(&current));
+        for index in request.partitions.iter().flatten() {
+            if !chain.iter().any(|topic| topic.partition(*index).is_some()) {
+                partition_in(&current, *index)?;
+            }
+        }
+        Ok((current, chain))
+    }
+
+    fn is_stored(&self, request: &Browse) -> bool {
+        request.mode == ReadMode::Subscribing || self.gossip.can_read_passively(&request.topic)
+    }
+
+    /// Adds the records of one generation to the page.
+    async fn visit(
+        &self,
+        page: &mut Page<'_>,
+        topic: &Arc<Topic>,
+        mut survey: Survey,
+        before: Option<&Generation>,
+    ) -> Result<Visit, FetchError> {
+        let BrowseCursor { kind, from, .. } = page.request.cursor;
+        let saved = |index| before.and_then(|it| it.position(index));
+        let new = survey.logs.keys().copied();
+        let new = new.filter(|index| saved(*index).is_none()).collect();
+        let starts = self.starts(topic, &mut survey, new, kind, from).await?;
+        let mut lanes = Vec::new();
+        for (index, log) in survey.logs {
+            let saved = saved(index);
+            let at = saved.map(|it| it.offset);
+            let Some(at) = at.or_else(|| starts.get(&index).copied()) else {
+                continue;
+            };
+            let unread = match kind {
+                BrowseKind::Oldest => page.retained(index, at, &log),
+                BrowseKind::Newest | BrowseKind::Head => log.start..at.min(log.end),
+            };
+            let time = saved.and_then(|it| it.time);
+            lanes.push(Lane::new(index, kind, unread, log.holes, time));
+        }
+        let has_unavailable = !survey.unavailable.is_empty();
+        page.add_unavailable(survey.unavailable);
+        self.merge(page, topic, &mut lanes).await?;
+        let generation = updated(topic, before, lanes.iter().map(Lane::position));
+        Ok(Visit {
+            has_unread: lanes.iter().any(|it| !it.has_failed && it.has_unread()),
+            has_unavailable: has_unavailable || lanes.iter().any(|it| it.has_failed),
+            may_grow: kind == BrowseKind::Oldest
+                && !self.is_finished(page.request, topic, &generation),
+            generation,
+        })
+    }
+
+    /// Resolves `from` in these partitions. Those whose leader does not respond become unavailable in the survey.
+    async fn starts(
+        &self,
+        topic: &Arc<Topic>,
+        survey: &mut Survey,
+        partitions: Vec<PartitionIndex>,
+        kind: BrowseKind,
+        from: StartAt,
+    ) -> Result<BTreeMap<PartitionIndex, Offset>, FetchError> {
+        // Going backwards, the position lies after the first record to return.
+        let step = u64::from(kind == BrowseKind::Newest);
+        let mut found = match from {
+            StartAt::Time(time) => {
+                let start = Start::Time(time.after(Duration::from_millis(step)));
+                self.positions_anywhere(topic, &partitions, &start).await?
+            }
+            _ => BTreeMap::new(),
+        };
+        let is_first = self.topics.predecessors_of(topic).is_empty();
+        let mut starts = BTreeMap::new();
+        for index in partitions {
+            let Some(log) = survey.logs.get(&index) else {
+                continue;
+            };
+            let at = match (from, found.remove(&index)) {
+                (_, Some(Ok(at))) => at,
+                (_, Some(Err(error))) => {
+                    survey.fail(topic, index, &error.into());
+                    continue;
+                }
+                (StartAt::Earliest, None) if is_first => log.first().saturating_add(step),
+                (StartAt::Earliest, None) => log.start,
+                (StartAt::Offset(at), None) => at.saturating_add(step),
+                (StartAt::Latest | StartAt::Time(_), None) => log.end,
+            };
+            starts.insert(index, at.min(log.end).max(log.start));
+        }
+        Ok(starts)
+    }
+
+    /// Returns true if a predecessor is closed, and has no records at or after these positions.
+    fn is_finished(&self, request: &Browse, topic: &Topic, generation: &Generation) -> bool {
+        let at = |index| generation.position(index).map(|it| it.offset);
+        let positions = selected(request, topic).into_iter();
+        let positions = positions.map(|index| (index, at(index).unwrap_or_default()));
+        let positions: Vec<_> = positions.collect();
+        self.topics.next_after(topic, &positions).is_some()
+    }
+}
+
+impl Visit {
+    const fn postponed(generation: Generation) -> Self {
+        Self {
+            generation,
+            has_unread: true,
+            has_unavailable: false,
+            may_grow: false,
+        }
+    }
+
+    const fn has_more(&self) -> bool {
+        self.has_unread || self.has_unavailable
+    }
+}
+
+impl Page<'_> {
+    /// Returns the offsets from `at` on that still exist, and reports the deleted ones as a gap.
+    fn retained(&mut self, index: PartitionIndex, at: Offset, log: &LogBounds) -> Range<Offset> {
+        if at < log.start {
+            self.add_deleted(index, at..log.start);
+        }
+        at.max(log.start)..log.end
+    }
+}
+
+/// Returns the generations that a cursor has not finished, with its positions in them. `chain` is in the cursor's order.
+fn unfinished<'a>(
+    chain: &'a [Arc<Topic>],
+    cursor: &'a BrowseCursor,
+) -> Vec<(&'a Arc<Topic>, Option<&'a Generation>)> {
+    let last = cursor.generations.last().map(|it| it.topic);
+    let first_new = match chain.iter().position(|topic| Some(topic.id) == last) {
+        Some(at) => at + 1,
+        // Predecessors expire oldest first, so nothing is left beyond one that has expired.
+        None if last.is_some() && cursor.kind == BrowseKind::Newest => chain.len(),
+        None => 0,
+    };
+    let generations = chain.iter().enumerate().filter_map(|(at, topic)| {
+        let saved = cursor.generations.iter().find(|it| it.topic == topic.id);
+        (saved.is_some() || at >= first_new).then_some((topic, saved))
+    });
+    generations.collect()
+}
+
+fn next_cursor(cursor: &BrowseCursor, current: &Topic, visits: Vec<Visit>) -> Option<BrowseCursor> {
+    if !visits.iter().any(Visit::has_more) {
+        return None;
+    }
+    let count = visits.len();
+    // The last generation stays even if it is finished, because it marks where the unread ones begin.
+    let visits = visits.into_iter().zip(1..);
+    let kept = visits.filter(|(it, number)| it.has_more() || it.may_grow || *number == count);
+    Some(BrowseCursor {
+        topic: Some(current.id),
+        generations: kept.map(|(it, _)| it.generation).collect(),
+        ..BrowseCursor::new(cursor.kind, cursor.from)
+    })
+}
+
+/// Returns the positions of `before`, replaced or extended by `changed`.
+fn updated(
+    topic: &Topic,
+    before: Option<&Generation>,
+    changed: impl IntoIterator<Item = BrowsePosition>,
+) -> Generation {
+    let before = before.into_iter().flat_map(|it| &it.positions).copied();
+    let mut positions = BTreeMap::new();
+    positions.extend(before.chain(changed).map(|it| (it.partition, it)));
+    Generation {
+        topic: topic.id,
+        positions: positions.into_values().collect(),
+    }
+}
+
+/// Returns the requested partitions that this generation has.
+fn selected(request: &Browse, topic: &Topic) -> Vec<PartitionIndex> {
+    let Some(partitions) = &request.partitions else {
+        return topic.indexes().collect();
+    };
+    let exists = |index: &PartitionIndex| topic.partition(*index).is_some();
+    partitions.iter().copied().filter(exists).collect()
+}
+
+fn not_stored(request: &Browse, current: &Topic) -> Browsed {
+    let head = match request.cursor.kind {
+        BrowseKind::Head => request.cursor.clone(),
+        _ => follow::head(current, vec![updated(current, None, [])]),
+    };
+    Browsed {
+        is_stored: false,
+        ..Page::new(request).into_browsed(head)
+    }
+}

@@ -1,0 +1,184 @@
+//! Follows a topic from a head. Each response has the newest records and skips the rest, so its cost does not depend
+//! on the topic's rate.
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::FetchError;
+use broker_api::{Browse, Browsed, Order, Share, UNRESOLVED_END, UNRESOLVED_START, deadline};
+use broker_partitions::node::budget::ResponseMemory;
+use broker_partitions::topic::Topic;
+use futures_util::FutureExt as _;
+use model::{Offset, PartitionIndex, StartAt, TopicId};
+use tokio::time::{Instant, sleep_until, timeout_at};
+use wire::cursor::{BrowseCursor, BrowseKind, BrowsePosition, Generation};
+
+use super::lane::Lane;
+use super::merge::Page;
+use super::survey::Survey;
+use super::{not_stored, selected, unfinished, updated};
+use crate::{Decoder, Purpose, Read, ReadService, Scan};
+
+/// The interval at which a waiting request looks for records that do not wake it: those in a predecessor, in a new
+/// origin log, or in a partition that was unavailable.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(1);
+/// The minimum time between two surveys, in case the wait fails at once.
+const SURVEY_INTERVAL_MIN: Duration = Duration::from_millis(20);
+
+impl ReadService {
+    /// Waits until there are records after the request's head, whether they match its search or not.
+    pub(super) async fn follow(&self, mut request: Browse) -> Result<Browsed, FetchError> {
+        let until = deadline(request.wait);
+        loop {
+            let (current, chain) = self.generations(&request).await?;
+            if !self.is_stored(&request) {
+                return Ok(not_stored(&request, &current));
+            }
+            let browsed = Box::pin(self.after_head(&request, &current, &chain)).await?;
+            let has_news = browsed.scanned + browsed.skipped > 0 || !browsed.gaps.is_empty();
+            let now = Instant::now();
+            if has_news || now >= until || self.node.is_closed() {
+                return Ok(browsed);
+            }
+            let next = until.min(now + SURVEY_INTERVAL);
+            Box::pin(self.wait_for_record(&request, current, &browsed, next)).await;
+            sleep_until(next.min(now + SURVEY_INTERVAL_MIN)).await;
+            request.cursor = browsed.head;
+        }
+    }
+
+    /// Returns the current end of the topic, and the surveys from which it was taken.
+    pub(super) async fn first_head(
+        &self,
+        request: &Browse,
+        current: &Topic,
+        chain: &[Arc<Topic>],
+    ) -> (BrowseCursor, BTreeMap<TopicId, Survey>) {
+        let (mut generations, mut surveys) = (Vec::new(), BTreeMap::new());
+        for topic in chain.iter().filter(|it| self.may_receive_records(it)) {
+            let survey = self.survey(request, topic).await;
+            let known = survey.logs.iter().map(|(index, log)| (*index, log.end));
+            let unknown = survey.unavailable.iter();
+            let unknown = unknown.map(|it| (it.partition, UNRESOLVED_END));
+            let generation = updated(topic, None, known.chain(unknown).map(position));
+            if topic.id == current.id || !self.is_finished(request, topic, &generation) {
+                generations.push(generation);
+            }
+            surveys.insert(topic.id, survey);
+        }
+        if generations.last().is_none_or(|it| it.topic != current.id) {
+            // The topic was superseded and closed meanwhile.
+            generations.push(updated(current, None, []));
+        }
+        (head(current, generations), surveys)
+    }
+
+    /// Returns true if a generation is still open, or if its origin logs may still be on their way to this node.
+    fn may_receive_records(&self, topic: &Arc<Topic>) -> bool {
+        let is_closed = self
+            .topics
+            .succession(topic)
+            .is_some_and(|it| it.is_complete());
+        let is_stored = |it| self.gossip.storing_nodes(&it).contains(&self.node.id());
+        !is_closed || topic.as_gossip().is_some_and(is_stored)
+    }
+
+    async fn after_head(
+        &self,
+        request: &Browse,
+        current: &Topic,
+        chain: &[Arc<Topic>],
+    ) -> Result<Browsed, FetchError> {
+        let (mut page, mut generations) = (Page::new(request), Vec::new());
+        for (topic, before) in unfinished(chain, &request.cursor).into_iter().rev() {
+            let survey = self.subscribe_and_survey(request, topic).await;
+            let generation = self.advance(&mut page, topic, survey, before).await?;
+            if topic.id == current.id || !self.is_finished(request, topic, &generation) {
+                generations.push(generation);
+            }
+        }
+        generations.reverse();
+        Ok(page.into_browsed(head(current, generations)))
+    }
+
+    /// Adds the newest records of one generation to the page, and returns its new end offsets.
+    async fn advance(
+        &self,
+        page: &mut Page<'_>,
+        topic: &Arc<Topic>,
+        survey: Survey,
+        before: Option<&Generation>,
+    ) -> Result<Generation, FetchError> {
+        let (mut lanes, mut ends) = (Vec::new(), Vec::new());
+        for (index, log) in survey.logs {
+            let at = match before.and_then(|it| it.position(index)).map(|it| it.offset) {
+                Some(UNRESOLVED_END) => log.end,
+                at => at.unwrap_or(log.start),
+            };
+            let new = page.retained(index, at, &log);
+            let (start, lane) = (
+                new.start,
+                Lane::new(index, BrowseKind::Head, new, log.holes, None),
+            );
+            ends.push((start, lane.position().offset, log.end.max(start)));
+            lanes.push(lane);
+        }
+        page.add_unavailable(survey.unavailable);
+        self.merge(page, topic, &mut lanes).await?;
+        let mut positions = Vec::new();
+        for (lane, (start, top, end)) in lanes.iter_mut().zip(ends) {
+            // A partition that failed before it gave any record keeps its place.
+            if lane.has_failed && lane.position().offset == top {
+                positions.push(position((lane.index, start)));
+            } else {
+                page.skipped += lane.remaining();
+                positions.push(position((lane.index, end)));
+            }
+        }
+        Ok(updated(topic, before, positions))
+    }
+
+    /// Waits until an available partition of the current generation has a record after the head of `last`.
+    async fn wait_for_record(
+        &self,
+        request: &Browse,
+        current: Arc<Topic>,
+        last: &Browsed,
+        until: Instant,
+    ) {
+        let ends = last.head.generations.last();
+        let at = |index| ends.and_then(|it| it.position(index)).map(|it| it.offset);
+        let is_available = |index: &PartitionIndex| {
+            let found = last
+                .unavailable
+                .binary_search_by_key(index, |it| it.partition);
+            found.is_err()
+        };
+        let positions = selected(request, &current).into_iter().filter(is_available);
+        let positions = positions.map(|index| (index, at(index).unwrap_or(UNRESOLVED_START)));
+        let (positions, output) = (positions.collect(), Decoder::new(1, Order::Partition));
+        let scan = Scan::new(current, positions, Purpose::Cursor, Share::new(1), output);
+        let (mut memory, never) = (ResponseMemory::default(), pin!(pending().fuse()));
+        // The next survey finds the record, or reports the failure.
+        let _ = timeout_at(until, self.wait(Read::new(scan, until), &mut memory, never)).await;
+    }
+}
+
+pub(super) fn head(current: &Topic, generations: Vec<Generation>) -> BrowseCursor {
+    BrowseCursor {
+        topic: Some(current.id),
+        generations,
+        ..BrowseCursor::new(BrowseKind::Head, StartAt::Earliest)
+    }
+}
+
+const fn position((partition, offset): (PartitionIndex, Offset)) -> BrowsePosition {
+    BrowsePosition {
+        partition,
+        offset,
+        time: None,
+    }
+}

@@ -1,0 +1,95 @@
+//! Collects the log bounds of a topic's partitions, with one request per leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use broker_api::error::Outage;
+use broker_api::{Browse, Unavailable};
+use broker_partitions::topic::Topic;
+use model::{Offset, PartitionIndex};
+
+use super::selected;
+use crate::ReadService;
+
+/// An origin log that has not reached this node is in neither list.
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    pub(super) logs: BTreeMap<PartitionIndex, LogBounds>,
+    pub(super) unavailable: Vec<Unavailable>,
+}
+
+#[derive(Debug)]
+pub(super) struct LogBounds {
+    pub(super) start: Offset,
+    pub(super) end: Offset,
+    /// The unused offsets between the epochs of an origin log, sorted.
+    pub(super) holes: Vec<Range<Offset>>,
+}
+
+impl ReadService {
+    pub(super) async fn subscribe_and_survey(
+        &self,
+        request: &Browse,
+        topic: &Arc<Topic>,
+    ) -> Survey {
+        let topic = self
+            .with_subscription(Arc::clone(topic), request.mode)
+            .await;
+        self.survey(request, &topic).await
+    }
+
+    pub(super) async fn survey(&self, request: &Browse, topic: &Arc<Topic>) -> Survey {
+        let mut survey = Survey::default();
+        // Records above this limit are republished to the successor, and would appear twice.
+        let limit = topic.as_gossip().and_then(|it| self.topics.late_limit(&it));
+        let mut remote = BTreeSet::new();
+        for index in selected(request, topic) {
+            if let Some(replica) = topic.led(index) {
+                let (start, end) = (replica.start(), replica.end());
+                let end = end.min(limit.unwrap_or(Offset::MAX));
+                let holes = replica.origin.skipped.ranges().into_iter();
+                let mut holes: Vec<_> = holes.map(|(from, to)| from..to).collect();
+                holes.sort_unstable_by_key(|hole| hole.start);
+                survey.logs.insert(index, LogBounds { start, end, holes });
+            } else if topic.needs_leaders() {
+                remote.insert(index);
+            }
+        }
+        survey.unavailable = self.away(topic, remote.iter().copied());
+        for away in &survey.unavailable {
+            remote.remove(&away.partition);
+        }
+        let asked = remote.iter().copied().collect();
+        let mut extents = self.remote.extents(topic.id, asked).await;
+        for index in remote {
+            match extents.remove(&index) {
+                Some(Ok(extent)) => {
+                    let (start, end, holes) = (extent.start, extent.end, Vec::new());
+                    survey.logs.insert(index, LogBounds { start, end, holes });
+                }
+                Some(Err(reason)) => survey.unavailable.push(Unavailable {
+                    reason,
+                    ..topic.unavailable(index, &Outage::LeaderTimeout)
+                }),
+                None => survey.fail(topic, index, &Outage::NoLeader),
+            }
+        }
+        survey
+    }
+}
+
+impl Survey {
+    pub(super) fn fail(&mut self, topic: &Topic, index: PartitionIndex, why: &Outage) {
+        self.logs.remove(&index);
+        self.unavailable.push(topic.unavailable(index, why));
+    }
+}
+
+impl LogBounds {
+    /// Returns the first offset that is not in a hole.
+    pub(super) fn first(&self) -> Offset {
+        let skip = |at, hole: &Range<Offset>| if hole.contains(&at) { hole.end } else { at };
+        self.holes.iter().fold(self.start, skip)
+    }
+}

@@ -1,0 +1,183 @@
+//! Reads and searches a short range of offsets in one partition.
+
+use std::future::pending;
+use std::ops::Range;
+use std::pin::pin;
+use std::sync::Arc;
+
+use broker_api::error::{FetchError, Outage, StoreFailure};
+use broker_api::{Browse, BrowsedRecord, Gap, GapReason, Order, Polled, Share};
+use broker_partitions::blocking::unblock;
+use broker_partitions::node::budget::ResponseMemory;
+use broker_partitions::topic::Topic;
+use futures_util::FutureExt as _;
+use model::limits::POLL_RECORDS_MAX;
+use model::{Delivered, Header, Offset, PartitionIndex, Timestamp, TopicId};
+use tokio::time::Instant;
+use wire::cursor::BrowseKind;
+
+use crate::{Decoder, Purpose, Read, ReadService, Scan};
+
+const READ_BYTES: usize = 512 * 1024;
+/// The bytes of records after which a window that is still incomplete is made smaller.
+const WINDOW_BYTES_MAX: usize = 2 * 1024 * 1024;
+const SHRINK_FACTOR: u64 = 4;
+
+#[derive(Debug)]
+pub(super) struct Window {
+    pub(super) offsets: Range<Offset>,
+    /// In offset order.
+    pub(super) entries: Vec<Entry>,
+    /// The size of the records that were read.
+    pub(super) bytes: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct Entry {
+    pub(super) offsets: Range<Offset>,
+    pub(super) time: Option<Timestamp>,
+    pub(super) content: Content,
+}
+
+#[derive(Debug)]
+pub(super) enum Content {
+    Match(Box<BrowsedRecord>),
+    Mismatch,
+    Gap(GapReason),
+}
+
+impl ReadService {
+    /// Reads `offsets`, or only the part that comes first in reading order if their records are too large.
+    pub(super) async fn read_window(
+        &self,
+        request: &Browse,
+        topic: &Arc<Topic>,
+        index: PartitionIndex,
+        mut offsets: Range<Offset>,
+    ) -> Result<Window, FetchError> {
+        let is_forward = request.cursor.kind == BrowseKind::Oldest;
+        loop {
+            let mut window = self.read_prefix(request, topic, index, &offsets).await?;
+            if is_forward {
+                return Ok(window);
+            }
+            if window.offsets.end == offsets.end {
+                // Going backwards, deleted records are simply the end of the partition.
+                let is_deleted =
+                    |it: &Entry| matches!(it.content, Content::Gap(GapReason::Deleted));
+                window.entries.retain(|it| !is_deleted(it));
+                return Ok(window);
+            }
+            let size = offsets.end.since(offsets.start);
+            offsets.start = offsets
+                .start
+                .saturating_add(size - size.div_ceil(SHRINK_FACTOR));
+        }
+    }
+
+    /// Reads from the start of `offsets` until their end or a limit. Always passes at least one offset.
+    async fn read_prefix(
+        &self,
+        request: &Browse,
+        topic: &Arc<Topic>,
+        index: PartitionIndex,
+        offsets: &Range<Offset>,
+    ) -> Result<Window, FetchError> {
+        let (mut next, end) = (offsets.start, offsets.end);
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        while next < end && bytes < WINDOW_BYTES_MAX && entries.len() < POLL_RECORDS_MAX {
+            let mut polled = self.read_once(topic, index, next..end).await?;
+            let reached = polled.cursor.position(index).filter(|at| *at > next);
+            next = reached.ok_or(FetchError::LeaderUnavailable(Outage::LeaderTimeout))?;
+            polled.records.retain(|it| it.offset < end);
+            bytes += polled
+                .records
+                .iter()
+                .map(|it| it.record.size())
+                .sum::<usize>();
+            let gaps = polled.gaps.iter().filter(|gap| gap.from < end);
+            entries.extend(gaps.map(|gap| Entry::gap(gap, end)));
+            entries.extend(examine(request, topic.id, polled.records).await?);
+        }
+        entries.sort_by_key(|it| it.offsets.start);
+        Ok(Window {
+            offsets: offsets.start..next.min(end),
+            entries,
+            bytes,
+        })
+    }
+
+    async fn read_once(
+        &self,
+        topic: &Arc<Topic>,
+        index: PartitionIndex,
+        offsets: Range<Offset>,
+    ) -> Result<Polled, FetchError> {
+        let records = usize::try_from(offsets.end.since(offsets.start)).unwrap_or(usize::MAX);
+        let scan = Scan::new(
+            Arc::clone(topic),
+            vec![(index, offsets.start)],
+            Purpose::Cursor,
+            Share::new(READ_BYTES),
+            Decoder::new(records, Order::Partition),
+        );
+        let (read, never) = (Read::new(scan, Instant::now()), pin!(pending().fuse()));
+        let read = self
+            .wait(read, &mut ResponseMemory::default(), never)
+            .await?;
+        Ok(read.into_polled(None))
+    }
+}
+
+impl Entry {
+    fn gap(gap: &Gap, end: Offset) -> Self {
+        Self {
+            offsets: gap.from..gap.to.min(end),
+            time: None,
+            content: Content::Gap(gap.reason),
+        }
+    }
+
+    pub(super) const fn is_record(&self) -> bool {
+        !matches!(self.content, Content::Gap(_))
+    }
+
+    pub(super) const fn is_shown(&self) -> bool {
+        !matches!(self.content, Content::Mismatch)
+    }
+
+    /// Returns the approximate memory of the entry.
+    pub(super) fn bytes(&self) -> usize {
+        let Content::Match(found) = &self.content else {
+            return size_of::<Self>();
+        };
+        let record = &found.delivered.record;
+        let fixed = size_of::<Self>() + size_of::<BrowsedRecord>();
+        fixed + record.size() + record.headers.len() * size_of::<Header>()
+    }
+}
+
+/// Searches the records and copies the matches. Large amounts are handled on the blocking pool.
+async fn examine(
+    request: &Browse,
+    topic: TopicId,
+    records: Vec<Delivered>,
+) -> Result<Vec<Entry>, FetchError> {
+    const INLINE_BYTES_MAX: usize = 64 * 1024;
+    let bytes: usize = records.iter().map(|it| it.record.size()).sum();
+    let (search, truncate) = (request.search.clone(), request.truncate);
+    let entry = move |it: &Delivered| Entry {
+        offsets: it.offset..it.offset.saturating_add(1),
+        time: Some(it.record.timestamp.unwrap_or_default()),
+        content: match &search {
+            Some(search) if !search.matches(&it.record) => Content::Mismatch,
+            _ => Content::Match(Box::new(BrowsedRecord::new(topic, it, truncate))),
+        },
+    };
+    let work = move || records.iter().map(entry).collect();
+    if bytes <= INLINE_BYTES_MAX {
+        return Ok(work());
+    }
+    let done = unblock(work).await;
+    done.map_err(|_| FetchError::Io(StoreFailure::Stopping))
+}

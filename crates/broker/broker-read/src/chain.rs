@@ -1,0 +1,239 @@
+//! Reads stored batches by partition number and offset, across the links of a chain.
+//!
+//! A read takes one or more rounds. A round finds the link of each position, and runs the read loop on all those links.
+//! Another round follows if a position has moved to the next link or past damage, or if the cluster had to confirm that
+//! an offset is out of range.
+
+mod bounds;
+mod collect;
+mod links;
+mod offsets;
+mod reader;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{FetchError, Outage};
+use broker_api::{ChainPart, ChainRead, ReadMode, deadline};
+use broker_topics::chain::Chain;
+use model::TopicId;
+use tokio::time::Instant;
+
+use self::bounds::Bounds;
+use self::collect::{Limits, ResponseSize, Slot};
+use self::links::LinkRead;
+use self::reader::PartitionReader;
+use super::ReadService;
+
+/// The bytes that a read may hold while it waits. No pool counts them, so a read that waits for more only counts the
+/// batches, and reads them again at the end.
+const HELD_BYTES_MAX: usize = 64 * 1024;
+
+struct Round<'a> {
+    request: &'a ChainRead,
+    mode: ReadMode,
+    limits: Limits,
+    until: Instant,
+}
+
+impl ReadService {
+    /// Returns one result for each position. `chains` has one entry for each topic of the request.
+    pub async fn read_chains(
+        &self,
+        request: &ChainRead,
+        chains: &[Result<Arc<Chain>, FetchError>],
+        wait: Duration,
+        mode: ReadMode,
+    ) -> Vec<Result<ChainPart, FetchError>> {
+        let mut readers = Vec::new();
+        for ((_, positions), chain) in request.topics.iter().zip(chains) {
+            if let Ok(chain) = chain {
+                readers.extend(positions.iter().map(|it| PartitionReader::new(chain, *it)));
+            }
+        }
+        let may_wait = !readers.is_empty() && chains.iter().all(Result::is_ok);
+        let limits = Limits {
+            min_bytes: if may_wait { request.min_bytes } else { 0 },
+            max_bytes: request.max_bytes,
+            reports_skips: request.reports_skips,
+            keeps_batches: true,
+        };
+        let round = Round {
+            request,
+            mode,
+            limits,
+            until: deadline(wait),
+        };
+        let mut is_confirmed = false;
+        loop {
+            self.read_enough(&mut readers, &round).await;
+            let mut repeats = Box::pin(self.skip_deleted(&mut readers)).await;
+            for reader in &mut readers {
+                repeats |= reader.move_on();
+            }
+            if !is_confirmed && readers.iter().any(PartitionReader::is_beyond_end) {
+                is_confirmed = Box::pin(self.confirm_ends(&mut readers)).await;
+                repeats |= is_confirmed;
+            }
+            if !repeats {
+                break;
+            }
+        }
+        let mut parts = Box::pin(self.finish(readers)).await.into_iter();
+        let mut all = Vec::new();
+        for ((_, positions), chain) in request.topics.iter().zip(chains) {
+            match chain {
+                Ok(_) => all.extend(parts.by_ref().take(positions.len())),
+                Err(error) => all.extend(positions.iter().map(|_| Err(error.clone()))),
+            }
+        }
+        all
+    }
+
+    async fn read_enough(&self, readers: &mut [PartitionReader], round: &Round<'_>) {
+        if round.limits.min_bytes <= HELD_BYTES_MAX {
+            self.read_round(readers, round).await;
+            return;
+        }
+        let until = Instant::now();
+        let at_once = Round { until, ..*round };
+        if self.read_round(readers, &at_once).await || until >= round.until {
+            return;
+        }
+        let limits = Limits {
+            keeps_batches: false,
+            ..round.limits
+        };
+        self.read_round(readers, &Round { limits, ..*round }).await;
+        self.read_round(readers, &at_once).await;
+    }
+
+    /// Gives each reader its part. Returns true if the response need not wait for more.
+    async fn read_round(&self, readers: &mut [PartitionReader], round: &Round<'_>) -> bool {
+        let size = ResponseSize::new(round.limits);
+        for reader in &mut *readers {
+            reader.locate();
+            if reader.part.error.is_some() {
+                size.end_wait();
+            } else if reader.position != reader.requested.offset {
+                size.note_skip();
+            }
+        }
+        let logs = readers
+            .iter()
+            .filter_map(|it| Some((it.log()?, it.position)));
+        let logs = logs.collect();
+        Box::pin(self.subscribe_for(logs, round.mode)).await;
+
+        let groups = by_link(readers);
+        let open = |group: &Vec<&mut PartitionReader>| open_link(group, &size, round);
+        let mut links: Vec<_> = groups.iter().filter_map(open).collect();
+        Box::pin(self.read_links(&mut links, &size)).await;
+        if !size.is_enough() && Instant::now() < round.until {
+            self.wait_for_links(&mut links, round.until).await;
+        }
+        for (group, link) in groups.into_iter().zip(links) {
+            for (reader, part) in group.into_iter().zip(link.into_parts()) {
+                reader.part = part;
+            }
+        }
+        size.is_enough()
+    }
+
+    /// Moves readers over the deleted start of a link while an earlier link still has records. Their offsets are within
+    /// the partition, and a reset to its start would bring them to the same place again. Returns true if any moved.
+    async fn skip_deleted(&self, readers: &mut [PartitionReader]) -> bool {
+        let missed = readers.iter().filter(|it| it.missed_start().is_some());
+        let logs = missed.flat_map(PartitionReader::earlier_logs).collect();
+        let mut bounds = Bounds::default();
+        self.find_bounds(logs, &mut bounds).await;
+        let mut has_moved = false;
+        for reader in readers {
+            let earlier = reader.earlier_logs();
+            let Some((start, last)) = reader.missed_start().zip(earlier.last()) else {
+                continue;
+            };
+            match bounds.start(earlier) {
+                Ok(first) if last.end.is_some_and(|end| first >= end) => {}
+                Ok(_) => (reader.position, has_moved) = (start, true),
+                Err(error) => reader.part.error = Some(error),
+            }
+        }
+        has_moved
+    }
+
+    /// Refreshes the catalog for readers that seem to be beyond the end: this node may not know of a new leader or a
+    /// successor. Returns false if that fails, and then gives them a retriable error.
+    async fn confirm_ends(&self, readers: &mut [PartitionReader]) -> bool {
+        let is_fresh = self.topics.refresh().await.is_ok();
+        let mut chains = BTreeMap::new();
+        for reader in readers.iter_mut().filter(|it| it.is_beyond_end()) {
+            if !is_fresh {
+                reader.part.error = Some(FetchError::LeaderUnavailable(Outage::EpochUnconfirmed));
+                continue;
+            }
+            let id = reader.chain.id();
+            let chain = chains.entry(id);
+            if let Some(chain) = chain.or_insert_with(|| self.topics.chain_by_id(id).map(Arc::new))
+            {
+                reader.chain = Arc::clone(chain);
+            }
+        }
+        is_fresh
+    }
+
+    async fn finish(&self, readers: Vec<PartitionReader>) -> Vec<Result<ChainPart, FetchError>> {
+        let mut bounds = Bounds::default();
+        for reader in &readers {
+            if let Some((log, offsets)) = reader.log().zip(reader.part.bounds.clone()) {
+                bounds.insert(log.id(), offsets);
+            }
+        }
+        let logs = readers.iter().filter_map(PartitionReader::last_open_log);
+        let logs = logs.collect();
+        self.find_bounds(logs, &mut bounds).await;
+        let parts: Vec<_> = readers
+            .into_iter()
+            .map(|it| it.into_part(&bounds))
+            .collect();
+        let batches = parts.iter().flatten().flat_map(|part| &part.batches);
+        self.count_delivery(batches.fold((0, 0), |(records, bytes), batch| {
+            let header = batch.header();
+            (records + header.record_count as usize, bytes + header.size)
+        }));
+        parts
+    }
+}
+
+/// Groups the readers that have a log to read by its link, in the order of the request.
+fn by_link(readers: &mut [PartitionReader]) -> Vec<Vec<&mut PartitionReader>> {
+    let mut groups: BTreeMap<TopicId, (usize, Vec<_>)> = BTreeMap::new();
+    for (at, reader) in readers.iter_mut().enumerate() {
+        if let Some(link) = reader.log().map(|log| log.topic.id) {
+            groups
+                .entry(link)
+                .or_insert((at, Vec::new()))
+                .1
+                .push(reader);
+        }
+    }
+    let mut groups = Vec::from_iter(groups.into_values());
+    groups.sort_unstable_by_key(|(first, _)| *first);
+    groups.into_iter().map(|(_, group)| group).collect()
+}
+
+fn open_link(
+    group: &[&mut PartitionReader],
+    size: &Arc<ResponseSize>,
+    round: &Round<'_>,
+) -> Option<LinkRead> {
+    let topic = Arc::clone(&group.first()?.log()?.topic);
+    let slots = group.iter().filter_map(|reader| {
+        let log = reader.log()?;
+        let slot = Slot::new(reader.requested.max_bytes, log.stop());
+        Some(((log.index, reader.position), slot))
+    });
+    let (slots, share) = (slots.collect(), &round.request.share);
+    Some(LinkRead::new(topic, slots, size, share, round.until))
+}

@@ -1,0 +1,154 @@
+//! Finds the offsets that the links of a partition hold.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use broker_api::ReadMode;
+use broker_api::error::{FetchError, Outage};
+use broker_partitions::topic::Topic;
+use broker_topics::chain::ChainLog;
+use futures_util::{StreamExt as _, stream};
+use model::{Offset, PartitionId, PartitionIndex, TopicId};
+
+use crate::ReadService;
+use crate::stored::unanswered;
+
+/// The number of links for which a request calls other nodes at once.
+const CALLS_AT_ONCE_MAX: usize = 64;
+
+/// The retained offsets of some logs, or the reasons why their leaders did not report them.
+#[derive(Debug, Default)]
+pub(super) struct Bounds(BTreeMap<PartitionId, Result<Range<Offset>, FetchError>>);
+
+impl Bounds {
+    pub(super) fn insert(&mut self, log: PartitionId, offsets: Range<Offset>) {
+        self.0.insert(log, Ok(offsets));
+    }
+
+    pub(super) fn of(&self, log: &ChainLog) -> Result<Range<Offset>, FetchError> {
+        let unknown = || Err(FetchError::LeaderUnavailable(Outage::NoLeader));
+        self.0.get(&log.id()).cloned().unwrap_or_else(unknown)
+    }
+
+    /// Returns the end of a partition, given its last log.
+    pub(super) fn end(&self, last: &ChainLog) -> Result<Offset, FetchError> {
+        last.end.map_or_else(|| Ok(self.of(last)?.end), Ok)
+    }
+
+    /// Returns the first retained offset of a partition.
+    pub(super) fn start(&self, logs: &[ChainLog]) -> Result<Offset, FetchError> {
+        let mut start = Offset::ZERO;
+        for log in logs {
+            start = self.of(log)?.start;
+            if log.end.is_none_or(|end| start < end) {
+                break;
+            }
+        }
+        Ok(start)
+    }
+
+    /// Returns a lower bound of [`Self::start`], from what is known without asking another node.
+    pub(super) fn start_at_least(&self, logs: &[ChainLog]) -> Offset {
+        let mut start = Offset::ZERO;
+        for log in logs {
+            let known = self.of(log).ok().or_else(|| local_offsets(log));
+            let copied = || Some(log.topic.replica(log.index)?.start());
+            let known = known.map(|it| it.start).or_else(copied);
+            start = known.unwrap_or_default().max(log.first);
+            if log.end.is_none_or(|end| start < end) {
+                break;
+            }
+        }
+        start
+    }
+}
+
+impl ReadService {
+    /// Adds the logs that `bounds` lacks, with one call for each remote link and leader.
+    pub(super) async fn find_bounds(&self, logs: Vec<&ChainLog>, bounds: &mut Bounds) {
+        let mut remote: BTreeMap<TopicId, (&Arc<Topic>, BTreeSet<_>)> = BTreeMap::new();
+        for log in logs {
+            if bounds.0.contains_key(&log.id()) {
+                continue;
+            }
+            if let Some(offsets) = local_offsets(log) {
+                bounds.insert(log.id(), offsets);
+                continue;
+            }
+            let link = remote.entry(log.topic.id);
+            let (_, partitions) = link.or_insert_with(|| (&log.topic, BTreeSet::new()));
+            partitions.insert(log.index);
+        }
+        let calls = remote.into_values();
+        let calls: Vec<_> = calls
+            .map(|(topic, partitions)| Box::pin(self.remote_bounds(topic, partitions)))
+            .collect();
+        let mut responses = stream::iter(calls).buffer_unordered(CALLS_AT_ONCE_MAX);
+        while let Some(found) = responses.next().await {
+            bounds.0.extend(found.0);
+        }
+    }
+
+    async fn remote_bounds(&self, topic: &Topic, partitions: BTreeSet<PartitionIndex>) -> Bounds {
+        let partitions = Vec::from_iter(partitions);
+        let extents = self.remote.extents(topic.id, partitions.clone()).await;
+        let found = partitions.into_iter().map(|index| {
+            let offsets = match extents.get(&index) {
+                Some(Ok(extent)) => Ok(extent.start..extent.end),
+                _ => Err(FetchError::LeaderUnavailable(unanswered(topic, index))),
+            };
+            (topic.partition_id(index), offsets)
+        });
+        Bounds(found.collect())
+    }
+
+    /// Subscribes this node to the gossip links among these logs, each with the position of its reader.
+    ///
+    /// Clients read each origin log on the node that writes it, so such a read does not subscribe: every node would
+    /// store every log. A position beyond the local end shows that the node has lost records, and must pull them.
+    pub(super) async fn subscribe_for(&self, logs: Vec<(&ChainLog, Offset)>, mode: ReadMode) {
+        let mut links = BTreeMap::new();
+        for (log, position) in logs {
+            if log.topic.needs_leaders() || links.contains_key(&log.topic.id) {
+                continue;
+            }
+            let end = log.topic.replica(log.index).map(|it| it.end());
+            let end = end.unwrap_or_default().max(log.first);
+            let is_complete = position.max(log.end.unwrap_or_default()) <= end;
+            if !is_complete || self.node.own_slot() != Some(log.index) {
+                links.insert(log.topic.id, Arc::clone(&log.topic));
+            }
+        }
+        let links = links.into_values();
+        let links: Vec<_> = links
+            .map(|topic| Box::pin(self.with_subscription(topic, mode)))
+            .collect();
+        let subscribed = stream::iter(links).buffer_unordered(CALLS_AT_ONCE_MAX);
+        subscribed.count().await;
+    }
+}
+
+/// Returns the retained offsets of a log that this node reads without a remote call.
+fn local_offsets(log: &ChainLog) -> Option<Range<Offset>> {
+    if log.topic.needs_leaders() {
+        let led = log.topic.led(log.index)?;
+        return Some(led.start()..led.end());
+    }
+    let known = log.topic.known_end(log.index).unwrap_or_default();
+    let end = log.end.unwrap_or_else(|| known.min(log.stop()));
+    let end = end.max(log.first);
+    let Some(replica) = log.topic.replica(log.index) else {
+        return Some(log.first..end);
+    };
+    // Begin at the first record, so that the distance between start and end counts the records of one epoch.
+    let mut start = replica.start().max(log.first);
+    let mut skipped = replica.origin.skipped.ranges();
+    skipped.sort_unstable();
+    for (from, to) in skipped {
+        if (from..to).contains(&start) {
+            start = to;
+        }
+    }
+    Some(start.min(end)..end)
+}

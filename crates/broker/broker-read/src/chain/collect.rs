@@ -1,0 +1,226 @@
+//! Collects the stored batches of one link, within a limit for each partition and one for the whole response.
+
+use std::borrow::Borrow;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+
+use broker_api::error::FetchError;
+use broker_api::{FetchedPartition, GapReason};
+use broker_partitions::replica::tail::DecodedBatch;
+use broker_remote::FetchSize;
+use model::{Offset, PartitionIndex};
+use wire::Batch;
+
+use crate::output::{Output, Source};
+use crate::scan::Span;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Limits {
+    pub(super) min_bytes: usize,
+    pub(super) max_bytes: usize,
+    pub(super) reports_skips: bool,
+    /// False if batches are only counted, to learn when there are enough.
+    pub(super) keeps_batches: bool,
+}
+
+/// The size of a response, shared by the collectors of all its links.
+#[derive(Debug)]
+pub(super) struct ResponseSize {
+    limits: Limits,
+    bytes: AtomicUsize,
+    /// The bytes that were read from the store but did not fit their partition's limit.
+    discarded: AtomicUsize,
+    is_full: AtomicBool,
+    is_due: AtomicBool,
+}
+
+#[derive(Debug)]
+pub(super) struct Collector {
+    size: Arc<ResponseSize>,
+    /// The smaller of the request's limit and the current share.
+    max_bytes: usize,
+    /// One for each of the scan's positions.
+    pub(super) slots: Vec<Slot>,
+    /// The log bounds that remote leaders have reported.
+    pub(super) bounds: BTreeMap<PartitionIndex, Range<Offset>>,
+}
+
+#[derive(Debug)]
+pub(super) struct Slot {
+    bytes_left: usize,
+    /// The offset at which this link's part of the partition ends.
+    stop: Offset,
+    is_closed: bool,
+    pub(super) batches: Vec<Batch>,
+    pub(super) error: Option<FetchError>,
+}
+
+impl ResponseSize {
+    pub(super) fn new(limits: Limits) -> Arc<Self> {
+        Arc::new(Self {
+            limits,
+            bytes: AtomicUsize::new(0),
+            discarded: AtomicUsize::new(0),
+            is_full: AtomicBool::new(false),
+            is_due: AtomicBool::new(false),
+        })
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.is_full.load(Relaxed)
+    }
+
+    pub(super) fn is_enough(&self) -> bool {
+        self.bytes.load(Relaxed) >= self.limits.min_bytes
+            || self.is_due.load(Relaxed)
+            || self.is_full()
+    }
+
+    pub(super) fn end_wait(&self) {
+        self.is_due.store(true, Relaxed);
+    }
+
+    pub(super) fn note_skip(&self) {
+        if self.limits.reports_skips {
+            self.end_wait();
+        }
+    }
+
+    /// Counts a batch if it fits both limits. The first batch of a response always fits.
+    fn admit(&self, size: usize, partition_left: usize, max_bytes: usize) -> bool {
+        let add = |bytes: usize| {
+            let fits = size <= partition_left && bytes + size <= max_bytes;
+            (fits || bytes == 0).then_some(bytes + size)
+        };
+        let Err(bytes) = self.bytes.fetch_update(Relaxed, Relaxed, add) else {
+            return true;
+        };
+        if bytes + size > max_bytes {
+            self.is_full.store(true, Relaxed);
+        }
+        false
+    }
+
+    /// Limits the reads that yield nothing. Otherwise a request with small limits would load one batch of each partition.
+    fn discard(&self, size: usize, max_bytes: usize) {
+        if self.discarded.fetch_add(size, Relaxed) + size >= max_bytes {
+            self.is_full.store(true, Relaxed);
+        }
+    }
+}
+
+impl Slot {
+    pub(super) const fn new(max_bytes: usize, stop: Offset) -> Self {
+        Self {
+            bytes_left: max_bytes,
+            stop,
+            is_closed: false,
+            batches: Vec::new(),
+            error: None,
+        }
+    }
+}
+
+impl Collector {
+    pub(super) fn new(size: &Arc<ResponseSize>, slots: Vec<Slot>) -> Self {
+        Self {
+            size: Arc::clone(size),
+            max_bytes: size.limits.max_bytes,
+            slots,
+            bounds: BTreeMap::new(),
+        }
+    }
+}
+
+impl Output for Collector {
+    const DECODES: bool = false;
+
+    fn begin(&mut self, _left: usize, max_bytes: usize) {
+        self.max_bytes = max_bytes.min(self.size.limits.max_bytes);
+    }
+
+    fn wanted(&self, span: &Span<'_>) -> Option<usize> {
+        let slot = self.slots.get(span.slot)?;
+        let left = self.max_bytes.saturating_sub(self.size.bytes.load(Relaxed));
+        (!slot.is_closed && !self.size.is_full()).then(|| left.min(slot.bytes_left).max(1))
+    }
+
+    fn take(
+        &mut self,
+        span: &mut Span<'_>,
+        batches: &[impl Borrow<DecodedBatch>],
+        source: Source<'_>,
+    ) {
+        let wanted = self.wanted(span).unwrap_or(0);
+        let Some(slot) = self.slots.get_mut(span.slot) else {
+            return;
+        };
+        let (end, mut taken) = (span.end.min(slot.stop), 0);
+        let is_from_store = matches!(source, Source::Store(..));
+        let batches = batches.iter().map(|it| it.borrow().batch());
+        for batch in batches.take_while(|it| it.header().base_offset < end) {
+            let header = batch.header();
+            if span.skips(batch) {
+                self.size.note_skip();
+                continue;
+            }
+            if !self
+                .size
+                .admit(header.size, slot.bytes_left, self.max_bytes)
+            {
+                if is_from_store && taken == 0 {
+                    self.size.discard(header.size, self.max_bytes);
+                }
+                slot.is_closed = true;
+                break;
+            }
+            if self.size.limits.keeps_batches {
+                slot.batches.push(batch.clone());
+            }
+            slot.bytes_left = slot.bytes_left.saturating_sub(header.size);
+            taken += header.size;
+            span.pass(header.last_offset);
+        }
+        // After a read that took over half of the remaining bytes, the next batch would probably not fit.
+        let is_nearly_full = is_from_store && span.next < end && taken > wanted / 2;
+        slot.is_closed |= is_nearly_full || span.next >= slot.stop;
+        if slot.is_closed {
+            self.size.end_wait();
+        }
+    }
+
+    /// Never called: an exact read sees missing records as errors.
+    fn gap(&mut self, _span: &mut Span<'_>, _to: Offset, _reason: GapReason) {}
+
+    fn fail(&mut self, slot: usize, error: FetchError) -> Result<(), FetchError> {
+        if let Some(slot) = self.slots.get_mut(slot) {
+            (slot.is_closed, slot.error) = (true, Some(error));
+        }
+        self.size.end_wait();
+        Ok(())
+    }
+
+    fn note_bounds(&mut self, part: &FetchedPartition) {
+        self.bounds.insert(part.index, part.start..part.end);
+    }
+
+    fn fetch_size(&self, max_bytes: usize) -> FetchSize {
+        let slots = self.slots.iter().map(|slot| slot.bytes_left);
+        let wanted = slots.fold(0, usize::saturating_add);
+        FetchSize {
+            max_bytes: wanted.min(max_bytes).min(self.size.limits.max_bytes).max(1),
+            max_records: None,
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.size.bytes.load(Relaxed) == 0
+    }
+
+    fn is_enough(&self) -> bool {
+        self.size.is_enough()
+    }
+}

@@ -1,0 +1,154 @@
+//! Runs the read loop on the links of one request.
+//!
+//! The first pass visits the links in the order of the request, so the first partition that has records always gets a
+//! batch. If that finds too little, all links wait together.
+
+use std::future::Pending;
+use std::ops::Range;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::Share;
+use broker_api::error::FetchError;
+use broker_partitions::node::budget::ResponseMemory;
+use broker_partitions::topic::Topic;
+use futures_util::FutureExt as _;
+use futures_util::future::{Fuse, join_all};
+use model::{Offset, PartitionIndex};
+use tokio::sync::SetOnce;
+use tokio::time::{Instant, sleep_until};
+use wire::Batch;
+
+use super::collect::{Collector, ResponseSize, Slot};
+use crate::stored::unanswered;
+use crate::{Interrupt, Purpose, Read, ReadService, Scan};
+
+/// The number of links that the first pass fetches from other nodes at once. Each may return a full response.
+const FORWARDED_AT_ONCE_MAX: usize = 8;
+/// The minimum wait for a remote leader's first response. A partition without one is reported as unavailable.
+const FIRST_RESPONSE_WAIT_MIN: Duration = Duration::from_secs(1);
+
+/// The read of some partitions of one link.
+pub(super) struct LinkRead {
+    /// `None` while the read loop has it.
+    read: Option<Result<Box<Read<Collector>>, FetchError>>,
+    partitions: usize,
+    is_forwarded: bool,
+    has_run: bool,
+}
+
+/// The result of reading one partition of a link. With an error there are no batches.
+#[derive(Debug, Clone, Default)]
+pub(super) struct LinkPart {
+    pub(super) batches: Vec<Batch>,
+    pub(super) next: Offset,
+    pub(super) error: Option<FetchError>,
+    /// The log bounds, if a remote leader has reported them.
+    pub(super) bounds: Option<Range<Offset>>,
+}
+
+impl LinkRead {
+    pub(super) fn new(
+        topic: Arc<Topic>,
+        slots: Vec<((PartitionIndex, Offset), Slot)>,
+        size: &Arc<ResponseSize>,
+        share: &Share,
+        until: Instant,
+    ) -> Self {
+        let (positions, slots): (Vec<_>, Vec<_>) = slots.into_iter().unzip();
+        let (partitions, output) = (slots.len(), Collector::new(size, slots));
+        let is_forwarded = positions.iter().any(|(index, _)| !topic.is_local(*index));
+        let scan = Scan::new(topic, positions, Purpose::Chain, share.clone(), output);
+        let mut read = Read::new(scan, until);
+        read.first_response_wait = read.first_response_wait.max(FIRST_RESPONSE_WAIT_MIN);
+        Self {
+            read: Some(Ok(read)),
+            partitions,
+            is_forwarded,
+            has_run: false,
+        }
+    }
+
+    /// Ends the read. Returns a part for each partition, in their order.
+    pub(super) fn into_parts(self) -> Vec<LinkPart> {
+        let mut read = match self.read.transpose() {
+            Ok(Some(read)) => read,
+            failed => {
+                let part = LinkPart {
+                    error: failed.err(),
+                    ..LinkPart::default()
+                };
+                return vec![part; self.partitions];
+            }
+        };
+        let failed = read.stop();
+        let Scan {
+            topic,
+            positions,
+            output,
+            ..
+        } = read.scan;
+        let slots = positions.into_iter().zip(output.slots);
+        let parts = slots.map(|((index, next), slot)| {
+            let bounds = output.bounds.get(&index).cloned();
+            let is_silent = self.has_run && bounds.is_none() && !topic.is_local(index);
+            let outage = failed.get(&index).cloned();
+            let outage = outage.or_else(|| is_silent.then(|| unanswered(&topic, index)));
+            let outage = outage.map(FetchError::LeaderUnavailable);
+            let error = slot.error.or(outage);
+            LinkPart {
+                // Batches come first; the next read meets the error again.
+                error: error.filter(|_| slot.batches.is_empty()),
+                batches: slot.batches,
+                next,
+                bounds,
+            }
+        });
+        parts.collect()
+    }
+}
+
+impl ReadService {
+    /// Reads what the links have now, until the response is full.
+    pub(super) async fn read_links(&self, links: &mut [LinkRead], size: &ResponseSize) {
+        let runs = links.chunk_by_mut(|a, b| a.is_forwarded && b.is_forwarded);
+        let steps: Vec<_> = runs
+            .flat_map(|run| run.chunks_mut(FORWARDED_AT_ONCE_MAX))
+            .collect();
+        for step in steps {
+            if size.is_full() {
+                return;
+            }
+            join_all(step.iter_mut().map(|link| self.read_link(link))).await;
+        }
+    }
+
+    /// Continues all reads until one of them completes.
+    pub(super) async fn wait_for_links(&self, links: &mut [LinkRead], until: Instant) {
+        if links.is_empty() {
+            return sleep_until(until).await;
+        }
+        let is_due = SetOnce::new();
+        join_all(links.iter_mut().map(|it| self.wait_for_link(it, &is_due))).await;
+    }
+
+    pub(super) async fn read_link(&self, link: &mut LinkRead) {
+        let fired = pin!(Fuse::<Pending<()>>::terminated());
+        self.run_link(link, fired).await;
+    }
+
+    async fn wait_for_link(&self, link: &mut LinkRead, is_due: &SetOnce<()>) {
+        let interrupt = pin!(is_due.wait().map(|()| ()));
+        self.run_link(link, interrupt).await;
+        let _ = is_due.set(());
+    }
+
+    async fn run_link(&self, link: &mut LinkRead, interrupt: Interrupt<'_>) {
+        link.has_run = true;
+        if let Some(Ok(read)) = link.read.take_if(|read| read.is_ok()) {
+            let memory = &mut ResponseMemory::default();
+            link.read = Some(self.wait(read, memory, interrupt).await);
+        }
+    }
+}

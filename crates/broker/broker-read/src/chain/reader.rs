@@ -1,0 +1,168 @@
+//! The position of a read in one partition of a chain.
+
+use std::sync::Arc;
+
+use broker_api::error::FetchError;
+use broker_api::{ChainPart, ChainPosition, is_unresolved};
+use broker_topics::chain::{Chain, ChainLog};
+use model::Offset;
+use wire::Batch;
+
+use super::bounds::Bounds;
+use super::links::LinkPart;
+
+#[derive(Debug)]
+pub(super) struct PartitionReader {
+    pub(super) chain: Arc<Chain>,
+    pub(super) requested: ChainPosition,
+    /// The partition's logs, oldest first.
+    pub(super) logs: Vec<ChainLog>,
+    /// The index of the log to read; `None` if no log has anything at or after the position.
+    current: Option<usize>,
+    /// The offset at which the next round begins.
+    pub(super) position: Offset,
+    /// The result of the latest round.
+    pub(super) part: LinkPart,
+}
+
+impl PartitionReader {
+    pub(super) fn new(chain: &Arc<Chain>, requested: ChainPosition) -> Self {
+        Self {
+            chain: Arc::clone(chain),
+            requested,
+            logs: Vec::new(),
+            current: None,
+            position: requested.offset,
+            part: LinkPart::default(),
+        }
+    }
+
+    pub(super) fn log(&self) -> Option<&ChainLog> {
+        self.logs.get(self.current?)
+    }
+
+    pub(super) fn earlier_logs(&self) -> &[ChainLog] {
+        let earlier = self.current.and_then(|at| self.logs.get(..at));
+        earlier.unwrap_or_default()
+    }
+
+    /// Begins a round: finds the log to read, and moves the position over the unused offsets before it.
+    pub(super) fn locate(&mut self) {
+        let located = self.chain.logs(self.requested.partition).and_then(|logs| {
+            self.logs = logs;
+            self.find_log()
+        });
+        self.current = located.as_ref().ok().copied().flatten();
+        self.part = LinkPart {
+            next: self.position,
+            error: located.err(),
+            ..LinkPart::default()
+        };
+    }
+
+    fn find_log(&mut self) -> Result<Option<usize>, FetchError> {
+        let found = self.logs.iter().position(|it| it.reaches(self.position));
+        let Some(log) = found.map_or_else(|| self.logs.last(), |at| self.logs.get(at)) else {
+            return Ok(None);
+        };
+        self.position = over_unused(log, self.position.max(log.first));
+        let is_beyond = final_end(log).is_some_and(|end| self.position > end);
+        if is_beyond || is_unresolved(self.position) {
+            return Err(FetchError::OutOfRange {
+                partition: log.index,
+                wanted: self.position,
+                start: log.first,
+                end: final_end(log).unwrap_or(log.first),
+            });
+        }
+        Ok(found)
+    }
+
+    /// Moves the position if the round has found no batches, but the next one may. Returns true if it did.
+    pub(super) fn move_on(&mut self) -> bool {
+        let Some(log) = self.log().filter(|_| self.part.batches.is_empty()) else {
+            return false;
+        };
+        let next = match self.part.error {
+            Some(FetchError::Damaged { at, resume_at, .. }) if resume_at > self.part.next => {
+                let (topic, index) = (&log.topic.name, log.index);
+                tracing::error!(%topic, %index, %at, %resume_at, "damaged records");
+                resume_at
+            }
+            None if !log.reaches(self.part.next) => self.part.next,
+            _ => return false,
+        };
+        self.position = next;
+        true
+    }
+
+    /// Returns the start of the current log, if the position lies before it.
+    pub(super) fn missed_start(&self) -> Option<Offset> {
+        match self.part.error {
+            Some(FetchError::OutOfRange { wanted, start, .. }) if wanted < start => Some(start),
+            _ => None,
+        }
+    }
+
+    pub(super) fn is_beyond_end(&self) -> bool {
+        matches!(self.part.error, Some(FetchError::OutOfRange { wanted, end, .. }) if wanted > end)
+    }
+
+    /// Returns the log whose bounds the response needs, unless its end is final.
+    pub(super) fn last_open_log(&self) -> Option<&ChainLog> {
+        let has_bounds = matches!(self.part.error, None | Some(FetchError::OutOfRange { .. }));
+        let last = self.logs.last();
+        last.filter(|log| has_bounds && log.end.is_none())
+    }
+
+    pub(super) fn into_part(self, bounds: &Bounds) -> Result<ChainPart, FetchError> {
+        let start = bounds.start_at_least(&self.logs);
+        let end = match self.logs.last().map(|last| (last, bounds.end(last))) {
+            Some((_, Ok(end))) => Ok(end),
+            // A predecessor stays readable while the leader of the last link is down.
+            Some((last, Err(_))) if self.position < last.first => Ok(last.first),
+            Some((_, Err(error))) => Err(error),
+            None => Ok(start),
+        };
+        let LinkPart { batches, next, .. } = self.part;
+        match self.part.error {
+            None => Ok(ChainPart {
+                batches: batches.into_iter().map(Batch::without_signature).collect(),
+                next,
+                start,
+                // The replica of an origin log may be behind a position that its reader reached on another node.
+                end: end?.max(next),
+            }),
+            Some(FetchError::OutOfRange { partition, .. }) => Err(FetchError::OutOfRange {
+                partition,
+                wanted: self.requested.offset,
+                start,
+                end: end?,
+            }),
+            Some(error) => Err(error),
+        }
+    }
+}
+
+/// Returns the offset that no valid position exceeds, unless only a read from the log's leader can tell. Of an open
+/// origin log, only its writer knows the end.
+fn final_end(log: &ChainLog) -> Option<Offset> {
+    log.end.or_else(|| {
+        let own = log.topic.as_gossip()?.own_log()?;
+        (own.id.index == log.index).then(|| own.end().max(log.first))
+    })
+}
+
+/// Moves a position to the start of an origin log if no record ever lay between them.
+fn over_unused(log: &ChainLog, position: Offset) -> Offset {
+    let replica = log.topic.replica(log.index);
+    let Some(replica) = replica.filter(|it| position < it.start()) else {
+        return position;
+    };
+    let (start, skipped) = (replica.start(), replica.origin.skipped.ranges());
+    let covers = |(from, to): &(Offset, Offset)| *from <= position && start <= *to;
+    match skipped.iter().any(covers) {
+        true => start,
+        false => position,
+    }
+}

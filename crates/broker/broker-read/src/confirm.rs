@@ -1,0 +1,47 @@
+//! Confirms leadership before reporting that an offset is beyond the end of the log.
+//!
+//! A deposed leader that has not yet learned of its successor lacks the newer records, so a valid offset looks out of
+//! range. The node therefore checks the leader epoch with the cluster first.
+
+use std::sync::Arc;
+
+use broker_api::error::{FetchError, Outage};
+use catalog::Catalog;
+use model::{PartitionId, TopicName};
+
+use super::ReadService;
+
+impl ReadService {
+    /// Turns an out-of-range error into a retriable one if the leader epoch cannot be confirmed. `before` is the
+    /// catalog at the start of the request.
+    pub async fn confirm_range(
+        &self,
+        before: &Arc<Catalog>,
+        topic: &TopicName,
+        error: FetchError,
+    ) -> FetchError {
+        let FetchError::OutOfRange {
+            partition: index,
+            wanted,
+            end,
+            ..
+        } = error
+        else {
+            return error;
+        };
+        let known = before.topic(topic).and_then(|topic| {
+            let state = topic.partition(index)?;
+            let id = PartitionId {
+                topic: topic.id,
+                index,
+            };
+            Some((id, state.leader_epoch, state.replicas.len()))
+        });
+        match known {
+            Some((id, epoch, 2..)) if wanted > end && !self.node.is_epoch_now(id, epoch).await => {
+                FetchError::LeaderUnavailable(Outage::EpochUnconfirmed)
+            }
+            _ => error,
+        }
+    }
+}

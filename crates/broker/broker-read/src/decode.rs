@@ -1,0 +1,273 @@
+//! Decodes batches into records. Each partition gets a fair share of the response.
+
+use std::borrow::Borrow;
+use std::time::Duration;
+
+use broker_api::error::FetchError;
+use broker_api::{Delivered, Gap, GapReason, Order, Polled, truncated_copy};
+use broker_partitions::replica::Replica;
+use broker_partitions::replica::partial::{CacheEntry, PartialBatch};
+use broker_partitions::replica::tail::DecodedBatch;
+use broker_remote::FetchSize;
+use model::limits::{FETCH_BYTES_MAX, POLL_RECORDS_MAX};
+use model::{Offset, PartitionIndex, Record, Timestamp};
+use wire::Compression;
+use wire::cursor::Cursor;
+
+use super::output::{Output, Source};
+use super::scan::{Scan, Span};
+use super::{Read, by_time};
+
+const READ_BYTES_MIN: usize = 64 * 1024;
+/// The assumed record size, for converting a record limit into a read size.
+const RECORD_BYTES_GUESS: usize = 1024;
+/// A batch that decompresses to more than this ends the read. Otherwise a reader could hold the memory of one batch
+/// while it waits for memory for the next.
+const EXPANDED_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The memory that a response may pin beyond its records before they are copied out.
+const HELD_BYTES_FREE: usize = 4 * 1024;
+
+#[derive(Debug, Default)]
+pub struct Decoder {
+    pub found: DecodedRecords,
+    pub(super) max_records: usize,
+    order: Order,
+    /// The remaining share of the current partition.
+    records_left: usize,
+    bytes_left: usize,
+    /// True once the response pins as much decompression memory as one read may.
+    is_full: bool,
+    held: Option<Duration>,
+}
+
+#[derive(Debug, Default)]
+pub struct DecodedRecords {
+    pub records: Vec<Delivered>,
+    pub(super) gaps: Vec<Gap>,
+    pub(super) bytes: usize,
+}
+
+impl Read<Decoder> {
+    /// Builds the response. `before` is the cursor of the request.
+    pub fn into_polled(mut self, before: Option<&Cursor>) -> Polled {
+        let failed = self.stop().into_iter();
+        let unavailable = failed.map(|(index, why)| self.scan.topic.unavailable(index, &why));
+        Polled {
+            unavailable: unavailable.collect(),
+            cursor: self.scan.cursor(before),
+            records: self.scan.output.found.records,
+            gaps: self.scan.output.found.gaps,
+        }
+    }
+}
+
+impl Output for Decoder {
+    const DECODES: bool = true;
+
+    fn begin(&mut self, left: usize, max_bytes: usize) {
+        let records = self.max_records.saturating_sub(self.found.records.len());
+        // Sorting by time needs a record of each partition.
+        self.records_left = records
+            .div_ceil(left)
+            .max(usize::from(self.order == Order::Time));
+        self.bytes_left = max_bytes.saturating_sub(self.found.bytes).div_ceil(left);
+    }
+
+    fn wanted(&self, _: &Span<'_>) -> Option<usize> {
+        let guess = self.records_left * RECORD_BYTES_GUESS;
+        self.has_share()
+            .then(|| self.bytes_left.min(guess).max(READ_BYTES_MIN))
+    }
+
+    fn take(
+        &mut self,
+        span: &mut Span<'_>,
+        batches: &[impl Borrow<DecodedBatch>],
+        source: Source<'_>,
+    ) {
+        let (before, mut held) = (self.size(), 0);
+        for decoded in batches.iter().map(Borrow::borrow) {
+            let header = decoded.batch().header();
+            let is_next = self.has_share() && header.base_offset < span.end;
+            if is_next && !span.skips(decoded.batch()) {
+                held += self.decode_batch(span, decoded, source);
+            } else if !is_next && matches!(source, Source::TailCache) {
+                break;
+            }
+            held += header.size;
+        }
+        self.detach_few(before, held);
+    }
+
+    fn resume(&mut self, span: &mut Span<'_>, replica: &Replica) -> bool {
+        let Some(CacheEntry {
+            batch: partial_batch,
+            version,
+            ..
+        }) = replica.cache.partial.at(replica.id, span.next)
+        else {
+            return false;
+        };
+        let (before, held) = (self.size(), partial_batch.records.payload_len());
+        self.decode_records(span, partial_batch, Source::Store(replica, version));
+        self.detach_few(before, held);
+        true
+    }
+
+    fn gap(&mut self, span: &mut Span<'_>, to: Offset, reason: GapReason) {
+        if to > span.next {
+            self.found.gaps.push(span.gap(to, reason));
+        }
+    }
+
+    /// Defers the error if there are records to deliver. The next read hits the error again.
+    fn fail(&mut self, _slot: usize, error: FetchError) -> Result<(), FetchError> {
+        if self.is_empty() { Err(error) } else { Ok(()) }
+    }
+
+    /// Drops the records: a read that waits for a disk permit must not hold memory that running disk reads wait for.
+    fn abort(scan: &mut Scan<Self>, positions: Vec<(PartitionIndex, Offset)>) {
+        scan.output = Self::new(scan.output.max_records, scan.output.order);
+        scan.positions = positions;
+    }
+
+    fn complete(scan: &mut Scan<Self>, now: &dyn Fn() -> Timestamp) {
+        scan.output.is_full = false;
+        if scan.output.order != Order::Time {
+            return;
+        }
+        let position = |&(partition, next): &_| by_time::Position {
+            partition,
+            next,
+            has_more: scan.has_updates_at((partition, next)),
+        };
+        let mut positions: Vec<_> = scan.positions.iter().map(position).collect();
+        let output = &mut scan.output;
+        output.held = by_time::sort(&mut output.found, &mut positions, output.max_records, now());
+        scan.positions = positions.iter().map(|it| (it.partition, it.next)).collect();
+    }
+
+    fn fetch_size(&self, _max_bytes: usize) -> FetchSize {
+        FetchSize {
+            max_bytes: (self.max_records * RECORD_BYTES_GUESS)
+                .clamp(READ_BYTES_MIN, FETCH_BYTES_MAX),
+            max_records: Some(self.max_records),
+        }
+    }
+
+    fn held(&self) -> Option<Duration> {
+        self.held
+    }
+
+    fn is_empty(&self) -> bool {
+        self.found.records.is_empty() && self.found.gaps.is_empty()
+    }
+
+    fn is_enough(&self) -> bool {
+        !self.is_empty()
+    }
+}
+
+impl Decoder {
+    pub fn new(max_records: usize, order: Order) -> Self {
+        Self {
+            max_records: max_records.clamp(1, POLL_RECORDS_MAX),
+            order,
+            ..Self::default()
+        }
+    }
+
+    pub const fn size(&self) -> (usize, usize) {
+        (self.found.records.len(), self.found.bytes)
+    }
+
+    const fn has_share(&self) -> bool {
+        self.records_left > 0 && self.bytes_left > 0 && !self.is_full
+    }
+
+    /// Decodes a batch, and returns the decompressed bytes that its records pin.
+    fn decode_batch(
+        &mut self,
+        span: &mut Span<'_>,
+        decoded: &DecodedBatch,
+        source: Source<'_>,
+    ) -> usize {
+        let header = decoded.batch().header();
+        let mut records = match decoded.records() {
+            Ok(records) => records,
+            Err(why) => {
+                self.skip_undecodable(span, header.last_offset, &why);
+                return 0;
+            }
+        };
+        let expanded = decoded.bytes_beside(&records);
+        records.skip_to(span.next);
+        let partial_batch = PartialBatch {
+            base: header.base_offset,
+            from: span.next.max(header.base_offset),
+            last: header.last_offset,
+            is_detached: header.compression != Compression::None,
+            records,
+        };
+        self.decode_records(span, partial_batch, source);
+        self.is_full |= expanded > EXPANDED_BYTES_MAX;
+        expanded
+    }
+
+    /// Decodes until the partition's share is used up. Caches the rest of a batch from the store for the next read.
+    fn decode_records(
+        &mut self,
+        span: &mut Span<'_>,
+        partial_batch: PartialBatch,
+        source: Source<'_>,
+    ) {
+        let mut records = partial_batch.records.clone();
+        while self.has_share() {
+            let (offset, record) = match records.next() {
+                Some(Ok(next)) => next,
+                Some(Err(error)) => {
+                    return self.skip_undecodable(span, partial_batch.last, &error.to_string());
+                }
+                None => return span.pass(partial_batch.last),
+            };
+            let size = record.size();
+            self.records_left -= 1;
+            self.bytes_left = self.bytes_left.saturating_sub(size);
+            self.found.bytes += size;
+            self.found.records.push(Delivered {
+                partition: span.partition,
+                offset,
+                record,
+            });
+            span.pass(offset);
+        }
+        if let Source::Store(replica, version) = source
+            && span.next <= partial_batch.last
+        {
+            replica
+                .cache
+                .partial
+                .keep(replica.id, partial_batch, span.next, version);
+        }
+    }
+
+    fn skip_undecodable(&mut self, span: &mut Span<'_>, last: Offset, why: &str) {
+        let (partition, from, to) = (span.partition, span.next, last.saturating_add(1));
+        tracing::warn!(%partition, start = %from, end = %to, why, "skipped records that cannot be decoded");
+        self.gap(span, to, GapReason::Damaged);
+    }
+
+    /// Copies the newly added records if they are a small part of the `held` bytes that they pin. `(records, bytes)` is
+    /// the response size before they were added.
+    fn detach_few(&mut self, (records, bytes): (usize, usize), held: usize) {
+        if held > 2 * (self.found.bytes - bytes) + HELD_BYTES_FREE {
+            let added = self.found.records.iter_mut().skip(records);
+            added.for_each(|found| found.record = detached(&found.record));
+        }
+    }
+}
+
+/// Returns a copy that pins no read buffer.
+pub fn detached(record: &Record) -> Record {
+    truncated_copy(record, usize::MAX)
+}

@@ -1,0 +1,157 @@
+//! Finds the newest record of a topic, or of one key.
+
+use std::sync::Arc;
+
+use broker_api::error::FetchError;
+use broker_api::{Delivered, ReadMode};
+use broker_partitions::topic::Topic;
+use broker_partitions::topic::lookup::{SearchResult, last_of, look_back};
+use bytes::Bytes;
+use futures_util::future::join;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use model::{Offset, PartitionIndex, TopicName};
+use wire::partition_for_key;
+
+use super::ReadService;
+
+const SEARCHED_AT_ONCE: usize = 4;
+
+impl ReadService {
+    /// Returns the newest record of the topic, or the newest with `key`. Needs all leaders, because any partition may
+    /// have it.
+    pub async fn last(
+        &self,
+        name: &TopicName,
+        key: Option<&Bytes>,
+        mode: ReadMode,
+    ) -> Result<Option<Delivered>, FetchError> {
+        let current = self.topic_to_read(name, mode).await?;
+        // The record may predate a change of mode.
+        let predecessors = self.topics.predecessors_of(&current);
+        for topic in [current].into_iter().chain(predecessors) {
+            let found = match key {
+                Some(key) => self.seek_in(&topic, key).await?,
+                None => self.last_in(&topic).await?,
+            };
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
+        Ok(None)
+    }
+
+    async fn last_in(&self, topic: &Arc<Topic>) -> Result<Option<Delivered>, FetchError> {
+        let (local, remote) = topic.indexes().partition(|index| topic.is_local(*index));
+        let remote = self.remote.last(topic.id, remote);
+        let (local, remote) = join(self.last_local(topic, local), remote).await;
+        let found = newest(local?.into_iter().chain(remote?));
+        Ok(found.inspect(|it| self.count_delivery((1, it.record.size()))))
+    }
+
+    /// Returns the newest record among partitions that this node leads.
+    pub async fn last_local(
+        &self,
+        topic: &Arc<Topic>,
+        partitions: Vec<PartitionIndex>,
+    ) -> Result<Option<Delivered>, FetchError> {
+        if partitions.is_empty() {
+            return Ok(None);
+        }
+        self.read_repaired(topic, move |store, topic| {
+            let mut found = None;
+            // Keep only the newest record so far, because each record pins its batch in memory.
+            for partition in partitions.iter().filter_map(|index| topic.led(*index)) {
+                found = newest(found.into_iter().chain(last_of(store, topic, &partition)?));
+            }
+            Ok(found)
+        })
+        .await
+    }
+
+    async fn seek_in(
+        &self,
+        topic: &Arc<Topic>,
+        key: &Bytes,
+    ) -> Result<Option<Delivered>, FetchError> {
+        let mut partitions: Vec<PartitionIndex> = topic.indexes().collect();
+        if self.topics.keeps_keys_together(topic) {
+            let keyed = partition_for_key(key, topic.partition_count());
+            let newest = self.seek(topic, keyed, key).await?;
+            if newest.is_some() {
+                return Ok(newest);
+            }
+            // Search the other partitions too: the publisher may have placed the key with its own partitioner.
+            partitions.retain(|index| *index != keyed);
+        }
+        let searches = partitions.into_iter();
+        let searches = stream::iter(searches.map(|index| self.seek(topic, index, key)));
+        let found = searches.buffer_unordered(SEARCHED_AT_ONCE);
+        let found: Vec<Option<Delivered>> = found.try_collect().await?;
+        Ok(newest(found.into_iter().flatten()))
+    }
+
+    /// Searches one partition backwards for a key, in bounded rounds.
+    async fn seek(
+        &self,
+        topic: &Arc<Topic>,
+        index: PartitionIndex,
+        key: &Bytes,
+    ) -> Result<Option<Delivered>, FetchError> {
+        let mut before = Offset::MAX;
+        loop {
+            let sought = match topic.is_local(index) {
+                true => self.seek_local(topic, index, key, before).await?,
+                false => {
+                    let partition = topic.partition_id(index);
+                    self.remote.seek(partition, key, before).await?
+                }
+            };
+            match sought.before {
+                Some(next) if sought.found.is_none() => before = next,
+                _ => return Ok(sought.found),
+            }
+        }
+    }
+
+    pub async fn seek_local(
+        &self,
+        topic: &Arc<Topic>,
+        index: PartitionIndex,
+        key: &Bytes,
+        before: Offset,
+    ) -> Result<SearchResult, FetchError> {
+        let key = key.clone();
+        self.read_repaired(topic, move |store, topic| match topic.led(index) {
+            Some(partition) => look_back(store, topic, &partition, Some(&key), before),
+            None => Ok(SearchResult::default()),
+        })
+        .await
+    }
+
+    /// Runs a disk read, and retries it after each successful repair of damaged records.
+    async fn read_repaired<T: Send + 'static>(
+        &self,
+        topic: &Arc<Topic>,
+        read: impl Fn(&dyn seglog::Store, &Topic) -> Result<T, FetchError> + Clone + Send + 'static,
+    ) -> Result<T, FetchError> {
+        loop {
+            let (topic_read, read) = (Arc::clone(topic), read.clone());
+            match self
+                .node
+                .on_disk(move |store| read(store, &topic_read))
+                .await?
+            {
+                Err(FetchError::Damaged { partition, at, .. })
+                    if self
+                        .replication
+                        .repair(topic.partition_id(partition), at)
+                        .await => {}
+                read => return read,
+            }
+        }
+    }
+}
+
+fn newest(records: impl Iterator<Item = Delivered>) -> Option<Delivered> {
+    records.max_by_key(|it| (it.record.timestamp, it.offset, it.partition))
+}

@@ -1,0 +1,321 @@
+//! The single read path, for polls, streams, groups, stored batches and fetches by other nodes.
+//!
+//! ```text
+//! ReadRequest ─► start ─► wait ⟲ scan: memory, store or leader ─► stored ─► Batches
+//!                                                              └► decode ─► Polled
+//! ```
+//!
+//! A waiting read holds its positions, a waiter and a timer. Rare steps and steps that need the disk are boxed, so that
+//! ten thousand waiting reads take little memory.
+
+mod browse;
+mod by_time;
+mod chain;
+mod confirm;
+mod decode;
+mod last;
+pub mod multi_topic;
+mod output;
+mod peer;
+mod progress;
+mod redirect;
+mod scan;
+mod start;
+mod stored;
+mod unavailable;
+
+use std::future::pending;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::time::Duration;
+
+use broker_api::error::{FetchError, TopicRef};
+use broker_api::{Batches, Polled, Positions, ReadMode, ReadRequest, deadline};
+use broker_gossip::Gossip;
+use broker_partitions::node::Node;
+use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::Remote;
+use broker_replication::Replication;
+use broker_topics::Topics;
+use futures_util::FutureExt as _;
+use futures_util::future::FusedFuture;
+use tokio::sync::SetOnce;
+use tokio::time::{Instant, sleep, sleep_until};
+
+pub use self::decode::{Decoder, detached};
+pub use self::output::Output;
+pub use self::progress::Read;
+use self::progress::next_response;
+use self::scan::ScanOutcome;
+pub use self::scan::{Purpose, Scan};
+pub use self::start::check_cursor;
+use self::stored::BatchCollector;
+
+/// The minimum time that a read waits for response memory before it can be interrupted.
+const MEMORY_WAIT_MIN: Duration = Duration::from_millis(500);
+
+/// Ends a wait early. The read keeps its state and can wait again.
+type Interrupt<'a> = Pin<&'a mut (dyn FusedFuture<Output = ()> + Send + 'a)>;
+
+#[derive(Debug)]
+pub struct ReadService {
+    pub node: Arc<Node>,
+    pub remote: Remote,
+    pub topics: Arc<Topics>,
+    pub replication: Arc<Replication>,
+    pub gossip: Arc<Gossip>,
+}
+
+/// The state shared by the reads of several topics that build one response.
+#[derive(Debug, Clone, Default)]
+pub struct SharedResponse {
+    bytes: Arc<AtomicUsize>,
+    is_due: Arc<SetOnce<()>>,
+}
+
+impl SharedResponse {
+    /// Makes all of the reads return what they have so far. Idempotent.
+    pub fn end_waits(&self) {
+        let _ = self.is_due.set(());
+    }
+}
+
+impl ReadService {
+    pub async fn read(
+        &self,
+        mut request: ReadRequest,
+        shared: SharedResponse,
+    ) -> Result<Batches, FetchError> {
+        let output = |request: &ReadRequest| {
+            BatchCollector::new(request.min_bytes, Arc::clone(&shared.bytes))
+        };
+        let interrupt = pin!(shared.is_due.wait().map(|()| ()));
+        let (until, known) = (deadline(request.wait), self.node.catalog());
+        let Some(mut read) = self.run(&mut request, output, until, interrupt).await? else {
+            return Ok(Batches::before_topic());
+        };
+        if !request.is_repeated {
+            self.count_delivery(read.scan.output.size());
+        }
+        let mut parts = read.take_parts();
+        for part in &mut parts {
+            if let Err(error) = &mut part.batches {
+                *error = Box::pin(self.confirm_range(&known, &request.topic, error.clone())).await;
+            }
+        }
+        read.into_batches(parts, request.positions.cursor())
+    }
+
+    pub async fn poll(&self, mut request: ReadRequest) -> Result<Polled, FetchError> {
+        let until = deadline(request.wait);
+        // Forward only reads that may subscribe: the other node would subscribe to a gossip topic to serve it.
+        if let Some(node) = request
+            .copy
+            .filter(|node| *node != self.node.id() && request.mode == ReadMode::Subscribing)
+            && let Some(polled) = Box::pin(self.forward(node, &mut request, until)).await?
+        {
+            return Ok(polled);
+        }
+        let output = |request: &ReadRequest| Decoder::new(request.max_records, request.order);
+        let never = pin!(pending().fuse());
+        let Some(read) = self.run(&mut request, output, until, never).await? else {
+            return Ok(Polled::before_topic());
+        };
+        if !request.is_repeated {
+            self.count_delivery(read.scan.output.size());
+        }
+        Ok(read.into_polled(request.positions.cursor()))
+    }
+
+    pub fn count_delivery(&self, (records, bytes): (usize, usize)) {
+        self.node.counts.delivered.add(records as u64, bytes as u64);
+    }
+
+    /// Runs a read by topic name, following the name when the topic is recreated or changes its mode. Returns `None` if
+    /// the topic does not exist yet.
+    async fn run<O: Output>(
+        &self,
+        request: &mut ReadRequest,
+        output: impl Fn(&ReadRequest) -> O,
+        mut until: Instant,
+        mut interrupt: Interrupt<'_>,
+    ) -> Result<Option<Box<Read<O>>>, FetchError> {
+        let mut successor = None;
+        loop {
+            let mut named = None;
+            if let Positions::Start { start, .. } = &mut request.positions {
+                named = self
+                    .expect(&request.topic, start, until, &mut interrupt)
+                    .await?;
+                if named.is_none() {
+                    return Ok(None);
+                }
+            }
+            let known = self.node.catalog();
+            let read = async {
+                let read =
+                    Box::pin(self.open_read(request, successor.take(), output(request), until))
+                        .await?;
+                self.wait(read, &mut ResponseMemory::default(), interrupt.as_mut())
+                    .await
+            };
+            match read.await {
+                Ok(read) => {
+                    let may_move_on = named.is_some() && read.scan.output.is_empty();
+                    let next = self
+                        .topics
+                        .next_after(&read.scan.topic, &read.scan.positions);
+                    let Some(next) = next.filter(|_| may_move_on) else {
+                        return Ok(Some(read));
+                    };
+                    successor = Some(
+                        Box::pin(self.enter_successor(request, &read.scan.topic, next)).await?,
+                    );
+                    if O::DECODES {
+                        // A stream needs the new cursor at once, even if the successor has no records yet.
+                        until = Instant::now();
+                    }
+                }
+                Err(error) if named.is_some_and(|topic| self.may_be_recreated(&topic, &error)) => {
+                    request.positions.rewind();
+                }
+                Err(error) => {
+                    return Err(Box::pin(self.confirm_range(&known, &request.topic, error)).await);
+                }
+            }
+        }
+    }
+
+    /// Reads until there is enough data, the deadline passes, no more records can arrive, or `interrupt` fires. A
+    /// response to another node reserves its `memory` before anything is read.
+    pub async fn wait<O: Output>(
+        &self,
+        mut read: Box<Read<O>>,
+        memory: &mut ResponseMemory,
+        mut interrupt: Interrupt<'_>,
+    ) -> Result<Box<Read<O>>, FetchError> {
+        loop {
+            let remote = read.scan.remote_partitions();
+            if read.scan.purpose == Purpose::Peer && !remote.is_empty() {
+                return Ok(read);
+            }
+            if read.follow_leaders(&self.remote, remote) {
+                Box::pin(read.receive_first_responses(self.node.options.slow_leader_wait)).await;
+            }
+            if read.scan.has_updates() {
+                if memory.is_missing() {
+                    let bytes = read.scan.response_bytes_max();
+                    if !Box::pin(self.reserve(memory, bytes, interrupt.as_mut())).await {
+                        return Ok(read);
+                    }
+                }
+                if read.scan.run(None, &|| self.node.time())? != ScanOutcome::All {
+                    read = Box::pin(self.scan_store(read)).await?;
+                }
+                if read.scan.output.is_empty() {
+                    memory.release();
+                }
+            }
+            let Some(until) = self
+                .next_scan(&read)?
+                .filter(|_| !interrupt.is_terminated())
+            else {
+                return Ok(read);
+            };
+            let Some(waiter) = &read.waiter else {
+                // Scan again, because a batch may have arrived before the waiter was registered.
+                read.waiter = Some(read.scan.waiter());
+                continue;
+            };
+            if let Some(fetches) = &mut read.fetches {
+                let wait = read.deadline.saturating_duration_since(Instant::now());
+                fetches.send(&read.scan.positions, wait);
+            }
+            tokio::select! {
+                biased;
+                () = &mut interrupt => {}
+                parts = next_response(&mut read.fetches) => read.scan.receive(parts),
+                () = waiter.notified() => {}
+                () = sleep_until(until) => {}
+            }
+        }
+    }
+
+    /// Returns the latest time for the next scan, or `None` if the read is complete.
+    fn next_scan<O: Output>(&self, read: &Read<O>) -> Result<Option<Instant>, FetchError> {
+        let Read { scan, deadline, .. } = read;
+        if scan.output.is_enough() || !O::DECODES && scan.positions.is_empty() {
+            return Ok(None);
+        }
+        if scan.topic.is_deleted() {
+            return Err(FetchError::UnknownTopic(TopicRef::from(&scan.topic.name)));
+        }
+        let now = Instant::now();
+        let until = match &read.fetches {
+            Some(fetches) if !O::DECODES => fetches.deadline_for_all(*deadline),
+            Some(fetches) if fetches.partitions().len() == scan.positions.len() => {
+                fetches.deadline_for_any(*deadline)?
+            }
+            _ => *deadline,
+        };
+        // A group member stays in a superseded topic until the other members have finished it too.
+        let is_finished = scan.purpose != Purpose::Group
+            && self
+                .topics
+                .next_after(&scan.topic, &scan.positions)
+                .is_some();
+        if self.node.is_closed() || now >= until || is_finished || read.lacks_partitions() {
+            return Ok(None);
+        }
+        let held = scan.output.held();
+        Ok(Some(held.map_or(until, |held| until.min(now + held))))
+    }
+
+    /// Reserves response memory. Returns false if the wait was interrupted.
+    async fn reserve(
+        &self,
+        memory: &mut ResponseMemory,
+        bytes: usize,
+        interrupt: Interrupt<'_>,
+    ) -> bool {
+        let interrupted = async {
+            sleep(MEMORY_WAIT_MIN).await;
+            if !interrupt.is_terminated() {
+                interrupt.await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = memory.take(&self.node.budget, bytes) => true,
+            () = interrupted => false,
+        }
+    }
+
+    /// Scans on the blocking pool. Repairs damaged batches from other replicas where possible.
+    async fn scan_store<O: Output>(
+        &self,
+        mut read: Box<Read<O>>,
+    ) -> Result<Box<Read<O>>, FetchError> {
+        loop {
+            let now = self.node.time();
+            let scan = self
+                .node
+                .on_disk(move |store| (read.scan.run(Some(store), &|| now), read));
+            let scanned;
+            (scanned, read) = scan.await?;
+            let ScanOutcome::Damaged(damaged) = scanned? else {
+                return Ok(read);
+            };
+            for (index, at) in damaged {
+                if !self
+                    .replication
+                    .repair(read.scan.topic.partition_id(index), at)
+                    .await
+                {
+                    read.scan.beyond_repair.push(index);
+                }
+            }
+        }
+    }
+}

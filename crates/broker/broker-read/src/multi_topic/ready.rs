@@ -1,0 +1,239 @@
+//! Waits until any of several topics has records, without reading them.
+//!
+//! Local partitions cost a few atomic loads each. Each other leader gets one `Watch` call for all its partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::Outage;
+use broker_api::{UNRESOLVED_END, UNRESOLVED_START};
+use broker_partitions::topic::Topic;
+use broker_partitions::waiters::MultiWaiter;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use model::limits::PEER_FETCH_WAIT_MAX;
+use model::{NodeId, Offset, PartitionIndex, TopicId};
+use tokio::time::{Instant, sleep_until, timeout};
+use wire::cursor::Cursor;
+
+use super::{Backoff, Outages};
+use crate::ReadService;
+
+/// The time after which a leader that has not sent its first response counts as unavailable.
+const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The interval at which unavailable partitions are tried again.
+const UNAVAILABLE_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A reader's positions in one of its topics.
+#[derive(Debug)]
+pub struct Lane {
+    pub topic: Arc<Topic>,
+    /// Sorted by partition.
+    pub positions: Vec<(PartitionIndex, Offset)>,
+    /// The partition count at which the lane covers the whole topic; `None` for a group member's lane.
+    pub(super) covers: Option<u32>,
+}
+
+#[derive(Debug, Default)]
+pub struct Readiness {
+    /// The topics in which a read may make progress.
+    pub ready: BTreeSet<TopicId>,
+    pub outages: Outages,
+}
+
+/// The positions to watch, by the node that has them.
+#[derive(Default)]
+struct Plan<'a> {
+    local: Vec<(&'a Lane, Vec<(PartitionIndex, Offset)>)>,
+    remote: BTreeMap<NodeId, Vec<(&'a Lane, Cursor)>>,
+}
+
+impl Lane {
+    /// Creates a lane for some of a topic's partitions.
+    pub const fn new(topic: Arc<Topic>, positions: Vec<(PartitionIndex, Offset)>) -> Self {
+        Self {
+            topic,
+            positions,
+            covers: None,
+        }
+    }
+
+    /// Returns the positions as a cursor, which omits a partition that is read from its start.
+    pub fn cursor(&self) -> Cursor {
+        let positions = self.positions.iter().copied();
+        let known = positions.filter(|(_, at)| *at != UNRESOLVED_START);
+        Cursor::new(self.topic.id, known)
+    }
+}
+
+impl ReadService {
+    /// Waits until a lane is ready, `until` has passed or `interrupt` fires. May also return early with nothing ready,
+    /// so that the caller tries again.
+    pub async fn until_ready(
+        &self,
+        lanes: &[Lane],
+        prefer: Option<NodeId>,
+        backoff: &mut Backoff,
+        mut until: Instant,
+        interrupt: impl Future<Output = ()>,
+    ) -> Readiness {
+        let (began, mut found) = (Instant::now(), Readiness::default());
+        let reads_followers = prefer == Some(self.node.id());
+        until = until.min(backoff.resume_at().unwrap_or(until));
+        let active = lanes.iter().filter(|it| !backoff.is_paused(it.topic.id));
+        let Plan { local, remote } = self.plan(active, reads_followers, &mut found.outages);
+        let watch = |node: NodeId, wait: Duration| {
+            let cursors = remote.get(&node).into_iter().flatten();
+            let cursors = cursors.map(|(_, cursor)| cursor.clone()).collect();
+            async move { (node, self.remote.watch(node, cursors, wait).await) }
+        };
+        // All leaders first respond without waiting, so that the fastest one does not fill every response.
+        let mut silent: BTreeSet<NodeId> = remote.keys().copied().collect();
+        let first_calls = silent.iter().map(|node| watch(*node, Duration::ZERO));
+        let mut calls: FuturesUnordered<_> = first_calls.collect();
+        let (mut waiter, mut changes, mut ready_at) = (None, self.topics.changes(), None);
+        let mut interrupt = pin!(interrupt);
+        loop {
+            let ready = local.iter();
+            let ready = ready.filter(|(lane, at)| self.is_ready(lane, at, reads_followers));
+            found.ready.extend(ready.map(|(lane, _)| lane.topic.id));
+            if !found.outages.is_empty() {
+                until = until.min(began + UNAVAILABLE_RETRY_INTERVAL);
+            }
+            let now = Instant::now();
+            let limit = match (found.ready.is_empty(), silent.is_empty()) {
+                (true, true) => until,
+                (true, false) => began + FIRST_RESPONSE_TIMEOUT,
+                (false, true) => now,
+                (false, false) => *ready_at.get_or_insert(now) + self.node.options.slow_leader_wait,
+            };
+            if now >= limit || self.node.is_closed() {
+                break;
+            }
+            let Some(registered) = &waiter else {
+                waiter = Some(MultiWaiter::new(lanes.iter().map(|it| &it.topic.waiters)));
+                continue;
+            };
+            tokio::select! {
+                biased;
+                () = &mut interrupt => return found,
+                Some((node, answer)) = calls.next() => {
+                    silent.remove(&node);
+                    let wait = until.saturating_duration_since(Instant::now());
+                    match answer {
+                        Ok(ready) if ready.is_empty() && !wait.is_zero() => calls.push(watch(node, wait)),
+                        Ok(ready) => found.ready.extend(ready),
+                        Err(why) => found.report(remote.get(&node), &why),
+                    }
+                }
+                () = registered.notified() => {}
+                () = changes.changed() => {}
+                () = sleep_until(limit) => {}
+            }
+        }
+        for node in silent.iter().filter(|_| ready_at.is_none()) {
+            found.report(remote.get(node), &Outage::LeaderTimeout);
+        }
+        found
+    }
+
+    /// Serves another node's `Watch`: returns the topics that are ready, as soon as there are any.
+    pub async fn serve_watch(&self, cursors: Vec<Cursor>, wait: Duration) -> Vec<TopicId> {
+        let topics: Vec<_> = cursors
+            .iter()
+            .map(|it| self.topics.by_id(it.topic()))
+            .collect();
+        let ready = || -> Vec<TopicId> {
+            let is_ready = |(cursor, topic): &(&Cursor, &Option<Arc<Topic>>)| {
+                topic.as_ref().is_none_or(|topic| {
+                    let mut positions = cursor.positions().iter();
+                    topic.is_deleted() || positions.any(|at| has_updates(topic, *at, false))
+                })
+            };
+            let ready = cursors.iter().zip(&topics).filter(is_ready);
+            ready.map(|(cursor, _)| cursor.topic()).collect()
+        };
+        if !wait.is_zero() {
+            let waiter = MultiWaiter::new(topics.iter().flatten().map(|it| &it.waiters));
+            let waiting = async {
+                while ready().is_empty() && !self.node.is_closed() {
+                    waiter.notified().await;
+                }
+            };
+            let _ = timeout(wait.min(PEER_FETCH_WAIT_MAX), waiting).await;
+        }
+        ready()
+    }
+
+    fn plan<'a>(
+        &self,
+        lanes: impl Iterator<Item = &'a Lane>,
+        reads_followers: bool,
+        outages: &mut Outages,
+    ) -> Plan<'a> {
+        let (mut plan, me) = (Plan::default(), self.node.id());
+        for lane in lanes {
+            let topic = &lane.topic;
+            let (mut local, mut remote) = (Vec::new(), BTreeMap::<NodeId, Vec<_>>::new());
+            for &(index, at) in &lane.positions {
+                let has_replica = || reads_followers && topic.in_sync_replica(index).is_some();
+                let leader = match topic.is_local(index) || has_replica() {
+                    true => Some(me),
+                    false => topic.partition(index).and_then(|it| it.agreed().leader),
+                };
+                match leader {
+                    Some(node) if node == me => local.push((index, at)),
+                    Some(node) => remote.entry(node).or_default().push((index, at)),
+                    None => outages.add(topic, [index], &Outage::NoLeader),
+                }
+            }
+            plan.local.push((lane, local));
+            for (node, positions) in remote {
+                let cursor = Cursor::new(topic.id, positions);
+                plan.remote.entry(node).or_default().push((lane, cursor));
+            }
+        }
+        plan
+    }
+
+    /// Returns true if the lane has records at its `local` positions, or its topic has changed.
+    fn is_ready(&self, lane: &Lane, local: &[(PartitionIndex, Offset)], followers: bool) -> bool {
+        let topic = &lane.topic;
+        let is_outgrown = |count| {
+            count != topic.partition_count()
+                || self.topics.next_after(topic, &lane.positions).is_some()
+        };
+        lane.covers.is_some_and(is_outgrown)
+            || local.iter().any(|at| has_updates(topic, *at, followers))
+    }
+}
+
+impl Readiness {
+    fn report(&mut self, watched: Option<&Vec<(&Lane, Cursor)>>, why: &Outage) {
+        for (lane, cursor) in watched.into_iter().flatten() {
+            let partitions = cursor.positions().iter().map(|(index, _)| *index);
+            self.outages.add(&lane.topic, partitions, why);
+        }
+    }
+}
+
+/// Returns true if a read at this position would make progress, or would have to go to another node.
+fn has_updates(
+    topic: &Topic,
+    (index, next): (PartitionIndex, Offset),
+    reads_followers: bool,
+) -> bool {
+    let may_lag = reads_followers || !topic.needs_leaders();
+    let replica = match may_lag {
+        true => topic.in_sync_replica(index),
+        false => topic.led(index),
+    };
+    match (replica.map(|it| it.end()), next) {
+        (None, _) => topic.needs_leaders(),
+        (Some(end), UNRESOLVED_START) => end > Offset::ZERO,
+        (Some(_), UNRESOLVED_END) => true,
+        (Some(end), _) => next < end || next > end && !may_lag,
+    }
+}

@@ -1,0 +1,182 @@
+//! The bookkeeping of reads from several topics: shares of the response, retries and unavailable partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{FetchError, Outage};
+use broker_api::{BrokerOptions, Polled, Share, TopicRecords, Unavailable};
+use broker_partitions::topic::Topic;
+use model::limits::POLL_RECORDS_MAX;
+use model::{PartitionIndex, TopicId, TopicName};
+use tokio::time::Instant;
+
+use super::Lane;
+use crate::decode::detached;
+
+/// A topic's share is at least this fraction of a response. Smaller shares would read many batches for a record each.
+const SHARES_MAX: usize = 16;
+/// A response that has records reads further topics only for as long as this many slow leaders would delay it.
+const SLOW_READS_MAX: u32 = 5;
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// One pass over the ready topics, which fills one response. Topics are read one at a time, so that the limits hold for
+/// the response as a whole.
+#[derive(Debug)]
+pub struct Round {
+    pub found: Vec<TopicRecords>,
+    /// The indexes of the lanes to read, the next one last.
+    due: Vec<usize>,
+    /// The limits and the totals, as records and bytes.
+    limits: (usize, usize),
+    pub size: (usize, usize),
+    /// The number of topics in `found` whose records have been copied.
+    detached: usize,
+    ends: Instant,
+}
+
+/// The topics that looked ready but gave nothing. They are left out for a while, so that the read does not spin.
+#[derive(Debug, Default)]
+pub struct Backoff {
+    paused: BTreeSet<TopicId>,
+    /// The partitions that looked ready, but could not be read.
+    pub outages: Outages,
+    pause: Duration,
+    until: Option<Instant>,
+}
+
+/// The unavailable partitions of several topics.
+#[derive(Debug, Clone, Default)]
+pub struct Outages(BTreeMap<(TopicName, PartitionIndex), Unavailable>);
+
+impl Round {
+    pub fn new(
+        lanes: &[Lane],
+        ready: &BTreeSet<TopicId>,
+        limits: (usize, usize),
+        options: &BrokerOptions,
+    ) -> Self {
+        let is_ready = |(_, lane): &(usize, &Lane)| ready.contains(&lane.topic.id);
+        let due = lanes.iter().enumerate().filter(is_ready);
+        let mut due: Vec<usize> = due.map(|(at, _)| at).collect();
+        if let Some(lane) = due.first().and_then(|at| lanes.get(*at)) {
+            // Vary the first topic, because the response may be full before the last.
+            let first = lane.topic.first_to_read(due.len());
+            due.rotate_left(first);
+        }
+        Self {
+            found: Vec::new(),
+            due,
+            limits: (limits.0.min(POLL_RECORDS_MAX), limits.1),
+            size: (0, 0),
+            detached: 0,
+            ends: Instant::now() + options.slow_leader_wait * SLOW_READS_MAX,
+        }
+    }
+
+    /// Returns the index of the next lane to read, with its limits on records and bytes.
+    pub fn next_share(&mut self) -> Option<(usize, usize, Share)> {
+        let share = |limit: usize, used: usize| {
+            let left = limit.saturating_sub(used);
+            let fair = left.div_ceil(self.due.len().max(1));
+            fair.max(limit / SHARES_MAX).min(left)
+        };
+        let records = share(self.limits.0, self.size.0);
+        let bytes = share(self.limits.1, self.size.1);
+        if records == 0 || bytes == 0 || !self.found.is_empty() && Instant::now() >= self.ends {
+            return None;
+        }
+        let lane = self.due.pop()?;
+        // Records may pin decompression memory, which a read must not hold while it waits for the disk.
+        let pinning = self.found.iter_mut().skip(self.detached);
+        for delivered in pinning.flat_map(|topic| &mut topic.records) {
+            delivered.record = detached(&delivered.record);
+        }
+        self.detached = self.found.len();
+        Some((lane, records, Share::new(bytes)))
+    }
+
+    /// Moves the records and gaps of `polled` into the response. Returns false if there are none.
+    pub fn take(&mut self, name: &TopicName, polled: &mut Polled) -> bool {
+        if polled.records.is_empty() && polled.gaps.is_empty() {
+            return false;
+        }
+        self.size.0 += polled.records.len();
+        self.size.1 += polled
+            .records
+            .iter()
+            .map(|it| it.record.size())
+            .sum::<usize>();
+        self.found.push(TopicRecords {
+            name: name.clone(),
+            id: polled.cursor.topic(),
+            records: std::mem::take(&mut polled.records),
+            gaps: std::mem::take(&mut polled.gaps),
+        });
+        true
+    }
+}
+
+impl Backoff {
+    pub fn pause(&mut self, topic: TopicId) {
+        self.paused.insert(topic);
+        if self.until.is_none() {
+            self.pause = (2 * self.pause).clamp(PAUSE_MIN, PAUSE_MAX);
+            self.until = Some(Instant::now() + self.pause);
+        }
+    }
+
+    /// Pauses a topic whose read has failed. The error becomes the reason why its partitions are unavailable.
+    pub fn fail(&mut self, lane: &Lane, error: FetchError) {
+        self.pause(lane.topic.id);
+        if !lane.topic.is_deleted() {
+            let partitions = lane.positions.iter().map(|(index, _)| *index);
+            self.outages.add(&lane.topic, partitions, &error.into());
+        }
+    }
+
+    /// Ends a pause that is over. Returns the end of one that continues.
+    pub(super) fn resume_at(&mut self) -> Option<Instant> {
+        if self.until.take_if(|at| *at <= Instant::now()).is_some() {
+            (self.paused, self.outages) = Default::default();
+        }
+        self.until
+    }
+
+    pub(super) fn is_paused(&self, topic: TopicId) -> bool {
+        self.paused.contains(&topic)
+    }
+}
+
+impl Outages {
+    pub fn add(
+        &mut self,
+        topic: &Arc<Topic>,
+        partitions: impl IntoIterator<Item = PartitionIndex>,
+        why: &Outage,
+    ) {
+        let partitions = partitions.into_iter();
+        self.extend(&topic.name, partitions.map(|it| topic.unavailable(it, why)));
+    }
+
+    pub fn extend(&mut self, name: &TopicName, more: impl IntoIterator<Item = Unavailable>) {
+        let more = more.into_iter();
+        self.0
+            .extend(more.map(|it| ((name.clone(), it.partition), it)));
+    }
+
+    pub fn merged(mut self, other: Self) -> Self {
+        self.0.extend(other.0);
+        self
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn into_list(self) -> Vec<(TopicName, Unavailable)> {
+        let entries = self.0.into_iter();
+        entries.map(|((name, _), it)| (name, it)).collect()
+    }
+}

@@ -1,0 +1,60 @@
+//! The consumer of the batches that a scan finds.
+//!
+//! The scan passes batches one partition at a time, so a poll for a few records across thousands of partitions never
+//! holds a batch of each.
+
+use std::borrow::Borrow;
+use std::time::Duration;
+
+use broker_api::error::FetchError;
+use broker_api::{FetchedPartition, GapReason};
+use broker_partitions::replica::Replica;
+use broker_partitions::replica::tail::DecodedBatch;
+use broker_remote::FetchSize;
+use model::{Offset, PartitionIndex, Timestamp};
+
+use super::scan::{Scan, Span};
+
+/// The step after the scan, which either collects stored batches or decodes them.
+pub trait Output: Sized + Send + 'static {
+    const DECODES: bool;
+
+    /// Starts the next of `left` remaining partitions. `max_bytes` is the soft limit of the whole response.
+    fn begin(&mut self, left: usize, max_bytes: usize);
+    /// Returns the number of bytes to read next, or `None` if the partition has had its share.
+    fn wanted(&self, span: &Span<'_>) -> Option<usize>;
+    /// Consumes as much of `batches` as fits, and advances the span.
+    fn take(
+        &mut self,
+        span: &mut Span<'_>,
+        batches: &[impl Borrow<DecodedBatch>],
+        source: Source<'_>,
+    );
+    /// Continues in a batch that an earlier read decoded only partly. Returns false if none is cached.
+    fn resume(&mut self, _span: &mut Span<'_>, _partition: &Replica) -> bool {
+        false
+    }
+    /// Reports that the records before `to` are missing.
+    fn gap(&mut self, span: &mut Span<'_>, to: Offset, reason: GapReason);
+    /// Reports that a partition cannot be read. Returns the error if it fails the whole read.
+    fn fail(&mut self, slot: usize, error: FetchError) -> Result<(), FetchError>;
+    fn note_bounds(&mut self, _part: &FetchedPartition) {}
+    /// Handles an aborted pass that began at `positions`.
+    fn abort(_scan: &mut Scan<Self>, _positions: Vec<(PartitionIndex, Offset)>) {}
+    fn complete(_scan: &mut Scan<Self>, _now: &dyn Fn() -> Timestamp) {}
+
+    fn fetch_size(&self, max_bytes: usize) -> FetchSize;
+    fn held(&self) -> Option<Duration> {
+        None
+    }
+    fn is_empty(&self) -> bool;
+    fn is_enough(&self) -> bool;
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum Source<'a> {
+    TailCache,
+    /// The local store, with the version that the cache of partly read batches had before the read.
+    Store(&'a Replica, u64),
+    Leader,
+}

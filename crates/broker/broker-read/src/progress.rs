@@ -1,0 +1,115 @@
+//! A read in progress: its scan, its fetches from remote leaders, and its waiter.
+//!
+//! An unresponsive leader delays no other partition. Its records are delivered once it is back.
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::time::Duration;
+
+use broker_api::FetchedPartition;
+use broker_api::error::Outage;
+use broker_partitions::waiters::Waiter;
+use broker_remote::{Fetches, Remote};
+use model::PartitionIndex;
+use tokio::time::{Instant, timeout_at};
+
+use super::output::Output;
+use super::scan::{Purpose, Scan};
+
+/// The wait for the first responses of all leaders, if the deadline leaves time to receive them later.
+const FIRST_RESPONSE_WAIT: Duration = Duration::from_millis(200);
+/// The wait for those responses if the deadline is too close for that.
+const FIRST_RESPONSE_WAIT_MAX: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub struct Read<O> {
+    pub scan: Scan<O>,
+    pub first_response_wait: Duration,
+    pub(super) deadline: Instant,
+    /// True if another node has read the records and counted them as delivered.
+    pub is_forwarded: bool,
+    /// The topic's partition count when the read began.
+    partitions: u32,
+    pub(super) fetches: Option<Box<Fetches>>,
+    /// Set once a scan has found too little.
+    pub(super) waiter: Option<Waiter>,
+}
+
+impl<O: Output> Read<O> {
+    pub fn new(scan: Scan<O>, deadline: Instant) -> Box<Self> {
+        Box::new(Self {
+            partitions: scan.topic.partition_count(),
+            scan,
+            first_response_wait: match deadline > Instant::now() + FIRST_RESPONSE_WAIT {
+                true => FIRST_RESPONSE_WAIT,
+                false => FIRST_RESPONSE_WAIT_MAX,
+            },
+            deadline,
+            is_forwarded: false,
+            fetches: None,
+            waiter: None,
+        })
+    }
+
+    /// Returns true if partitions were added in place since a cursor's read began. The next read includes them.
+    pub(super) fn lacks_partitions(&self) -> bool {
+        let Scan { topic, purpose, .. } = &self.scan;
+        *purpose == Purpose::Cursor
+            && topic.needs_leaders()
+            && topic.partition_count() > self.partitions
+    }
+
+    /// Cancels the fetches and the waiter. Returns the partitions whose fetches failed, with the causes.
+    pub fn stop(&mut self) -> BTreeMap<PartitionIndex, Outage> {
+        self.waiter = None;
+        self.fetches.take().map(|it| it.failed).unwrap_or_default()
+    }
+
+    /// Sets the partitions to fetch remotely. Returns true if the read had no remote partitions before.
+    pub(super) fn follow_leaders(
+        &mut self,
+        remote: &Remote,
+        partitions: Vec<PartitionIndex>,
+    ) -> bool {
+        match &self.fetches {
+            _ if partitions.is_empty() => self.fetches = None,
+            Some(fetches) if fetches.partitions() == partitions => {}
+            _ => {
+                let size = self.scan.output.fetch_size(self.scan.max_bytes.bytes());
+                let fetches = Fetches::new(remote, &self.scan.topic, partitions, size);
+                return self.fetches.replace(Box::new(fetches)).is_none();
+            }
+        }
+        false
+    }
+
+    /// Fetches once from all leaders without waiting for new records, so that the fastest leader does not fill every
+    /// response.
+    pub(super) async fn receive_first_responses(&mut self, slow_leader_wait: Duration) {
+        let Some(fetches) = &mut self.fetches else {
+            return;
+        };
+        fetches.send(&self.scan.positions, Duration::ZERO);
+        let limit = Instant::now() + self.first_response_wait;
+        let mut until = limit;
+        while fetches.is_in_flight() {
+            if O::DECODES && until == limit && self.scan.has_updates() {
+                until = limit.min(Instant::now() + slow_leader_wait);
+            }
+            match timeout_at(until, fetches.next()).await {
+                Ok(parts) => self.scan.receive(parts),
+                Err(_) if until == limit && Instant::now() >= self.deadline => {
+                    return fetches.time_out();
+                }
+                Err(_) => return,
+            }
+        }
+    }
+}
+
+pub(super) async fn next_response(fetches: &mut Option<Box<Fetches>>) -> Vec<FetchedPartition> {
+    match fetches {
+        Some(fetches) => fetches.next().await,
+        None => pending().await,
+    }
+}

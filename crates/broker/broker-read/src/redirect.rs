@@ -1,0 +1,113 @@
+//! Redirects reads to a topic's successor, or to the node that the client prefers.
+
+use std::future::pending;
+use std::sync::Arc;
+
+use broker_api::error::{FetchError, TopicRef};
+use broker_api::{Poll, Polled, Positions, ReadRequest, Start};
+use broker_partitions::topic::Topic;
+use model::{NodeId, TopicId};
+use tokio::time::Instant;
+
+use super::{Decoder, Read, ReadService};
+
+impl ReadService {
+    /// Points a request at the start of a finished topic's successor.
+    pub(super) async fn enter_successor(
+        &self,
+        request: &mut ReadRequest,
+        finished: &Topic,
+        next: TopicId,
+    ) -> Result<Arc<Topic>, FetchError> {
+        self.topics.refresh_if_unknown(next).await?;
+        let gone = || FetchError::UnknownTopic(TopicRef::from(&finished.name));
+        let next = self.topics.by_id(next).ok_or_else(gone)?;
+        match finished.places_keys() && next.places_keys() {
+            true => request.positions.rewind(),
+            // Partition numbers do not carry over to or from a gossip topic.
+            false => request.positions = Start::Earliest.into(),
+        }
+        Ok(self.with_subscription(next, request.mode).await)
+    }
+
+    /// Returns true if a read failed because its topic was deleted, and a publish would recreate it.
+    pub(super) fn may_be_recreated(&self, topic: &Topic, error: &FetchError) -> bool {
+        matches!(error, FetchError::UnknownTopic(_))
+            && topic.is_deleted()
+            && self.topics.would_create(&topic.name)
+    }
+
+    /// Lets `node` serve a group member's read from its replicas. Returns false if this node must still run the read.
+    pub async fn read_at(
+        &self,
+        node: NodeId,
+        read: &mut Read<Decoder>,
+    ) -> Result<bool, FetchError> {
+        let Read { scan, .. } = read;
+        if node == self.node.id() {
+            scan.reads_followers = true;
+            return Ok(false);
+        }
+        // A forwarded poll has no group, so of a batch stored in two origin logs it may deliver the wrong copy.
+        let has_duplicates = scan.topic.duplicates().is_some_and(|it| it.has_pairs());
+        if has_duplicates || scan.positions.is_empty() {
+            return Ok(false);
+        }
+        let poll = Poll {
+            topic: scan.topic.name.clone(),
+            partitions: Some(scan.positions.iter().map(|(index, _)| *index).collect()),
+            start: Start::Cursor(scan.cursor(None)),
+            max_records: scan.output.max_records,
+            wait: read.deadline.saturating_duration_since(Instant::now()),
+        };
+        // Ignore a response from the topic's successor: the group must finish this topic first.
+        let polled = self.remote.poll(node, poll).await.transpose()?;
+        let Some(polled) = polled.filter(|polled| polled.cursor.topic() == scan.topic.id) else {
+            return Ok(false);
+        };
+        for (index, next) in &mut scan.positions {
+            *next = polled.cursor.position(*index).unwrap_or(*next);
+        }
+        let found = &mut scan.output.found;
+        found.bytes = polled.records.iter().map(|it| it.record.size()).sum();
+        (found.records, found.gaps) = (polled.records, polled.gaps);
+        read.is_forwarded = true;
+        Ok(true)
+    }
+
+    /// Forwards a poll to a node that reads its own replicas. Returns `None` if this node must run the read instead.
+    pub(super) async fn forward(
+        &self,
+        node: NodeId,
+        request: &mut ReadRequest,
+        until: Instant,
+    ) -> Result<Option<Polled>, FetchError> {
+        let Positions::Start { start, partitions } = &mut request.positions else {
+            return Ok(None);
+        };
+        let Some(topic) = self.expect(&request.topic, start, until, pending()).await? else {
+            return Ok(None);
+        };
+        let known = self.node.catalog();
+        let poll = Poll {
+            topic: request.topic.clone(),
+            partitions: partitions.clone(),
+            start: start.clone(),
+            max_records: request.max_records,
+            wait: until.saturating_duration_since(Instant::now()),
+        };
+        match self.remote.poll(node, poll).await {
+            None => Ok(None),
+            Some(Ok(polled)) => Ok(Some(self.with_unavailable_on(
+                node,
+                partitions.take(),
+                polled,
+            ))),
+            Some(Err(error)) if self.may_be_recreated(&topic, &error) => {
+                *start = Start::Earliest;
+                Ok(None)
+            }
+            Some(Err(error)) => Err(self.confirm_range(&known, &request.topic, error).await),
+        }
+    }
+}

@@ -1,0 +1,409 @@
+//! One pass over the partitions of a read, which passes their next batches to an [`Output`].
+//!
+//! Batches of a local partition come from the tail cache or the store. Batches of a remote partition come from its
+//! leader's last response.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_api::error::{FetchError, StoreFailure};
+use broker_api::{
+    FetchedPartition, Gap, GapReason, Share, UNRESOLVED_END, UNRESOLVED_START, is_unresolved,
+};
+use broker_partitions::replica::Replica;
+use broker_partitions::replica::tail::DecodedBatch;
+use broker_partitions::topic::Topic;
+use broker_partitions::topic::lookup::read_failed;
+use broker_partitions::waiters::Waiter;
+use model::{Offset, PartitionIndex, Timestamp};
+use seglog::{ReadError, Reader};
+use wire::Batch;
+use wire::cursor::Cursor;
+
+use super::output::{Output, Source};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// A client that resumes by cursor. It skips control batches and duplicates, and sees missing records as gaps.
+    Cursor,
+    /// Like `Cursor`, for a group member that reads only some of the partitions.
+    Group,
+    /// A client that tracks its own offsets. It gets every batch, and sees missing records as errors.
+    Exact,
+    /// Like `Exact`, for another node. The read ends if this node stops leading one of the partitions.
+    Peer,
+    /// Like `Exact`, but it skips control batches and duplicates as `Group` does.
+    Chain,
+}
+
+/// A reader's positions in a topic, and the output collected up to them.
+#[derive(Debug)]
+pub struct Scan<O> {
+    pub topic: Arc<Topic>,
+    /// Sorted by partition, except for exact reads of stored batches.
+    pub positions: Vec<(PartitionIndex, Offset)>,
+    pub output: O,
+    pub(super) purpose: Purpose,
+    pub(super) max_bytes: Share,
+    /// Reads local follower replicas up to their high watermark, instead of fetching from the leaders.
+    pub(super) reads_followers: bool,
+    /// Partitions with damage that no other replica could repair.
+    pub(super) beyond_repair: Vec<PartitionIndex>,
+    /// The leaders' responses since the last pass.
+    fetched: BTreeMap<PartitionIndex, FetchedPartition>,
+}
+
+/// The result of a pass. Anything but `All` requires another pass.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum ScanOutcome {
+    All,
+    NeedsStore,
+    Damaged(Vec<(PartitionIndex, Offset)>),
+}
+
+/// The offsets of one partition that a pass has yet to read.
+#[derive(Debug)]
+pub struct Span<'a> {
+    /// Index into the positions.
+    pub(super) slot: usize,
+    pub(super) partition: PartitionIndex,
+    pub(super) next: Offset,
+    /// The high watermark when the pass reached the partition.
+    pub(super) end: Offset,
+    purpose: Purpose,
+    topic: &'a Topic,
+    positions: &'a [(PartitionIndex, Offset)],
+}
+
+enum Stop {
+    NeedsStore,
+    Damaged(Offset),
+    Failed(FetchError),
+}
+
+impl Purpose {
+    pub(super) const fn is_exact(self) -> bool {
+        matches!(self, Self::Exact | Self::Peer | Self::Chain)
+    }
+}
+
+impl<O: Output> Scan<O> {
+    pub fn new(
+        topic: Arc<Topic>,
+        positions: Vec<(PartitionIndex, Offset)>,
+        purpose: Purpose,
+        max_bytes: Share,
+        output: O,
+    ) -> Self {
+        Self {
+            reads_followers: !topic.needs_leaders(),
+            topic,
+            positions,
+            output,
+            purpose,
+            max_bytes,
+            beyond_repair: Vec::new(),
+            fetched: BTreeMap::new(),
+        }
+    }
+
+    /// Reads the partitions that have new records. Blocks only if `store` is given.
+    pub(super) fn run(
+        &mut self,
+        store: Option<&dyn Reader>,
+        now: &dyn Fn() -> Timestamp,
+    ) -> Result<ScanOutcome, FetchError> {
+        let _reading = self.max_bytes.reading();
+        let (before, ready) = (self.positions.clone(), self.ready());
+        let mut damaged = Vec::new();
+        for (served, &(slot, position)) in ready.iter().enumerate() {
+            self.output
+                .begin(ready.len() - served, self.max_bytes.bytes());
+            match self.read_partition(slot, position, store) {
+                Ok(()) => {}
+                Err(Stop::Failed(error)) => self.output.fail(slot, error)?,
+                Err(Stop::Damaged(at)) => damaged.push((position.0, at)),
+                Err(Stop::NeedsStore) => {
+                    O::abort(self, before);
+                    return Ok(ScanOutcome::NeedsStore);
+                }
+            }
+        }
+        if !damaged.is_empty() {
+            O::abort(self, before);
+            return Ok(ScanOutcome::Damaged(damaged));
+        }
+        O::complete(self, now);
+        self.fetched.clear();
+        Ok(ScanOutcome::All)
+    }
+
+    pub(super) fn receive(&mut self, parts: Vec<FetchedPartition>) {
+        for part in parts {
+            self.output.note_bounds(&part);
+            self.fetched.insert(part.index, part);
+        }
+        for (index, next) in self
+            .positions
+            .iter_mut()
+            .filter(|(_, at)| is_unresolved(*at))
+        {
+            if let Some(part) = self.fetched.get(index) {
+                // For "latest", `part.end` already includes the batches that arrived during the long poll.
+                let first = part.batches.iter().flatten().next();
+                let end = first.map_or(part.end, |batch| batch.header().base_offset);
+                *next = resolved(*next, part.start, end);
+            }
+        }
+    }
+
+    /// Returns true if a pass would find anything. Costs a few atomic loads per partition.
+    pub(super) fn has_updates(&self) -> bool {
+        self.positions.iter().any(|at| self.has_updates_at(*at))
+    }
+
+    pub(super) fn has_updates_at(&self, (index, next): (PartitionIndex, Offset)) -> bool {
+        match (self.local(index), self.fetched.get(&index)) {
+            // A follower may lag behind a position that the reader reached on another node.
+            (Some(replica), _) if self.reads_followers => {
+                is_unresolved(next) || next < replica.end()
+            }
+            (Some(replica), _) => next != replica.end(),
+            (None, part) => part.is_some_and(|part| next != part.end || part.batches.is_err()),
+        }
+    }
+
+    pub(super) fn local(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
+        match self.reads_followers {
+            true => self.topic.in_sync_replica(index),
+            false => self.topic.led(index),
+        }
+    }
+
+    /// Returns the partitions that must be fetched from their leaders, sorted.
+    pub(super) fn remote_partitions(&self) -> Vec<PartitionIndex> {
+        let indexes = self.positions.iter().map(|(index, _)| *index);
+        let remote =
+            indexes.filter(|index| !self.topic.is_local(*index) && self.local(*index).is_none());
+        let mut remote: Vec<_> = remote
+            .filter(|index| index.0 < self.topic.partition_count())
+            .collect();
+        remote.sort_unstable();
+        remote.dedup();
+        remote
+    }
+
+    pub(super) fn waiter(&self) -> Waiter {
+        let indexes = self.positions.iter().map(|(index, _)| *index);
+        match indexes.clone().eq(self.topic.indexes()) {
+            true => self.topic.waiters.wait_for_any(),
+            false => self.topic.waiters.wait_for(indexes),
+        }
+    }
+
+    /// Returns the maximum response size, given that the first batch is always returned whole.
+    pub(super) fn response_bytes_max(&self) -> usize {
+        self.max_bytes.bytes().max(self.topic.max_message_bytes())
+    }
+
+    /// Returns the cursor for the next read. Partitions that were not read keep their positions from `before`.
+    pub(super) fn cursor(&self, before: Option<&Cursor>) -> Cursor {
+        let before = before.map(Cursor::positions).unwrap_or_default();
+        let positions = before.iter().chain(&self.positions).copied();
+        // A partition that is absent from a cursor is read from its start.
+        Cursor::new(
+            self.topic.id,
+            positions.filter(|(_, at)| *at != UNRESOLVED_START),
+        )
+    }
+
+    /// Returns the positions that have new records, with their indexes, in serving order.
+    fn ready(&self) -> Vec<(usize, (PartitionIndex, Offset))> {
+        let slots = self.positions.iter().copied().enumerate();
+        let mut ready: Vec<_> = slots.filter(|(_, at)| self.has_updates_at(*at)).collect();
+        if !self.purpose.is_exact() {
+            let first = self.topic.first_to_read(ready.len());
+            ready.rotate_left(first);
+        }
+        if !O::DECODES {
+            // Serve fetched partitions first: a local one could fill the response and waste the fetched data.
+            ready.sort_by_key(|(_, (index, _))| !self.fetched.contains_key(index));
+        }
+        ready
+    }
+
+    fn read_partition(
+        &mut self,
+        slot: usize,
+        (partition, next): (PartitionIndex, Offset),
+        store: Option<&dyn Reader>,
+    ) -> Result<(), Stop> {
+        let (local, fetched) = (self.local(partition), self.fetched.get(&partition));
+        let bounds = local.as_ref().map(|it| (it.start(), it.end()));
+        let Some((start, end)) = bounds.or_else(|| fetched.map(|it| (it.start, it.end))) else {
+            return Ok(());
+        };
+        let mut span = Span {
+            slot,
+            partition,
+            next: resolved(next, start, end),
+            end,
+            purpose: self.purpose,
+            topic: &self.topic,
+            positions: &self.positions,
+        };
+        let (output, wanted) = (&mut self.output, span.next);
+        if output.wanted(&span).is_none() || self.reads_followers && local.is_some() && wanted > end
+        {
+            return Ok(());
+        }
+        if !(start..=end).contains(&wanted) {
+            span.skip_missing(
+                output,
+                FetchError::OutOfRange {
+                    partition,
+                    wanted,
+                    start,
+                    end,
+                },
+            )?;
+        }
+        let may_repair = !self.beyond_repair.contains(&partition);
+        let result = match (&local, fetched) {
+            (Some(local), _) => span.read_local(output, local, store, may_repair),
+            (None, Some(part)) if output.wanted(&span).is_some() => span.read_fetched(output, part),
+            (None, _) => Ok(()),
+        };
+        let next = span.next;
+        if let Some(position) = self.positions.get_mut(slot) {
+            position.1 = next;
+        }
+        result
+    }
+}
+
+impl Span<'_> {
+    /// Skips a control batch, or a duplicate that the reader gets from another origin log. Returns true if it did.
+    pub(super) fn skips(&mut self, batch: &Batch) -> bool {
+        let header = batch.header();
+        let at = (self.partition, header.base_offset);
+        let duplicates = self.topic.duplicates();
+        let skips = match self.purpose {
+            Purpose::Exact | Purpose::Peer => false,
+            _ if header.is_control => true,
+            // A partly read batch is always finished.
+            _ if self.next > header.base_offset => false,
+            Purpose::Group | Purpose::Chain => duplicates.is_some_and(|it| it.is_second(at)),
+            Purpose::Cursor => duplicates.is_some_and(|it| it.is_passed(at, self.positions)),
+        };
+        if skips {
+            self.pass(header.last_offset);
+        }
+        skips
+    }
+
+    pub(super) fn pass(&mut self, last: Offset) {
+        self.next = self.next.max(last.saturating_add(1));
+    }
+
+    pub(super) const fn gap(&mut self, to: Offset, reason: GapReason) -> Gap {
+        let (partition, from) = (self.partition, std::mem::replace(&mut self.next, to));
+        Gap {
+            partition,
+            from,
+            to,
+            reason,
+        }
+    }
+
+    fn read_local<O: Output>(
+        &mut self,
+        output: &mut O,
+        replica: &Replica,
+        store: Option<&dyn Reader>,
+        may_repair: bool,
+    ) -> Result<(), Stop> {
+        while self.next < self.end
+            && let Some(bytes) = output.wanted(self)
+        {
+            let (before, tail) = (self.next, replica.cache.tail.from(self.next));
+            if O::DECODES && store.is_none() && !tail.iter().all(|it| it.is_ready()) {
+                return Err(Stop::NeedsStore);
+            }
+            if !tail.is_empty() {
+                output.take(self, &tail, Source::TailCache);
+            } else if !output.resume(self, replica) {
+                let source = Source::Store(replica, replica.cache.partial.version());
+                match store
+                    .ok_or(Stop::NeedsStore)?
+                    .read(replica.id, self.next, bytes)
+                {
+                    Ok(batches) => {
+                        let batches: Vec<_> = batches.into_iter().map(DecodedBatch::once).collect();
+                        output.take(self, &batches, source);
+                    }
+                    Err(ReadError::Damaged { at, .. }) if may_repair => {
+                        return Err(Stop::Damaged(at));
+                    }
+                    Err(error) => self.skip_missing(output, self.store_error(error, replica))?,
+                }
+            }
+            if self.next == before {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn read_fetched(
+        &mut self,
+        output: &mut impl Output,
+        part: &FetchedPartition,
+    ) -> Result<(), Stop> {
+        let batches = match &part.batches {
+            Ok(batches) => batches.iter(),
+            Err(error) => return self.skip_missing(output, error.clone()),
+        };
+        let ahead = batches.filter(|batch| batch.header().last_offset >= self.next);
+        let ahead: Vec<_> = ahead.cloned().map(DecodedBatch::once).collect();
+        output.take(self, &ahead, Source::Leader);
+        Ok(())
+    }
+
+    fn store_error(&self, error: ReadError, replica: &Replica) -> FetchError {
+        if let ReadError::OutOfRange { bounds, .. } = &error {
+            replica.moved_start(bounds.start);
+            if self.next >= bounds.start {
+                // The position is within the log's bounds, so this is not the reader's fault.
+                return FetchError::Io(StoreFailure::MissingBatch(self.next));
+            }
+        }
+        read_failed(error, self.topic, replica)
+    }
+
+    /// Skips deleted or damaged records as a gap, unless the read is exact. Other errors stop reading the partition.
+    fn skip_missing(&mut self, output: &mut impl Output, error: FetchError) -> Result<(), Stop> {
+        match error {
+            _ if self.purpose.is_exact() => return Err(Stop::Failed(error)),
+            FetchError::OutOfRange { start, .. } if self.next < start => {
+                output.gap(self, start, GapReason::Deleted);
+            }
+            FetchError::Damaged { at, resume_at, .. } if self.next < resume_at => {
+                let (topic, index) = (&self.topic.name, self.partition);
+                tracing::error!(%topic, %index, %at, %resume_at, "damaged records");
+                output.gap(self, resume_at, GapReason::Damaged);
+            }
+            error => return Err(Stop::Failed(error)),
+        }
+        Ok(())
+    }
+}
+
+/// Replaces a placeholder offset by the matching log bound.
+pub(super) const fn resolved(position: Offset, start: Offset, end: Offset) -> Offset {
+    match position {
+        UNRESOLVED_START => start,
+        UNRESOLVED_END => end,
+        known => known,
+    }
+}

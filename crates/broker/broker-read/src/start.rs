@@ -1,0 +1,400 @@
+//! Resolves the topic and the start offsets of a read.
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::sync::Arc;
+
+use broker_api::error::FetchError;
+use broker_api::{
+    Positions, ReadMode, ReadRequest, Start, UNRESOLVED_END, UNRESOLVED_START, is_unresolved,
+};
+use broker_partitions::replica::Replica;
+use broker_partitions::topic::lookup::find_time;
+use broker_partitions::topic::{Topic, led_locally, partition_in};
+use futures_util::future::join;
+use model::{Offset, PartitionIndex, TopicName};
+use tokio::time::{Instant, sleep_until};
+use wire::cursor::Cursor;
+
+use super::scan::resolved;
+use super::{Output, Purpose, Read, ReadService, Scan};
+
+type Position = Result<Offset, FetchError>;
+
+impl ReadService {
+    pub(super) async fn open_read<O: Output>(
+        &self,
+        request: &ReadRequest,
+        topic: Option<Arc<Topic>>,
+        mut output: O,
+        until: Instant,
+    ) -> Result<Box<Read<O>>, FetchError> {
+        let (topic, positions, purpose) = match &request.positions {
+            Positions::Start { start, partitions } => {
+                let topic = match topic {
+                    Some(topic) => topic,
+                    None => {
+                        self.topic_to_read_from(&request.topic, start, request.mode)
+                            .await?
+                    }
+                };
+                let partitions = partitions_asked(&topic, partitions.as_deref())?;
+                let mut positions = match O::DECODES {
+                    true => self.positions(&topic, &partitions, start).await?,
+                    false => self.located(&topic, &partitions, start).await?,
+                };
+                if positions.len() < partitions.len() {
+                    positions.extend(partitions.iter().map(|index| (*index, UNRESOLVED_START)));
+                    positions = each_once(positions);
+                }
+                (topic, positions, Purpose::Cursor)
+            }
+            Positions::Exact(positions) => {
+                let topic = self.topic_to_read(&request.topic, request.mode).await?;
+                for (slot, (index, _)) in positions.iter().enumerate() {
+                    if let Err(error) = partition_in(&topic, *index) {
+                        output.fail(slot, error)?;
+                    }
+                }
+                match O::DECODES {
+                    true => (topic, each_once(positions.clone()), Purpose::Cursor),
+                    false => (topic, positions.clone(), Purpose::Exact),
+                }
+            }
+        };
+        let mut scan = Scan::new(topic, positions, purpose, request.max_bytes.clone(), output);
+        scan.reads_followers |= request.copy == Some(self.node.id());
+        Ok(Read::new(scan, until))
+    }
+
+    pub async fn resolve(
+        &self,
+        name: &TopicName,
+        mut start: Start,
+        mode: ReadMode,
+    ) -> Result<Cursor, FetchError> {
+        let now = Instant::now();
+        if self
+            .expect(name, &mut start, now, pending())
+            .await?
+            .is_none()
+        {
+            return Ok(Cursor::awaiting());
+        }
+        let topic = self.topic_to_read_from(name, &start, mode).await?;
+        let partitions: Vec<_> = topic.indexes().collect();
+        let positions = self.located(&topic, &partitions, &start).await?;
+        Ok(Cursor::new(topic.id, positions))
+    }
+
+    /// Returns the topic with this name, and waits for it if a publish would create it. A reader that arrives before
+    /// its topic starts at the first record.
+    pub(super) async fn expect(
+        &self,
+        name: &TopicName,
+        start: &mut Start,
+        until: Instant,
+        interrupt: impl Future<Output = ()>,
+    ) -> Result<Option<Arc<Topic>>, FetchError> {
+        if let Start::Cursor(cursor) = start
+            && (cursor.awaits_topic()
+                || self.topics.would_create(name) && self.topics.has_no_topic(cursor))
+        {
+            *start = Start::Earliest;
+        }
+        if let Some(topic) = self.topics.by_name(name) {
+            return Ok(Some(topic));
+        }
+        if let Start::Cursor(cursor) = start {
+            // Without a majority the cursor's topic may exist elsewhere, and the reader must keep its position.
+            Box::pin(self.topics.refresh_if_unknown(cursor.topic())).await?;
+        }
+        if let Some(topic) = Box::pin(self.topics.find_expected(name)).await? {
+            return Ok(Some(topic));
+        }
+        *start = Start::Earliest;
+        tokio::select! {
+            biased;
+            () = self.topics.until_created(name) => {}
+            () = interrupt => {}
+            () = sleep_until(until) => {}
+        }
+        Ok(self.topics.by_name(name))
+    }
+
+    pub async fn topic_to_read(
+        &self,
+        name: &TopicName,
+        mode: ReadMode,
+    ) -> Result<Arc<Topic>, FetchError> {
+        let topic = match self.topics.by_name(name) {
+            Some(topic) => topic,
+            None => Box::pin(self.topics.find_topic(name)).await?,
+        };
+        Ok(self.with_subscription(topic, mode).await)
+    }
+
+    /// Returns the topic in which `start` lies, which may be a predecessor. A cursor may belong to a just recreated
+    /// topic that this node does not know yet.
+    pub async fn topic_to_read_from(
+        &self,
+        name: &TopicName,
+        start: &Start,
+        mode: ReadMode,
+    ) -> Result<Arc<Topic>, FetchError> {
+        if let Start::Cursor(cursor) = start {
+            self.topics.refresh_for(cursor).await?;
+        }
+        let topic = self.topic_to_read(name, mode).await?;
+        Ok(match self.topics.predecessor_at(&topic, start) {
+            Some(before) => self.with_subscription(before, mode).await,
+            None => topic,
+        })
+    }
+
+    /// Subscribes this node to a gossip topic that is about to be read, unless the read is passive.
+    pub(super) async fn with_subscription(&self, topic: Arc<Topic>, mode: ReadMode) -> Arc<Topic> {
+        if mode == ReadMode::Subscribing
+            && let Some(topic) = topic.as_gossip()
+        {
+            self.gossip.prepare_read(&topic).await;
+        }
+        topic
+    }
+
+    /// Returns the start offset of each partition. An explicit offset must be in range, and a partition that is absent
+    /// from a cursor starts at the earliest record.
+    ///
+    /// The bounds of a remote partition stay [`UNRESOLVED_START`] or [`UNRESOLVED_END`] until the first fetch resolves them.
+    pub async fn positions(
+        &self,
+        topic: &Arc<Topic>,
+        partitions: &[PartitionIndex],
+        start: &Start,
+    ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
+        let is_local = |index: &PartitionIndex| topic.is_local(*index);
+        match start {
+            Start::Time(_) => return self.located(topic, partitions, start).await,
+            Start::Offset(_) if !partitions.iter().all(is_local) => {
+                return self.located(topic, partitions, start).await;
+            }
+            Start::Cursor(cursor) => check_cursor(topic, cursor)?,
+            _ => {}
+        }
+        let position = |index: &PartitionIndex| {
+            let position = match (
+                origin_log_end(topic, *index, start),
+                partition_in(topic, *index)?.led(),
+            ) {
+                // This origin log has no records yet.
+                (Some(Offset::ZERO), _) => UNRESOLVED_START,
+                (Some(end), _) => end,
+                (None, Some(partition)) => position_in(&partition, start)?,
+                (None, None) => unresolved(*index, start),
+            };
+            Ok((*index, position))
+        };
+        partitions.iter().map(position).collect()
+    }
+
+    /// Returns concrete start offsets, querying the leaders.
+    ///
+    /// If a leader does not respond, an earliest position is omitted (which means the same in a cursor), a latest one
+    /// becomes [`UNRESOLVED_END`], and an explicit offset is used unchecked. A timestamp needs all leaders.
+    pub async fn located(
+        &self,
+        topic: &Arc<Topic>,
+        partitions: &[PartitionIndex],
+        start: &Start,
+    ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
+        let found = Box::pin(self.positions_anywhere(topic, partitions, start)).await?;
+        known_positions(found, start)
+    }
+
+    /// Returns concrete start offsets, and fails unless all leaders respond.
+    pub async fn all_positions(
+        &self,
+        topic: &Arc<Topic>,
+        partitions: &[PartitionIndex],
+        start: &Start,
+    ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
+        let found = Box::pin(self.positions_anywhere(topic, partitions, start)).await?;
+        let sure = |(index, at): (_, Position)| Ok((index, at?));
+        let positions = found.into_iter().map(sure);
+        let mut positions = positions.collect::<Result<Vec<_>, FetchError>>()?;
+        positions.retain(|(_, at)| !is_unresolved(*at));
+        Ok(positions)
+    }
+
+    /// Queries the leaders of all partitions concurrently.
+    pub(super) async fn positions_anywhere(
+        &self,
+        topic: &Arc<Topic>,
+        partitions: &[PartitionIndex],
+        start: &Start,
+    ) -> Result<BTreeMap<PartitionIndex, Position>, FetchError> {
+        if let Start::Cursor(cursor) = start {
+            check_cursor(topic, cursor)?;
+        }
+        let mut found = BTreeMap::new();
+        let (mut local, mut remote) = (Vec::new(), Vec::new());
+        for index in partitions {
+            match (partition_in(topic, *index)?.led(), start) {
+                (Some(_), _) => local.push(*index),
+                (None, Start::Cursor(cursor)) if let Some(at) = cursor.position(*index) => {
+                    found.insert(*index, Ok(at));
+                }
+                // An origin log that has not reached this node yet.
+                (None, _) if topic.is_local(*index) => {
+                    let end =
+                        origin_log_end(topic, *index, start).filter(|end| *end > Offset::ZERO);
+                    found.extend(end.map(|end| (*index, Ok(end))));
+                }
+                (None, _) => remote.push(*index),
+            }
+        }
+        let remote_start = match start {
+            Start::Cursor(_) => &Start::Earliest,
+            other => other,
+        };
+        let (local, remote) = join(
+            self.local_positions(topic, &local, start),
+            self.remote.resolve(topic.id, remote, remote_start),
+        )
+        .await;
+        found.extend(local?);
+        found.extend(remote);
+        Ok(found)
+    }
+
+    pub async fn local_positions(
+        &self,
+        topic: &Arc<Topic>,
+        partitions: &[PartitionIndex],
+        start: &Start,
+    ) -> Result<Vec<(PartitionIndex, Position)>, FetchError> {
+        let Start::Time(time) = *start else {
+            let position = |index: &PartitionIndex| (*index, local_position(topic, *index, start));
+            return Ok(partitions.iter().map(position).collect());
+        };
+        if partitions.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (topic, partitions) = (Arc::clone(topic), partitions.to_vec());
+        self.node
+            .on_disk(move |store| {
+                let find = |index| find_time(store, &topic, &*led_locally(&topic, index)?, time);
+                let find = |index: PartitionIndex| (index, find(index));
+                partitions.into_iter().map(find).collect()
+            })
+            .await
+    }
+}
+
+/// Applies the fallbacks of [`ReadService::located`] to partitions whose leader did not respond.
+fn known_positions(
+    found: BTreeMap<PartitionIndex, Position>,
+    start: &Start,
+) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
+    let mut positions = Vec::with_capacity(found.len());
+    let mut silent = None;
+    for (index, at) in found {
+        match (at, start) {
+            (Ok(at), _) => positions.push((index, at)),
+            (Err(FetchError::LeaderUnavailable(_)), Start::Latest) => {
+                positions.push((index, UNRESOLVED_END));
+            }
+            (Err(FetchError::LeaderUnavailable(_)), Start::Offset(at)) => {
+                positions.push((index, *at));
+            }
+            (Err(error @ FetchError::LeaderUnavailable(_)), Start::Earliest | Start::Cursor(_)) => {
+                silent = Some(error);
+            }
+            (Err(error), _) => return Err(error),
+        }
+    }
+    match silent {
+        Some(error) if positions.is_empty() => Err(error),
+        _ => Ok(positions),
+    }
+}
+
+/// Returns the requested partitions, or all, sorted and deduplicated. An unknown partition is an error, except in a
+/// superseded topic, which may have had fewer.
+fn partitions_asked(
+    topic: &Topic,
+    asked: Option<&[PartitionIndex]>,
+) -> Result<Vec<PartitionIndex>, FetchError> {
+    let Some(asked) = asked else {
+        return Ok(topic.indexes().collect());
+    };
+    let mut partitions = asked.to_vec();
+    if topic.is_superseded() {
+        partitions.retain(|index| partition_in(topic, *index).is_ok());
+    }
+    for index in &partitions {
+        partition_in(topic, *index)?;
+    }
+    partitions.sort_unstable();
+    partitions.dedup();
+    Ok(partitions)
+}
+
+fn each_once(mut positions: Vec<(PartitionIndex, Offset)>) -> Vec<(PartitionIndex, Offset)> {
+    positions.sort_by_key(|(index, _)| *index);
+    positions.dedup_by_key(|(index, _)| *index);
+    positions
+}
+
+/// Rejects a cursor that belongs to another topic, or that names partitions which this topic never had.
+pub fn check_cursor(topic: &Arc<Topic>, cursor: &Cursor) -> Result<(), FetchError> {
+    let last = cursor.positions().last();
+    if let (Some((PartitionIndex(last), _)), Some(topic)) = (last, topic.as_gossip()) {
+        // The node that issued the cursor may know more origin logs.
+        topic.grow(last + 1);
+    }
+    let has_partitions = last.is_none_or(|(index, _)| topic.partition(*index).is_some());
+    if cursor.topic() == topic.id && has_partitions {
+        Ok(())
+    } else {
+        Err(FetchError::ForeignCursor)
+    }
+}
+
+fn local_position(topic: &Topic, index: PartitionIndex, start: &Start) -> Position {
+    match origin_log_end(topic, index, start) {
+        Some(end) => Ok(end),
+        None => position_in(&*led_locally(topic, index)?, start),
+    }
+}
+
+/// Resolves `Latest` in an origin log, which may be longer on other nodes.
+fn origin_log_end(topic: &Topic, index: PartitionIndex, start: &Start) -> Option<Offset> {
+    topic.known_end(index).filter(|_| *start == Start::Latest)
+}
+
+/// Resolves a start position in a local replica. The caller handles timestamps, which need the disk.
+fn position_in(local: &Replica, from: &Start) -> Position {
+    let (partition, start, end) = (local.id.index, local.start(), local.end());
+    match *from {
+        // The origin logs of one topic have unrelated offset ranges.
+        Start::Offset(wanted) if local.is_origin_log() => Ok(wanted.clamp(start, end)),
+        Start::Offset(wanted) if !(start..=end).contains(&wanted) => Err(FetchError::OutOfRange {
+            partition,
+            wanted,
+            start,
+            end,
+        }),
+        _ => Ok(resolved(unresolved(partition, from), start, end)),
+    }
+}
+
+/// Returns the offset or placeholder for a start position, without knowing the log bounds.
+fn unresolved(index: PartitionIndex, start: &Start) -> Offset {
+    match start {
+        Start::Latest => UNRESOLVED_END,
+        Start::Cursor(cursor) => cursor.position(index).unwrap_or(UNRESOLVED_START),
+        Start::Offset(at) => *at,
+        Start::Earliest | Start::Time(_) => UNRESOLVED_START,
+    }
+}

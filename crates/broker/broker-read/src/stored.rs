@@ -1,0 +1,217 @@
+//! Collects stored batches without decoding them. Each partition yields one run of batches, one gap, or an error.
+
+use std::borrow::Borrow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+use broker_api::error::{FetchError, Outage};
+use broker_api::{Batches, FetchedPartition, Gap, GapReason, Part};
+use broker_partitions::replica::tail::DecodedBatch;
+use broker_partitions::topic::Topic;
+use broker_remote::FetchSize;
+use model::{Offset, PartitionIndex};
+use wire::Batch;
+use wire::cursor::Cursor;
+
+use super::Read;
+use super::output::{Output, Source};
+use super::scan::Span;
+
+#[derive(Debug, Default)]
+pub(super) struct BatchCollector {
+    /// The start offset and the batches of each slot (an index into the scan's positions).
+    runs: BTreeMap<usize, (Offset, Vec<Batch>)>,
+    errors: BTreeMap<usize, FetchError>,
+    gaps: Vec<Gap>,
+    /// Slots that add nothing more to this response.
+    closed: BTreeSet<usize>,
+    /// The log bounds of remote partitions.
+    bounds: BTreeMap<PartitionIndex, (Offset, Offset)>,
+    /// The size of the response, across all its topics.
+    bytes: Arc<AtomicUsize>,
+    min_bytes: usize,
+    max_bytes: usize,
+    is_full: bool,
+}
+
+impl BatchCollector {
+    pub(super) fn new(min_bytes: usize, bytes: Arc<AtomicUsize>) -> Self {
+        Self {
+            bytes,
+            min_bytes,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn size(&self) -> (usize, usize) {
+        let headers = self
+            .runs
+            .values()
+            .flat_map(|(_, run)| run)
+            .map(Batch::header);
+        headers.fold((0, 0), |(records, bytes), it| {
+            (records + it.record_count as usize, bytes + it.size)
+        })
+    }
+
+    fn bytes_left(&self) -> usize {
+        self.max_bytes.saturating_sub(self.bytes.load(Relaxed))
+    }
+
+    /// Counts a batch if it fits. The first batch of a response always fits.
+    fn admit(&self, size: usize) -> bool {
+        let add = |bytes| (bytes == 0 || bytes + size <= self.max_bytes).then_some(bytes + size);
+        self.bytes.fetch_update(Relaxed, Relaxed, add).is_ok()
+    }
+
+    /// Closes a slot for a gap or an error. Returns false if the slot has batches: those are delivered first, and the
+    /// next read hits the problem again.
+    fn close_empty(&mut self, slot: usize) -> bool {
+        self.closed.insert(slot) && !self.runs.contains_key(&slot)
+    }
+}
+
+impl Output for BatchCollector {
+    const DECODES: bool = false;
+
+    fn begin(&mut self, _left: usize, max_bytes: usize) {
+        self.max_bytes = max_bytes;
+    }
+
+    fn wanted(&self, span: &Span<'_>) -> Option<usize> {
+        (!self.is_full && !self.closed.contains(&span.slot)).then(|| self.bytes_left())
+    }
+
+    fn take(
+        &mut self,
+        span: &mut Span<'_>,
+        batches: &[impl Borrow<DecodedBatch>],
+        source: Source<'_>,
+    ) {
+        let (from, end, left) = (span.next, span.end, self.bytes_left());
+        let batches = batches.iter().map(|it| it.borrow().batch());
+        let mut read = 0;
+        for batch in batches.take_while(|it| it.header().base_offset < end) {
+            let header = batch.header();
+            read += header.size;
+            if span.skips(batch) {
+                continue;
+            }
+            if !self.admit(header.size) {
+                self.is_full = true;
+                return;
+            }
+            let (_, run) = self.runs.entry(span.slot).or_insert((from, Vec::new()));
+            run.push(batch.clone());
+            span.pass(header.last_offset);
+        }
+        // Stop reading this partition if this read took half of the remaining bytes: the next would probably not fit.
+        let has_more = span.next < end && !matches!(source, Source::Leader);
+        if has_more && read >= left / 2 && self.runs.contains_key(&span.slot) {
+            self.closed.insert(span.slot);
+        }
+    }
+
+    fn gap(&mut self, span: &mut Span<'_>, to: Offset, reason: GapReason) {
+        if self.close_empty(span.slot) {
+            self.gaps.push(span.gap(to, reason));
+        }
+    }
+
+    fn fail(&mut self, slot: usize, error: FetchError) -> Result<(), FetchError> {
+        if self.close_empty(slot) {
+            self.errors.insert(slot, error);
+        }
+        Ok(())
+    }
+
+    fn note_bounds(&mut self, part: &FetchedPartition) {
+        self.bounds.insert(part.index, (part.start, part.end));
+    }
+
+    fn fetch_size(&self, max_bytes: usize) -> FetchSize {
+        FetchSize {
+            max_bytes,
+            max_records: None,
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.runs.is_empty() && self.closed.is_empty()
+    }
+
+    fn is_enough(&self) -> bool {
+        self.bytes.load(Relaxed) >= self.min_bytes || self.is_full || !self.closed.is_empty()
+    }
+}
+
+impl Read<BatchCollector> {
+    /// Ends the read. Returns a part for each position, in their order.
+    pub(super) fn take_parts(&mut self) -> Vec<Part> {
+        let failed = self.stop();
+        let scan = &mut self.scan;
+        let mut parts = Vec::with_capacity(scan.positions.len());
+        for (slot, &(index, next)) in scan.positions.iter().enumerate() {
+            let local = scan.local(index).map(|it| (it.start(), it.end()));
+            let bounds = local.or_else(|| scan.output.bounds.get(&index).copied());
+            // Unknown bounds must not look like those of an empty partition.
+            let is_unknown = bounds.is_none() && !scan.topic.is_local(index);
+            let silence = failed.get(&index).cloned();
+            let silence = silence.or_else(|| is_unknown.then(|| unanswered(&scan.topic, index)));
+            let error = scan.output.errors.remove(&slot);
+            let error = error.or_else(|| silence.map(FetchError::LeaderUnavailable));
+            let (from, batches) = match scan.output.runs.remove(&slot) {
+                Some((from, run)) => (from, Ok(run)),
+                None => (next, error.map_or(Ok(Vec::new()), Err)),
+            };
+            let (start, end) = bounds.unwrap_or_default();
+            parts.push(Part {
+                index,
+                from,
+                start,
+                end,
+                batches,
+            });
+        }
+        parts
+    }
+
+    /// Builds the response to a client. A read by cursor fails if none of its partitions can be read.
+    pub(super) fn into_batches(
+        self,
+        mut parts: Vec<Part>,
+        before: Option<&Cursor>,
+    ) -> Result<Batches, FetchError> {
+        let scan = self.scan;
+        let mut unavailable = Vec::new();
+        for part in &mut parts {
+            match &mut part.batches {
+                Ok(run) => *run = run.drain(..).map(Batch::without_signature).collect(),
+                Err(error) => {
+                    unavailable.push(scan.topic.unavailable(part.index, &error.clone().into()));
+                }
+            }
+        }
+        if !scan.purpose.is_exact() {
+            if unavailable.len() == parts.len()
+                && let Some(Err(error)) = parts.first().map(|part| &part.batches)
+            {
+                return Err(error.clone());
+            }
+            parts.retain(|part| part.batches.as_ref().is_ok_and(|run| !run.is_empty()));
+        }
+        Ok(Batches {
+            parts,
+            unavailable,
+            cursor: scan.cursor(before),
+            gaps: scan.output.gaps,
+        })
+    }
+}
+
+pub(super) fn unanswered(topic: &Topic, index: PartitionIndex) -> Outage {
+    let leader = topic.partition(index).and_then(|it| it.agreed().leader);
+    leader.map_or(Outage::NoLeader, Outage::Pending)
+}

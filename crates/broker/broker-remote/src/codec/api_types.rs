@@ -1,0 +1,134 @@
+//! The encoding of the API's types.
+
+use std::time::Duration;
+
+use broker_api::{
+    Acks, Assignment, Commit, Condition, Delivered, Extent, FetchedPartition, Gap, GapReason,
+    GroupCommit, GroupDescription, GroupMember, GroupPoll, GroupPolled, GroupSubscribe,
+    MemberOptions, NodeHealth, Poll, Polled, Publisher, Start,
+};
+use model::{Header, Offset, PartitionIndex, Record};
+use seglog::DiskSpace;
+use wire::codec::{Coded, DecodeError};
+use wire::cursor::Cursor;
+use wire::{Batch, coded};
+
+use super::{Reader, Rpc, Writer};
+use crate::message::groups::Visit;
+use crate::message::receipt::PeerReceipt;
+
+coded! { Rpc:
+    enum Acks {
+        0 => None,
+        1 => Leader,
+        2 => All,
+        3 => Usual,
+        4 => Copies(count),
+    }
+    enum Condition { 0 => Ok, 1 => DiskFull, 2 => Stopped }
+    struct DiskSpace { used_bytes, free_bytes }
+    struct NodeHealth { condition, disk }
+    enum Start {
+        0 => Earliest,
+        1 => Latest,
+        2 => Offset(at),
+        3 => Time(time),
+        4 => Cursor(cursor),
+    }
+    struct Delivered { partition, offset, record }
+    enum GapReason { 0 => Deleted, 1 => Damaged }
+    struct Gap { partition, from, to, reason }
+    struct Extent { start, end, bytes }
+    struct FetchedPartition { index, start, end, batches }
+    struct GroupSubscribe { group, consumer, topics, session_timeout }
+    struct GroupPoll { group, consumer, topic, done, start, auto_commit, max_records, wait, session_timeout }
+    struct MemberOptions { after, prefer, never_commits, max_uncommitted }
+    struct Poll { topic, partitions, start, max_records, wait }
+    struct Commit { group, consumer, cursor }
+    struct Assignment { generation, partitions }
+    struct GroupPolled { polled, assignment }
+    struct Publisher { client, agent, producer, silent, records }
+    struct Visit { consumer, client, heard, committed }
+    struct Header { name, value }
+    struct Record { key, value, headers, timestamp }
+
+    // The number of copies is sent separately, in `Response::Published`.
+    struct PeerReceipt { offset, leader_epoch, timestamp, duplicate; copies: 1 }
+
+    // The node that serves the client fills in the skipped fields.
+    struct Polled { records, gaps, cursor; unavailable: Vec::new() }
+    struct GroupMember { member_id, consumer, partitions; client: None, heard: None, is_shared: false }
+    struct GroupCommit { topic, partition, offset, lag; end: None, reason: None }
+}
+
+/// The states of a group, indexed by their tags.
+const STATES: [&str; 4] = [
+    "empty",
+    "preparing_rebalance",
+    "completing_rebalance",
+    "stable",
+];
+/// Added to the state's tag if the description of a queue follows.
+const QUEUE_FLAG: u8 = 0x80;
+
+impl Coded<Rpc> for GroupDescription {
+    fn write(&self, to: &mut Writer) {
+        let state = STATES.iter().position(|state| *state == self.state);
+        to.put(&self.name)
+            .u8(state.unwrap_or(0) as u8 | self.queue.as_ref().map_or(0, |_| QUEUE_FLAG))
+            .put(&self.generation)
+            .put(&self.members)
+            .put(&self.commits)
+            .items(&self.queue);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (name, tag) = (from.get()?, from.u8()?);
+        let state = STATES.get(usize::from(tag & !QUEUE_FLAG));
+        Ok(Self {
+            name,
+            state: state.ok_or_else(|| from.unknown("GroupState", tag))?,
+            generation: from.get()?,
+            members: from.get()?,
+            commits: from.get()?,
+            uncommitted: Vec::new(),
+            committed: None,
+            queue: (tag & QUEUE_FLAG != 0).then(|| from.get()).transpose()?,
+        })
+    }
+}
+
+/// Encoded as microseconds.
+impl Coded<Rpc> for Duration {
+    fn write(&self, to: &mut Writer) {
+        to.put(&u64::try_from(self.as_micros()).unwrap_or(u64::MAX));
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        from.get().map(Self::from_micros)
+    }
+}
+
+/// Encoded as on disk, and validated again when decoded.
+impl Coded<Rpc> for Batch {
+    fn write(&self, to: &mut Writer) {
+        to.sized(self.bytes());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Self::parse(from.get()?).map_err(|_| from.invalid("batch"))
+    }
+}
+
+/// Encoded as the topic id and the positions, sorted by partition.
+impl Coded<Rpc> for Cursor {
+    fn write(&self, to: &mut Writer) {
+        to.put(&self.topic()).list(self.positions().iter());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (topic, positions): (_, Vec<(PartitionIndex, Offset)>) = from.get()?;
+        from.check(positions.is_sorted_by(|a, b| a.0 < b.0), "cursor")?;
+        Ok(Self::new(topic, positions))
+    }
+}

@@ -1,0 +1,102 @@
+//! The encoding of errors, which preserves their code and message. [`compat`](super::compat) encodes their causes.
+
+use broker_api::error::{FetchError, GroupError, PublishError, TopicError};
+use wire::BatchError;
+use wire::batch::RecordFault;
+
+use super::Rpc;
+
+wire::coded! { Rpc:
+    enum TopicError {
+        1 => Unknown(name),
+        2 => Exists(name),
+        3 => Replaced(name),
+        4 => Reserved,
+        5 => Partitions(count),
+        6 => Replication(factor),
+        7 => Mode,
+        8 => Setting(why),
+        9 => TooMany(why),
+        10 => NoPlace,
+        11 => Unavailable(why),
+        12 => Full,
+        13 => Stopped(why),
+        14 => NotRegistered(why),
+        15 => TooManyTopics(why),
+        16 => Denied(why),
+        17 => NoLogin(why),
+    }
+    enum PublishError {
+        1 => Topic(error),
+        2 => Partition { topic, partition },
+        3 => Empty,
+        4 => TooLarge { size, max },
+        5 => Invalid(error),
+        6 => Undecodable { why },
+        7 => Fenced,
+        8 => OutOfOrder { expected, given },
+        9 => Partial { acknowledged, of, cause },
+        10 => Full,
+        11 => Stopped(why),
+        12 => LeaderUnavailable(why),
+        13 => OutcomeUnknown(why),
+        14 => Superseded,
+        20 => InvalidId,
+        21 => IdReused,
+        22 => TooManyIds,
+    }
+    enum FetchError {
+        1 => UnknownTopic(name),
+        2 => Partition { topic, partition },
+        3 => OutOfRange { partition, wanted, start, end },
+        4 => ForeignCursor,
+        5 => Damaged { partition, at, resume_at },
+        6 => Undecodable { partition, at, why },
+        7 => Io(why),
+        8 => LeaderUnavailable(why),
+        9 => Unavailable(why),
+        10 => NotRegistered(why),
+        11 => Denied(why),
+        12 => NoLogin(why),
+    }
+    enum GroupError {
+        1 => InvalidName,
+        2 => Unknown { group },
+        3 => NotMember { consumer },
+        4 => Rebalanced,
+        5 => NotEmpty,
+        6 => SessionTimeout,
+        7 => Limit(why),
+        8 => NotDurable(why),
+        9 => Fetch(error),
+        10 => CoordinatorUnavailable(why),
+        11 => Queue(error),
+        130 => InTopic { topic, cause },
+    }
+    enum BatchError {
+        1 => Truncated { needed, found },
+        2 => TrailingBytes(count),
+        3 => BadLength(length),
+        4 => BadMagic(magic),
+        5 => Crc { stored, computed },
+        6 => TooLarge { bytes },
+        7 => TooManyRecords(count),
+        8 => Attributes(bits),
+        9 => Codec(codec),
+        10 => Count { records, last_offset_delta },
+        11 => Offset(offset),
+        12 => Timestamp(time),
+        13 => Producer { id, epoch, base_sequence },
+        14 => Record { index, fault },
+        15 => BytesAfterRecords(count),
+    }
+    enum RecordFault {
+        1 => Truncated,
+        2 => Varint,
+        3 => Length,
+        4 => TrailingBytes,
+        5 => OffsetDelta(delta),
+        6 => Timestamp,
+        7 => HeaderCount(count),
+    }
+}

@@ -1,0 +1,138 @@
+//! Ends calls to a failed node early.
+//!
+//! A paused or isolated node closes no connection, so a call to it would wait for its timeout. A call for a leader or
+//! coordinator ends once another node has that role. A call that only this node can answer ends once the node is
+//! suspected and ignores a ping. A leader without a successor keeps its calls, because it may only be slow.
+
+use std::collections::BTreeSet;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::Outage;
+use broker_partitions::node::round_trip;
+use broker_partitions::revision::{Revision, RevisionWatcher};
+use catalog::Catalog;
+use model::{NodeId, PartitionId, TopicId};
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+
+use super::message::{PartitionEpoch, RequestKind};
+use super::{Remote, RpcError};
+
+/// The polling interval for membership, which sends no notification.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The time that a replaced leader still has to respond. A leader that shuts down cleanly does.
+const GRACE: Duration = Duration::from_millis(100);
+const PING_TIMEOUT: Duration = Duration::from_millis(500);
+/// Extra round trips allowed for a ping, which may need a new connection.
+const ROUND_TRIPS: u32 = 4;
+
+/// The nodes that are fenced, or down according to membership. Calls watch this set and not the catalog, so that a
+/// change of topics does not wake every long poll.
+#[derive(Debug, Default)]
+pub(super) struct Suspects {
+    nodes: Mutex<BTreeSet<NodeId>>,
+    changed: Revision,
+}
+
+impl Remote {
+    pub async fn watch_suspects(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut changes = self.cluster.changes();
+        loop {
+            let catalog = Arc::clone(&changes.borrow_and_update());
+            let others = catalog.nodes().filter(|node| node.id != self.cluster.me());
+            let suspects = others.filter(|node| node.fenced || self.cluster.is_down(node.id));
+            self.suspects.replace(suspects.map(|it| it.id).collect());
+            let changed = timeout(CHECK_INTERVAL, changes.changed());
+            if let None | Some(Ok(Err(_))) = stopped.unless_changed(changed).await {
+                return;
+            }
+        }
+    }
+
+    /// Returns once a response from `to` is no longer worth waiting for.
+    pub(super) async fn until_failed_over(&self, to: NodeId, request: &RequestKind) -> RpcError {
+        // Appends and replication fetches watch their leader themselves.
+        if !request.is_repeatable() && !matches!(request, RequestKind::Group { .. }) {
+            return pending().await;
+        }
+        loop {
+            self.suspects.wait_for(to).await;
+            // Boxed, because few calls get here and every call would carry the memory.
+            if let Some(error) = Box::pin(self.check_suspect(to, request)).await {
+                return error;
+            }
+        }
+    }
+
+    async fn check_suspect(&self, to: NodeId, request: &RequestKind) -> Option<RpcError> {
+        let round_trip = round_trip(&*self.cluster, to);
+        let Some((topic, partitions)) = self.leaderships(request) else {
+            let ping = PING_TIMEOUT + round_trip * ROUND_TRIPS;
+            // Wait before pinging: if the suspected node is alive, the call usually completes first.
+            sleep(CHECK_INTERVAL).await;
+            let is_silent = !self.cluster.answers(to, ping).await && self.suspects.contains(to);
+            return is_silent.then_some(RpcError::Unknown(Outage::Down(to)));
+        };
+        let mut changes = self.cluster.changes();
+        let has_moved = |catalog: &Arc<Catalog>| has_moved(catalog, to, topic, &partitions);
+        let moved = timeout(CHECK_INTERVAL, changes.wait_for(has_moved));
+        let has_moved = moved.await.ok()?.is_ok();
+        sleep(GRACE + round_trip).await;
+        let why = Outage::FailedOver(to);
+        has_moved.then(|| match request.is_repeatable() {
+            true => RpcError::Moved(why),
+            false => RpcError::Unknown(why),
+        })
+    }
+
+    /// Returns the partitions whose leader a request is meant for.
+    fn leaderships(&self, request: &RequestKind) -> Option<(TopicId, Vec<PartitionEpoch>)> {
+        let RequestKind::Group { coordinator, .. } = request else {
+            return request.partitions();
+        };
+        // Return `None` for a fallback coordinator, whose pseudo partition is not in `__groups`.
+        let catalog = self.cluster.catalog();
+        let partition = catalog
+            .topic_by_id(self.groups_topic)?
+            .partition(coordinator.index);
+        partition.map(|_| (self.groups_topic, vec![*coordinator]))
+    }
+}
+
+impl Suspects {
+    fn contains(&self, node: NodeId) -> bool {
+        self.nodes.lock().contains(&node)
+    }
+
+    fn replace(&self, suspects: BTreeSet<NodeId>) {
+        let mut nodes = self.nodes.lock();
+        let has_grown = !suspects.is_subset(&nodes);
+        *nodes = suspects;
+        drop(nodes);
+        if has_grown {
+            self.changed.advance();
+        }
+    }
+
+    async fn wait_for(&self, node: NodeId) {
+        let mut watcher = self.changed.watcher();
+        while !self.contains(node) {
+            watcher.changed().await;
+        }
+    }
+}
+
+/// Returns true if a node other than `from` now leads one of the partitions, or one no longer exists.
+fn has_moved(
+    catalog: &Catalog,
+    from: NodeId,
+    topic: TopicId,
+    partitions: &[PartitionEpoch],
+) -> bool {
+    partitions.iter().any(|&PartitionEpoch { index, .. }| {
+        let state = catalog.partition(PartitionId { topic, index });
+        state.is_none_or(|state| state.leader.is_some_and(|leader| leader != from))
+    })
+}

@@ -1,0 +1,487 @@
+//! The follower side of replication.
+//!
+//! For each leader, a follower runs two fetch loops ("lanes") with one request in flight each: one for in-sync
+//! replicas, and one for replicas that are catching up. The batches of all partitions in a response are written
+//! together, so one sync makes them durable and the next request acknowledges them all.
+
+mod ids;
+mod producers;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_partitions::partition::Partition;
+use broker_partitions::replica::Replica;
+use broker_partitions::replica::ids::marker::is_marked;
+use broker_partitions::revision::RevisionWatcher;
+use broker_partitions::topic::Topic;
+use broker_remote::{
+    ChangedReplica, FollowedReplica, FollowerLog, Lane, NextStep, PartitionEpoch, ReplicaUpdate,
+    Session,
+};
+use model::{LeaderEpoch, NodeId, Offset, PartitionId};
+use replica::Tip;
+use seglog::{Health, ReadError, StoreError};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::Replication;
+
+const RESPONSE_BYTES: u32 = 4 << 20;
+const WAIT: Duration = Duration::from_millis(150);
+/// A response that is this much overdue triggers a liveness check of the leader.
+const LATE: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// The retry interval while the local store rejects appends.
+const FULL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The minimum interval between two listings of all replicas, per replica. A few times the cost of listing one.
+const LIST_INTERVAL_PER_REPLICA: Duration = Duration::from_micros(10);
+const LIST_INTERVAL_MIN: Duration = Duration::from_millis(2);
+/// The longest pause between two large catch-up fetches.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+struct FollowerReplica {
+    replica: Arc<Replica>,
+    epoch: LeaderEpoch,
+}
+
+#[derive(Debug, Default)]
+struct AppliedResponse {
+    /// The session indexes of the replicas that may have changed.
+    changed: BTreeSet<usize>,
+    bytes: usize,
+}
+
+/// A rate limit for listing all replicas, which is too slow to repeat after every catalog change.
+#[derive(Debug)]
+struct ListingPacer {
+    listed: Instant,
+    replicas: usize,
+}
+
+impl ListingPacer {
+    fn new(replicas: usize) -> Self {
+        Self {
+            listed: Instant::now(),
+            replicas,
+        }
+    }
+
+    fn next(&self) -> Instant {
+        let replicas = u32::try_from(self.replicas).unwrap_or(u32::MAX);
+        match LIST_INTERVAL_PER_REPLICA.saturating_mul(replicas) {
+            // Skip a pause that is shorter than the timer's resolution.
+            short if short < LIST_INTERVAL_MIN => self.listed,
+            pause => self.listed + pause,
+        }
+    }
+}
+
+async fn until(time: Instant) {
+    if time > Instant::now() {
+        sleep_until(time).await;
+    }
+}
+
+/// Returns the leader, lane and epoch from which this node replicates a partition, if it is a follower.
+fn source_of(partition: &Partition, me: NodeId) -> Option<((NodeId, Lane), LeaderEpoch)> {
+    partition.with_agreed(|agreed| {
+        let leader = agreed
+            .leader
+            .filter(|it| *it != me && agreed.is_held_by(me))?;
+        Some(((leader, lane_of(&agreed.isr, me)), agreed.leader_epoch))
+    })
+}
+
+fn are_same(some: &[FollowerReplica], others: &[FollowerReplica]) -> bool {
+    let is_same = |(a, b): (&FollowerReplica, &FollowerReplica)| {
+        Arc::ptr_eq(&a.replica, &b.replica) && a.epoch == b.epoch
+    };
+    some.len() == others.len() && some.iter().zip(others).all(is_same)
+}
+
+impl Replication {
+    pub async fn follow_leaders(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut news = self.topics.applied.replica_watcher();
+        let mut tasks: BTreeMap<(NodeId, Lane), JoinHandle<()>> = BTreeMap::new();
+        loop {
+            news.mark_seen();
+            let topics = self.topics.replicated();
+            let pace = ListingPacer::new(topics.len());
+            tasks.retain(|_, task| !task.is_finished());
+            for (leader, lane) in self.active_lanes(&topics) {
+                let follow = || tokio::spawn(Arc::clone(&self).follow_leader(leader, lane));
+                tasks.entry((leader, lane)).or_insert_with(follow);
+            }
+            drop(topics);
+            tokio::select! {
+                biased;
+                () = stopped.changed() => break,
+                () = async { news.changed().await; until(pace.next()).await } => {}
+                // Poll too, to restart a fetch task that exited after the last catalog change.
+                () = sleep(Duration::from_secs(1)) => {}
+            }
+        }
+        for task in tasks.into_values() {
+            task.abort();
+            let _ = task.await;
+        }
+    }
+
+    /// Fetches from one leader for as long as this lane has replicas.
+    async fn follow_leader(self: Arc<Self>, leader: NodeId, lane: Lane) {
+        let mut news = self.topics.applied.replica_watcher();
+        let mut changed = None;
+        loop {
+            let replicas = Arc::new(changed.take().unwrap_or_else(|| {
+                news.mark_seen();
+                self.replicas_led_by(leader, lane)
+            }));
+            if replicas.is_empty() {
+                return;
+            }
+            if self.node.health() != Health::Ok {
+                // Stop fetching, so as to leave the ISR: a node that cannot write must not be elected leader.
+                sleep(FULL_RETRY_INTERVAL).await;
+                continue;
+            }
+            let mut pace = ListingPacer::new(replicas.len());
+            let fetching = self.fetch_until_failure(leader, lane, &replicas);
+            tokio::pin!(fetching);
+            loop {
+                tokio::select! {
+                    biased;
+                    () = async { news.changed().await; until(pace.next()).await } => {
+                        news.mark_seen();
+                        let listed = self.replicas_led_by(leader, lane);
+                        if !are_same(&replicas, &listed) {
+                            changed = Some(listed);
+                            break;
+                        }
+                        pace = ListingPacer::new(replicas.len());
+                    }
+                    why = &mut fetching => {
+                        tracing::debug!(%leader, catching_up = lane == Lane::CatchUp, why, "replication fetch failed");
+                        if self.node.health() == Health::Ok {
+                            self.watchdog.check_alive(leader).await;
+                            let ids = replicas.iter().map(|copy| copy.replica.id);
+                            self.watchdog.replace_if_fenced(leader, ids).await;
+                            sleep(RETRY_INTERVAL).await;
+                        }
+                        break;
+                    }
+                }
+            }
+        }
+    }
+
+    fn active_lanes(&self, topics: &[Arc<Topic>]) -> BTreeSet<(NodeId, Lane)> {
+        let (me, mut lanes) = (self.node.id(), BTreeSet::new());
+        for partition in self.partitions_to_follow(topics) {
+            if let Some((lane, _)) = source_of(partition, me)
+                && !lanes.contains(&lane)
+                && partition.replica().is_some()
+            {
+                lanes.insert(lane);
+            }
+        }
+        lanes
+    }
+
+    fn replicas_led_by(&self, leader: NodeId, lane: Lane) -> Vec<FollowerReplica> {
+        let (me, topics) = (self.node.id(), self.topics.replicated());
+        let replicas = self.partitions_to_follow(&topics).filter_map(|partition| {
+            let (_, epoch) = source_of(partition, me).filter(|(it, _)| *it == (leader, lane))?;
+            let replica = partition.replica()?;
+            Some(FollowerReplica { replica, epoch })
+        });
+        replicas.collect()
+    }
+
+    /// Returns the partitions to consider for replication: none while the node is leaving.
+    fn partitions_to_follow<'a>(
+        &self,
+        topics: &'a [Arc<Topic>],
+    ) -> impl Iterator<Item = &'a Partition> {
+        let topics = if self.node.is_leaving() { &[] } else { topics };
+        topics.iter().flat_map(|topic| topic.partitions.iter())
+    }
+
+    async fn fetch_until_failure(
+        &self,
+        leader: NodeId,
+        lane: Lane,
+        replicas: &Arc<Vec<FollowerReplica>>,
+    ) -> String {
+        loop {
+            if let Err(why) = self.fetch_in_session(leader, lane, replicas).await {
+                return why;
+            }
+        }
+    }
+
+    /// Runs one fetch session. Returns `Ok` when the leader no longer knows the session.
+    async fn fetch_in_session(
+        &self,
+        leader: NodeId,
+        lane: Lane,
+        replicas: &Arc<Vec<FollowerReplica>>,
+    ) -> Result<(), String> {
+        let mut number = [0; 8];
+        self.node.entropy.fill(&mut number);
+        let session = Session {
+            lane,
+            number: u64::from_ne_bytes(number) | 1,
+        };
+        self.until_written(replicas).await;
+        let mut changed: BTreeSet<usize> = (0..replicas.len()).collect();
+        let mut begins = true;
+        loop {
+            let extents = self.extents_of(replicas, &changed).await?;
+            let listing = if begins {
+                (listed(replicas, &extents), Vec::new())
+            } else {
+                (Vec::new(), moved(&extents))
+            };
+            begins = false;
+            let asked = Instant::now();
+            let answer = self
+                .remote
+                .follow(leader, session, listing, RESPONSE_BYTES, WAIT);
+            let Some(parts) = self.or_check_alive(leader, answer).await? else {
+                return Ok(());
+            };
+            let brought = self.apply_response((leader, lane), replicas, parts).await?;
+            changed = brought.changed;
+            // Throttle catch-up to half of the time, to leave room for other traffic.
+            if lane == Lane::CatchUp && brought.bytes >= RESPONSE_BYTES as usize / 2 {
+                sleep(asked.elapsed().min(PAUSE_MAX)).await;
+            }
+        }
+    }
+
+    /// Waits for writes in flight, from this node's own leadership or from an earlier leader. The end offsets that a
+    /// session starts with must be stable.
+    async fn until_written(&self, replicas: &[FollowerReplica]) {
+        loop {
+            let written = self.topics.shared.replication.notified();
+            if replicas.iter().all(|copy| copy.replica.is_written()) {
+                return;
+            }
+            // A failed write sends no notification.
+            let _ = timeout(RETRY_INTERVAL, written).await;
+        }
+    }
+
+    /// Waits for a response, and checks the leader's liveness whenever it is overdue.
+    async fn or_check_alive<T>(&self, leader: NodeId, answer: impl Future<Output = T>) -> T {
+        tokio::pin!(answer);
+        loop {
+            if let Ok(answer) = timeout(WAIT + LATE, &mut answer).await {
+                return answer;
+            }
+            let look = async {
+                sleep(self.node.round_trip(leader)).await;
+                self.watchdog.check_alive(leader).await;
+            };
+            tokio::select! {
+                biased;
+                answer = &mut answer => return answer,
+                () = look => {}
+            }
+        }
+    }
+
+    /// Applies a response, and waits until its batches are durable.
+    async fn apply_response(
+        &self,
+        from: (NodeId, Lane),
+        replicas: &Arc<Vec<FollowerReplica>>,
+        parts: Vec<ReplicaUpdate>,
+    ) -> Result<AppliedResponse, String> {
+        let mut brought = AppliedResponse::default();
+        let mut copied = Vec::new();
+        let mut committed = Vec::with_capacity(parts.len());
+        for part in parts {
+            let place = usize::try_from(part.place).unwrap_or(usize::MAX);
+            let Some(copy) = replicas.get(place) else {
+                continue;
+            };
+            if matches!(part.next, NextStep::Batches(_)) {
+                committed.push((copy, part.committed));
+            }
+            let is_commit = part.next == NextStep::Batches(Vec::new());
+            if !is_commit || part.start > copy.replica.start() {
+                brought.changed.insert(place);
+            }
+            brought.bytes += part.bytes();
+            copied.extend(self.apply_update(from, copy, part).await?);
+        }
+        for done in copied {
+            if !done.await.unwrap_or(false) {
+                return Err("the store failed to write the fetched batches".to_owned());
+            }
+        }
+        for (copy, committed) in committed {
+            copy.replica.heard_committed(copy.epoch, committed);
+        }
+        Ok(brought)
+    }
+
+    /// Returns the log bounds of the replicas at these session indexes. Repairs an unreadable log end first.
+    async fn extents_of(
+        &self,
+        replicas: &Arc<Vec<FollowerReplica>>,
+        places: &BTreeSet<usize>,
+    ) -> Result<Vec<(usize, FollowerLog)>, String> {
+        let extent = |copy: &FollowerReplica, Tip { end, epoch }| FollowerLog {
+            start: copy.replica.start(),
+            end,
+            last_epoch: epoch,
+        };
+        let known = places.iter().map(|place| {
+            let copy = replicas.get(*place)?;
+            Some((*place, extent(copy, copy.replica.known_tip()?)))
+        });
+        if let Some(known) = known.collect::<Option<Vec<_>>>() {
+            return Ok(known);
+        }
+        loop {
+            let (replicas, places) = (Arc::clone(replicas), places.clone());
+            let read = self.node.on_disk(move |store| {
+                let known = places.into_iter();
+                let known = known.filter_map(|place| Some((place, replicas.get(place)?)));
+                let extents = known.map(|(place, copy)| match copy.replica.tip(store) {
+                    Ok(tip) => Ok((place, extent(copy, tip))),
+                    Err(error) => Err((Arc::clone(&copy.replica), error)),
+                });
+                extents.collect::<Result<Vec<_>, _>>()
+            });
+            match read.await.map_err(|error| error.to_string())? {
+                Ok(extents) => return Ok(extents),
+                Err((replica, ReadError::Damaged { at, .. })) => {
+                    self.repair_end(replica, at).await?;
+                }
+                Err((_, error)) => return Err(error.to_string()),
+            }
+        }
+    }
+
+    /// Repairs the damaged end of a replica. If no other replica has the records, truncates the log before them, but
+    /// only outside the ISR: an in-sync replica could be elected leader.
+    async fn repair_end(&self, replica: Arc<Replica>, at: Offset) -> Result<(), String> {
+        if self.repair(replica.id, at).await {
+            return Ok(());
+        }
+        let catalog = self.node.catalog();
+        let state = catalog.partition(replica.id);
+        if state.is_none_or(|state| state.isr.contains(&self.node.id())) {
+            return Err(format!("the end of {} is damaged", replica.id));
+        }
+        self.node
+            .try_on_disk(move |store| {
+                let damage = store.damage_around(replica.id, at);
+                let damage = damage.map_err(|error| StoreError::Damaged(error.to_string()))?;
+                replica.truncate_before(store, damage.start)
+            })
+            .await
+    }
+
+    /// Applies the update for one replica. Returns a receiver if batches were passed to the store.
+    async fn apply_update(
+        &self,
+        (leader, lane): (NodeId, Lane),
+        copy: &FollowerReplica,
+        part: ReplicaUpdate,
+    ) -> Result<Option<oneshot::Receiver<bool>>, String> {
+        let replica = Arc::clone(&copy.replica);
+        let (start, epoch) = (part.start, copy.epoch);
+        match part.next {
+            NextStep::Batches(batches) => {
+                let catches_up = lane == Lane::CatchUp;
+                self.learn_before_replicating((leader, epoch), &replica, &batches, catches_up)
+                    .await?;
+                if let Some(batch) = batches.iter().find(|b| b.header().producer.is_some()) {
+                    // Advance the high watermark first, because a restart replays producer state from there.
+                    replica.heard_committed(epoch, part.committed);
+                    let noted = self.topics.note_producer(&replica, batch).await;
+                    noted.map_err(|error| error.to_string())?;
+                }
+                if batches.iter().any(is_marked) {
+                    replica.heard_committed(epoch, part.committed);
+                    self.prepare_for_ids((leader, epoch), &replica, catches_up)
+                        .await?;
+                }
+                if catches_up && !batches.is_empty() {
+                    replica.marks.lock().source_node = Some(leader);
+                }
+                let copied = replica.append_replicated(&*self.node.store, epoch, batches);
+                if start > replica.start() && start <= replica.synced_end() {
+                    // Delete the same records as the leader, so that a failover cannot bring them back.
+                    self.node
+                        .try_on_disk(move |store| {
+                            let bounds = store.delete_before(replica.id, start)?;
+                            replica.shrunk(store, bounds.start);
+                            Ok::<_, StoreError>(())
+                        })
+                        .await?;
+                }
+                Ok(copied)
+            }
+            NextStep::Parts { end, epoch } => {
+                tracing::info!(partition = %replica.id, %end, "the leader's log is shorter: records that were never committed are dropped");
+                self.node
+                    .try_on_disk(move |store| replica.truncate_diverged(store, end, epoch))
+                    .await?;
+                Ok(None)
+            }
+            NextStep::Begins { at } => {
+                // Save the producer table before emptying the log, or a restart would assume that no producer wrote
+                // here.
+                let from_leader = self.fetch_producers(leader, epoch, &replica, at).await?;
+                self.node
+                    .try_on_disk(move |store| {
+                        replica.begin_at(store, at)?;
+                        replica.learn_producers(from_leader, at);
+                        Ok::<_, StoreError>(())
+                    })
+                    .await?;
+                Ok(None)
+            }
+        }
+    }
+}
+
+fn lane_of(isr: &[NodeId], me: NodeId) -> Lane {
+    if isr.contains(&me) {
+        Lane::Live
+    } else {
+        Lane::CatchUp
+    }
+}
+
+fn listed(replicas: &[FollowerReplica], extents: &[(usize, FollowerLog)]) -> Vec<FollowedReplica> {
+    let following = |(copy, (_, extent)): (&FollowerReplica, &(usize, FollowerLog))| {
+        let PartitionId { topic, index } = copy.replica.id;
+        let epoch = copy.epoch;
+        FollowedReplica {
+            topic,
+            partition: PartitionEpoch { index, epoch },
+            extent: *extent,
+        }
+    };
+    replicas.iter().zip(extents).map(following).collect()
+}
+
+fn moved(extents: &[(usize, FollowerLog)]) -> Vec<ChangedReplica> {
+    let moved = extents.iter().filter_map(|(place, extent)| {
+        Some(ChangedReplica {
+            place: u32::try_from(*place).ok()?,
+            extent: *extent,
+        })
+    });
+    moved.collect()
+}

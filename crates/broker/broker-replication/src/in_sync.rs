@@ -1,0 +1,193 @@
+//! Maintains the ISR of the partitions that this node leads, and transfers their leadership when needed.
+//!
+//! Leadership returns to the preferred leader once it is in sync, and moves to another replica if this node cannot
+//! write. While a preferred leader is down, its partitions are spread over the other replicas.
+
+mod interim_leaders;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_partitions::replica::Replica;
+use broker_partitions::revision::RevisionWatcher;
+use broker_topics::placement::CHANGES_PER_COMMAND_MAX;
+use catalog::{Catalog, Command, NodeState, PartitionChange, PartitionState};
+use model::{NodeId, PartitionId, TopicId};
+use seglog::Health;
+use tokio::time::sleep;
+
+use self::interim_leaders::InterimLeaders;
+use super::Replication;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// The minimum check interval per partition: twenty times the cost of checking one.
+const CHECK_INTERVAL_PER_PARTITION: Duration = Duration::from_micros(5);
+/// A follower that has not fetched for this long, plus a round trip, gets a liveness check.
+const SILENCE: Duration = Duration::from_millis(300);
+
+#[derive(Debug, Default)]
+struct PendingActions {
+    silent: BTreeSet<NodeId>,
+    in_sync: Vec<(Arc<Replica>, PartitionChange)>,
+    leaving: Vec<(Arc<Replica>, PartitionChange)>,
+    /// True if this node cannot write, so that transfers must not wait for a drain.
+    must_leave: bool,
+    partitions: u32,
+}
+
+impl Replication {
+    pub async fn watch_followers(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut pause = Duration::ZERO;
+        while stopped.unless_changed(sleep(pause)).await.is_some() {
+            pause = CHECK_INTERVAL;
+            if self.node.is_leaving() {
+                continue;
+            }
+            let due = self.pending_actions();
+            pause = pause.max(CHECK_INTERVAL_PER_PARTITION * due.partitions);
+            for node in due.silent {
+                self.watchdog.check_alive(node).await;
+            }
+            tokio::select! {
+                biased;
+                () = stopped.changed() => return,
+                () = self.propose_isr_changes(&due.in_sync) => {}
+            }
+            // Not cancelled at shutdown, which would leave partitions that reject appends.
+            self.propose_transfers(due.leaving, due.must_leave).await;
+        }
+    }
+
+    fn pending_actions(&self) -> PendingActions {
+        let (now, catalog) = (self.node.now(), self.node.catalog());
+        let silence = SILENCE + self.node.farthest();
+        let mut due = PendingActions {
+            must_leave: self.node.health() != Health::Ok,
+            ..PendingActions::default()
+        };
+        let mut interim_leaders = InterimLeaders::default();
+        let is_fenced = |node| catalog.node(node).is_none_or(|node| node.fenced);
+        for (_, replica, agreed) in self.led_replicas() {
+            due.partitions += 1;
+            let me = Some(self.node.id());
+            if due.must_leave
+                && let Some(next) = interim_leaders.leader(&catalog, replica.id, &agreed, me)
+            {
+                let others = agreed.isr.iter().filter(|node| **node != self.node.id());
+                let change = change(&replica, &agreed, others.copied().collect(), Some(next));
+                due.leaving.push((replica, change));
+                continue;
+            }
+            due.silent.extend(replica.silent_followers(now, silence));
+            if catalog
+                .partition(replica.id)
+                .is_none_or(|it| it.epoch != agreed.epoch)
+            {
+                // Wait until replica and catalog have the same epoch: the catalog skips changes based on another.
+                continue;
+            }
+            if let Some(isr) = replica.next_isr(now, is_fenced) {
+                let change = change(&replica, &agreed, isr, agreed.leader);
+                due.in_sync.push((replica, change));
+            } else if let Some(next) =
+                self.next_leader(&catalog, &mut interim_leaders, &replica, &agreed)
+            {
+                let change = change(&replica, &agreed, agreed.isr.clone(), Some(next));
+                due.leaving.push((replica, change));
+            }
+        }
+        due
+    }
+
+    async fn propose_isr_changes(&self, requests: &[(Arc<Replica>, PartitionChange)]) {
+        for requests in requests.chunks(CHANGES_PER_COMMAND_MAX) {
+            let changes = requests.iter().map(|(_, change)| change.clone()).collect();
+            let command = Command::ChangePartitions { changes };
+            let outcome = self.node.cluster.propose(command).await;
+            let catalog = self.node.catalog();
+            for (replica, change) in requests {
+                let epoch = catalog.partition(replica.id).map(|state| state.epoch);
+                if outcome.is_err() {
+                    replica.isr_request_unanswered();
+                } else if epoch == Some(change.expected_epoch) {
+                    // The epoch is unchanged, so the catalog skipped the change, e.g. for adding a fenced node.
+                    replica.isr_request_rejected();
+                }
+            }
+        }
+    }
+
+    /// Returns the node to transfer leadership to. The transfer is immediate if this node is about to lose its replica,
+    /// and otherwise waits until the ISR has been stable for a while.
+    fn next_leader(
+        &self,
+        catalog: &Catalog,
+        interim_leaders: &mut InterimLeaders,
+        replica: &Replica,
+        agreed: &PartitionState,
+    ) -> Option<NodeId> {
+        let me = self.node.id();
+        if agreed.preferred_leader() == Some(me) || !replica.serves() {
+            return None;
+        }
+        let next = interim_leaders.leader(catalog, replica.id, agreed, None);
+        let next = next.filter(|next| *next != me)?;
+        let place = agreed.replicas.iter().position(|node| *node == me);
+        let is_surplus =
+            place.is_none_or(|place| place >= self.topics.target_replicas(replica.id.topic));
+        let is_draining = catalog
+            .node(me)
+            .is_some_and(|node| node.state == NodeState::Draining);
+        let delay = match is_surplus || is_draining {
+            true => Duration::ZERO,
+            false => self.node.options.preferred_leader_delay,
+        };
+        (replica.steady_for(self.node.now()) >= delay).then_some(next)
+    }
+
+    async fn propose_transfers(&self, leaving: Vec<(Arc<Replica>, PartitionChange)>, must: bool) {
+        let leaving = leaving.into_iter().take(CHANGES_PER_COMMAND_MAX);
+        let (partitions, changes): (Vec<_>, Vec<_>) = leaving.unzip();
+        if !partitions.is_empty() {
+            // A partition that has not drained does not block the transfer of the rest.
+            let command = |ready: &BTreeSet<PartitionId>| {
+                let is_ready = |change: &PartitionChange| must || ready.contains(&change.partition);
+                let changes: Vec<_> = changes.into_iter().filter(is_ready).collect();
+                (!changes.is_empty()).then_some(Command::ChangePartitions { changes })
+            };
+            self.transfer_leadership(&partitions, command).await;
+        }
+    }
+
+    pub fn led_replicas(
+        &self,
+    ) -> impl Iterator<Item = (TopicId, Arc<Replica>, Arc<PartitionState>)> {
+        let me = self.node.id();
+        let topics = self.topics.led().into_iter();
+        topics.flat_map(move |topic| {
+            let partitions = topic.partitions.iter().filter_map(|partition| {
+                let agreed = partition.agreed();
+                let is_mine = agreed.is_led_by(me) && agreed.replicas.len() > 1;
+                let partition = partition.replica().filter(|_| is_mine)?;
+                Some((topic.id, partition, agreed))
+            });
+            partitions.collect::<Vec<_>>()
+        })
+    }
+}
+
+fn change(
+    replica: &Replica,
+    agreed: &PartitionState,
+    isr: Vec<NodeId>,
+    leader: Option<NodeId>,
+) -> PartitionChange {
+    PartitionChange {
+        partition: replica.id,
+        expected_epoch: agreed.epoch,
+        replicas: agreed.replicas.clone(),
+        isr,
+        leader,
+    }
+}

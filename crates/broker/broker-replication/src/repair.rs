@@ -1,0 +1,160 @@
+//! Repairs damaged records from another replica.
+//!
+//! A read that hits damage waits for the repair, and then continues normally. Damage is reported only if no replica has
+//! the records.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::FetchedPartition;
+use broker_partitions::node::budget::ResponseMemory;
+use broker_partitions::topic::lookup::read_failed;
+use broker_remote::answer::{ReservedResponse, not_leader};
+use broker_remote::message::Response;
+use model::limits::FETCH_BYTES_MAX;
+use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
+use seglog::ReadError;
+use tokio::time::Instant;
+use wire::Batch;
+
+use super::Replication;
+
+/// The time after a failed repair during which the partition is not tried again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+const REPAIR_BYTES: usize = 4 << 20;
+
+impl Replication {
+    pub(crate) fn repair_soon(self: &Arc<Self>, id: PartitionId, at: Offset) {
+        if self.repairs.try_lock().is_ok() {
+            let replication = Arc::clone(self);
+            tokio::spawn(async move { replication.repair(id, at).await });
+        }
+    }
+
+    /// Repairs the damage at an offset. Returns true if the offset is readable afterwards.
+    pub async fn repair(&self, id: PartitionId, at: Offset) -> bool {
+        let others = self.other_holders(id);
+        if others.is_empty() {
+            return false;
+        }
+        // Many readers may hit the same damage. The first one repairs it for all.
+        let mut repairs = self.repairs.lock().await;
+        let failed = repairs.get(&id);
+        if failed.is_some_and(|at| at.elapsed() < RETRY_INTERVAL) {
+            return false;
+        }
+        repairs.remove(&id);
+        match self.repair_from(&others, id, at).await {
+            Ok(None) => true,
+            Ok(Some(Range { start, end })) => {
+                tracing::warn!(%id, %start, %end, "repaired damaged records from another replica");
+                true
+            }
+            Err(why) => {
+                tracing::error!(%id, %at, why, "damaged records cannot be put back");
+                repairs.insert(id, Instant::now());
+                false
+            }
+        }
+    }
+
+    fn other_holders(&self, id: PartitionId) -> Vec<NodeId> {
+        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let isr = catalog.partition(id).map(|state| state.isr.as_slice());
+        let others = isr.unwrap_or_default().iter().copied();
+        others.filter(|node| *node != me).collect()
+    }
+
+    /// Returns the repaired range, or `None` if the offset is no longer damaged.
+    async fn repair_from(
+        &self,
+        others: &[NodeId],
+        id: PartitionId,
+        at: Offset,
+    ) -> Result<Option<Range<Offset>>, String> {
+        let damage = self
+            .node
+            .try_on_disk(move |store| match store.read(id, at, 1) {
+                Err(ReadError::Damaged { .. }) => store.damage_around(id, at).map(Some),
+                read => read.map(|_| None),
+            });
+        let Some(lost) = damage.await? else {
+            return Ok(None);
+        };
+        let mut next = lost.start;
+        while next < lost.end {
+            let batches = self.batches_elsewhere(others, id, next..lost.end).await?;
+            let last = batches.last().map(|batch| batch.header().last_offset);
+            next = last.map_or(lost.end, |last| last.saturating_add(1));
+            self.node
+                .try_on_disk(move |store| store.restore(id, batches))
+                .await?;
+        }
+        let read = self.node.on_disk(move |store| store.read(id, at, 1)).await;
+        let read = read.map_err(|error| error.to_string())?;
+        read.map_err(|error| format!("after they were written again: {error}"))?;
+        Ok(Some(lost))
+    }
+
+    /// Fetches the first batches of `wanted` from any of `others`.
+    async fn batches_elsewhere(
+        &self,
+        others: &[NodeId],
+        id: PartitionId,
+        wanted: Range<Offset>,
+    ) -> Result<Vec<Batch>, String> {
+        let mut why = String::new();
+        for node in others {
+            match self.remote.batches(*node, id, wanted.clone()).await {
+                Ok(batches) if begin_at(&batches, wanted.start) => return Ok(batches),
+                Ok(_) => why = format!("node {node} has other records there"),
+                Err(error) => why = error,
+            }
+        }
+        Err(why)
+    }
+
+    /// Serves a repair request from the local replica, provided that the whole range is committed.
+    pub async fn serve_batches(
+        &self,
+        asker: NodeId,
+        topic: TopicId,
+        index: PartitionIndex,
+        wanted: Range<Offset>,
+    ) -> Result<ReservedResponse, Response> {
+        let found = self.topics.any_by_id(topic);
+        let found = found.and_then(|topic| Some((topic.in_sync_replica(index)?, topic)));
+        let (replica, topic) = found.ok_or_else(|| not_leader(&self.node, None))?;
+        if wanted.end > replica.end() {
+            let why = "some of it is not known to be committed here";
+            return Err(Response::Refused(why.to_owned()));
+        }
+        let mut memory = ResponseMemory::to(asker);
+        memory
+            .take(&self.node.budget, REPAIR_BYTES.min(FETCH_BYTES_MAX))
+            .await;
+        let read = self.node.on_disk(move |store| {
+            let read = store.read(replica.id, wanted.start, REPAIR_BYTES);
+            let batches = read.map(|mut batches| {
+                batches.retain(|batch| batch.header().last_offset < wanted.end);
+                batches
+            });
+            FetchedPartition {
+                index,
+                start: replica.start(),
+                end: replica.end(),
+                batches: batches.map_err(|error| read_failed(error, &topic, &replica)),
+            }
+        });
+        let part = read.await.map_err(Response::FetchFailed)?;
+        let response = Response::Fetched(vec![part]);
+        Ok(ReservedResponse { response, memory })
+    }
+}
+
+fn begin_at(batches: &[Batch], start: Offset) -> bool {
+    let first = batches.first().map(|batch| batch.header().base_offset);
+    first == Some(start)
+}

@@ -1,0 +1,171 @@
+//! Accepts delayed messages. Checks now whatever could make their publish fail later.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use broker_access::Permit;
+use broker_api::error::{InvalidSetting, Outage, PublishError, ScheduleError, TopicError};
+use broker_api::{
+    Acks, DELAY_DAYS_MAX, Delayed, Due, ID_HEADER, ScheduleReceipt, ScheduledMessage, check_id,
+    id_of,
+};
+use broker_partitions::topic::Topic;
+use broker_publish::batches::unfit;
+use bytes::Bytes;
+use model::limits::BATCH_BYTES_MAX;
+use model::{Header, PartitionIndex, Record, TopicName};
+use wire::BatchBuilder;
+
+use super::Scheduler;
+use super::time::Bounds;
+
+const DELAY_MAX: Duration = Duration::from_secs(DELAY_DAYS_MAX * 24 * 3600);
+/// Today's times in seconds. As milliseconds they lie in 1970, and would deliver a message at once.
+const TIMES_IN_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
+/// Leaves room in the largest batch for the other fields of an entry, and for the wider lengths of its headers.
+const MESSAGE_BYTES_MAX: usize = BATCH_BYTES_MAX - 16 * 1024;
+/// The size at which a request to a log is split.
+const REQUEST_BYTES: usize = 1 << 20;
+
+impl Scheduler {
+    pub async fn schedule(
+        &self,
+        name: &TopicName,
+        messages: Vec<Delayed>,
+        acks: Acks,
+        permit: Permit<'_>,
+    ) -> Result<Vec<ScheduleReceipt>, ScheduleError> {
+        if messages.is_empty() {
+            return Err(PublishError::Empty.into());
+        }
+        let topic = self.topics.topic_to_publish(name, permit).await?;
+        let is_local = match (topic.needs_leaders(), acks) {
+            (true, Acks::Copies(_)) => {
+                return Err(TopicError::Setting(InvalidSetting::CopiesWithoutGossip).into());
+            }
+            (false, Acks::Copies(2..)) => return Err(ScheduleError::Copies),
+            (false, Acks::All) | (true, _) => false,
+            (false, _) => !self.gossip.forwards_publishes(topic.id),
+        };
+        if !is_local && self.topics.is_provisional(topic.id) {
+            return Err(TopicError::Unavailable(Outage::NoMajority).into());
+        }
+        let now = self.clock.for_acceptance().await;
+        let now = now.ok_or(TopicError::Unavailable(Outage::ClocksUnknown))?;
+        let mut random = [0; 12];
+        self.node.entropy.fill(&mut random);
+        let prefix: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
+        let numbered = messages.into_iter().zip(0_u32..);
+        let checked = numbered.map(|(message, number)| {
+            self.check(&topic, message, now, || format!("{prefix}{number:08x}"))
+        });
+        let checked = checked.collect::<Result<Vec<_>, _>>()?;
+        self.store_all(&topic, checked, is_local).await
+    }
+
+    fn check(
+        &self,
+        topic: &Topic,
+        message: Delayed,
+        now: Bounds,
+        new_id: impl FnOnce() -> String,
+    ) -> Result<ScheduledMessage, ScheduleError> {
+        let Delayed {
+            due,
+            partition,
+            mut record,
+        } = message;
+        let deliver_at = match due {
+            Due::After(delay) if delay <= DELAY_MAX => now.latest.after(delay),
+            Due::At(time) if TIMES_IN_SECONDS.contains(&time.as_millis()) => {
+                return Err(ScheduleError::Seconds);
+            }
+            Due::At(time) if time <= now.latest.after(DELAY_MAX) => time.max(now.earliest),
+            Due::After(_) | Due::At(_) => return Err(ScheduleError::TooFar),
+        };
+        let id = take_id(&mut record)?.unwrap_or_else(new_id);
+        let message = ScheduledMessage {
+            partition: self.check_partition(topic, partition)?,
+            id,
+            deliver_at,
+            record,
+        };
+        let (record, max) = (to_publish(&message), topic.max_message_bytes());
+        let max = max.min(MESSAGE_BYTES_MAX);
+        let mut batch = BatchBuilder::with_capacity(deliver_at, record.size() + 64, max);
+        batch.push(&record).map_err(|error| unfit(error, max))?;
+        Ok(message)
+    }
+
+    /// Checks a partition as a publish would. In a gossip topic the delivering node chooses it.
+    fn check_partition(
+        &self,
+        topic: &Topic,
+        requested: Option<PartitionIndex>,
+    ) -> Result<Option<PartitionIndex>, PublishError> {
+        let Some(partition) = requested else {
+            return Ok(None);
+        };
+        match topic.places_keys() {
+            true if topic.partition(partition).is_some() => Ok(requested),
+            false if partition.0 == 0 || requested == self.node.own_slot() => Ok(None),
+            _ => Err(PublishError::Partition {
+                topic: topic.name.to_string(),
+                partition,
+            }),
+        }
+    }
+
+    /// Stores messages in order, in requests of limited size.
+    async fn store_all(
+        &self,
+        topic: &Topic,
+        messages: Vec<ScheduledMessage>,
+        is_local: bool,
+    ) -> Result<Vec<ScheduleReceipt>, ScheduleError> {
+        let (target, of) = (self.target_of(topic), messages.len());
+        let (mut receipts, mut rest) = (Vec::with_capacity(of), messages.into_iter().peekable());
+        while rest.peek().is_some() {
+            let (mut part, mut bytes) = (Vec::new(), 0);
+            while let Some(message) =
+                rest.next_if(|it| bytes == 0 || bytes + it.size() <= REQUEST_BYTES)
+            {
+                bytes += message.size();
+                part.push(message);
+            }
+            match self.store(&target, part, is_local, false).await {
+                Ok(stored) => receipts.extend(stored),
+                Err(error) if receipts.is_empty() => return Err(error),
+                Err(error) => {
+                    return Err(ScheduleError::Publish(PublishError::Partial {
+                        acknowledged: receipts.len(),
+                        of,
+                        cause: error.to_string(),
+                    }));
+                }
+            }
+        }
+        Ok(receipts)
+    }
+}
+
+/// Returns the record that delivers a message.
+pub(super) fn to_publish(message: &ScheduledMessage) -> Record {
+    let mut record = message.record.clone();
+    record.headers.push(Header {
+        name: Bytes::from_static(ID_HEADER.as_bytes()),
+        value: Some(Bytes::copy_from_slice(message.id.as_bytes())),
+    });
+    record
+}
+
+/// Removes the id header from a record, and returns the id.
+fn take_id(record: &mut Record) -> Result<Option<String>, ScheduleError> {
+    check_id(record)?;
+    let Some(id) = id_of(record) else {
+        return Ok(None);
+    };
+    let id = String::from_utf8(id.to_vec()).map_err(|_| ScheduleError::IdNotText)?;
+    record.headers.retain(|it| it.name != ID_HEADER.as_bytes());
+    Ok(Some(id))
+}

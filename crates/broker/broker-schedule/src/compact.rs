@@ -1,0 +1,92 @@
+//! Keeps a log of scheduled messages at about twice the size of its waiting messages.
+//!
+//! Compaction reads the oldest entries, appends those that still count, and deletes the part that it has read. It works
+//! in small steps, so that other writes continue. A crash in between leaves only harmless repetitions.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use broker_remote::message::scheduled::Position;
+use model::Offset;
+use tokio::time::sleep;
+
+use super::entry::Entry;
+use super::index::Index;
+use super::shard::Shard;
+
+/// The garbage that a log may hold beyond the size of its waiting messages.
+const SLACK_BYTES: u64 = 4 << 20;
+/// The number of chunks between two deletions.
+const CHUNKS_PER_PASS: usize = 16;
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+impl Shard {
+    pub(super) async fn compact(&self) -> Infallible {
+        let (mut start, mut progress) = (self.start, self.progress.watcher());
+        loop {
+            progress.mark_seen();
+            if self.end_if_wasteful(start, SLACK_BYTES).is_none() {
+                progress.changed().await;
+            } else if let Err(why) = self.compact_once(&mut start).await {
+                tracing::debug!(why, "could not compact scheduled messages; retrying");
+                sleep(RETRY_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Advances `start`, before which no entry counts any more.
+    async fn compact_once(&self, start: &mut Offset) -> Result<(), String> {
+        for _ in 0..CHUNKS_PER_PASS {
+            let Some(end) = self.end_if_wasteful(*start, 0) else {
+                break;
+            };
+            let chunk = self.log.read_chunk(*start..end).await;
+            let chunk = chunk.map_err(|error| error.to_string())?;
+            // This also waits for earlier writes, such as the removals that made the other entries obsolete.
+            let copied = self.change(|index| {
+                let entries = chunk.entries.into_iter();
+                let kept = entries.filter_map(|(offset, entry, _)| to_keep(index, offset, entry));
+                kept.collect()
+            });
+            copied.await.map_err(|error| error.to_string())?;
+            *start = chunk.next;
+            let mut state = self.state.lock();
+            state.log_bytes = match *start >= state.next {
+                true => 0,
+                false => state.log_bytes.saturating_sub(chunk.bytes),
+            };
+        }
+        let _no_reads = self.deleting.write().await;
+        self.log.delete_before(*start).await
+    }
+
+    /// Returns the committed end of the log if it has too much garbage after `start`.
+    fn end_if_wasteful(&self, start: Offset, slack: u64) -> Option<Offset> {
+        let state = self.state.lock();
+        let is_wasteful = state.log_bytes > 2 * state.index.bytes() + slack;
+        (is_wasteful && start < state.committed).then_some(state.committed)
+    }
+}
+
+/// Returns the entry to append before the one at `offset` may be deleted, if any.
+fn to_keep(index: &Index, offset: Offset, entry: Entry) -> Option<Entry> {
+    match entry {
+        Entry::Add {
+            ref target,
+            sequence,
+            ref message,
+        } => {
+            let position = Position {
+                deliver_at: message.deliver_at,
+                sequence,
+            };
+            (index.offset_at(target.id, position) == Some(offset)).then_some(entry)
+        }
+        Entry::Release { target, .. } => {
+            let (release, at) = index.topic(target.id)?.release.as_ref()?;
+            let release = (*at == offset).then(|| release.clone())?;
+            Some(Entry::Release { target, release })
+        }
+        Entry::Remove { .. } | Entry::Discard { .. } => None,
+    }
+}

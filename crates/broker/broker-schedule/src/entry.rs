@@ -1,0 +1,128 @@
+//! The entries of a log of scheduled messages. Each is the value of one record: the version 1, and an [`Entry`] in the
+//! [common encoding](wire::codec).
+//!
+//! Replaying any suffix of a log that holds the last `Add` of every waiting message, and the last `Release` of every
+//! topic, gives the same state. Compaction relies on that.
+
+use broker_api::ScheduledMessage;
+use broker_remote::message::scheduled::{Position, Target};
+use bytes::Bytes;
+use model::{Header, Offset, PartitionIndex, Record, TopicId};
+use wire::codec::{DecodeError, Format, Reader, Writer};
+
+const VERSION: u8 = 1;
+/// An upper bound on the bytes that a record and its batch add to an entry.
+const FRAMING_BYTES: u64 = 80;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Entry {
+    /// A message waits. Compaction repeats the entry unchanged.
+    Add {
+        target: Target,
+        sequence: u64,
+        message: ScheduledMessage,
+    },
+    /// Messages were delivered, cancelled or transferred.
+    Remove {
+        topic: TopicId,
+        messages: Vec<MessageRef>,
+    },
+    /// Messages are about to be published. Replaces the topic's previous `Release`.
+    Release { target: Target, release: Release },
+    /// A topic was deleted, and its messages with it.
+    Discard { topic: TopicId },
+}
+
+/// The facts that remove a message from the index without reading it again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct MessageRef {
+    pub(super) position: Position,
+    pub(super) id: String,
+    /// The [`stored_size`] of its `Add`.
+    pub(super) size: u64,
+}
+
+/// Messages that may have been published. It ends when all of them are removed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Release {
+    /// Sorted.
+    pub(super) positions: Vec<Position>,
+    pub(super) ends: TopicEnds,
+}
+
+/// The end offsets of some partitions at one moment. Messages that were published to them later lie above.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct TopicEnds {
+    pub(super) topic: TopicId,
+    pub(super) offsets: Vec<(PartitionIndex, Offset)>,
+}
+
+#[derive(Debug)]
+struct Stored;
+
+impl Format for Stored {
+    const NAME: &str = "the log of scheduled messages";
+}
+
+impl Entry {
+    pub(super) fn encode(&self) -> Bytes {
+        let mut out = Writer::<Stored>::with_capacity(128);
+        out.u8(VERSION).put(self).finish().into()
+    }
+
+    /// Copies the bytes, so that the entry does not keep a whole read buffer alive.
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        Reader::<Stored>::new(bytes).version(VERSION)?.last()
+    }
+}
+
+impl Release {
+    /// Returns an upper bound on the stored size, apart from the topic's name.
+    pub(super) const fn size(&self) -> u64 {
+        16 * (self.positions.len() + self.ends.offsets.len()) as u64 + 2 * FRAMING_BYTES
+    }
+}
+
+/// Returns an upper bound on the space that an encoded entry takes in the log.
+pub(super) const fn stored_size(encoded: &[u8]) -> u64 {
+    encoded.len() as u64 + FRAMING_BYTES
+}
+
+/// Decodes an entry and encodes it again. For fuzzing.
+#[doc(hidden)]
+pub fn reread_scheduled(bytes: &[u8]) -> Option<Bytes> {
+    Entry::decode(bytes).ok().map(|entry| entry.encode())
+}
+
+wire::coded! { Stored:
+    enum Entry {
+        1 => Add { target, sequence, message },
+        2 => Remove { topic, messages },
+        3 => Release { target, release },
+        4 => Discard { topic },
+    }
+    struct Target { id, name }
+    struct ScheduledMessage { id, deliver_at, partition, record }
+    struct Record { key, value, headers, timestamp }
+    struct Header { name, value }
+    struct MessageRef { position, id, size }
+    struct Position { deliver_at, sequence }
+    struct Release { positions, ends => |it| it.positions.is_sorted() }
+    struct TopicEnds { topic, offsets }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_bytes_keep_their_meaning() {
+        test_support::check_golden("scheduled", |_, bytes| {
+            for cut in 0..bytes.len() {
+                assert!(Entry::decode(&bytes[..cut]).is_err());
+            }
+            let entry = Entry::decode(&bytes).unwrap();
+            (entry.encode(), format!("{entry:?}"))
+        });
+    }
+}

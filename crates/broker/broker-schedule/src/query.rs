@@ -1,0 +1,206 @@
+//! Lists and cancels a topic's scheduled messages, in every log that may hold some.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use broker_api::error::{ID_BYTES_MAX, PublishError, ScheduleError};
+use broker_api::{SCHEDULED_PAGE_MAX, ScheduledMessage, ScheduledPage};
+use broker_partitions::topic::Topic;
+use broker_remote::message::scheduled::{
+    Position, ScheduleLog, ScheduleOperation, ScheduleResponse, Target,
+};
+use broker_remote::version::VERSION_OF_QUEUES;
+use broker_topics::internal::SCHEDULED_ID;
+use futures_util::{StreamExt as _, stream};
+use model::{Mode, NodeId, Timestamp, TopicName};
+
+use super::Scheduler;
+use super::route::{FAILOVER_TIMEOUT, of_empty_log};
+
+const CONCURRENT_CALLS_MAX: usize = 8;
+/// The size after which a page ends early.
+const PAGE_BYTES: usize = 1 << 20;
+
+/// A node's local log, or `None` for `__scheduled`.
+type Holder = Option<NodeId>;
+
+/// A message's place in a list. Sequence numbers count per log, so the holder breaks ties.
+type Place = (Position, Holder);
+
+/// The pages of several logs, merged as they arrive.
+#[derive(Default)]
+struct Merge {
+    messages: BTreeMap<Place, ScheduledMessage>,
+    total: u64,
+    /// The place after which some messages are missing.
+    complete_until: Option<Place>,
+}
+
+impl Scheduler {
+    pub async fn list(
+        &self,
+        name: &TopicName,
+        after: Option<&str>,
+        max: usize,
+    ) -> Result<ScheduledPage, ScheduleError> {
+        if !(1..=SCHEDULED_PAGE_MAX).contains(&max) {
+            return Err(ScheduleError::PageSize);
+        }
+        let after = after.map(|text| parse_place(text).ok_or(ScheduleError::InvalidPage));
+        let after = after.transpose()?;
+        let topic = self.topics.find_topic(name).await?;
+        let (target, topic) = (&self.target_of(&topic), &*topic);
+        let holders = self.nodes_holding(topic).into_iter().chain([None]);
+        let pages = stream::iter(holders).map(|holder| async move {
+            let from = after.map_or_else(Position::default, |(position, last)| Position {
+                sequence: position.sequence.saturating_add(u64::from(holder <= last)),
+                ..position
+            });
+            let max = max as u32;
+            let operation = ScheduleOperation::List { from, max };
+            (holder, self.ask(holder, topic, target, operation).await)
+        });
+        let mut pages = pages.buffered(CONCURRENT_CALLS_MAX);
+        let (mut merge, mut is_incomplete) = (Merge::default(), false);
+        while let Some((holder, page)) = pages.next().await {
+            match page {
+                Ok(page) => merge.add(holder, page, max),
+                Err(error) if holder.is_none() && topic.needs_leaders() => return Err(error),
+                Err(_) => is_incomplete = true,
+            }
+        }
+        Ok(ScheduledPage {
+            messages: merge.messages.into_values().collect(),
+            total: merge.total,
+            next: merge.complete_until.map(format_place),
+            is_incomplete,
+        })
+    }
+
+    pub async fn cancel(&self, name: &TopicName, id: &str) -> Result<(), ScheduleError> {
+        let topic = self.topics.find_topic(name).await?;
+        if id.len() > ID_BYTES_MAX {
+            return Err(ScheduleError::Unknown);
+        }
+        let (target, topic) = (&self.target_of(&topic), &*topic);
+        let ask = |holder| {
+            let id = id.to_owned();
+            self.ask(holder, topic, target, ScheduleOperation::Cancel { id })
+        };
+        let local = stream::iter(self.nodes_holding(topic)).map(ask);
+        let mut outcomes: Vec<_> = local.buffered(CONCURRENT_CALLS_MAX).collect().await;
+        // Last, because messages move from the local logs to `__scheduled`.
+        outcomes.push(ask(None).await);
+        let is_cancelled = outcomes.iter().any(Result::is_ok);
+        let errors = outcomes.into_iter().filter_map(Result::err);
+        let errors = errors.filter(|error| *error != ScheduleError::Unknown);
+        match errors.min_by_key(|error| *error != ScheduleError::Delivering) {
+            None if is_cancelled => Ok(()),
+            None => Err(ScheduleError::Unknown),
+            // A retry through another node, or an interrupted transfer, leaves a message in two logs.
+            Some(ScheduleError::Publish(error))
+                if is_cancelled || matches!(error, PublishError::OutcomeUnknown(_)) =>
+            {
+                Err(ScheduleError::CancellationUnconfirmed)
+            }
+            Some(error) => Err(error),
+        }
+    }
+
+    /// Returns the nodes whose local logs may hold messages of a topic: all, if it is or was a gossip topic.
+    fn nodes_holding(&self, topic: &Topic) -> Vec<Holder> {
+        let catalog = self.node.catalog();
+        let links = catalog.before(topic.id).into_iter();
+        let modes = links.filter_map(|id| Some(catalog.topic_by_id(id)?.mode));
+        let is_gossiped = modes.chain([topic.mode()]).any(|mode| mode == Mode::Gossip);
+        let is_raised = catalog.version() >= VERSION_OF_QUEUES;
+        let nodes = catalog.nodes().map(|node| node.id).filter(|_| is_gossiped);
+        let nodes =
+            nodes.filter(|id| is_raised || self.remote.has_announced(*id, VERSION_OF_QUEUES));
+        nodes.map(Some).collect()
+    }
+
+    async fn ask(
+        &self,
+        holder: Holder,
+        topic: &Topic,
+        target: &Target,
+        operation: ScheduleOperation,
+    ) -> Result<ScheduleResponse, ScheduleError> {
+        if let Some(node) = holder {
+            return self.call(node, ScheduleLog::Local, target, operation).await;
+        }
+        let exists = || self.node.catalog().topic_by_id(SCHEDULED_ID).is_some();
+        if !exists() {
+            // Another node may just have created it.
+            self.topics.refresh().await?;
+        }
+        if !exists() {
+            return of_empty_log(&operation);
+        }
+        // A gossip topic must stay usable during a partition.
+        let retry_for = match topic.needs_leaders() {
+            true => FAILOVER_TIMEOUT,
+            false => Duration::ZERO,
+        };
+        self.call_leader(target, &operation, retry_for).await
+    }
+}
+
+impl Merge {
+    fn add(&mut self, holder: Holder, page: ScheduleResponse, max: usize) {
+        let ScheduleResponse::Listed {
+            messages,
+            total,
+            has_more,
+        } = page
+        else {
+            return;
+        };
+        self.total += total;
+        let mut last = None;
+        for (sequence, message) in messages {
+            let position = Position {
+                deliver_at: message.deliver_at,
+                sequence,
+            };
+            last = Some((position, holder));
+            self.messages.insert((position, holder), message);
+        }
+        let mut bytes = 0;
+        let mut numbered = self.messages.iter().zip(1..);
+        let full_at = numbered.find(|((_, message), count)| {
+            bytes += message.size();
+            (*count >= max || bytes >= PAGE_BYTES) && *count < self.messages.len()
+        });
+        let ends = [
+            self.complete_until,
+            last.filter(|_| has_more),
+            full_at.map(|((place, _), _)| *place),
+        ];
+        self.complete_until = ends.into_iter().flatten().min();
+        if let Some(end) = self.complete_until {
+            self.messages.retain(|place, _| *place <= end);
+        }
+    }
+}
+
+fn format_place((position, holder): Place) -> String {
+    let holder = holder.map_or(0, |node| u32::from(node.0) + 1);
+    let time = position.deliver_at.as_millis();
+    format!("{time}-{}-{holder}", position.sequence)
+}
+
+fn parse_place(text: &str) -> Option<Place> {
+    let (time, rest) = text.split_once('-')?;
+    let (sequence, holder) = rest.split_once('-')?;
+    let position = Position {
+        deliver_at: Timestamp::from_millis(time.parse().ok()?)?,
+        sequence: sequence.parse().ok()?,
+    };
+    let holder = match holder.parse::<u32>().ok()?.checked_sub(1) {
+        Some(id) => Some(NodeId(id.try_into().ok()?)),
+        None => None,
+    };
+    Some((position, holder))
+}

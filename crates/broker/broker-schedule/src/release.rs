@@ -1,0 +1,352 @@
+//! Publishes messages when they are due. Each topic has its own task, so an unavailable topic delays no other.
+//!
+//! A round takes a topic's first due messages through three durable steps: it records a [`Release`] with the topic's
+//! end offsets, publishes the messages with their ids, and removes them. The first step ends the time in which they can
+//! be cancelled, and fences a deposed leader. After a crash or a failed publish, the next round searches the topic from
+//! those offsets, and publishes only what is missing. The ids cover a publish that is still in flight by then.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_access::Permit;
+use broker_api::error::{Outage, PublishError, ScheduleError, TopicError};
+use broker_api::{Acks, Publish, ScheduledMessage};
+use broker_partitions::metadata::provisional::Stage;
+use broker_partitions::topic::Topic;
+use broker_remote::message::scheduled::{Position, Target};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use model::{ErrorCode, PartitionIndex, TopicId};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::sleep;
+
+use super::Scheduler;
+use super::accept::to_publish;
+use super::entry::{Entry, Release};
+use super::index::Index;
+use super::log::StoredMessage;
+use super::placement::by_partition;
+use super::shard::Shard;
+
+const ROUND_MESSAGES: usize = 4096;
+const ROUND_BYTES: u64 = 1 << 20;
+/// The size of each pool of [`RoundMemory`]. One round takes at most half of it.
+const POOL_BYTES: u32 = 32 << 20;
+/// The longest sleep while messages wait, so that a change of the clock is noticed.
+const TICK: Duration = Duration::from_millis(250);
+const RETRY_MIN: Duration = Duration::from_millis(50);
+const RETRY_MAX: Duration = Duration::from_secs(2);
+/// The number of consecutive failures at which a warning is logged. A failover causes fewer.
+const FAILURES_TO_WARN: u32 = 10;
+/// The new delay of a message that its topic refuses.
+const POSTPONEMENT: Duration = Duration::from_secs(60);
+
+/// Limits the bytes of the rounds in progress. Retries have their own pool, because they may wait long for a timeout.
+#[derive(Debug)]
+pub(super) struct RoundMemory {
+    first_attempts: Semaphore,
+    retries: Semaphore,
+}
+
+impl Scheduler {
+    pub(super) async fn release_due(&self, shard: &Shard) -> Infallible {
+        let (mut tasks, mut progress) = (FuturesUnordered::new(), shard.progress.watcher());
+        let (mut applied, mut checked_revision) = (self.topics.applied.watcher(), None);
+        loop {
+            progress.mark_seen();
+            applied.mark_seen();
+            let revision = self.topics.applied.revision();
+            let mut activated = Vec::new();
+            if checked_revision.replace(revision) != Some(revision) {
+                let mut changed = shard.with_index(|index| index.targets());
+                changed.retain(|target| self.has_changed(shard, target));
+                let activate = |it: &Target| shard.with_index(|index| index.activate(it.id));
+                activated.extend(changed.iter().filter_map(activate));
+            }
+            let now = self.clock.earliest();
+            let pause = {
+                let mut state = shard.state.lock();
+                activated.extend(std::iter::from_fn(|| state.index.activate_due(now?)));
+                if shard.log.is_local() && state.index.is_empty() && state.committed == state.next {
+                    self.set_holds_messages(false);
+                }
+                match (state.index.next_due(), now) {
+                    (None, _) => Duration::MAX,
+                    (Some(_), None) => TICK,
+                    (Some(due), Some(now)) => TICK.min(Duration::from_millis(
+                        due.as_millis().abs_diff(now.as_millis()),
+                    )),
+                }
+            };
+            tasks.extend(activated.into_iter().map(|it| self.serve_topic(shard, it)));
+            tokio::select! {
+                biased;
+                Some(id) = tasks.next() => shard.with_index(|index| index.deactivate(id)),
+                () = progress.changed() => {}
+                () = applied.changed() => {}
+                () = sleep(pause) => {}
+            }
+        }
+    }
+
+    /// Runs rounds until the topic has nothing left to do now.
+    async fn serve_topic(&self, shard: &Shard, target: Target) -> TopicId {
+        let mut failures = 0;
+        loop {
+            match Box::pin(self.step(shard, &target, failures > 0)).await {
+                Ok(true) => failures = 0,
+                Ok(false) => break,
+                Err(error) => {
+                    failures += 1;
+                    if failures == FAILURES_TO_WARN {
+                        tracing::warn!(topic = %target.name, %error, "scheduled messages cannot be delivered yet; retrying");
+                    }
+                    sleep(RETRY_MAX.min(RETRY_MIN * (1 << failures.min(8)))).await;
+                }
+            }
+        }
+        target.id
+    }
+
+    /// Runs one round, and returns false if there was nothing to do.
+    async fn step(
+        &self,
+        shard: &Shard,
+        target: &Target,
+        is_retry: bool,
+    ) -> Result<bool, ScheduleError> {
+        let Some(topic) = self.current_topic(target).await? else {
+            let discard = Entry::Discard { topic: target.id };
+            shard.change(|_| vec![discard]).await?;
+            return Ok(false);
+        };
+        let bytes = shard.with_index(|index| {
+            let topic = index.topic(target.id);
+            topic.map_or(0, |it| it.bytes().min(ROUND_BYTES + it.largest))
+        });
+        let _memory = self.memory.reserve(bytes, is_retry).await;
+        if self.release_round(shard, target, &topic).await? {
+            return Ok(true);
+        }
+        match self.must_transfer(shard, target, &topic) {
+            true => self.transfer_round(shard, target, &topic).await,
+            false => Ok(false),
+        }
+    }
+
+    async fn release_round(
+        &self,
+        shard: &Shard,
+        target: &Target,
+        topic: &Arc<Topic>,
+    ) -> Result<bool, PublishError> {
+        let unfinished = shard.with_index(|it| Some(it.topic(target.id)?.release.clone()?.0));
+        let now = self.clock.earliest();
+        let select = |index: &Index| match &unfinished {
+            Some(release) => {
+                let positions = release.positions.iter();
+                let offsets = positions.filter_map(|it| index.offset_at(target.id, *it));
+                offsets.collect()
+            }
+            None => {
+                let all = index.in_order(target.id, Position::default());
+                let due = all.take_while(|(it, _)| now.is_some_and(|now| it.deliver_at <= now));
+                due.take(ROUND_MESSAGES).map(|(_, at)| at).collect()
+            }
+        };
+        let max_bytes = unfinished.as_ref().map_or(ROUND_BYTES, |_| u64::MAX);
+        let read = shard.read(select, max_bytes, |it| it).await?;
+        let mut messages: Vec<StoredMessage> = read.into_iter().map(|(_, it)| it).collect();
+        if messages.is_empty() && unfinished.is_none() {
+            return Ok(false);
+        }
+        let unreadable = |error| PublishError::LeaderUnavailable(Outage::from(error));
+        let ends = self.ends_of(topic, &messages).await.map_err(unreadable)?;
+        if let Some(release) = &unfinished {
+            let delivered = self.take_delivered(topic, &release.ends, &mut messages);
+            remove(shard, target, &delivered.await.map_err(unreadable)?).await?;
+        }
+        let begun = shard.change(|index| {
+            // A message may have been cancelled since it was read.
+            messages.retain(|it| index.offset_at(target.id, it.position()).is_some());
+            let positions = messages.iter().map(StoredMessage::position).collect();
+            let (target, release) = (target.clone(), Release { positions, ends });
+            vec![Entry::Release { target, release }]
+        });
+        begun.await?;
+        let parts = by_partition(topic, messages).into_iter();
+        let parts = parts.map(|(index, part)| self.deliver(shard, target, topic, index, part));
+        let outcomes = futures_util::future::join_all(parts).await;
+        outcomes.into_iter().try_for_each(|it| it).map(|()| true)
+    }
+
+    /// Publishes messages in order, and removes them. If the topic refuses one, bisects to find and postpone it.
+    async fn deliver(
+        &self,
+        shard: &Shard,
+        target: &Target,
+        topic: &Arc<Topic>,
+        partition: Option<PartitionIndex>,
+        messages: Vec<StoredMessage>,
+    ) -> Result<(), PublishError> {
+        let mut parts = vec![messages];
+        while let Some(mut part) = parts.pop() {
+            let publish = Publish {
+                topic: topic.name.clone(),
+                partition,
+                records: part.iter().map(|it| to_publish(&it.message)).collect(),
+            };
+            let published =
+                self.publish
+                    .publish_with_ids(topic, publish, Acks::Usual, Permit::Node);
+            let (mut receipts, refusal) = match published.await {
+                Ok(published) => (published.receipts.into_iter(), published.refusal),
+                Err(refusal) => (Vec::new().into_iter(), Some(refusal)),
+            };
+            let stored = part.extract_if(.., |_| receipts.next().flatten().is_some());
+            let stored: Vec<StoredMessage> = stored.collect();
+            remove(shard, target, &stored).await?;
+            let Some(refusal) = refusal else { continue };
+            if !matches!(
+                refusal.code(),
+                ErrorCode::MessageTooLarge | ErrorCode::IdReused
+            ) {
+                return Err(refusal);
+            }
+            match part.as_slice() {
+                [] => {}
+                [refused] => self.postpone(shard, target, refused, &refusal).await?,
+                _ => {
+                    let second = part.split_off(part.len() / 2);
+                    parts.extend([second, part]);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Schedules a refused message again, so that it is neither lost nor in the way of later ones.
+    async fn postpone(
+        &self,
+        shard: &Shard,
+        target: &Target,
+        refused: &StoredMessage,
+        error: &PublishError,
+    ) -> Result<(), PublishError> {
+        tracing::warn!(topic = %target.name, %error, "a scheduled message was refused by its topic; trying again in a minute");
+        let now = self.clock.earliest().unwrap_or(refused.message.deliver_at);
+        let message = ScheduledMessage {
+            deliver_at: now.after(POSTPONEMENT),
+            ..refused.message.clone()
+        };
+        let entries = |index: &Index| {
+            let add = Entry::Add {
+                target: target.clone(),
+                sequence: index.next_sequence(),
+                message,
+            };
+            vec![add, removal(target, std::slice::from_ref(refused))]
+        };
+        shard.change(entries).await
+    }
+
+    /// Moves the first messages from the local log to where they would be scheduled now.
+    async fn transfer_round(
+        &self,
+        shard: &Shard,
+        target: &Target,
+        topic: &Topic,
+    ) -> Result<bool, ScheduleError> {
+        let _no_cancellations = shard.transferring.write().await;
+        let select = |index: &Index| {
+            let first = index.in_order(target.id, Position::default());
+            first.take(ROUND_MESSAGES).map(|(_, at)| at).collect()
+        };
+        let read = shard.read(select, ROUND_BYTES, |it| it).await?;
+        let stored: Vec<StoredMessage> = read.into_iter().map(|(_, it)| it).collect();
+        if stored.is_empty() {
+            return Ok(false);
+        }
+        let messages = stored.iter().map(|it| it.message.clone()).collect();
+        let (to, is_local) = (self.target_of(topic), self.stays_local(topic));
+        self.store(&to, messages, is_local, true).await?;
+        remove(shard, target, &stored).await?;
+        Ok(true)
+    }
+
+    /// Returns the topic that a target's messages go to, or `None` if it was deleted.
+    async fn current_topic(&self, target: &Target) -> Result<Option<Arc<Topic>>, TopicError> {
+        if !self.node.catalog().is_deleted(target.id) {
+            let topic = self.topics.by_name(&target.name);
+            let topic = topic.filter(|topic| self.target_of(topic).id == target.id);
+            let not_open = TopicError::Unavailable(Outage::TopicNotOpen);
+            return topic.map(Some).ok_or(not_open);
+        }
+        // A provisional topic may have lost its name to another topic, which then gets its messages.
+        let id = target.id;
+        let stage = self.node.metadata.run(move |db| db.provisional_stage(id));
+        if !matches!(stage.await?, Some(Stage::Open | Stage::Merged)) {
+            return Ok(None);
+        }
+        let topic = self.topics.topic_to_publish(&target.name, Permit::Node);
+        topic.await.map(Some)
+    }
+
+    /// Returns true if a target needs a round although none of its messages may be due.
+    fn has_changed(&self, shard: &Shard, target: &Target) -> bool {
+        let topic = self.topics.by_name(&target.name);
+        self.node.catalog().is_deleted(target.id)
+            || topic.is_some_and(|topic| self.must_transfer(shard, target, &topic))
+    }
+
+    /// Returns true if the local log must give up a target's messages: the node is drained, the topic has left gossip
+    /// mode, or it was merged into another.
+    fn must_transfer(&self, shard: &Shard, target: &Target, topic: &Topic) -> bool {
+        shard.log.is_local() && (!self.stays_local(topic) || self.target_of(topic) != *target)
+    }
+
+    fn stays_local(&self, topic: &Topic) -> bool {
+        self.topics.is_provisional(topic.id)
+            || !topic.needs_leaders() && !self.gossip.is_leaving_cluster()
+    }
+}
+
+impl RoundMemory {
+    async fn reserve(&self, bytes: u64, is_retry: bool) -> Option<SemaphorePermit<'_>> {
+        let pool = match is_retry {
+            true => &self.retries,
+            false => &self.first_attempts,
+        };
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let permits = bytes.clamp(POOL_BYTES / 1024, POOL_BYTES / 2);
+        pool.acquire_many(permits).await.ok()
+    }
+}
+
+impl Default for RoundMemory {
+    fn default() -> Self {
+        Self {
+            first_attempts: Semaphore::new(POOL_BYTES as usize),
+            retries: Semaphore::new(POOL_BYTES as usize),
+        }
+    }
+}
+
+async fn remove(
+    shard: &Shard,
+    target: &Target,
+    messages: &[StoredMessage],
+) -> Result<(), PublishError> {
+    match messages {
+        [] => Ok(()),
+        _ => shard.change(|_| vec![removal(target, messages)]).await,
+    }
+}
+
+fn removal(target: &Target, messages: &[StoredMessage]) -> Entry {
+    Entry::Remove {
+        topic: target.id,
+        messages: messages.iter().map(StoredMessage::reference).collect(),
+    }
+}

@@ -1,0 +1,290 @@
+//! Takes a request to the node that holds its log, and creates the logs on first use.
+
+use std::time::Duration;
+
+use broker_api::environment::ProposeError;
+use broker_api::error::{Outage, PublishError, ScheduleError, TopicError};
+use broker_api::{NewTopic, SCHEDULED_PAGE_MAX, ScheduleReceipt, ScheduledMessage};
+use broker_partitions::topic::Topic;
+use broker_remote::message::scheduled::{
+    ScheduleLog, ScheduleOperation, ScheduleRequest, ScheduleResponse, Target,
+};
+use broker_remote::message::{RequestKind, Response};
+use broker_remote::version::VERSION_OF_QUEUES;
+use broker_remote::{RpcError, unexpected_response};
+use broker_topics::change::creation;
+use broker_topics::internal::SCHEDULED_ID;
+use catalog::Refusal;
+use model::limits::GROUPS_LOG_SEGMENT_BYTES;
+use model::{NodeId, TopicId};
+use seglog::PartitionSettings;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::shard::COMMIT_TIMEOUT;
+use super::{LOCAL_LOG, Scheduler};
+
+const SCHEDULED_TOPIC: &str = "__scheduled";
+const PARTITIONS: u32 = 8;
+const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time that a gossip publish waits for the cluster version to be raised.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time for which a request is repeated while its log changes its leader.
+pub(super) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A node holds one message for this many bytes of its memory limit.
+const MEMORY_PER_MESSAGE: u64 = 500;
+const MESSAGES_MAX: u64 = 8_000_000;
+/// Limits the time that a restart or a failover takes to load the messages.
+const BYTES_MAX: u64 = 2 << 30;
+
+impl Scheduler {
+    pub(super) fn target_of(&self, topic: &Topic) -> Target {
+        let first = self.node.catalog().before(topic.id).first().copied();
+        Target {
+            id: first.unwrap_or(topic.id),
+            name: topic.name.clone(),
+        }
+    }
+
+    /// Adds messages to the local log or to `__scheduled`.
+    pub(super) async fn store(
+        &self,
+        target: &Target,
+        messages: Vec<ScheduledMessage>,
+        is_local: bool,
+        is_transfer: bool,
+    ) -> Result<Vec<ScheduleReceipt>, ScheduleError> {
+        let asked = messages.iter().map(|it| (it.id.clone(), it.deliver_at));
+        let asked: Vec<_> = asked.collect();
+        let operation = ScheduleOperation::Add {
+            messages,
+            is_transfer,
+        };
+        let response = if is_local {
+            self.create_local_log().await?;
+            let me = self.node.id();
+            self.call(me, ScheduleLog::Local, target, operation).await?
+        } else {
+            let created = timeout(CREATE_TIMEOUT, self.create_topic()).await;
+            created.unwrap_or(Err(TopicError::Unavailable(Outage::NoMajority)))?;
+            let called = self.call_leader(target, &operation, FAILOVER_TIMEOUT);
+            called.await?
+        };
+        let ScheduleResponse::Added { originals, copies } = response else {
+            return Err(PublishError::OutcomeUnknown(Outage::UnexpectedOutcome).into());
+        };
+        let receipts = asked.into_iter().zip(originals);
+        let receipts = receipts.map(|((id, deliver_at), original)| ScheduleReceipt {
+            id,
+            deliver_at: original.unwrap_or(deliver_at),
+            copies,
+            duplicate: original.is_some(),
+        });
+        Ok(receipts.collect())
+    }
+
+    /// Calls the leader of the target's partition of `__scheduled`, and retries for `retry_for` if it is unavailable.
+    pub(super) async fn call_leader(
+        &self,
+        target: &Target,
+        operation: &ScheduleOperation,
+        retry_for: Duration,
+    ) -> Result<ScheduleResponse, ScheduleError> {
+        let (until, mut unknown_outcome) = (Instant::now() + retry_for, None);
+        loop {
+            let called = match self.leader_of(target.id) {
+                Some((node, log)) => self.call(node, log, target, operation.clone()).await,
+                None => Err(PublishError::LeaderUnavailable(Outage::NoLeader).into()),
+            };
+            match &called {
+                Err(ScheduleError::Publish(PublishError::LeaderUnavailable(_))) => {}
+                Err(error @ ScheduleError::Publish(PublishError::OutcomeUnknown(_)))
+                    if operation.is_repeatable() =>
+                {
+                    unknown_outcome = Some(error.clone());
+                }
+                _ => return called.map_err(|error| unknown_outcome.unwrap_or(error)),
+            }
+            if Instant::now() >= until || self.node.is_closed() {
+                return called.map_err(|error| unknown_outcome.unwrap_or(error));
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    pub(super) async fn call(
+        &self,
+        node: NodeId,
+        log: ScheduleLog,
+        target: &Target,
+        operation: ScheduleOperation,
+    ) -> Result<ScheduleResponse, ScheduleError> {
+        let (bytes, revision) = (operation.bytes(), self.node.cluster.catalog().revision());
+        let is_read = matches!(operation, ScheduleOperation::List { .. });
+        let request = ScheduleRequest {
+            log,
+            target: target.clone(),
+            operation,
+        };
+        if node == self.node.id() {
+            return self.serve(request).await;
+        }
+        let _memory = self.node.budget.reserve_remote(node, bytes).await?;
+        let limit = match is_read {
+            true => self.remote.request_timeout(node),
+            false => COMMIT_TIMEOUT,
+        };
+        let request = RequestKind::Scheduled(request);
+        let error = match self.remote.request(node, revision, request, limit).await {
+            Ok(Response::Scheduled(outcome)) => return outcome,
+            Ok(_) => unexpected_response(node),
+            Err(error) => error,
+        };
+        Err(ScheduleError::Publish(match error {
+            RpcError::Unknown(why) if !is_read => PublishError::OutcomeUnknown(why),
+            error => PublishError::LeaderUnavailable(error.into_cause()),
+        }))
+    }
+
+    /// Handles a request for a log of this node.
+    pub async fn serve(&self, request: ScheduleRequest) -> Result<ScheduleResponse, ScheduleError> {
+        let ScheduleRequest {
+            log,
+            target,
+            operation,
+        } = request;
+        if log == ScheduleLog::Local && self.node.store.bounds(LOCAL_LOG).is_err() {
+            return of_empty_log(&operation);
+        }
+        let bytes = operation.bytes() as u64;
+        let shard = self.shard(log).await?;
+        match operation {
+            ScheduleOperation::Add {
+                messages,
+                is_transfer,
+            } => {
+                let held = self.held();
+                let admit = |count| {
+                    if count > 0 && !is_transfer {
+                        self.check_limits(held.0 + count, held.1 + bytes)?;
+                    }
+                    self.check_drain(log, target.id)
+                };
+                shard.add(&target, &messages, is_transfer, admit).await
+            }
+            ScheduleOperation::List { from, max } => {
+                let max = SCHEDULED_PAGE_MAX.min(max as usize);
+                Ok(shard.list(target.id, from, max).await?)
+            }
+            ScheduleOperation::Cancel { id } => {
+                shard.cancel(target.id, &id).await?;
+                Ok(ScheduleResponse::Cancelled)
+            }
+        }
+    }
+
+    /// Returns the number and the size of the messages in this node's logs.
+    fn held(&self) -> (u64, u64) {
+        let shards = self.loaded_shards();
+        let each = shards.iter();
+        let each = each.map(|shard| shard.with_index(|it| (it.messages(), it.bytes())));
+        each.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
+    }
+
+    fn check_limits(&self, messages: u64, bytes: u64) -> Result<(), ScheduleError> {
+        let memory = self.node.options.memory.limit.bytes;
+        let messages_max = MESSAGES_MAX.min(memory / MEMORY_PER_MESSAGE);
+        match messages <= messages_max && bytes <= BYTES_MAX {
+            true => Ok(()),
+            false => Err(ScheduleError::Limit {
+                messages: messages_max,
+                bytes: BYTES_MAX,
+            }),
+        }
+    }
+
+    /// Rejects a write to the local log of a drained node. Sets the flag first, so that a drain either sees it or has
+    /// begun before the check.
+    fn check_drain(&self, log: ScheduleLog, topic: TopicId) -> Result<(), ScheduleError> {
+        if log != ScheduleLog::Local {
+            return Ok(());
+        }
+        let was_set = self.set_holds_messages(true);
+        if self.gossip.forwards_publishes(topic) {
+            self.set_holds_messages(was_set);
+            return Err(PublishError::LeaderUnavailable(Outage::Drained).into());
+        }
+        Ok(())
+    }
+
+    fn leader_of(&self, topic: TopicId) -> Option<(NodeId, ScheduleLog)> {
+        let catalog = self.node.cluster.catalog();
+        let scheduled = catalog.topic_by_id(SCHEDULED_ID)?;
+        let index = wire::partition_for_key(topic.as_bytes(), scheduled.partitions.len() as u32);
+        let leader = scheduled.partition(index)?.leader?;
+        Some((leader, ScheduleLog::Replicated(index)))
+    }
+
+    /// Creates `__scheduled` unless it exists.
+    async fn create_topic(&self) -> Result<(), TopicError> {
+        if self.node.catalog().topic_by_id(SCHEDULED_ID).is_some() {
+            return Ok(());
+        }
+        self.node.registration.check()?;
+        self.remote.require_version(VERSION_OF_QUEUES).await?;
+        let name = SCHEDULED_TOPIC.parse().map_err(|_| TopicError::Reserved)?;
+        let places = self.topics.places(SCHEDULED_ID, PARTITIONS, None).await?;
+        let (new, now) = (NewTopic::named(name), self.node.time());
+        let command = creation(SCHEDULED_ID, new, (PARTITIONS, places), now, None);
+        match self.node.cluster.propose(command).await {
+            Ok(_) | Err(ProposeError::Refused(Refusal::TopicExists(_))) => {}
+            Err(error) => return Err(TopicError::Unavailable(error.into())),
+        }
+        self.remote.refresh().await;
+        Ok(())
+    }
+
+    /// Creates the local log unless it exists. Without a majority, it is enough that all nodes have announced the
+    /// version.
+    async fn create_local_log(&self) -> Result<(), TopicError> {
+        if self.node.store.bounds(LOCAL_LOG).is_ok() {
+            return Ok(());
+        }
+        let no_majority = Err(TopicError::Unavailable(Outage::NoMajority));
+        let raised = match self.node.can_propose() {
+            true => {
+                let raised = self.remote.require_version(VERSION_OF_QUEUES);
+                timeout(VERSION_TIMEOUT, raised)
+                    .await
+                    .unwrap_or(no_majority)
+            }
+            false => no_majority,
+        };
+        if !self.node.catalog().all_understand(VERSION_OF_QUEUES) {
+            raised?;
+        }
+        let settings = PartitionSettings {
+            segment_bytes: GROUPS_LOG_SEGMENT_BYTES,
+            ..PartitionSettings::default()
+        };
+        let create =
+            move |store: &dyn seglog::Store| store.create_partitions(&[LOCAL_LOG], settings);
+        self.node.change_store(create).await
+    }
+}
+
+/// Returns the response of a log that has not been created.
+pub(super) fn of_empty_log(
+    operation: &ScheduleOperation,
+) -> Result<ScheduleResponse, ScheduleError> {
+    match operation {
+        ScheduleOperation::Add { .. } => Err(PublishError::stopping().into()),
+        ScheduleOperation::List { .. } => Ok(ScheduleResponse::Listed {
+            messages: Vec::new(),
+            total: 0,
+            has_more: false,
+        }),
+        ScheduleOperation::Cancel { .. } => Err(ScheduleError::Unknown),
+    }
+}

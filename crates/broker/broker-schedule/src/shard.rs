@@ -1,0 +1,397 @@
+//! A loaded log of scheduled messages, with its index.
+//!
+//! A write updates the index at once, under the lock that orders the log, and then waits for its commit. So concurrent
+//! requests share a sync. If a commit fails, the index is ahead of the log: the shard is abandoned and loaded again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::ScheduledMessage;
+use broker_api::error::{Outage, PublishError, ScheduleError};
+use broker_partitions::replica::deposed;
+use broker_partitions::revision::Revision;
+use broker_remote::message::scheduled::{Position, ScheduleResponse, Target};
+use model::{Offset, Record, Timestamp, TopicId};
+use parking_lot::Mutex;
+use seglog::ReadError;
+use tokio::sync::{OwnedSemaphorePermit, RwLock, mpsc};
+use tokio::time::timeout;
+use wire::BatchBuilder;
+
+use super::entry::{Entry, MessageRef, stored_size};
+use super::index::{Index, hash_of};
+use super::log::{Commit, Log, StoredMessage};
+
+/// Batches are small, because reading one message reads its whole batch.
+const BATCH_BYTES: usize = 16 * 1024;
+const PAGE_BYTES: u64 = 1 << 20;
+pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A batch in flight, and the offset after it.
+type Write = (Commit, Offset);
+
+#[derive(Debug)]
+pub(super) struct Shard {
+    pub(super) log: Log,
+    /// The start of the log when it was loaded.
+    pub(super) start: Offset,
+    pub(super) state: Mutex<State>,
+    /// Follows `State::committed`, and jumps to the maximum when the shard is abandoned.
+    pub(super) progress: Revision,
+    /// Held for writing while compaction deletes records, and for reading between an index lookup and its disk read.
+    pub(super) deleting: RwLock<()>,
+    /// Held for writing while messages are copied to another log, where a cancellation here would not reach them.
+    pub(super) transferring: RwLock<()>,
+}
+
+#[derive(Debug)]
+pub(super) struct State {
+    pub(super) index: Index,
+    /// The offset of the next entry.
+    pub(super) next: Offset,
+    pub(super) committed: Offset,
+    /// The number of disks that have the log up to `committed`.
+    copies: u16,
+    /// The size of the part of the log that compaction has not passed.
+    pub(super) log_bytes: u64,
+    /// `None` once the shard is closed.
+    writes: Option<mpsc::UnboundedSender<Write>>,
+}
+
+/// The facts that tell a repeated message from another one with the same id.
+struct Fingerprint {
+    id: String,
+    deliver_at: Timestamp,
+    content: u64,
+}
+
+impl Shard {
+    /// Replays a log that has no write in flight. The caller must pass the receiver to [`Self::commit`].
+    pub(super) async fn load(
+        log: Log,
+    ) -> Result<(Arc<Self>, mpsc::UnboundedReceiver<Write>), ReadError> {
+        let bounds = log.bounds()?;
+        let (mut index, mut next, mut log_bytes) = (Index::default(), bounds.start, 0);
+        while next < bounds.end {
+            let chunk = log.read_chunk(next..bounds.end).await?;
+            for (offset, entry, size) in &chunk.entries {
+                index.apply(*offset, entry, *size);
+            }
+            log_bytes += chunk.bytes;
+            next = chunk.next;
+        }
+        let (writes, receiver) = mpsc::unbounded_channel();
+        let progress = Revision::default();
+        progress.raise(bounds.end.get());
+        let shard = Self {
+            start: bounds.start,
+            state: Mutex::new(State {
+                index,
+                next: bounds.end,
+                committed: bounds.end,
+                copies: log.committed_copies(),
+                log_bytes,
+                writes: Some(writes),
+            }),
+            log,
+            progress,
+            deleting: RwLock::default(),
+            transferring: RwLock::default(),
+        };
+        Ok((Arc::new(shard), receiver))
+    }
+
+    /// Tracks the commits of the writes, until one fails or the shard is closed and has none in flight.
+    pub(super) async fn commit(
+        &self,
+        mut writes: mpsc::UnboundedReceiver<Write>,
+    ) -> Result<(), PublishError> {
+        while let Some((commit, end)) = writes.recv().await {
+            let copies = commit.await?;
+            let mut state = self.state.lock();
+            (state.committed, state.copies) = (end, copies);
+            drop(state);
+            self.progress.raise(end.get());
+        }
+        Ok(())
+    }
+
+    /// Rejects further writes.
+    pub(super) fn close(&self) {
+        self.state.lock().writes = None;
+    }
+
+    /// Closes the shard, and fails the requests that wait for a commit.
+    pub(super) fn abandon(&self) {
+        self.close();
+        self.progress.raise(u64::MAX);
+    }
+
+    pub(super) fn with_index<T>(&self, work: impl FnOnce(&mut Index) -> T) -> T {
+        work(&mut self.state.lock().index)
+    }
+
+    /// Stores the messages that are not waiting yet. `admit` gets their number, and runs under the lock.
+    pub(super) async fn add(
+        &self,
+        target: &Target,
+        messages: &[ScheduledMessage],
+        is_transfer: bool,
+        admit: impl Fn(u64) -> Result<(), ScheduleError>,
+    ) -> Result<ScheduleResponse, ScheduleError> {
+        let bytes = messages.iter().map(ScheduledMessage::size).sum();
+        let memory = Arc::new(self.log.node.budget.reserve_local(bytes).await?);
+        let mut known = BTreeMap::new();
+        let (originals, end) = loop {
+            let unread = |index: &Index| -> Vec<Offset> {
+                let ids = messages.iter().map(|message| message.id.as_str());
+                let offsets = ids.flat_map(|id| index.offsets_of(target.id, id));
+                offsets.filter(|at| !known.contains_key(at)).collect()
+            };
+            {
+                let mut state = self.state.lock();
+                if unread(&state.index).is_empty() {
+                    let (originals, entries) =
+                        new_entries(&state.index, &known, target, messages, is_transfer)?;
+                    admit(entries.len() as u64)?;
+                    let end = match entries.is_empty() {
+                        true => self.fence(&mut state, target.id)?,
+                        false => self.write(&mut state, &entries, Some(&memory))?,
+                    };
+                    break (originals, end);
+                }
+            }
+            let read = self.read(unread, u64::MAX, Fingerprint::of).await?;
+            known.extend(read);
+        };
+        drop(memory);
+        let copies = self.until_committed(end).await?;
+        Ok(ScheduleResponse::Added { originals, copies })
+    }
+
+    pub(super) async fn list(
+        &self,
+        topic: TopicId,
+        from: Position,
+        max: usize,
+    ) -> Result<ScheduleResponse, PublishError> {
+        let (mut total, mut found) = (0, 0);
+        let select = |index: &Index| {
+            let page = index.in_order(topic, from).take(max.saturating_add(1));
+            let mut offsets: Vec<Offset> = page.map(|(_, offset)| offset).collect();
+            total = index.topic(topic).map_or(0, |it| it.messages());
+            found = offsets.len();
+            offsets.truncate(max);
+            offsets
+        };
+        let keep = |it: StoredMessage| (it.sequence, it.message);
+        let read = self.read(select, PAGE_BYTES, keep).await?;
+        Ok(ScheduleResponse::Listed {
+            has_more: found > read.len(),
+            messages: read.into_iter().map(|(_, it)| it).collect(),
+            total,
+        })
+    }
+
+    pub(super) async fn cancel(&self, topic: TopicId, id: &str) -> Result<(), ScheduleError> {
+        let _no_transfer = self.transferring.read().await;
+        let select = |index: &Index| index.offsets_of(topic, id).collect();
+        let read = self.read(select, u64::MAX, |it| it.reference()).await?;
+        let read = read.into_iter().map(|(_, message)| message);
+        let mut messages: Vec<MessageRef> = read.filter(|it| it.id == id).collect();
+        let (is_found, end) = {
+            let mut state = self.state.lock();
+            let read = messages.len();
+            messages.retain(|it| state.index.offset_at(topic, it.position).is_some());
+            let is_released = |message: &MessageRef| {
+                let topic = state.index.topic(topic);
+                topic.is_some_and(|it| it.is_released(message.position))
+            };
+            if messages.iter().any(is_released) {
+                return Err(ScheduleError::Delivering);
+            }
+            match read > 0 && messages.len() == read {
+                true => {
+                    let entry = Entry::Remove { topic, messages };
+                    (true, self.write(&mut state, &[entry], None)?)
+                }
+                false => (false, self.fence(&mut state, topic)?),
+            }
+        };
+        self.until_committed(end).await?;
+        is_found.then_some(()).ok_or(ScheduleError::Unknown)
+    }
+
+    /// Reads the messages at the offsets that `select` picks. See [`Log::read_messages`].
+    pub(super) async fn read<T: Send + 'static>(
+        &self,
+        select: impl FnOnce(&Index) -> Vec<Offset>,
+        max_bytes: u64,
+        keep: fn(StoredMessage) -> T,
+    ) -> Result<Vec<(Offset, T)>, PublishError> {
+        let _no_deletion = self.deleting.read().await;
+        let offsets = self.with_index(|index| select(index));
+        let Some(last) = offsets.iter().max() else {
+            return Ok(Vec::new());
+        };
+        if self.until_committed(last.saturating_add(1)).await.is_err() {
+            return Err(PublishError::LeaderUnavailable(Outage::FollowersSilent));
+        }
+        let read = self.log.read_messages(offsets, max_bytes, keep).await;
+        read.map_err(|error| {
+            if !matches!(error, ReadError::Io(_)) {
+                // Loading the log again drops the lost messages from the index, so that they block no others.
+                self.close();
+            }
+            PublishError::store_failed(error)
+        })
+    }
+
+    /// Writes the entries that `plan` returns for the current index, and waits until they are committed.
+    pub(super) async fn change(
+        &self,
+        plan: impl FnOnce(&Index) -> Vec<Entry>,
+    ) -> Result<(), PublishError> {
+        let end = {
+            let mut state = self.state.lock();
+            let entries = plan(&state.index);
+            self.write(&mut state, &entries, None)?
+        };
+        self.until_committed(end).await.map(drop)
+    }
+
+    /// Returns the offset that must be committed before a response may rely on the index. A replicated log gets an
+    /// empty entry, because a deposed leader has a stale index, and cannot commit.
+    fn fence(&self, state: &mut State, topic: TopicId) -> Result<Offset, PublishError> {
+        if self.log.is_local() {
+            return Ok(state.next);
+        }
+        let messages = Vec::new();
+        self.write(state, &[Entry::Remove { topic, messages }], None)
+    }
+
+    /// Appends entries and applies them to the index. Returns the new end of the log. A `Remove` is in the same batch
+    /// as the entry before it, so a crash keeps both or neither.
+    fn write(
+        &self,
+        state: &mut State,
+        entries: &[Entry],
+        memory: Option<&Arc<OwnedSemaphorePermit>>,
+    ) -> Result<Offset, PublishError> {
+        if entries.is_empty() {
+            return Ok(state.next);
+        }
+        let writes = state.writes.clone().ok_or_else(deposed)?;
+        self.log.check_writable()?;
+        let (now, first) = (self.log.node.time(), state.next);
+        let (mut builders, mut sizes) = (Vec::<BatchBuilder>::new(), Vec::new());
+        for entry in entries {
+            let value = entry.encode();
+            let fits = |it: &BatchBuilder| {
+                it.size() + value.len() <= BATCH_BYTES || matches!(entry, Entry::Remove { .. })
+            };
+            let mut builder = builders
+                .pop_if(|it| fits(it))
+                .unwrap_or_else(|| BatchBuilder::new(now));
+            sizes.push(stored_size(&value));
+            builder.push(&Record {
+                value: Some(value),
+                ..Record::default()
+            })?;
+            builders.push(builder);
+        }
+        let mut entries = entries.iter().zip(sizes);
+        for batch in builders.into_iter().filter_map(BatchBuilder::build) {
+            let (header, at) = (batch.header(), state.next);
+            let commit = match self.log.append(batch, at, memory.cloned()) {
+                Ok(commit) => commit,
+                Err(error) if at == first => return Err(error),
+                Err(error) => {
+                    let why = Outage::Publish(Box::new(error));
+                    return Err(PublishError::OutcomeUnknown(why));
+                }
+            };
+            for (entry, size) in entries.by_ref().take(header.record_count as usize) {
+                state.index.apply(state.next, entry, size);
+                state.next = state.next.saturating_add(1);
+            }
+            state.log_bytes += header.size as u64;
+            // Without a receiver the shard is about to be abandoned, which fails this write's caller.
+            let _ = writes.send((commit, state.next));
+        }
+        Ok(state.next)
+    }
+
+    /// Waits until the log is committed up to `end`, and returns the number of disks that have it.
+    async fn until_committed(&self, end: Offset) -> Result<u16, PublishError> {
+        let is_in_time = timeout(COMMIT_TIMEOUT, self.progress.reached(end.get())).await;
+        let state = self.state.lock();
+        let why = match is_in_time {
+            _ if state.committed >= end => return Ok(state.copies),
+            Ok(()) => Outage::ScheduleWrite,
+            Err(_) if self.log.is_local() => Outage::DiskTimeout,
+            Err(_) => Outage::FollowersSilent,
+        };
+        Err(PublishError::OutcomeUnknown(why))
+    }
+}
+
+/// Returns, for each message, the time of the message that it repeats, and the entries for those that repeat none.
+/// `known` must cover all waiting messages that may have one of the ids.
+fn new_entries(
+    index: &Index,
+    known: &BTreeMap<Offset, Fingerprint>,
+    target: &Target,
+    messages: &[ScheduledMessage],
+    is_transfer: bool,
+) -> Result<(Vec<Option<Timestamp>>, Vec<Entry>), ScheduleError> {
+    let (mut originals, mut entries) = (Vec::with_capacity(messages.len()), Vec::new());
+    let mut added: BTreeMap<&str, &ScheduledMessage> = BTreeMap::new();
+    for message in messages {
+        let waiting = index.offsets_of(target.id, &message.id);
+        let waiting = waiting.filter_map(|offset| known.get(&offset));
+        let waiting = waiting.filter(|it| it.id == message.id);
+        let earlier = added.get(message.id.as_str());
+        let same_id: Vec<(u64, Timestamp)> = (waiting.map(|it| (it.content, it.deliver_at)))
+            .chain(earlier.map(|it| (content_hash(&it.record), it.deliver_at)))
+            .collect();
+        let mut same = same_id.iter();
+        let original = same.find(|(content, _)| *content == content_hash(&message.record));
+        originals.push(original.map(|(_, deliver_at)| *deliver_at));
+        if original.is_some() {
+            continue;
+        }
+        if !same_id.is_empty() && !is_transfer {
+            return Err(ScheduleError::IdReused);
+        }
+        added.insert(&message.id, message);
+        entries.push(Entry::Add {
+            target: target.clone(),
+            sequence: index.next_sequence() + entries.len() as u64,
+            message: message.clone(),
+        });
+    }
+    Ok((originals, entries))
+}
+
+impl Fingerprint {
+    fn of(StoredMessage { message, .. }: StoredMessage) -> Self {
+        Self {
+            content: content_hash(&message.record),
+            id: message.id,
+            deliver_at: message.deliver_at,
+        }
+    }
+}
+
+/// A retry may have another timestamp, and another order of headers.
+fn content_hash(record: &Record) -> u64 {
+    let headers = record.headers.iter();
+    let headers = headers.map(|it| hash_of(&(&it.name, &it.value)));
+    hash_of(&(
+        &record.key,
+        &record.value,
+        headers.fold(0, u64::wrapping_add),
+    ))
+}

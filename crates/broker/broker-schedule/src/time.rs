@@ -1,0 +1,79 @@
+//! The time by which messages are scheduled and released.
+//!
+//! The cluster's time is known within bounds. A delay counts from the upper bound, and a message is due by the lower
+//! one, so uncertainty makes a message late but never early.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_nodes::watchdog::Watchdog;
+use broker_partitions::node::Node;
+use model::Timestamp;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+/// The time that a request waits for the first comparison of clocks. Longer than the interval between two.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(6);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// A bound that steps back by less than this has only been measured again.
+const JITTER: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) struct ScheduleClock {
+    node: Arc<Node>,
+    watchdog: Arc<Watchdog>,
+    last_accepted: Mutex<Bounds>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Bounds {
+    pub(super) earliest: Timestamp,
+    pub(super) latest: Timestamp,
+}
+
+impl ScheduleClock {
+    pub(super) fn new(node: Arc<Node>, watchdog: Arc<Watchdog>) -> Self {
+        Self {
+            node,
+            watchdog,
+            last_accepted: Mutex::default(),
+        }
+    }
+
+    /// Returns the time up to which messages are due, or `None` until this node has compared its clock with enough
+    /// others.
+    pub(super) fn earliest(&self) -> Option<Timestamp> {
+        self.watchdog.cluster_time().map(|(earliest, _)| earliest)
+    }
+
+    /// Returns the time for a new message. It does not step back with each comparison of clocks, which would reorder
+    /// messages with equal delays. Waits for the first comparison, unless this node is isolated.
+    pub(super) async fn for_acceptance(&self) -> Option<Bounds> {
+        let until = Instant::now() + COMPARISON_TIMEOUT;
+        let may_wait =
+            || self.node.cluster.has_majority() && !self.node.is_closed() && Instant::now() < until;
+        let now = loop {
+            // If the clocks compared so far disagree, the message would be late by their difference.
+            let is_disputed = |earliest: Timestamp, latest| {
+                earliest.after(JITTER) < latest && self.watchdog.awaits_clock()
+            };
+            match self.watchdog.cluster_time() {
+                Some((earliest, latest)) if is_disputed(earliest, latest) && may_wait() => {}
+                Some((earliest, latest)) => break Bounds { earliest, latest },
+                None if may_wait() => {}
+                None => return None,
+            }
+            sleep(POLL_INTERVAL).await;
+        };
+        let steady = |last: Timestamp, now: Timestamp| match last < now.after(JITTER) {
+            true => last.max(now),
+            false => now,
+        };
+        let mut last = self.last_accepted.lock();
+        *last = Bounds {
+            earliest: steady(last.earliest, now.earliest),
+            latest: steady(last.latest, now.latest),
+        };
+        Some(*last)
+    }
+}

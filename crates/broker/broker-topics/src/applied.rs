@@ -1,0 +1,142 @@
+//! Tracks the catalog revision that this node has applied, and the replicas in its store.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use broker_api::error::{Corruption, OpenError, TopicError};
+use broker_partitions::metadata::{SavedProducers, TopicRow};
+use broker_partitions::revision::{Revision, RevisionWatcher};
+use broker_partitions::topic::Topic;
+use model::{Offset, PartitionId, TopicId};
+use parking_lot::Mutex;
+
+use super::Topics;
+use super::replicas::Failure;
+
+/// A revision that no catalog reaches. Set at shutdown to release all waiters.
+const NEVER_AGAIN: u64 = u64::MAX;
+
+#[derive(Debug)]
+pub struct AppliedCatalog {
+    /// Locked while replicas are created or dropped.
+    pub inventory: tokio::sync::Mutex<Inventory>,
+    /// The catalog revision that this node has applied.
+    pub done: Revision,
+    /// Advanced when a topic changes in which this node is a follower.
+    pub copies: Revision,
+    /// Topics whose local replicas could not be opened, with the cause.
+    pub failures: Mutex<BTreeMap<TopicId, Failure>>,
+}
+
+/// The contents of the store according to `hark.db`.
+#[derive(Debug, Default)]
+pub struct Inventory {
+    pub rows: BTreeMap<TopicId, TopicRow>,
+    /// The producer snapshots of partitions that are not open yet.
+    pub saved_producers: BTreeMap<PartitionId, SavedProducers>,
+    /// The saved windows of message ids, for partitions that are not open yet.
+    pub id_windows: BTreeMap<PartitionId, Offset>,
+    /// True while topics from this node's standalone time have yet to be imported into the catalog.
+    pub is_import_due: bool,
+    /// Deleted topics whose local data remains, because updating `hark.db` failed.
+    pub undropped: BTreeSet<TopicId>,
+    /// The number of origin logs that gossip topics have partitions for.
+    pub slots: u32,
+}
+
+impl Topics {
+    /// Drops replicas that the catalog has moved to other nodes. Call it only once this boot is registered, because a
+    /// stale catalog may miss assignments to this node.
+    pub async fn drop_moved(&self) {
+        let mut inventory = self.applied.inventory.lock().await;
+        let (catalog, me) = (self.node.catalog(), self.node.id());
+        for row in inventory.rows.values_mut() {
+            let mut moved = row.held_ids();
+            moved.retain(|id| catalog.partition(*id).is_some_and(|it| !it.is_held_by(me)));
+            if !moved.is_empty()
+                && !self.node.is_closed()
+                && let Some(topic) = self.any_by_id(row.id)
+            {
+                self.drop_replicas(&topic, row, moved.into()).await;
+            }
+        }
+    }
+
+    /// Removes replicas from `hark.db`, then from the store. After a failure, the next start drops the leftovers.
+    pub async fn drop_replicas(&self, topic: &Topic, row: &mut TopicRow, ids: Arc<[PartitionId]>) {
+        for id in ids.iter() {
+            row.held.remove(&id.index);
+            topic.partition(id.index).inspect(|it| it.drop_replica());
+        }
+        let (released, partitions) = (Arc::clone(&ids), ids.len());
+        let dropped = async {
+            self.node
+                .metadata
+                .run(move |db| db.release(&released))
+                .await?;
+            self.node
+                .change_store(move |it| it.drop_partitions(&ids))
+                .await
+        };
+        let topic = &topic.name;
+        match dropped.await {
+            Ok(()) => tracing::info!(%topic, partitions, "dropped reassigned replicas"),
+            Err(error) => tracing::warn!(%topic, %error, "could not drop unneeded replicas"),
+        }
+    }
+}
+
+impl AppliedCatalog {
+    pub(crate) fn new(inventory: Inventory) -> Self {
+        Self {
+            inventory: tokio::sync::Mutex::new(inventory),
+            done: Revision::default(),
+            copies: Revision::default(),
+            failures: Mutex::default(),
+        }
+    }
+
+    /// Waits until this node has applied `revision`, or is shutting down.
+    pub async fn reached(&self, revision: u64) {
+        self.done.reached(revision).await;
+    }
+
+    pub fn watcher(&self) -> RevisionWatcher {
+        self.done.watcher()
+    }
+
+    /// Returns a watcher for changes to the partitions that this node follows, which spares a scan of all topics on
+    /// other changes.
+    pub fn replica_watcher(&self) -> RevisionWatcher {
+        self.copies.watcher()
+    }
+
+    pub fn revision(&self) -> u64 {
+        self.done.get()
+    }
+
+    pub fn failure(&self, topic: TopicId) -> Option<TopicError> {
+        let failures = self.failures.lock();
+        failures.get(&topic).cloned().map(TopicError::from)
+    }
+
+    pub fn stop(&self) {
+        self.done.raise(NEVER_AGAIN);
+    }
+
+    /// Fails if any stored partition was unreadable at startup.
+    pub fn check(&self) -> Result<(), OpenError> {
+        let failures = self.failures.lock();
+        let mut unreadable = failures.values().filter_map(|failure| match failure {
+            Failure::Unreadable(why) => Some(why.clone()),
+            Failure::Topic(_) => None,
+        });
+        unreadable.next().map_or(Ok(()), |why| {
+            Err(OpenError::Corrupt(Corruption::Unreadable(why)))
+        })
+    }
+
+    pub fn is_complete(&self) -> bool {
+        self.failures.lock().is_empty()
+    }
+}

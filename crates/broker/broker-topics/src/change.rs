@@ -1,0 +1,428 @@
+//! Creates, changes and deletes topics: proposes a command, and waits until this node has applied it.
+//!
+//! Each change takes the client's [`Permit`]. The node rolls back a half-finished creation with its own permit.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_access::Permit;
+use broker_api::environment::ProposeError;
+use broker_api::error::{InvalidSetting, Limit, Outage, StoreFailure, TopicError, TopicRef};
+use broker_api::{NewTopic, Properties, TopicChanges, TopicDescription, TopicKind, settings};
+use broker_partitions::topic::Topic;
+use broker_remote::version::{
+    VERSION_OF_COMPACTION, VERSION_OF_GOSSIP, VERSION_OF_KAFKA, VERSION_OF_REPLICA_SETTINGS,
+    VERSION_OF_SIGNING,
+};
+use catalog::{
+    Command, Outcome, Refusal, ReplicationChanges, ReplicationSettings, TopicDefinition,
+};
+use model::{Mode, NodeId, Timestamp, TopicId, TopicName};
+use tokio::time::{Instant, timeout_at};
+
+use super::Topics;
+use super::placement::overridden;
+
+/// The timeout for applying a committed change locally. Allows for a topic with very many partitions on a slow disk.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
+
+impl Topics {
+    pub async fn topic_to_publish(
+        &self,
+        name: &TopicName,
+        permit: Permit<'_>,
+    ) -> Result<Arc<Topic>, TopicError> {
+        Ok(self.topic_found_or_created(name, permit).await?.0)
+    }
+
+    pub async fn topic_found_or_created(
+        &self,
+        name: &TopicName,
+        permit: Permit<'_>,
+    ) -> Result<(Arc<Topic>, bool), TopicError> {
+        match self.by_name(name) {
+            Some(topic) => Ok((topic, false)),
+            None if name.is_internal() => Err(TopicError::Reserved),
+            None => Box::pin(self.find_or_create(name, permit)).await,
+        }
+    }
+
+    /// Finds or creates a topic. If publishers race, on any nodes, one creates the topic and all use it.
+    async fn find_or_create(
+        &self,
+        name: &TopicName,
+        permit: Permit<'_>,
+    ) -> Result<(Arc<Topic>, bool), TopicError> {
+        if self.would_create_gossip(name) {
+            return self.find_or_create_gossip(name, permit).await;
+        }
+        self.node.registration.check()?;
+        if !self.would_create(name) {
+            return Ok((self.find_topic(name).await?, false));
+        }
+        self.find_or_agree_on(self.new_topic_id(), name, Mode::Leader, permit)
+            .await
+    }
+
+    pub async fn create_topic(
+        &self,
+        new: NewTopic,
+        permit: Permit<'_>,
+    ) -> Result<TopicDescription, TopicError> {
+        self.create_topic_as(self.new_topic_id(), new, permit).await
+    }
+
+    pub(crate) async fn create_topic_as(
+        &self,
+        id: TopicId,
+        new: NewTopic,
+        permit: Permit<'_>,
+    ) -> Result<TopicDescription, TopicError> {
+        self.create_with(id, new, None, &[], permit).await
+    }
+
+    /// Creates a topic. With `properties`, even if empty, one command sets its whole configuration, which includes
+    /// compaction.
+    pub(super) async fn create_with(
+        &self,
+        id: TopicId,
+        new: NewTopic,
+        properties: Option<Properties>,
+        assignment: &[Vec<NodeId>],
+        permit: Permit<'_>,
+    ) -> Result<TopicDescription, TopicError> {
+        let partitions = settings::check_new(&new, self.node.options.default_partitions)?;
+        if properties.is_some() {
+            self.remote.require_version(VERSION_OF_KAFKA).await?;
+        }
+        let name = new.name.clone();
+        let copies = new.replication_factor;
+        let in_sync_min = new.in_sync_min;
+        if let Some(min) = in_sync_min {
+            self.check_in_sync_min(min, copies)?;
+            self.remote
+                .require_version(VERSION_OF_REPLICA_SETTINGS)
+                .await?;
+        }
+        let created = self.node.time();
+        let places = match new.mode {
+            Mode::Gossip => {
+                self.remote.require_version(VERSION_OF_GOSSIP).await?;
+                copies.map_or(Ok(()), |copies| self.check_replication_factor(copies))?;
+                self.create_subscriptions_topic().await?;
+                Some(Vec::new())
+            }
+            Mode::Leader => {
+                let places = self.places(id, partitions, copies).await?;
+                places.map(|places| overridden(places, assignment))
+            }
+        };
+        let lacks_in_sync_min = in_sync_min.is_some() && properties.is_none();
+        let command = match properties {
+            Some(properties) => definition(
+                id,
+                new,
+                places.ok_or(TopicError::NoPlace)?,
+                created,
+                properties,
+            ),
+            None => creation(id, new, (partitions, places), created, None),
+        };
+        self.agree(&name, command, permit).await?;
+        let mut failure = None;
+        if lacks_in_sync_min {
+            let changes = ReplicationChanges {
+                copies: None,
+                in_sync_min: Some(in_sync_min),
+            };
+            let command = Command::ConfigureReplication { id, changes };
+            failure = self.agree(&name, command, permit).await.err();
+        }
+        if let Some(error) = failure.or_else(|| self.applied.failure(id)) {
+            // Roll back, so that a failed creation leaves no topic.
+            let taken_back = self
+                .agree(&name, Command::DeleteTopic { id }, Permit::Node)
+                .await;
+            tracing::warn!(topic = %name, %error, removed = taken_back.is_ok(), "could not create topic");
+            return Err(error);
+        }
+        let topic = self.by_id(id);
+        // Another client may already have deleted the topic.
+        let topic = topic.ok_or(TopicError::Unknown(TopicRef::Name(name)))?;
+        Ok(self.described(&topic))
+    }
+
+    pub async fn delete_topic(
+        &self,
+        name: &TopicName,
+        permit: Permit<'_>,
+    ) -> Result<(), TopicError> {
+        let id = self.find_topic(name).await?.id;
+        self.agree(name, Command::DeleteTopic { id }, permit)
+            .await?;
+        Ok(())
+    }
+
+    /// Deletes a topic if its chain has this id.
+    pub async fn delete_chain(
+        &self,
+        name: &TopicName,
+        chain: TopicId,
+        permit: Permit<'_>,
+    ) -> Result<(), TopicError> {
+        let topic = self.find_topic(name).await?;
+        if self.chain(&topic).id() != chain {
+            return Err(TopicError::Replaced(name.into()));
+        }
+        let command = Command::DeleteTopic { id: topic.id };
+        self.agree(name, command, permit).await.map(drop)
+    }
+
+    pub async fn configure_topic(
+        &self,
+        name: &TopicName,
+        changes: TopicChanges,
+        permit: Permit<'_>,
+    ) -> Result<TopicDescription, TopicError> {
+        let topic = self.find_topic(name).await?;
+        settings::changed(topic.agreed().settings.clone(), &changes)?;
+        let id = topic.id;
+        self.agree(name, Command::ConfigureTopic { id, changes }, permit)
+            .await?;
+        let failure = self.applied.failure(id);
+        failure.map_or_else(|| Ok(self.described(&topic)), Err)
+    }
+
+    pub async fn configure_copies(
+        &self,
+        name: &TopicName,
+        changes: ReplicationChanges,
+        permit: Permit<'_>,
+    ) -> Result<TopicDescription, TopicError> {
+        let topic = self.find_topic(name).await?;
+        self.check_copies(&topic, changes)?;
+        self.remote
+            .require_version(VERSION_OF_REPLICA_SETTINGS)
+            .await?;
+        let id = topic.id;
+        self.agree(name, Command::ConfigureReplication { id, changes }, permit)
+            .await?;
+        Ok(self.described(&topic))
+    }
+
+    /// Checks the replication settings that a topic would have after `changes`.
+    pub fn check_copies(
+        &self,
+        topic: &Topic,
+        changes: ReplicationChanges,
+    ) -> Result<(), TopicError> {
+        if !topic.needs_leaders() && changes.in_sync_min.is_some() {
+            return Err(TopicError::Setting(InvalidSetting::MinIsrWithGossip));
+        }
+        if let Some(Some(copies)) = changes.copies {
+            self.check_replication_factor(copies)?;
+        }
+        let kept_min = changes.copies.and_then(|_| topic.copies().in_sync_min);
+        if let Some(min) = changes.in_sync_min.unwrap_or(kept_min)
+            && topic.needs_leaders()
+        {
+            let copies = changes.copies.unwrap_or_else(|| topic.copies().copies);
+            self.check_in_sync_min(min, copies)?;
+        }
+        Ok(())
+    }
+
+    /// Proposes a change to a topic, and waits until this node has applied it.
+    pub(crate) async fn agree(
+        &self,
+        name: &TopicName,
+        command: Command,
+        permit: Permit<'_>,
+    ) -> Result<Outcome, TopicError> {
+        self.node.registration.check()?;
+        let outcome = permit.propose(&self.node, command).await?;
+        let outcome = outcome.map_err(|error| refused(error, name))?;
+        let until = Instant::now() + APPLY_TIMEOUT;
+        let followed = self.applied.reached(self.node.catalog().revision());
+        if timeout_at(until, followed).await.is_err() {
+            return Err(TopicError::Unavailable(Outage::ChangeNotApplied));
+        }
+        if self.node.is_closed() {
+            return Err(TopicError::Stopped(StoreFailure::Stopping));
+        }
+        Ok(outcome)
+    }
+
+    pub(crate) fn new_topic_id(&self) -> TopicId {
+        let mut bytes = [0; 16];
+        self.node.entropy.fill(&mut bytes);
+        TopicId::from_bytes(bytes)
+    }
+
+    pub async fn create_compacted(
+        &self,
+        new: NewTopic,
+        permit: Permit<'_>,
+    ) -> Result<TopicDescription, TopicError> {
+        if self.node.catalog().version() >= VERSION_OF_KAFKA {
+            let (id, properties) = (self.new_topic_id(), Some(Properties::new()));
+            return self.create_with(id, new, properties, &[], permit).await;
+        }
+        self.remote.require_version(VERSION_OF_COMPACTION).await?;
+        let name = self.create_topic(new, permit).await?.name;
+        let compacted = self.set_compaction(&name, true, permit).await;
+        if let Err(error) = &compacted {
+            // Roll back, so that a failed creation leaves no topic.
+            let taken_back = self.delete_topic(&name, Permit::Node).await;
+            tracing::warn!(topic = %name, %error, removed = taken_back.is_ok(), "could not create topic");
+        }
+        compacted
+    }
+
+    pub async fn set_compaction(
+        &self,
+        name: &TopicName,
+        is_on: bool,
+        permit: Permit<'_>,
+    ) -> Result<TopicDescription, TopicError> {
+        let topic = self.find_topic(name).await?;
+        if is_on {
+            self.remote.require_version(VERSION_OF_COMPACTION).await?;
+        }
+        if self.node.catalog().is_compacted(topic.id) != is_on {
+            let command = Command::Compact {
+                id: topic.id,
+                is_on,
+            };
+            self.agree(name, command, permit).await?;
+        }
+        Ok(self.described(&topic))
+    }
+
+    pub async fn create_signed(
+        &self,
+        new: NewTopic,
+        permit: Permit<'_>,
+    ) -> Result<TopicDescription, TopicError> {
+        if new.mode != Mode::Gossip {
+            return Err(TopicError::Setting(InvalidSetting::SignedWithoutGossip));
+        }
+        self.remote.require_version(VERSION_OF_SIGNING).await?;
+        let (id, name) = (self.new_topic_id(), new.name.clone());
+        let sign = |is_on| Command::Sign { id, is_on };
+        self.agree(&name, sign(true), permit).await?;
+        let made = self.create_topic_as(id, new, permit).await;
+        if made.is_err() {
+            // Best effort: a leftover flag for an unused id is harmless.
+            let _ = self.agree(&name, sign(false), Permit::Node).await;
+        }
+        made
+    }
+}
+
+pub(super) fn refused(error: ProposeError, name: &TopicName) -> TopicError {
+    let refusal = match error {
+        ProposeError::Refused(refusal) if refusal.is_topic_limit() => {
+            return TopicError::TooManyTopics(Limit::Reported(refusal.to_string().into()));
+        }
+        ProposeError::Refused(refusal) => refusal,
+        ProposeError::Unavailable(_) => return TopicError::Unavailable(error.into()),
+    };
+    match refusal {
+        Refusal::TopicExists(name) => TopicError::Exists(name.as_str().into()),
+        Refusal::UnknownTopic => TopicError::Unknown(name.into()),
+        Refusal::Partitions(count) => TopicError::Partitions(count),
+        Refusal::Replication(factor) => TopicError::Replication(factor),
+        Refusal::Mode => TopicError::Mode,
+        Refusal::NoPlace => TopicError::NoPlace,
+        Refusal::Limit(why) => TopicError::TooMany(Limit::Reported(why.to_string().into())),
+        Refusal::Invalid(why) => TopicError::Setting(InvalidSetting::Reported(why.into())),
+        other => TopicError::Unavailable(Outage::Refused(Box::new(other))),
+    }
+}
+
+/// Returns the command that creates a topic with the replica assignment `places`. Without an assignment, returns the
+/// single-replica command that all releases support.
+pub fn creation(
+    id: TopicId,
+    new: NewTopic,
+    (partitions, places): (u32, Option<Vec<Vec<NodeId>>>),
+    created: Timestamp,
+    preferred_leader: Option<NodeId>,
+) -> Command {
+    match places {
+        Some(places) => Command::PlaceTopic {
+            id,
+            name: new.name,
+            places,
+            copies: new.replication_factor,
+            mode: new.mode,
+            settings: new.settings,
+            created,
+        },
+        None => Command::CreateTopic {
+            id,
+            name: new.name,
+            partitions,
+            replication_factor: 1,
+            mode: new.mode,
+            settings: new.settings,
+            created,
+            preferred_leader,
+        },
+    }
+}
+
+fn definition(
+    id: TopicId,
+    new: NewTopic,
+    places: Vec<Vec<NodeId>>,
+    created: Timestamp,
+    properties: Properties,
+) -> Command {
+    Command::DefineTopic(Box::new(TopicDefinition {
+        id,
+        name: new.name,
+        places,
+        mode: new.mode,
+        created,
+        settings: new.settings,
+        replication: ReplicationSettings {
+            copies: new.replication_factor,
+            in_sync_min: new.in_sync_min,
+        },
+        is_compacted: new.kind == TopicKind::Compacted,
+        properties,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_limit_has_its_own_code() {
+        let refused_with = |limit| {
+            let name = "t".parse::<TopicName>().unwrap();
+            let refusal = Refusal::Limit(limit);
+            refused(ProposeError::Refused(refusal), &name)
+                .code()
+                .as_str()
+        };
+        let topics = "a cluster has at most 100000 topics; delete some that are no longer needed";
+        assert_eq!(
+            refused_with(catalog::Limit::Topics(topics.into())),
+            "too_many_topics"
+        );
+        let partitions = "each holds at most 200000; add a node, or delete topics";
+        assert_eq!(
+            refused_with(catalog::Limit::Other(partitions.into())),
+            "too_many_partitions"
+        );
+        let store = seglog::StoreError::TooMany("a node stores at most 9 partitions".to_owned());
+        assert_eq!(
+            TopicError::from(store).code().as_str(),
+            "too_many_partitions"
+        );
+    }
+}

@@ -1,0 +1,285 @@
+//! Reads, defines and updates a topic's configuration as a whole, and adds partitions in place.
+//!
+//! Compaction, properties and added partitions need commands of [`VERSION_OF_KAFKA`]. Other changes use earlier
+//! commands, so that they keep the way back to the last release open.
+
+use std::sync::Arc;
+
+use broker_access::Permit;
+use broker_api::environment::ProposeError;
+use broker_api::error::{InvalidGrowth, InvalidSetting, TopicError};
+use broker_api::{
+    ConfigurationEdit, ConfiguredTopic, Intent, NewTopic, Properties, ReplicationChanges,
+    TopicChanges, TopicConfiguration, TopicDefinition, TopicKind, check_settings, settings,
+};
+use broker_partitions::topic::Topic;
+use broker_remote::version::{VERSION_OF_KAFKA, VERSION_OF_REPLICA_SETTINGS};
+use catalog::{Command, TopicUpdate};
+use model::limits::PARTITIONS_PER_TOPIC_MAX;
+use model::{Mode, NodeId, PartitionIndex, TopicId, TopicName};
+use wire::cursor::Cursor;
+
+use super::Topics;
+use super::change::refused;
+use super::placement::overridden;
+
+/// A validated change of a topic's configuration.
+#[derive(Debug)]
+pub struct UpdatePlan {
+    pub new_mode: Option<Mode>,
+    update: TopicUpdate,
+}
+
+impl Topics {
+    /// Reads a topic's configuration from one revision of the catalog.
+    pub fn configured(&self, topic: &Arc<Topic>) -> Result<ConfiguredTopic, TopicError> {
+        let (catalog, chain) = (self.node.catalog(), self.chain(topic));
+        let agreed = catalog.topic_by_id(topic.id);
+        let agreed = agreed.ok_or_else(|| TopicError::Unknown((&topic.name).into()))?;
+        let replicas = self.assigned_replicas(topic).len();
+        Ok(ConfiguredTopic {
+            id: Some(chain.id()),
+            partitions: chain.partitions(),
+            replication_factor: u16::try_from(replicas).unwrap_or(u16::MAX),
+            configuration: TopicConfiguration {
+                mode: agreed.mode,
+                settings: agreed.settings.clone(),
+                in_sync_min: catalog.replication_of(topic.id).in_sync_min,
+                is_compacted: catalog.is_compacted(topic.id),
+                properties: catalog.properties_of(topic.id).clone(),
+            },
+            defaults: self.node.options.topic_defaults.clone(),
+        })
+    }
+
+    pub async fn define_topic(
+        &self,
+        mut definition: TopicDefinition,
+        intent: Intent,
+        permit: Permit<'_>,
+    ) -> Result<ConfiguredTopic, TopicError> {
+        let (id, name) = (self.new_topic_id(), definition.name.clone());
+        if intent == Intent::Validate || self.by_name(&name).is_some() {
+            self.refresh().await?;
+        }
+        if self.by_name(&name).is_some() {
+            return Err(TopicError::Exists((&name).into()));
+        }
+        let assignment = std::mem::take(&mut definition.assignment);
+        let (new, mut expected) = self.check_definition(id, definition)?;
+        if intent == Intent::Validate {
+            return Ok(expected);
+        }
+        let properties = expected.configuration.properties.clone();
+        let is_plain = new.kind == TopicKind::Plain && properties.is_empty();
+        let properties = (!is_plain).then_some(properties);
+        let created = self
+            .create_with(id, new, properties, &assignment, permit)
+            .await?;
+        expected.id = Some(id);
+        expected.replication_factor = created.replication_factor();
+        Ok(expected)
+    }
+
+    /// Validates a definition, except that its name is free. Returns the request, and the topic that it would create.
+    fn check_definition(
+        &self,
+        id: TopicId,
+        definition: TopicDefinition,
+    ) -> Result<(NewTopic, ConfiguredTopic), TopicError> {
+        let (options, configuration) = (&self.node.options, definition.configuration);
+        let logs = (configuration.mode == Mode::Gossip).then(|| self.node.catalog().slots());
+        if let Some(logs) = logs.filter(|logs| definition.partitions > Some(*logs)) {
+            return Err(invalid_growth(InvalidGrowth::Gossip { logs }));
+        }
+        let new = NewTopic {
+            name: definition.name,
+            partitions: definition.partitions.filter(|_| logs.is_none()),
+            replication_factor: definition.replication_factor,
+            mode: configuration.mode,
+            in_sync_min: configuration.in_sync_min,
+            settings: configuration.settings.clone(),
+            kind: TopicKind::of(configuration.is_compacted, false)?,
+        };
+        let partitions = settings::check_new(&new, options.default_partitions)?;
+        let copies = new.replication_factor;
+        copies.map_or(Ok(()), |copies| self.check_replication_factor(copies))?;
+        if let Some(min) = new.in_sync_min {
+            self.check_in_sync_min(min, copies)?;
+        }
+        self.check_properties(id, &new.name, &configuration.properties)?;
+        let expected = ConfiguredTopic {
+            id: None,
+            partitions: logs.unwrap_or(partitions),
+            replication_factor: self.placeable(copies),
+            configuration,
+            defaults: options.topic_defaults.clone(),
+        };
+        Ok((new, expected))
+    }
+
+    /// Applies `edit` to the topic's latest configuration, and validates the result.
+    pub async fn plan_update(
+        &self,
+        name: &TopicName,
+        edit: ConfigurationEdit<'_>,
+    ) -> Result<UpdatePlan, TopicError> {
+        self.refresh().await?;
+        let topic = self.topic(name)?;
+        let current = self.configured(&topic)?;
+        let invalid = |why: String| TopicError::Setting(InvalidSetting::Reported(why.into()));
+        let (after, before) = (edit(&current).map_err(invalid)?, current.configuration);
+        let update = difference(topic.id, &before, &after);
+        check_settings(&after.settings)?;
+        TopicKind::of(after.is_compacted, self.node.catalog().is_signed(topic.id))?;
+        self.check_properties(topic.id, name, &after.properties)?;
+        if let Some(Some(min)) = update.replication.in_sync_min {
+            if after.mode == Mode::Gossip {
+                return Err(TopicError::Setting(InvalidSetting::MinIsrWithGossip));
+            }
+            self.check_in_sync_min(min, topic.copies().copies)?;
+        }
+        let new_mode = changed(before.mode, after.mode);
+        Ok(UpdatePlan { new_mode, update })
+    }
+
+    /// Applies the settings of a plan. The caller changes the mode first.
+    pub async fn apply_update(
+        &self,
+        name: &TopicName,
+        plan: UpdatePlan,
+        permit: Permit<'_>,
+    ) -> Result<(), TopicError> {
+        let mut update = plan.update;
+        if plan.new_mode.is_some() {
+            update.id = self.topic(name)?.id;
+        }
+        let id = update.id;
+        if update.is_compacted.is_some()
+            || !update.properties.is_empty()
+            || self.node.catalog().version() >= VERSION_OF_KAFKA
+        {
+            self.remote.require_version(VERSION_OF_KAFKA).await?;
+            self.agree(name, Command::UpdateTopic(Box::new(update)), permit)
+                .await?;
+            return self.applied.failure(id).map_or(Ok(()), Err);
+        }
+        if update.replication != ReplicationChanges::default() {
+            self.remote
+                .require_version(VERSION_OF_REPLICA_SETTINGS)
+                .await?;
+            let changes = update.replication;
+            self.agree(name, Command::ConfigureReplication { id, changes }, permit)
+                .await?;
+        }
+        let changes = update.settings;
+        self.agree(name, Command::ConfigureTopic { id, changes }, permit)
+            .await?;
+        self.applied.failure(id).map_or(Ok(()), Err)
+    }
+
+    /// Grows a topic to `count` partitions without a successor. `count` must exceed that of every predecessor too.
+    pub async fn add_partitions(
+        &self,
+        name: &TopicName,
+        count: u32,
+        assignment: &[Vec<NodeId>],
+        intent: Intent,
+        permit: Permit<'_>,
+    ) -> Result<(), TopicError> {
+        self.refresh().await?;
+        let topic = self.topic(name)?;
+        let present = self.chain(&topic).partitions();
+        if !topic.needs_leaders() {
+            let logs = self.node.catalog().slots();
+            return Err(invalid_growth(InvalidGrowth::Gossip { logs }));
+        }
+        if count <= present {
+            return Err(invalid_growth(InvalidGrowth::NoIncrease { present }));
+        }
+        if count > PARTITIONS_PER_TOPIC_MAX {
+            return Err(TopicError::Partitions(count));
+        }
+        // While nodes are down, the new partitions start with fewer replicas. The balancer adds the others.
+        let (id, first) = (topic.id, topic.partition_count());
+        let copies = self.placeable(topic.copies().copies);
+        let places = self.node.catalog().preview_range(id, first..count, copies);
+        let places = places.map_err(|refusal| refused(ProposeError::Refused(refusal), name))?;
+        if intent == Intent::Validate {
+            return Ok(());
+        }
+        self.remote.require_version(VERSION_OF_KAFKA).await?;
+        let places = overridden(places, assignment);
+        self.agree(name, Command::AddPartitions { id, first, places }, permit)
+            .await?;
+        self.applied.failure(id).map_or(Ok(()), Err)
+    }
+
+    /// Returns true if the partition was added in place, so that it is newer than some of the topic's readers.
+    pub fn is_added(&self, topic: &Topic, index: PartitionIndex) -> bool {
+        let initial = self.node.catalog().initial_partitions(topic.id);
+        initial.is_some_and(|count| index.0 >= count)
+    }
+
+    /// Returns true if all records of a key are in one partition. Added partitions move some keys.
+    pub fn keeps_keys_together(&self, topic: &Topic) -> bool {
+        topic.places_keys() && self.node.catalog().initial_partitions(topic.id).is_none()
+    }
+
+    /// Refreshes the catalog once if a cursor names a topic or a partition that this node does not know.
+    pub async fn refresh_for(&self, cursor: &Cursor) -> Result<(), TopicError> {
+        let Some(topic) = self.by_id(cursor.topic()) else {
+            return self.refresh_if_unknown(cursor.topic()).await;
+        };
+        let last = cursor.positions().last();
+        if topic.needs_leaders() && last.is_some_and(|(index, _)| topic.partition(*index).is_none())
+        {
+            Box::pin(self.refresh()).await?;
+        }
+        Ok(())
+    }
+
+    fn check_properties(
+        &self,
+        id: TopicId,
+        name: &TopicName,
+        properties: &Properties,
+    ) -> Result<(), TopicError> {
+        let checked = self.node.catalog().check_properties(id, properties);
+        checked.map_err(|refusal| refused(ProposeError::Refused(refusal), name))
+    }
+}
+
+/// Returns an update that touches only what differs, so that concurrent changes of other settings stay.
+fn difference(id: TopicId, before: &TopicConfiguration, after: &TopicConfiguration) -> TopicUpdate {
+    let (old, new) = (&before.settings, &after.settings);
+    let names = before.properties.keys();
+    let removed = names.filter(|name| !after.properties.contains_key(*name));
+    let removed = removed.map(|name| (name.clone(), None));
+    let set = after.properties.iter();
+    let set = set.filter(|(name, value)| before.properties.get(*name) != Some(value));
+    let set = set.map(|(name, value)| (name.clone(), Some(value.clone())));
+    TopicUpdate {
+        id,
+        settings: TopicChanges {
+            retention: changed(old.retention, new.retention),
+            retention_bytes: changed(old.retention_bytes, new.retention_bytes),
+            segment_bytes: changed(old.segment_bytes, new.segment_bytes),
+            max_message_bytes: changed(old.max_message_bytes, new.max_message_bytes),
+        },
+        replication: ReplicationChanges {
+            copies: None,
+            in_sync_min: changed(before.in_sync_min, after.in_sync_min),
+        },
+        is_compacted: changed(before.is_compacted, after.is_compacted),
+        properties: removed.chain(set).collect(),
+    }
+}
+
+const fn invalid_growth(why: InvalidGrowth) -> TopicError {
+    TopicError::Setting(InvalidSetting::Growth(why))
+}
+
+fn changed<T: Copy + PartialEq>(before: T, after: T) -> Option<T> {
+    (before != after).then_some(after)
+}

@@ -1,0 +1,71 @@
+//! Saves where each partition's window of message ids starts, and rebuilds the ids from there after a restart.
+
+use std::sync::{Arc, Weak};
+
+use broker_api::error::PublishError;
+use broker_partitions::replica::Replica;
+use broker_partitions::replica::ids::IdTable;
+use broker_partitions::replica::ids::marker::Fingerprint;
+use broker_partitions::topic::replay::replay;
+use model::{Offset, PartitionId};
+use seglog::{Bounds, ReadError, Store};
+use wire::Batch;
+
+use super::Topics;
+
+impl Topics {
+    /// Prepares for a batch with a message id: ensures that a restart will look for ids in this partition.
+    pub async fn note_ids(&self, replica: &Arc<Replica>) -> Result<(), PublishError> {
+        if replica.snapshot.id_window_start.lock().is_some() {
+            return Ok(());
+        }
+        let (id, start) = (replica.id, replica.end());
+        let metadata = &self.node.metadata;
+        Box::pin(metadata.run(move |db| db.save_id_windows(&[(id, start)]))).await?;
+        let before = replica.snapshot.id_window_start.lock().replace(start);
+        if before.is_none() {
+            self.snapshots.with_ids.lock().push(Arc::downgrade(replica));
+        }
+        Ok(())
+    }
+
+    /// Expires old ids, and saves the windows that have moved.
+    pub(super) async fn advance_id_windows(&self) {
+        let replicas: Vec<Arc<Replica>> = {
+            let mut with_ids = self.snapshots.with_ids.lock();
+            with_ids.retain(|replica| replica.strong_count() > 0);
+            with_ids.iter().filter_map(Weak::upgrade).collect()
+        };
+        let windows = replicas.into_iter().map(|it| (it.id_window_start(), it));
+        let moved: Vec<_> = windows
+            .filter(|(start, it)| *it.snapshot.id_window_start.lock() != Some(*start))
+            .collect();
+        if moved.is_empty() {
+            return;
+        }
+        let rows: Vec<_> = moved.iter().map(|(start, it)| (it.id, *start)).collect();
+        let saved = self.node.metadata.run(move |db| db.save_id_windows(&rows));
+        if let Err(error) = saved.await {
+            tracing::warn!(%error, "could not save the windows of message ids; the next start replays more of the logs");
+            return;
+        }
+        for (start, replica) in moved {
+            *replica.snapshot.id_window_start.lock() = Some(start);
+        }
+    }
+}
+
+/// Adds the ids from `start` on to `table`. Their window begins anew, because the log holds no trustworthy time.
+pub(super) fn replay_ids(
+    store: &dyn Store,
+    (id, bounds): (PartitionId, Bounds),
+    start: Offset,
+    table: &mut IdTable,
+) -> Result<(), ReadError> {
+    let record = |batch: &Batch| {
+        if let Some(message) = Fingerprint::of(batch) {
+            table.record(message, &batch.header());
+        }
+    };
+    replay(store, id, start.max(bounds.start)..bounds.end, record)
+}

@@ -1,0 +1,68 @@
+//! Hark's internal topics. Their ids are fixed, so concurrent creations by two nodes yield one topic.
+
+use broker_api::environment::ProposeError;
+use broker_api::error::{Outage, TopicError, TopicRef};
+use broker_api::{BrokerOptions, TopicSettings};
+use catalog::{Command, Refusal};
+use model::limits::GROUPS_LOG_SEGMENT_BYTES;
+use model::{Mode, TopicId, TopicName};
+
+use super::Topics;
+
+pub const SUBSCRIPTIONS_ID: TopicId = TopicId::from_bytes(*b"hark-__subscribe");
+/// Retention is small, because only the last record of each log matters.
+const SUBSCRIPTIONS_SETTINGS: TopicSettings = TopicSettings {
+    retention: None,
+    retention_bytes: Some(4 << 20),
+    segment_bytes: Some(1 << 20),
+    max_message_bytes: Some(model::limits::BATCH_BYTES_MAX),
+};
+
+pub const PROGRESS_ID: TopicId = TopicId::from_bytes(*b"hark-__progress-");
+pub const GROUPS_ID: TopicId = TopicId::from_bytes(*b"hark-__groups-at");
+pub const SCHEDULED_ID: TopicId = TopicId::from_bytes(*b"hark-__scheduled");
+
+impl Topics {
+    /// Creates a gossip topic that every node replicates. Idempotent.
+    pub async fn create_internal_topic(
+        &self,
+        id: TopicId,
+        name: &str,
+        settings: TopicSettings,
+    ) -> Result<(), TopicError> {
+        if self.node.catalog().topic_by_id(id).is_some() {
+            return Ok(());
+        }
+        let name = name.parse();
+        let made = self.node.cluster.propose(Command::PlaceTopic {
+            id,
+            name: name.map_err(|_| TopicError::Unknown(TopicRef::Id(id)))?,
+            places: Vec::new(),
+            copies: None,
+            mode: Mode::Gossip,
+            settings,
+            created: self.node.time(),
+        });
+        match made.await {
+            Ok(_) | Err(ProposeError::Refused(Refusal::TopicExists(_))) => Ok(()),
+            Err(ProposeError::Unavailable(_)) => Err(TopicError::Unavailable(Outage::NoMajority)),
+            Err(error) => Err(TopicError::Unavailable(error.into())),
+        }
+    }
+
+    pub async fn create_subscriptions_topic(&self) -> Result<(), TopicError> {
+        self.create_internal_topic(SUBSCRIPTIONS_ID, "__subscriptions", SUBSCRIPTIONS_SETTINGS)
+            .await
+    }
+}
+
+/// Returns the default settings for a topic. Internal topics have unlimited retention and small segments.
+pub fn defaults_of(topic: &TopicName, options: &BrokerOptions) -> TopicSettings {
+    match topic.is_internal() {
+        true => TopicSettings {
+            segment_bytes: Some(GROUPS_LOG_SEGMENT_BYTES),
+            ..TopicSettings::default()
+        },
+        false => options.topic_defaults.clone(),
+    }
+}

@@ -1,0 +1,261 @@
+//! The topics of this node: finds, creates, configures and switches them, and opens their replicas.
+
+pub mod applied;
+pub mod chain;
+pub mod change;
+pub mod change_log;
+mod configuration;
+mod expected;
+mod id_windows;
+pub mod internal;
+pub mod last_known;
+pub mod lookup;
+pub mod matching;
+pub mod placement;
+mod provisional;
+pub mod replicas;
+pub mod retention;
+mod routes;
+mod snapshots;
+mod switch;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::TopicDescription;
+use broker_api::environment::ClusterError;
+use broker_api::error::{Outage, TopicError};
+use broker_partitions::ages::Ages;
+use broker_partitions::metadata::rows::SavedAges;
+use broker_partitions::node::Node;
+use broker_partitions::replica::Replica;
+use broker_partitions::revision::Revision;
+use broker_partitions::topic::{GossipTopic, Topic};
+use broker_remote::Remote;
+use model::{Mode, PartitionId, TopicId, TopicName};
+use parking_lot::RwLock;
+use tokio::time::{Instant, timeout_at};
+
+use self::applied::{AppliedCatalog, Inventory};
+use self::expected::AwaitedTopics;
+use self::last_known::LastKnown;
+use self::replicas::ReplicaResources;
+use self::snapshots::Snapshots;
+
+/// The timeout for refreshing the catalog when a topic is not known locally.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The service that holds this node's open topics, by name and by id. Clients see only user topics.
+#[derive(Debug)]
+pub struct Topics {
+    node: Arc<Node>,
+    remote: Remote,
+    maps: RwLock<Maps>,
+    /// Advanced when a topic is opened. A provisional topic does not change the catalog's revision.
+    inserted: Revision,
+    /// Topics that do not exist yet, but have waiting readers.
+    pub expected: AwaitedTopics,
+    pub applied: AppliedCatalog,
+    pub(crate) ages: Ages,
+    pub last_known: LastKnown,
+    pub shared: ReplicaResources,
+    snapshots: Snapshots,
+}
+
+#[derive(Debug, Default)]
+struct Maps {
+    by_name: BTreeMap<TopicName, Arc<Topic>>,
+    by_id: BTreeMap<TopicId, Arc<Topic>>,
+    /// Topics in which this node holds a replica of a replicated partition.
+    replicated: BTreeMap<TopicId, Arc<Topic>>,
+    /// The subset of those in which this node leads such a partition.
+    led: BTreeMap<TopicId, Arc<Topic>>,
+}
+
+impl Maps {
+    /// Removes the name, unless it already belongs to another topic.
+    fn forget_name(&mut self, topic: &Topic) {
+        let named = self.by_name.get(&topic.name);
+        if named.is_some_and(|named| named.id == topic.id) {
+            self.by_name.remove(&topic.name);
+        }
+    }
+}
+
+impl Topics {
+    pub fn new(
+        node: Arc<Node>,
+        remote: Remote,
+        inventory: Inventory,
+        ages: SavedAges,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            maps: RwLock::default(),
+            inserted: Revision::default(),
+            expected: AwaitedTopics::default(),
+            applied: AppliedCatalog::new(inventory),
+            ages: Ages::new(ages),
+            last_known: LastKnown::default(),
+            shared: ReplicaResources::new(&node),
+            snapshots: Snapshots::default(),
+            node,
+            remote,
+        })
+    }
+
+    pub fn by_name(&self, name: &TopicName) -> Option<Arc<Topic>> {
+        let found = self.maps.read().by_name.get(name).cloned();
+        found.filter(|topic| !topic.name.is_internal())
+    }
+
+    pub fn by_id(&self, id: TopicId) -> Option<Arc<Topic>> {
+        self.any_by_id(id).filter(|topic| !topic.name.is_internal())
+    }
+
+    /// Returns the current user topics, sorted by name.
+    pub fn all(&self) -> Vec<Arc<Topic>> {
+        let mut topics: Vec<_> = self.maps.read().by_name.values().cloned().collect();
+        topics.retain(|topic| !topic.name.is_internal());
+        topics
+    }
+
+    pub fn any_by_id(&self, id: TopicId) -> Option<Arc<Topic>> {
+        self.maps.read().by_id.get(&id).cloned()
+    }
+
+    pub fn gossip_by_id(&self, id: TopicId) -> Option<GossipTopic> {
+        self.any_by_id(id)?.as_gossip()
+    }
+
+    pub fn gossip_by_name(&self, name: &TopicName) -> Option<GossipTopic> {
+        self.by_name(name)?.as_gossip()
+    }
+
+    /// Returns all gossip topics, including internal and superseded ones.
+    pub fn gossip_topics(&self) -> Vec<GossipTopic> {
+        let topics = self.with_internal();
+        topics.iter().filter_map(Topic::as_gossip).collect()
+    }
+
+    pub fn replica(&self, id: PartitionId) -> Option<Arc<Replica>> {
+        self.any_by_id(id.topic)?.replica(id.index)
+    }
+
+    pub fn with_internal(&self) -> Vec<Arc<Topic>> {
+        self.maps.read().by_id.values().cloned().collect()
+    }
+
+    pub fn replicated(&self) -> Vec<Arc<Topic>> {
+        self.maps.read().replicated.values().cloned().collect()
+    }
+
+    /// Returns the topics in which this node leads a replicated partition. Indexed, because it is called many times a
+    /// second.
+    pub fn led(&self) -> Vec<Arc<Topic>> {
+        self.maps.read().led.values().cloned().collect()
+    }
+
+    pub fn index_replicas(&self, topic: &Arc<Topic>) {
+        let mut maps = self.maps.write();
+        let Maps {
+            replicated, led, ..
+        } = &mut *maps;
+        for (topics, is_one) in [
+            (replicated, topic.is_replicated()),
+            (led, topic.leads_followers()),
+        ] {
+            if is_one {
+                topics.insert(topic.id, Arc::clone(topic));
+            } else {
+                topics.remove(&topic.id);
+            }
+        }
+    }
+
+    pub fn insert(&self, topic: &Arc<Topic>) {
+        let mut maps = self.maps.write();
+        maps.by_id.insert(topic.id, Arc::clone(topic));
+        if !topic.is_superseded() {
+            maps.by_name.insert(topic.name.clone(), Arc::clone(topic));
+        }
+        drop(maps);
+        self.inserted.advance();
+    }
+
+    pub fn retire(&self, topic: &Topic) {
+        self.maps.write().forget_name(topic);
+    }
+
+    pub fn remove(&self, topic: &Topic) {
+        let mut maps = self.maps.write();
+        maps.by_id.remove(&topic.id);
+        maps.replicated.remove(&topic.id);
+        maps.led.remove(&topic.id);
+        maps.forget_name(topic);
+    }
+
+    /// Returns a user topic, without asking the cluster.
+    pub fn topic(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
+        let found = self.by_name(name);
+        found.ok_or_else(|| TopicError::Unknown(name.into()))
+    }
+
+    /// Returns a user topic. Refreshes the catalog once before reporting it as unknown, because it may just have been
+    /// created through another node.
+    pub async fn find_topic(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
+        match self.by_name(name) {
+            Some(topic) => Ok(topic),
+            None if name.is_internal() => Err(TopicError::Unknown(name.into())),
+            None => {
+                Box::pin(self.refresh()).await?;
+                self.topic(name)
+            }
+        }
+    }
+
+    /// Waits until this node has applied every topic change acknowledged before this call.
+    pub async fn refresh(&self) -> Result<(), TopicError> {
+        let until = Instant::now() + REFRESH_TIMEOUT;
+        let unavailable = |why: Outage| Err(TopicError::Unavailable(why));
+        let catalog = match timeout_at(until, self.node.cluster.fresh()).await {
+            Ok(Ok(catalog)) => catalog,
+            Ok(Err(ClusterError::Unavailable(why))) => {
+                return unavailable(Outage::CatalogRead(why.into()));
+            }
+            Err(_) => return unavailable(Outage::NoMajority),
+        };
+        match timeout_at(until, self.applied.reached(catalog.revision())).await {
+            Ok(()) => Ok(()),
+            Err(_) => unavailable(Outage::CatalogBehind),
+        }
+    }
+
+    /// Refreshes the catalog once if this id is neither open nor known to be deleted.
+    pub async fn refresh_if_unknown(&self, id: TopicId) -> Result<(), TopicError> {
+        if self.by_id(id).is_none() && !self.node.catalog().is_deleted(id) {
+            Box::pin(self.refresh()).await?;
+        }
+        Ok(())
+    }
+
+    pub fn described(&self, topic: &Topic) -> TopicDescription {
+        let mut described = topic.describe();
+        let created = self.predecessors_of(topic).into_iter().map(|it| it.created);
+        described.created = created.fold(described.created, Ord::min);
+        described.is_compacted = self.node.catalog().is_compacted(topic.id);
+        described.homes = self.assigned_replicas(topic).len();
+        if !topic.needs_leaders() {
+            described.is_signed = self.node.catalog().is_signed(topic.id);
+        }
+        described
+    }
+
+    /// Returns the number of partitions that groups assign. A gossip topic has one for every node that ever joined.
+    pub fn partitions_of(&self, topic: &catalog::Topic) -> u32 {
+        match topic.mode {
+            Mode::Gossip => self.node.catalog().slots(),
+            Mode::Leader => topic.partitions.len() as u32,
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! Finds the topics that names and patterns select, and tells new topics from those that a reader could have known.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{FetchError, GroupError, Limit, TopicError};
+use broker_api::{FOLLOWED_PARTITIONS_MAX, FOLLOWED_TOPICS_MAX, IdPrefix, Origin, TopicSet};
+use broker_partitions::revision::RevisionWatcher;
+use broker_partitions::topic::Topic;
+use model::{Timestamp, TopicName};
+use tokio::time::timeout;
+
+use super::Topics;
+
+/// The wait for a revision that is probably on its way to this node, before the cluster is asked for it.
+const APPLY_WAIT: Duration = Duration::from_millis(200);
+/// The clock difference between nodes up to which a new topic is never taken for an old one.
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(30);
+
+/// Returns whether the caller may read a topic now.
+pub type MayRead<'a> = &'a (dyn Fn(&TopicName) -> bool + Sync);
+
+/// The current topics of a [`TopicSet`] that the caller may read.
+#[expect(missing_debug_implementations, reason = "it holds a closure")]
+pub struct Matches<'a> {
+    /// Sorted by name.
+    pub topics: Vec<Arc<Topic>>,
+    /// A catalog revision that is fully reflected in `topics`.
+    pub revision: u64,
+    service: &'a Topics,
+    set: &'a TopicSet,
+    may_read: MayRead<'a>,
+    changes: TopicChanges,
+}
+
+/// A watcher of the catalog, including the access rules, and of provisional topics.
+#[derive(Debug)]
+pub struct TopicChanges {
+    applied: RevisionWatcher,
+    inserted: RevisionWatcher,
+}
+
+impl Topics {
+    pub fn matches<'a>(&'a self, set: &'a TopicSet, may_read: MayRead<'a>) -> Matches<'a> {
+        // Watch first, so that no change is missed.
+        let (changes, revision) = (self.changes(), self.origin().revision);
+        Matches {
+            topics: self.matching(set, may_read),
+            revision,
+            service: self,
+            set,
+            may_read,
+            changes,
+        }
+    }
+
+    pub fn changes(&self) -> TopicChanges {
+        TopicChanges {
+            applied: self.applied.watcher(),
+            inserted: self.inserted.watcher(),
+        }
+    }
+
+    pub fn by_prefix(&self, prefix: IdPrefix) -> Option<Arc<Topic>> {
+        let maps = self.maps.read();
+        let (id, topic) = maps.by_id.range(prefix.first_id()..).next()?;
+        (prefix == (*id).into() && !topic.name.is_internal()).then(|| Arc::clone(topic))
+    }
+
+    /// Returns the origin of a reader that begins now.
+    pub fn origin(&self) -> Origin {
+        Origin {
+            // At shutdown, the applied revision is infinite.
+            revision: self.applied.revision().min(self.node.catalog().revision()),
+            time: self.node.time(),
+        }
+    }
+
+    /// Returns true if the topic certainly existed at `origin`. A topic in doubt counts as new, so that it is read from
+    /// its first record and nothing is skipped.
+    pub fn existed_at(&self, topic: &Arc<Topic>, origin: Origin) -> bool {
+        let first = self.oldest_of(topic);
+        let is_unchanged = first.agreed().changed <= origin.revision;
+        first.created <= origin.time
+            && (is_unchanged || first.created < origin.time.before(CLOCK_SKEW_MAX))
+    }
+
+    pub fn first_created(&self, topic: &Arc<Topic>) -> Timestamp {
+        self.oldest_of(topic).created
+    }
+
+    /// Returns the topic's oldest predecessor, or else the topic itself.
+    pub(crate) fn oldest_of(&self, topic: &Arc<Topic>) -> Arc<Topic> {
+        let oldest = self.predecessors_of(topic).pop();
+        oldest.unwrap_or_else(|| Arc::clone(topic))
+    }
+
+    /// Waits until this node has applied a revision that another node has reported. Succeeds too if the cluster has no
+    /// such revision, as after it was restored from a backup.
+    pub async fn catch_up_with(&self, revision: u64) -> Result<(), TopicError> {
+        if timeout(APPLY_WAIT, self.applied.reached(revision))
+            .await
+            .is_err()
+        {
+            Box::pin(self.refresh()).await?;
+        }
+        Ok(())
+    }
+
+    /// Fails if a named topic does not exist and a publish would not create it.
+    pub async fn check_named(&self, set: &TopicSet) -> Result<(), FetchError> {
+        for name in set.names().iter().filter(|name| !self.would_create(name)) {
+            self.find_topic(name).await?;
+        }
+        Ok(())
+    }
+
+    fn matching(&self, set: &TopicSet, may_read: MayRead<'_>) -> Vec<Arc<Topic>> {
+        let maps = self.maps.read();
+        let named = set.names().iter();
+        let named = named.filter_map(|name| maps.by_name.get_key_value(name));
+        let mut found: BTreeMap<_, _> = named.collect();
+        for pattern in set.patterns() {
+            let prefix = pattern.as_str().split('*').next().unwrap_or_default();
+            // Some prefixes, such as ".", are not valid names.
+            let first = prefix
+                .parse()
+                .map_or(Bound::Unbounded, Bound::<TopicName>::Included);
+            let from_prefix = maps.by_name.range((first, Bound::Unbounded));
+            let candidates = from_prefix
+                .skip_while(|(name, _)| name.as_str() < prefix)
+                .take_while(|(name, _)| name.as_str().starts_with(prefix));
+            let matching = candidates.filter(|(name, _)| pattern.matches(name.as_str()));
+            found.extend(matching.filter(|(name, _)| !set.excludes(name)));
+        }
+        let mut topics: Vec<_> = found.into_values().cloned().collect();
+        drop(maps);
+        topics.retain(|topic| !topic.name.is_internal() && may_read(&topic.name));
+        topics
+    }
+}
+
+impl Matches<'_> {
+    /// Waits until other topics match, or the node shuts down. Cancel safe.
+    pub async fn changed(&mut self) {
+        while !self.service.node.is_closed() {
+            self.changes.changed().await;
+            let now = self.service.matching(self.set, self.may_read);
+            if !now
+                .iter()
+                .map(|it| it.id)
+                .eq(self.topics.iter().map(|it| it.id))
+            {
+                return;
+            }
+        }
+    }
+}
+
+impl TopicChanges {
+    pub async fn changed(&mut self) {
+        tokio::select! {
+            biased;
+            () = self.applied.changed() => {}
+            () = self.inserted.changed() => {}
+        }
+    }
+}
+
+/// Fails if one read may not follow all these topics.
+pub fn check_followed<'a>(topics: impl Iterator<Item = &'a Arc<Topic>>) -> Result<(), GroupError> {
+    let (count, partitions) = topics.fold((0, 0), |(count, partitions), topic| {
+        (count + 1, partitions + topic.partitions.len())
+    });
+    if count <= FOLLOWED_TOPICS_MAX && partitions <= FOLLOWED_PARTITIONS_MAX {
+        return Ok(());
+    }
+    Err(GroupError::Limit(Limit::Followed {
+        topics: FOLLOWED_TOPICS_MAX,
+        partitions: FOLLOWED_PARTITIONS_MAX,
+    }))
+}

@@ -1,0 +1,192 @@
+//! Assigns replicas to nodes. The proposing broker writes the assignment into the command, so applying it does not
+//! depend on the placement algorithm.
+
+mod plan;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{InvalidSetting, Limit, TopicError};
+use broker_partitions::revision::{RevisionWatcher, every};
+use broker_partitions::topic::Topic;
+use broker_remote::version::VERSION_OF_REPLICATION;
+use catalog::{Catalog, Command, NodeState};
+use model::{NodeId, TopicId};
+
+use super::Topics;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The maximum number of partitions in one command or leadership transfer.
+pub const CHANGES_PER_COMMAND_MAX: usize = 500;
+
+impl Topics {
+    /// Keeps all partitions fully replicated and evenly spread, while this node is the controller. Runs until shutdown.
+    pub async fn balance_replicas(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut ticks = every(CHECK_INTERVAL);
+        let mut seen = None;
+        while stopped.unless_changed(ticks.tick()).await.is_some() {
+            let revision = self.node.catalog().revision();
+            if seen == Some(revision)
+                || self.node.cluster.overview().controller != Some(self.node.id())
+            {
+                continue;
+            }
+            tokio::select! {
+                biased;
+                () = stopped.changed() => return,
+                is_done = self.place_replicas() => seen = is_done.then_some(revision),
+            }
+        }
+    }
+
+    /// Proposes the next reassignments. Returns true if there was nothing to do.
+    async fn place_replicas(&self) -> bool {
+        let changes = plan::next_changes(&self.node.catalog(), self.default_copies());
+        if changes.is_empty() {
+            return true;
+        }
+        if self
+            .remote
+            .require_version(VERSION_OF_REPLICATION)
+            .await
+            .is_err()
+        {
+            return false;
+        }
+        for changes in changes.chunks(CHANGES_PER_COMMAND_MAX) {
+            let (changes, count) = (changes.to_vec(), changes.len());
+            let command = Command::ChangePartitions { changes };
+            match self.node.propose_within(PROPOSAL_TIMEOUT, command).await {
+                Ok(()) => tracing::debug!(partitions = count, "reassigned replicas"),
+                Err(error) => tracing::debug!(%error, "could not reassign replicas yet"),
+            }
+        }
+        false
+    }
+
+    fn default_copies(&self) -> usize {
+        usize::from(self.node.options.default_copies)
+    }
+
+    pub fn target_replicas(&self, topic: TopicId) -> usize {
+        let catalog = self.node.catalog();
+        let topic = catalog.topic_by_id(topic);
+        topic.map_or(1, |topic| self.target_replicas_in(&catalog, topic))
+    }
+
+    pub fn target_replicas_in(&self, catalog: &Catalog, topic: &catalog::Topic) -> usize {
+        // No replication while any node runs a release without it.
+        match catalog.version() >= VERSION_OF_REPLICATION {
+            true => plan::wanted(catalog, topic, self.default_copies()),
+            false => 1,
+        }
+    }
+
+    /// Returns the replica assignment for a new topic, with `copies` replicas or the node's default. `None` means that
+    /// the topic starts with a single replica, for compatibility with older releases.
+    pub async fn places(
+        &self,
+        topic: TopicId,
+        partitions: u32,
+        copies: Option<u16>,
+    ) -> Result<Option<Vec<Vec<NodeId>>>, TopicError> {
+        let catalog = self.node.catalog();
+        let there = available_nodes(&catalog);
+        let wanted = match copies {
+            Some(copies) => {
+                self.check_replication_factor(copies)?;
+                copies
+            }
+            None => self
+                .node
+                .options
+                .default_copies
+                .min(u16::try_from(there).unwrap_or(u16::MAX)),
+        };
+        let is_explicit = copies.is_some();
+        if wanted <= 1 && !is_explicit && catalog.version() < VERSION_OF_REPLICATION {
+            return Ok(None);
+        }
+        let known = self.remote.require_version(VERSION_OF_REPLICATION).await;
+        if known.is_err() && (wanted <= 1 || !is_explicit) {
+            // The balancer adds the replicas later.
+            return Ok(None);
+        }
+        known?;
+        let places = self
+            .node
+            .catalog()
+            .preview(topic, partitions, wanted.max(1));
+        places.map(Some).map_err(|refusal| match refusal {
+            catalog::Refusal::NoPlace => TopicError::NoPlace,
+            other => TopicError::TooMany(Limit::Reported(other.to_string().into())),
+        })
+    }
+
+    /// Returns the number of replicas that a new partition gets now: `copies` or the node's default, capped by the
+    /// available nodes.
+    pub(crate) fn placeable(&self, copies: Option<u16>) -> u16 {
+        let available = u16::try_from(available_nodes(&self.node.catalog())).unwrap_or(u16::MAX);
+        copies
+            .unwrap_or(self.node.options.default_copies)
+            .min(available)
+            .max(1)
+    }
+
+    pub(crate) fn check_replication_factor(&self, copies: u16) -> Result<(), TopicError> {
+        let there = available_nodes(&self.node.catalog());
+        match usize::from(copies) > there.max(1) {
+            true => Err(TopicError::Replication(copies)),
+            false => Ok(()),
+        }
+    }
+
+    /// Checks that a topic with `copies` replicas (or the node's default) can reach an ISR of size `min`.
+    pub(crate) fn check_in_sync_min(
+        &self,
+        min: u16,
+        copies: Option<u16>,
+    ) -> Result<(), TopicError> {
+        let copies = copies.unwrap_or(self.node.options.default_copies);
+        let nodes = self.node.catalog().nodes().count().max(1);
+        let most = usize::from(copies).min(nodes);
+        match usize::from(min) > most {
+            true => Err(TopicError::Setting(InvalidSetting::MinIsrAboveReplicas {
+                min_isr: min,
+                replicas: most,
+            })),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns the assigned replicas of a gossip topic: the nodes that store it even without a subscription.
+    pub fn assigned_replicas(&self, topic: &Topic) -> Vec<NodeId> {
+        let catalog = self.node.catalog();
+        let nodes = catalog.nodes().filter(|node| !node.awaits_disk);
+        let (active, others): (Vec<_>, Vec<_>) =
+            nodes.partition(|node| node.state == NodeState::Active);
+        let nodes = if active.is_empty() { others } else { active };
+        let nodes = nodes.into_iter().map(|node| node.id);
+        overlay::assigned_replicas(topic.id, nodes, self.target_replicas(topic.id))
+    }
+}
+
+fn available_nodes(catalog: &Catalog) -> usize {
+    let nodes = catalog.nodes();
+    nodes
+        .filter(|node| node.state == NodeState::Active && !node.fenced && !node.awaits_disk)
+        .count()
+}
+
+/// Replaces the last of `places` by the replicas that a client has chosen.
+pub(super) fn overridden(
+    mut places: Vec<Vec<NodeId>>,
+    assignment: &[Vec<NodeId>],
+) -> Vec<Vec<NodeId>> {
+    for (place, chosen) in places.iter_mut().rev().zip(assignment.iter().rev()) {
+        place.clone_from(chosen);
+    }
+    places
+}

@@ -1,0 +1,187 @@
+//! Creates a gossip topic on its first publish, with or without a majority.
+//!
+//! The id is derived from the name. Nodes that cannot reach each other therefore create the same topic, and their
+//! origin logs converge as in any gossip topic. Without a majority the topic is provisional until `adoption` has
+//! resolved it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_access::Permit;
+use broker_api::NewTopic;
+use broker_api::error::{Outage, TopicError};
+use broker_partitions::metadata::provisional::{Entry, Stage};
+use broker_partitions::topic::Topic;
+use catalog::{Catalog, ProvisionalTopic};
+use model::limits::PROVISIONAL_TOPICS_MAX;
+use model::{Mode, TopicId, TopicName};
+use ring::digest::{Context, SHA256};
+use tokio::time::timeout;
+
+use super::Topics;
+
+/// The time that the cluster has to commit a topic before it is created provisionally.
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time that this node has to open a topic that is in its view of the catalog.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Topics {
+    /// Returns true if a first publish creates this topic even without a majority.
+    pub(crate) fn would_create_gossip(&self, name: &TopicName) -> bool {
+        self.would_create(name)
+            && self.node.options.default_mode == Mode::Gossip
+            && !redact::contains_credential(name.as_str())
+    }
+
+    /// Returns true if the topic exists only in this node's view, and not in the committed catalog.
+    pub fn is_provisional(&self, id: TopicId) -> bool {
+        self.node.provisional.contains(id)
+            && !self.node.cluster.catalog().is_id_used(id)
+            && !self.node.catalog().is_deleted(id)
+    }
+
+    pub async fn find_or_create_gossip(
+        &self,
+        name: &TopicName,
+        permit: Permit<'_>,
+    ) -> Result<(Arc<Topic>, bool), TopicError> {
+        if self.node.can_propose() {
+            let agreed = self.find_or_agree_on(self.derived_id(name), name, Mode::Gossip, permit);
+            match timeout(AGREEMENT_TIMEOUT + 4 * self.node.farthest(), agreed).await {
+                Ok(Err(TopicError::Unavailable(_))) | Err(_) => {}
+                Ok(found) => return found,
+            }
+        }
+        permit.check()?;
+        let is_new = self.open_provisional(self.derived_id(name), name).await?;
+        Ok((self.until_opened(name).await?, is_new))
+    }
+
+    /// Returns the topic of this name, which the cluster creates with default settings if there is none.
+    pub(super) async fn find_or_agree_on(
+        &self,
+        id: TopicId,
+        name: &TopicName,
+        mode: Mode,
+        permit: Permit<'_>,
+    ) -> Result<(Arc<Topic>, bool), TopicError> {
+        match self.find_topic(name).await {
+            Err(TopicError::Unknown(_)) => {}
+            found => return Ok((found?, false)),
+        }
+        permit.check()?;
+        let topic = NewTopic {
+            mode,
+            ..NewTopic::named(name.clone())
+        };
+        match self.create_topic_as(id, topic, permit).await {
+            Ok(_) => Ok((self.find_topic(name).await?, true)),
+            Err(TopicError::Exists(_)) => Ok((self.find_topic(name).await?, false)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Stores a provisional topic, unless its name or id is taken. Returns true if it did.
+    pub async fn open_provisional(
+        &self,
+        id: TopicId,
+        name: &TopicName,
+    ) -> Result<bool, TopicError> {
+        self.node.registration.check_not_replaced()?;
+        // Serializes creations, and keeps the reconciler out.
+        let _inventory = self.applied.inventory.lock().await;
+        let view = self.node.catalog();
+        if name.is_internal() || view.topic(name).is_some() || view.is_id_used(id) {
+            return Ok(false);
+        }
+        if self.node.provisional.count() >= PROVISIONAL_TOPICS_MAX {
+            return Err(TopicError::Unavailable(Outage::TooManyProvisionalTopics));
+        }
+        let topic = ProvisionalTopic {
+            id,
+            name: name.clone(),
+            created: self.node.time(),
+        };
+        self.set_stage(topic, Stage::Open).await?;
+        tracing::info!(topic = %name, %id, "created a gossip topic without a majority; it is provisional until the cluster adopts it");
+        Ok(true)
+    }
+
+    /// Records the stage of a provisional topic, on disk first.
+    pub async fn set_stage(&self, topic: ProvisionalTopic, stage: Stage) -> Result<(), TopicError> {
+        let entry = Entry { topic, stage };
+        let stored = entry.clone();
+        let metadata = &self.node.metadata;
+        metadata.run(move |db| db.put_provisional(&stored)).await?;
+        self.node.provisional.put(entry);
+        Ok(())
+    }
+
+    /// Returns true if this id belongs to a provisional topic of this node that has lost its name to another topic.
+    pub async fn is_merged(&self, id: TopicId) -> bool {
+        if !self.node.catalog().is_deleted(id) {
+            return false;
+        }
+        let stage = self.node.metadata.run(move |db| db.provisional_stage(id));
+        matches!(stage.await, Ok(Some(Stage::Open | Stage::Merged)))
+    }
+
+    pub async fn until_opened(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
+        let _ = timeout(OPEN_TIMEOUT, self.until_created(name)).await;
+        let late = || TopicError::Unavailable(Outage::TopicNotOpen);
+        self.by_name(name).ok_or_else(late)
+    }
+
+    fn derived_id(&self, name: &TopicName) -> TopicId {
+        first_unused_id(&self.node.catalog(), name)
+    }
+}
+
+/// Returns the id of the next generation of a name. Generations are used in order, so a binary search finds it.
+fn first_unused_id(catalog: &Catalog, name: &TopicName) -> TopicId {
+    let (mut low, mut high) = (0, u32::MAX);
+    while low < high {
+        let middle = low.midpoint(high);
+        match catalog.is_id_used(id_of(catalog, name, middle)) {
+            true => low = middle + 1,
+            false => high = middle,
+        }
+    }
+    id_of(catalog, name, low)
+}
+
+/// Returns the first 16 bytes of SHA-256 over the cluster id, the generation and the name.
+fn id_of(catalog: &Catalog, name: &TopicName, generation: u32) -> TopicId {
+    let mut hash = Context::new(&SHA256);
+    if let Some(cluster) = catalog.cluster() {
+        hash.update(cluster.as_bytes());
+    }
+    hash.update(&generation.to_be_bytes());
+    hash.update(name.as_str().as_bytes());
+    let bytes = hash.finish().as_ref().first_chunk().copied();
+    TopicId::from_bytes(bytes.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use catalog::Command;
+    use model::ClusterId;
+
+    use super::*;
+
+    /// Nodes of different releases must derive the same ids.
+    #[test]
+    fn each_generation_of_a_name_has_a_fixed_id() {
+        let mut catalog = Catalog::default();
+        let cluster = ClusterId::from_bytes([1; 16]);
+        catalog.apply(&Command::Found { cluster }).unwrap();
+        let name = "news".parse().unwrap();
+        let first = u128::from_be_bytes(*first_unused_id(&catalog, &name).as_bytes());
+        assert_eq!(first, 0xe3479081_91a9e388_c9e1291a_4d310cba);
+        for generation in 0..20 {
+            let id = first_unused_id(&catalog, &name);
+            assert_eq!(id, id_of(&catalog, &name, generation));
+            catalog.apply(&Command::DiscardTopic { id }).unwrap();
+        }
+    }
+}

@@ -1,0 +1,384 @@
+//! Creates and opens the local replicas of a topic.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use broker_api::error::{StoreFailure, TopicError};
+use broker_partitions::ages::AgeMarks;
+use broker_partitions::blocking::unblock;
+use broker_partitions::metadata::{Metadata, MetadataError, SavedProducers, TopicRow};
+use broker_partitions::node::Node;
+use broker_partitions::node::counts::Counts;
+use broker_partitions::replica::ids::{IdPool, IdTable};
+use broker_partitions::replica::origin::GrownLogs;
+use broker_partitions::replica::partial::{NodeBatchCache, PartialBatchCache};
+use broker_partitions::replica::producers::ProducerTable;
+use broker_partitions::replica::tail::TailCache;
+use broker_partitions::replica::{Cache, Context, RecoveredState, Replica, SkippedOffsets};
+use broker_partitions::topic::Topic;
+use broker_partitions::topic::duplicates::Duplicates;
+use broker_partitions::waiters::Waiters;
+use model::{LeaderEpoch, Offset, OriginEpoch, PartitionId, PartitionIndex, Timestamp};
+use parking_lot::Mutex;
+use seglog::{Bounds, PartitionSettings, ReadError, Store, StoreError};
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+use wire::Batch;
+
+use super::Topics;
+use super::applied::Inventory;
+use super::id_windows::replay_ids;
+
+/// A hook that writes the first records of new replicas. Receives the partitions that this node leads with their
+/// epochs, the topic's partition count, and the time.
+pub type Prefill =
+    fn(&dyn Store, &[(PartitionId, LeaderEpoch)], u32, Timestamp) -> Result<(), StoreError>;
+
+#[derive(Debug, Clone)]
+pub struct ReplicaResources {
+    pub(crate) counts: Arc<Counts>,
+    /// Notified when followers have new batches to fetch.
+    pub replication: Arc<Notify>,
+    pub grown: Arc<GrownLogs>,
+    fresh_bytes: Arc<AtomicUsize>,
+    partial: Arc<Mutex<NodeBatchCache>>,
+    ids: Arc<IdPool>,
+    runtime: Handle,
+}
+
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum Failure {
+    /// A write to the store or to `hark.db` failed.
+    #[error("{0}")]
+    Topic(TopicError),
+    /// The stored data cannot be read.
+    #[error("{0}")]
+    Unreadable(String),
+}
+
+struct OpenPlan {
+    /// The topic's new row, which lists all its local replicas.
+    row: TopicRow,
+    settings: PartitionSettings,
+    duplicates: Option<Arc<Duplicates>>,
+    has_new_replicas: bool,
+    /// True if the settings differ from those in `hark.db`.
+    is_configured: bool,
+    /// New partitions that must start above offset 0, with their start offsets.
+    restarted: Vec<(PartitionId, Offset)>,
+    /// New partitions that this node leads, with their leader epochs.
+    led: Vec<(PartitionId, LeaderEpoch)>,
+    now: Timestamp,
+    /// The partitions to open, with their producer snapshots and the starts of their id windows.
+    open: Vec<(PartitionId, Option<SavedProducers>, Option<Offset>)>,
+    ids: Arc<IdPool>,
+}
+
+impl Topics {
+    /// Creates and opens the replicas `mine`, and passes changed settings to the store.
+    pub async fn open_replicas(
+        &self,
+        topic: &Topic,
+        agreed: &catalog::Topic,
+        mine: &[PartitionIndex],
+        inventory: &mut Inventory,
+        prefill: Option<Prefill>,
+    ) -> Result<(), Failure> {
+        let Some(work) = self.work(topic, agreed, mine, inventory) else {
+            return Ok(());
+        };
+        let row = work.row.clone();
+        let (store, metadata) = (Arc::clone(&self.node.store), self.node.metadata.clone());
+        let done = unblock(move || work.carry_out(&*store, &metadata, prefill)).await;
+        let held = match done {
+            Ok(held) => held?,
+            Err(_) => return Err(TopicError::Stopped(StoreFailure::Stopping).into()),
+        };
+        inventory.rows.insert(row.id, row);
+        for (index, held) in held {
+            let id = topic.partition_id(index);
+            inventory.saved_producers.remove(&id);
+            inventory.id_windows.remove(&id);
+            self.open_replica(topic, id, held);
+        }
+        Ok(())
+    }
+
+    fn work(
+        &self,
+        topic: &Topic,
+        agreed: &catalog::Topic,
+        mine: &[PartitionIndex],
+        inventory: &Inventory,
+    ) -> Option<OpenPlan> {
+        let before = inventory.rows.get(&topic.id);
+        let is_configured = before.is_some_and(|row| row.settings != agreed.settings);
+        if mine.is_empty() && !is_configured {
+            return None;
+        }
+        let mut held = before.map(|row| row.held.clone()).unwrap_or_default();
+        let new = mine.iter().copied().filter(|index| held.insert(*index));
+        let new: Vec<PartitionIndex> = new.collect();
+        let open = mine.iter().map(|index| {
+            let id = topic.partition_id(*index);
+            let producers = inventory.saved_producers.get(&id).cloned();
+            (id, producers, inventory.id_windows.get(&id).copied())
+        });
+        let now = self.node.time();
+        let lost_at = restart_offset(topic.created, now);
+        let after_others = self.begins_after_others(topic);
+        let restarted = new.iter().filter_map(|index| {
+            let lost_at = self.leads_after_loss(topic, *index).then_some(lost_at);
+            Some((topic.partition_id(*index), lost_at.max(after_others)?))
+        });
+        let led = new.iter().filter_map(|index| {
+            let agreed = topic.partition(*index)?.agreed();
+            let id = topic.partition_id(*index);
+            agreed
+                .is_led_by(self.node.id())
+                .then_some((id, agreed.leader_epoch))
+        });
+        Some(OpenPlan {
+            restarted: restarted.collect(),
+            led: led.collect(),
+            now,
+            open: open.collect(),
+            ids: Arc::clone(&self.shared.ids),
+            row: TopicRow {
+                id: topic.id,
+                name: topic.name.clone(),
+                partitions: topic.partition_count().max(1),
+                created: topic.created,
+                settings: agreed.settings.clone(),
+                applied: true,
+                held,
+            },
+            settings: topic.effective().of_store(),
+            duplicates: topic.duplicates().cloned(),
+            has_new_replicas: !new.is_empty(),
+            is_configured,
+        })
+    }
+
+    /// Returns the start offset of a successor topic's partitions. It lies above every offset of the predecessors, so
+    /// that a partition and an offset always identify the same record.
+    fn begins_after_others(&self, topic: &Topic) -> Option<Offset> {
+        let has_others = || !self.node.catalog().before(topic.id).is_empty();
+        let first = OriginEpoch::after(Offset::ZERO, topic.created).first_offset();
+        (topic.needs_leaders() && has_others()).then_some(first)
+    }
+
+    /// Returns true if this node is to lead a newly created, empty replica of a partition that had earlier leaders.
+    fn leads_after_loss(&self, topic: &Topic, index: PartitionIndex) -> bool {
+        let Some(agreed) = topic.partition(index).map(|partition| partition.agreed()) else {
+            return false;
+        };
+        let is_later = agreed.leader_epoch > LeaderEpoch(0);
+        is_later && agreed.leader == Some(self.node.id()) && !topic.name.is_internal()
+    }
+
+    fn open_replica(&self, topic: &Topic, id: PartitionId, mut held: RecoveredState) {
+        held.marks = self.ages.of(id, held.bounds);
+        let shared = &self.shared;
+        let is_own = !topic.needs_leaders() && self.node.own_slot() == Some(id.index);
+        let context = Context {
+            me: self.node.id(),
+            mode: topic.mode(),
+            waiters: Arc::clone(&topic.waiters),
+            counts: match topic.name.is_internal() {
+                // Internal topics do not count towards the publish metrics.
+                true => Arc::default(),
+                false => Arc::clone(&shared.counts),
+            },
+            replication: Arc::clone(&shared.replication),
+            grown: is_own.then(|| Arc::clone(&shared.grown)),
+            closed: Arc::clone(&topic.state.superseded),
+            follows_others: self.begins_after_others(topic).is_some(),
+        };
+        let cache = Cache {
+            tail: TailCache::new(Arc::clone(&shared.fresh_bytes)),
+            partial: PartialBatchCache::new(Arc::clone(&shared.partial)),
+        };
+        let replica = Arc::new(Replica::new(id, held, cache, context));
+        if replica.snapshot.has_producers.load(Ordering::Relaxed) {
+            self.snapshots
+                .replicas
+                .lock()
+                .push(Arc::downgrade(&replica));
+        }
+        if replica.snapshot.id_window_start.lock().is_some() {
+            let with_ids = &self.snapshots.with_ids;
+            with_ids.lock().push(Arc::downgrade(&replica));
+        }
+        replica.require(topic.in_sync_min());
+        if let Some(partition) = topic.partition(id.index) {
+            partition.attach_replica(replica, self.node.now());
+        }
+    }
+}
+
+impl OpenPlan {
+    /// Blocks on disk I/O.
+    fn carry_out(
+        self,
+        store: &dyn Store,
+        metadata: &Metadata,
+        prefill: Option<Prefill>,
+    ) -> Result<BTreeMap<PartitionIndex, RecoveredState>, Failure> {
+        let noted = |error: rusqlite::Error| Failure::from(MetadataError::from(error));
+        if self.is_configured {
+            metadata
+                .configure_topic(self.row.id, &self.row.settings)
+                .map_err(noted)?;
+        }
+        if self.has_new_replicas || self.is_configured {
+            store.create_partitions(&self.row.held_ids(), self.settings)?;
+        }
+        for (id, at) in self.restarted {
+            let bounds = store.bounds(id).map_err(|error| unreadable(id, &error))?;
+            if bounds.end == Offset::ZERO {
+                store.set_end(id, at)?;
+            }
+        }
+        if let Some(prefill) = prefill {
+            prefill(store, &self.led, self.row.partitions, self.now)?;
+        }
+        if self.has_new_replicas {
+            metadata.hold(&self.row).map_err(noted)?;
+        }
+        if self.is_configured {
+            metadata.mark_applied(self.row.id).map_err(noted)?;
+        }
+        let open = self.open.into_iter();
+        let found = open.map(|(id, saved, id_window_start)| {
+            let ids = (IdTable::new(Arc::clone(&self.ids)), id_window_start);
+            Ok((
+                id.index,
+                find(store, id, saved, ids, self.duplicates.as_deref())?,
+            ))
+        });
+        found.collect()
+    }
+}
+
+/// Returns the start offset of a partition that lost all its records. It lies above every offset that the partition can
+/// have assigned, so a returning reader sees a gap and misses no new record. This allows for four million records a
+/// second, and stays exact in a JSON number for sixty years.
+fn restart_offset(created: Timestamp, now: Timestamp) -> Offset {
+    let age = now.as_millis().saturating_sub(created.as_millis());
+    let minutes = u64::try_from(age / 60_000).unwrap_or(0) + 1;
+    Offset::new(minutes << 28).unwrap_or(Offset::MAX)
+}
+
+fn find(
+    store: &dyn Store,
+    id: PartitionId,
+    saved: Option<SavedProducers>,
+    (mut ids, id_window_start): (IdTable, Option<Offset>),
+    duplicates: Option<&Duplicates>,
+) -> Result<RecoveredState, Failure> {
+    let bounds = store.bounds(id).map_err(|error| unreadable(id, &error))?;
+    let bytes = store.size(id).map_err(|error| unreadable(id, &error))?;
+    let producers = match saved {
+        Some(saved) => Some(replay(store, bounds, &saved)?),
+        None => None,
+    };
+    // A window beyond the log's end belongs to another log.
+    let id_window_start = id_window_start.filter(|start| *start <= bounds.end);
+    if let Some(start) = id_window_start {
+        replay_ids(store, (id, bounds), start, &mut ids).map_err(|error| unreadable(id, &error))?;
+    }
+    let skipped = match duplicates {
+        Some(duplicates) => {
+            let replayed = duplicates.replay(store, id, bounds);
+            replayed.map_err(|error| unreadable(id, &error))?;
+            SkippedOffsets::find(store, id, bounds)
+        }
+        None => SkippedOffsets::default(),
+    };
+    Ok(RecoveredState {
+        bounds,
+        bytes,
+        producers,
+        ids,
+        id_window_start,
+        skipped,
+        marks: AgeMarks::default(),
+    })
+}
+
+/// Rebuilds the producer table from the snapshot and the batches after it.
+fn replay(
+    store: &dyn Store,
+    bounds: Bounds,
+    saved: &SavedProducers,
+) -> Result<ProducerTable, Failure> {
+    let id = saved.partition;
+    // A snapshot beyond the log's end belongs to another log, for example after a backup was restored.
+    let table = (saved.up_to <= bounds.end).then(|| ProducerTable::decode(&saved.table));
+    let Some(mut table) = table.flatten() else {
+        tracing::warn!(partition = %id, "the producer snapshot is unusable; retries from before this start may be appended twice");
+        return Ok(ProducerTable::lacking());
+    };
+    if saved.up_to < bounds.start {
+        // Batches after the snapshot were deleted, so their producers may continue at any sequence number.
+        table = ProducerTable::lacking();
+    }
+    let behind = saved.up_to.max(bounds.start)..bounds.end;
+    // Treat the batches as uncommitted, because they may still be truncated.
+    let note = |batch: &Batch| table.record(&batch.header(), saved.up_to);
+    broker_partitions::topic::replay::replay(store, id, behind, note)
+        .map_err(|error| unreadable(id, &error))?;
+    Ok(table)
+}
+
+fn unreadable(id: PartitionId, error: &ReadError) -> Failure {
+    Failure::Unreadable(format!("partition {id} cannot be read: {error}"))
+}
+
+impl From<TopicError> for Failure {
+    fn from(error: TopicError) -> Self {
+        Self::Topic(error)
+    }
+}
+
+impl From<StoreError> for Failure {
+    fn from(error: StoreError) -> Self {
+        Self::Topic(error.into())
+    }
+}
+
+impl From<MetadataError> for Failure {
+    fn from(error: MetadataError) -> Self {
+        Self::Topic(error.into())
+    }
+}
+
+impl From<Failure> for TopicError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Topic(error) => error,
+            Failure::Unreadable(why) => Self::Stopped(StoreFailure::reported(why)),
+        }
+    }
+}
+
+impl ReplicaResources {
+    /// Must be called on the broker's runtime.
+    pub(crate) fn new(node: &Node) -> Self {
+        Self {
+            counts: Arc::clone(&node.counts),
+            grown: Arc::default(),
+            replication: Arc::default(),
+            fresh_bytes: Arc::default(),
+            partial: Arc::default(),
+            ids: IdPool::new(Arc::clone(&node.clock), node.options.memory.limit.bytes),
+            runtime: Handle::current(),
+        }
+    }
+
+    pub fn waiters(&self) -> Arc<Waiters> {
+        Arc::new(Waiters::new(self.runtime.clone(), Arc::clone(&self.counts)))
+    }
+}

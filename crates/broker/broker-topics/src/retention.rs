@@ -1,0 +1,269 @@
+//! Enforces retention by age and size, and compacts topics.
+
+pub(crate) mod compaction;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::environment::Uptime;
+use broker_nodes::watchdog::Watchdog;
+use broker_partitions::ages::Moment;
+use broker_partitions::ages::lifetime::ClockReading;
+use broker_partitions::ages::marks::{AgeMark, Spacing, millis_of};
+use broker_partitions::blocking::unblock;
+use broker_partitions::node::Node;
+use broker_partitions::replica::Replica;
+use broker_partitions::topic::Topic;
+use broker_remote::Remote;
+use model::{Instant, NodeId, Offset, PartitionId};
+use seglog::RetentionCutoff;
+
+use crate::Topics;
+
+/// A segment is rolled after the retention time divided by this.
+const SEGMENT_AGE_DIVISOR: u32 = 4;
+const LOGS_PER_REQUEST_MAX: usize = 1_000;
+/// Interval between saves of the node's lifetime while no marks change.
+const SAVE_INTERVAL_MS: i64 = 3_600_000;
+
+#[derive(Debug)]
+pub struct Retention {
+    pub node: Arc<Node>,
+    pub remote: Remote,
+    pub topics: Arc<Topics>,
+    pub watchdog: Arc<Watchdog>,
+}
+
+#[derive(Debug, Default)]
+struct AgeScan {
+    ages: BTreeMap<PartitionId, RetentionCutoff>,
+    unsaved: Vec<(PartitionId, Vec<u8>)>,
+    /// Logs whose age marks must be fetched, by the node from which they were replicated.
+    sources: BTreeMap<NodeId, Vec<Arc<Replica>>>,
+}
+
+struct AgeLimits {
+    spacing: Spacing,
+    /// Two cutoffs: records stored before the first have expired; those before the second roll their segment.
+    oldest: Option<(Moment, Moment)>,
+}
+
+impl Retention {
+    /// Runs one retention pass, and updates the replicas' start offsets. Also clears the tail caches of topics without
+    /// waiting readers.
+    pub async fn retain(self: &Arc<Self>) {
+        self.watchdog.sample_clock();
+        let this = Arc::clone(self);
+        let retained = unblock(move || {
+            let AgeScan {
+                ages,
+                unsaved,
+                sources,
+            } = this.scan_ages();
+            if let Err(error) = this.node.store.retain(&ages) {
+                tracing::warn!(%error, "retention failed; retrying at the next interval");
+            }
+            for topic in this.topics.with_internal() {
+                let is_read = !topic.waiters.is_empty();
+                for replica in topic.replicas() {
+                    if let Ok(bounds) = this.node.store.bounds(replica.id) {
+                        replica.shrunk(&*this.node.store, bounds.start);
+                    }
+                    if !is_read {
+                        replica.cache.tail.clear();
+                    }
+                }
+            }
+            (unsaved, sources)
+        });
+        match retained.await {
+            Ok((unsaved, sources)) => {
+                self.save_ages(unsaved).await;
+                for (node, logs) in sources {
+                    self.fetch_ages(node, &logs).await;
+                }
+            }
+            Err(_) => tracing::error!("retention did not finish"),
+        }
+    }
+
+    /// Adds an age mark to every log, and finds its expired offsets. May block on the disk.
+    fn scan_ages(&self) -> AgeScan {
+        let now = || self.topics.ages.lifetime.lock().at(self.node.now());
+        let run = self.node.now().since(Instant::ZERO);
+        let uptime = self.node.clock.uptime().and_then(|uptime| {
+            let since = uptime.since.checked_sub(run)?;
+            Some(Uptime { since, ..uptime })
+        });
+        let began = ClockReading {
+            time: self.watchdog.clocks.began().earliest,
+            uptime,
+        };
+        self.topics.ages.lifetime.lock().began_at(&began);
+        self.import_write_times(now());
+        let (mut scan, me) = (AgeScan::default(), self.node.id());
+        let topics = self.topics.with_internal();
+        // Internal topics have no time-based retention.
+        for topic in topics.iter().filter(|topic| !topic.name.is_internal()) {
+            let limits = self.limits_of(topic, now());
+            for partition in topic.partitions.iter() {
+                let Some(log) = partition.replica() else {
+                    continue;
+                };
+                // Each node counts as the leader of its own replicas of a gossip topic.
+                let is_leader = partition.agreed().is_led_by(me);
+                let bounds = (log.start(), log.synced_end());
+                // Read the clock after the end offset, so that no record is dated earlier than it arrived.
+                let now = now();
+                let mut marks = log.marks.lock();
+                marks.sample(bounds, now, limits.spacing);
+                if let Some(source_node) = marks.source_node.take() {
+                    let logs = scan.sources.entry(source_node).or_default();
+                    logs.push(Arc::clone(&log));
+                }
+                let unsaved = marks.unsaved(now, limits.spacing);
+                scan.unsaved.extend(unsaved.map(|it| (log.id, it)));
+                if let Some((oldest, ending)) = limits.oldest {
+                    let too_old = match is_leader {
+                        true => marks.before(oldest).min(log.end()),
+                        // A follower does not expire by age; it only frees the records that its leader has deleted.
+                        false => log.start(),
+                    };
+                    let ending = marks.before(ending);
+                    scan.ages
+                        .insert(log.id, RetentionCutoff { too_old, ending });
+                }
+            }
+        }
+        scan
+    }
+
+    /// Fetches the age marks of logs replicated from `node`. Until that succeeds, ages count from the local arrival.
+    async fn fetch_ages(&self, node: NodeId, logs: &[Arc<Replica>]) {
+        for logs in logs.chunks(LOGS_PER_REQUEST_MAX) {
+            let ids = logs.iter().map(|log| log.id).collect();
+            let ages = match self.remote.ages(node, ids).await {
+                Ok(ages) => ages,
+                Err(why) => {
+                    tracing::debug!(%node, why, "could not fetch the ages of replicated records");
+                    if self.node.catalog().node(node).is_some() {
+                        for log in logs {
+                            log.marks.lock().source_node.get_or_insert(node);
+                        }
+                    }
+                    continue;
+                }
+            };
+            let lifetime = self.topics.ages.lifetime.lock();
+            let now = lifetime.at(self.node.now());
+            for (log, ages) in logs.iter().zip(ages) {
+                let marks = ages.into_iter().map(|(end, age)| AgeMark {
+                    end,
+                    at: lifetime.since(millis_of(age), now),
+                });
+                log.marks.lock().merge(marks);
+            }
+        }
+    }
+
+    /// Returns the end offset and age of each mark in these logs, for a node that replicates them.
+    pub fn ages_for_peer(&self, logs: &[PartitionId]) -> Vec<Vec<(Offset, Duration)>> {
+        let lifetime = self.topics.ages.lifetime.lock();
+        let now = lifetime.at(self.node.now());
+        let ages = logs.iter().map(|&id| {
+            let log = self.topics.replica(id);
+            let Some(log) = log else { return Vec::new() };
+            let marks = log.marks.lock();
+            let ages = marks.all().iter().map(|mark| {
+                let age = lifetime.age(mark.at, now).max(0);
+                (mark.end, Duration::from_millis(age.unsigned_abs()))
+            });
+            ages.collect()
+        });
+        ages.collect()
+    }
+
+    fn limits_of(&self, topic: &Topic, now: Moment) -> AgeLimits {
+        let retention = topic.effective().retention;
+        let lifetime = self.topics.ages.lifetime.lock();
+        let before = |time| lifetime.before(millis_of(time), now);
+        AgeLimits {
+            spacing: Spacing::of(retention),
+            oldest: retention.map(|time| (before(time), before(time / SEGMENT_AGE_DIVISOR))),
+        }
+    }
+
+    /// Returns the offset before which all records of a log are older than `age`.
+    pub(crate) fn older_than(&self, log: &Replica, age: Duration) -> Offset {
+        let lifetime = self.topics.ages.lifetime.lock();
+        let oldest = lifetime.before(millis_of(age), lifetime.at(self.node.now()));
+        log.marks.lock().before(oldest)
+    }
+
+    async fn save_ages(&self, unsaved: Vec<(PartitionId, Vec<u8>)>) {
+        let now = self.topics.ages.lifetime.lock().at(self.node.now());
+        let last = *self.topics.ages.last_saved.lock();
+        let is_due = |last: Moment| now.0.saturating_sub(last.0) >= SAVE_INTERVAL_MS;
+        if unsaved.is_empty() && !last.is_none_or(is_due) {
+            return;
+        }
+        let seen = ClockReading {
+            time: self.watchdog.clocks.latest(self.node.now()),
+            uptime: self.node.clock.uptime(),
+        };
+        let lifetime = self.topics.ages.lifetime.lock().encode(now, &seen);
+        let logs: Vec<PartitionId> = unsaved.iter().map(|(id, _)| *id).collect();
+        let written = self
+            .node
+            .metadata
+            .run(move |db| db.save_ages(&lifetime, &unsaved));
+        match written.await {
+            Ok(()) => *self.topics.ages.last_saved.lock() = Some(now),
+            Err(error) => {
+                tracing::warn!(
+                    %error,
+                    "ages of messages were not saved; a restart now keeps them for longer"
+                );
+                for id in logs {
+                    let log = self.topics.replica(id);
+                    log.inspect(|log| log.marks.lock().mark_unsaved());
+                }
+            }
+        }
+    }
+
+    pub async fn save_all_ages(&self) {
+        let now = self.topics.ages.lifetime.lock().at(self.node.now());
+        let mut unsaved = Vec::new();
+        for topic in self.topics.with_internal() {
+            for log in topic.replicas().filter(|_| !topic.name.is_internal()) {
+                let mut marks = log.marks.lock();
+                marks.extend_to(log.synced_end(), now);
+                unsaved.extend(marks.take_unsaved().map(|it| (log.id, it)));
+            }
+        }
+        *self.topics.ages.last_saved.lock() = None;
+        self.save_ages(unsaved).await;
+    }
+
+    /// Derives age marks from the store's write times, for logs inherited from a release without marks.
+    fn import_write_times(&self, now: Moment) {
+        let unknown = std::mem::take(&mut *self.topics.ages.unknown.lock());
+        let wall = self.node.clock.wall();
+        for (id, end) in unknown {
+            let Some(log) = self.topics.replica(id) else {
+                continue;
+            };
+            let lifetime = self.topics.ages.lifetime.lock().clone();
+            let written = self.node.store.written(id).into_iter();
+            let written = written.filter(|(written, _)| *written <= end);
+            let marks = written.map(|(end, at)| {
+                let age = wall.as_millis().saturating_sub(at.as_millis()).max(0);
+                let at = lifetime.since(age, now);
+                AgeMark { end, at }
+            });
+            log.marks.lock().merge(marks);
+        }
+    }
+}

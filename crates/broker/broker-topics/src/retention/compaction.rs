@@ -1,0 +1,271 @@
+//! Log compaction: keeps only the newest record of each key.
+//!
+//! Each node compacts its own replicas, one at a time, once enough new data has been written. It scans the new records
+//! for the last offset of each key, and rewrites the finished parts of the log without superseded records. Only
+//! committed records supersede others, because they cannot be truncated. Offsets never change.
+
+mod offset_map;
+mod survivors;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::{COMPACTION_LAG, TOMBSTONE_RETENTION, duration_property};
+use broker_partitions::replica::Replica;
+use broker_partitions::revision::{RevisionWatcher, every};
+use broker_partitions::topic::Topic;
+use model::{Offset, PartitionId};
+use seglog::{FinishedPart, Health, Store, StoreError};
+
+use self::offset_map::OffsetMap;
+use self::survivors::{ExpiryOffsets, Survivors};
+use super::Retention;
+
+/// The retention of tombstones, unless the topic asks for more. A replica that is down for longer may miss the deletion.
+const TOMBSTONE_RETENTION_MIN: Duration = Duration::from_secs(7 * 24 * 3600);
+
+#[derive(Debug, Default)]
+struct CompactionState {
+    /// The end of the finished parts at the previous pass. Newer batches stay intact, because producers may retry them.
+    finished: Offset,
+    /// The offset before which each key occurs only once.
+    clean: Offset,
+}
+
+impl Retention {
+    pub async fn compact_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut ticks = every(self.node.options.retention_interval);
+        let mut state = BTreeMap::new();
+        while stopped.unless_changed(ticks.tick()).await.is_some() {
+            tokio::select! {
+                biased;
+                () = stopped.changed() => return,
+                () = self.compact_all(&mut state) => {}
+            }
+        }
+    }
+
+    async fn compact_all(&self, state: &mut BTreeMap<PartitionId, CompactionState>) {
+        let catalog = self.node.catalog();
+        let mut topics = self.topics.with_internal();
+        topics.retain(|topic| catalog.is_compacted(topic.id) && !topic.is_deleted());
+        let is_there = |id: &PartitionId| topics.iter().any(|topic| topic.id == id.topic);
+        state.retain(|id, _| is_there(id));
+        for topic in &topics {
+            for log in topic.replicas() {
+                let state = state.entry(log.id).or_default();
+                if let Err(why) = self.compact(topic, &log, state).await {
+                    tracing::warn!(topic = %topic.name, partition = %log.id.index, why, "compaction failed; retrying at the next interval");
+                }
+            }
+        }
+    }
+
+    async fn compact(
+        &self,
+        topic: &Arc<Topic>,
+        log: &Arc<Replica>,
+        state: &mut CompactionState,
+    ) -> Result<(), String> {
+        // Records within the lag are neither removed, nor do they supersede older ones.
+        let lag = self
+            .duration_of(topic, COMPACTION_LAG)
+            .filter(|lag| !lag.is_zero());
+        let aged = lag.map_or(Offset::MAX, |lag| self.older_than(log, lag));
+        // A restart rebuilds the recent message ids from their records.
+        let aged = aged.min(log.oldest_id().unwrap_or(Offset::MAX));
+        let parts = self.finished_parts(log, aged).await?;
+        let finished = parts.last().map_or(Offset::ZERO, |part| part.offsets.end);
+        let finished = std::mem::replace(&mut state.finished, finished).min(finished);
+        let bytes = |is_wanted: &dyn Fn(&FinishedPart) -> bool| -> u64 {
+            let wanted = parts.iter().filter(|part| is_wanted(part));
+            wanted.map(|part| part.bytes).sum()
+        };
+        let clean = bytes(&|part| part.offsets.end <= state.clean);
+        let new = bytes(&|part| part.offsets.end > state.clean && part.offsets.end <= finished);
+        let is_full = self.node.store.health() == Health::Full;
+        // Wait for enough new data to bound write amplification, unless the disk is full.
+        if new == 0 || 2 * new < clean && !is_full {
+            return Ok(());
+        }
+        // Snapshot the producer state first: a restart cannot rebuild it from rewritten batches.
+        if !self.topics.save_producers().await {
+            return Err("could not save the producer state".to_owned());
+        }
+        let before = log.bytes();
+        while state.clean < finished {
+            let (from, committed) = (state.clean.max(log.start()), log.end().min(aged));
+            let newest = self.reading(log, move |store, id| {
+                OffsetMap::find(store, id, from..committed)
+            });
+            let newest = newest.await?;
+            let end = newest.end;
+            if end <= state.clean {
+                return Err("the scan of the log made no progress".to_owned());
+            }
+            let pass = CompactionPass {
+                topic: Arc::clone(topic),
+                log: Arc::clone(log),
+                newest: Arc::new(newest),
+                is_full,
+            };
+            self.rewrite(&pass, finished).await?;
+            state.clean = end.min(finished);
+        }
+        let measured = Arc::clone(log);
+        let measured = self
+            .node
+            .on_disk(move |store| measured.measure(store))
+            .await;
+        measured.map_err(|error| error.to_string())?;
+        tracing::info!(topic = %topic.name, partition = %log.id.index, before, after = log.bytes(), "compacted");
+        Ok(())
+    }
+
+    fn duration_of(&self, topic: &Topic, property: &str) -> Option<Duration> {
+        duration_property(self.node.catalog().properties_of(topic.id), property)
+    }
+
+    /// Returns the finished parts that are fully committed and end at or before `end`.
+    async fn finished_parts(
+        &self,
+        log: &Replica,
+        end: Offset,
+    ) -> Result<Vec<FinishedPart>, String> {
+        let (id, end) = (log.id, end.min(log.end()));
+        let mut parts = self
+            .node
+            .try_on_disk(move |store| store.finished(id))
+            .await?;
+        parts.retain(|part| part.offsets.end <= end);
+        Ok(parts)
+    }
+
+    /// Rewrites the parts that lose records, oldest first, so that a tombstone is never removed before the records that
+    /// it deletes. Merges small adjacent parts.
+    ///
+    /// On a full disk, each part is rewritten separately to save space, and parts that do not fit stay unchanged.
+    /// Tombstones are therefore kept.
+    async fn rewrite(&self, pass: &CompactionPass, finished: Offset) -> Result<(), String> {
+        let segment_bytes = pass.topic.effective().of_store().segment_bytes_max();
+        let (mut run, mut is_complete) = (MergeRun::default(), true);
+        for part in self.finished_parts(&pass.log, finished).await? {
+            let weighed = self.surviving(pass, part.offsets.clone(), |survivors| {
+                let mut bytes = 0;
+                for batch in survivors.by_ref() {
+                    bytes += batch.map_err(|error| error.to_string())?.bytes().len() as u64;
+                }
+                Ok((bytes, survivors.is_changed()))
+            });
+            let (bytes, is_changed) = weighed.await?;
+            let is_enough = pass.is_full || run.bytes + bytes > segment_bytes;
+            if is_enough || run.offsets.end != part.offsets.start {
+                is_complete &= self.replace(pass, std::mem::take(&mut run)).await?;
+                run.offsets.start = part.offsets.start;
+            }
+            run.offsets.end = part.offsets.end;
+            run.bytes += bytes;
+            run.parts += 1;
+            run.is_changed |= is_changed;
+        }
+        is_complete &= self.replace(pass, run).await?;
+        if is_complete {
+            Ok(())
+        } else {
+            Err("the disk is full".to_owned())
+        }
+    }
+
+    /// Replaces a run of parts with its surviving records. Returns false if the disk has no room for them.
+    async fn replace(&self, pass: &CompactionPass, run: MergeRun) -> Result<bool, String> {
+        if !run.is_changed && run.parts < 2 {
+            return Ok(true);
+        }
+        let (log, offsets, is_full) = (Arc::clone(&pass.log), run.offsets.clone(), pass.is_full);
+        self.surviving(pass, run.offsets, move |survivors| {
+            let store = survivors.store;
+            let replaced = store.replace(log.id, offsets, survivors);
+            log.cache.partial.forget();
+            match replaced {
+                Ok(()) => Ok(true),
+                Err(StoreError::Full) if is_full => Ok(false),
+                Err(error) => Err(error.to_string()),
+            }
+        })
+        .await
+    }
+
+    async fn surviving<T: Send + 'static>(
+        &self,
+        pass: &CompactionPass,
+        offsets: Range<Offset>,
+        work: impl FnOnce(&mut Survivors<'_>) -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
+        let (topic, newest) = (Arc::clone(&pass.topic), Arc::clone(&pass.newest));
+        let start = pass.log.start();
+        // Keep tombstones if the deleted key may also occur in another log or in a predecessor topic.
+        let holds_all_keys = !pass.is_full
+            && self.topics.keeps_keys_together(&topic)
+            && self.topics.predecessors_of(&topic).is_empty();
+        let retention = topic.effective().retention;
+        // On a full disk, keep expired records: an older record of the key may survive, and would become the newest.
+        let retention = retention.filter(|_| !pass.is_full);
+        let asked = self
+            .duration_of(&topic, TOMBSTONE_RETENTION)
+            .unwrap_or_default();
+        let tombstone_retention = holds_all_keys.then(|| asked.max(TOMBSTONE_RETENTION_MIN));
+        let older_than =
+            |age: Option<Duration>| age.map_or(Offset::ZERO, |age| self.older_than(&pass.log, age));
+        let limits = ExpiryOffsets {
+            drop_tombstones_before: older_than(tombstone_retention),
+            drop_before: older_than(retention),
+        };
+        self.reading(&pass.log, move |store, id| {
+            let duplicates = topic.duplicates();
+            let is_pinned = |base| duplicates.is_some_and(|it| it.has_duplicate((id.index, base)));
+            let mut survivors = Survivors::new(store, id, start, offsets);
+            survivors.retention_filter(&newest, limits, &is_pinned);
+            work(&mut survivors)
+        })
+        .await
+    }
+
+    async fn reading<T: Send + 'static>(
+        &self,
+        log: &Replica,
+        read: impl FnOnce(&dyn Store, PartitionId) -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
+        let id = log.id;
+        let read = self.node.on_disk(move |store| read(store, id)).await;
+        read.map_err(|error| error.to_string())?
+    }
+}
+
+struct CompactionPass {
+    topic: Arc<Topic>,
+    log: Arc<Replica>,
+    newest: Arc<OffsetMap>,
+    is_full: bool,
+}
+
+/// Adjacent parts that are merged into one.
+#[derive(Debug)]
+struct MergeRun {
+    offsets: Range<Offset>,
+    bytes: u64,
+    parts: usize,
+    is_changed: bool,
+}
+
+impl Default for MergeRun {
+    fn default() -> Self {
+        Self {
+            offsets: Offset::ZERO..Offset::ZERO,
+            bytes: 0,
+            parts: 0,
+            is_changed: false,
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Chooses the node that a client should use for each partition of a chain.
+
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use broker_api::environment::Liveness;
+use broker_api::{NodeRoute, NodeRoutes, PartitionRoute, TopicRoute};
+use broker_partitions::topic::Topic;
+use broker_partitions::topic::gossiped::origin_of;
+use broker_remote::version::VERSION_OF_KAFKA;
+use catalog::Catalog;
+use model::{LeaderEpoch, Mode, NodeId, PartitionIndex};
+
+use super::Topics;
+
+/// One view of the cluster, from which any number of topics are routed.
+#[derive(Debug)]
+pub struct Router<'a> {
+    topics: &'a Topics,
+    catalog: Arc<Catalog>,
+    /// The nodes that the failure detector considers down. Only gossip topics need them.
+    down: OnceCell<BTreeSet<NodeId>>,
+}
+
+impl Topics {
+    pub fn router(&self) -> Router<'_> {
+        Router {
+            topics: self,
+            catalog: self.node.catalog(),
+            down: OnceCell::new(),
+        }
+    }
+}
+
+impl Router<'_> {
+    /// Lists the nodes by the catalog, not by the failure detector, so that a node that is cut off still names the others.
+    pub fn nodes(&self) -> NodeRoutes {
+        let nodes = self.catalog.nodes().filter(|node| self.has_door(node.id));
+        let nodes = nodes.map(|node| NodeRoute {
+            id: node.id,
+            address: node.addresses.http.clone(),
+            rack: node.rack.clone(),
+            is_fenced: self.is_fenced(node.id),
+        });
+        NodeRoutes {
+            cluster: self.catalog.cluster(),
+            nodes: nodes.collect(),
+        }
+    }
+
+    pub fn topic(&self, topic: &Arc<Topic>) -> TopicRoute {
+        let chain = self.topics.chain(topic);
+        let indexes = (0..chain.partitions()).map(PartitionIndex);
+        let partitions = match topic.mode() {
+            Mode::Leader => indexes.filter_map(|it| self.led(topic, it)).collect(),
+            Mode::Gossip => {
+                let assigned = self.topics.assigned_replicas(topic);
+                indexes.map(|it| self.origin_log(&assigned, it)).collect()
+            }
+        };
+        TopicRoute {
+            name: chain.current().name.clone(),
+            id: chain.id(),
+            mode: topic.mode(),
+            partitions,
+        }
+    }
+
+    /// Routes a partition that only a predecessor had like the partition that takes its records.
+    pub fn led(&self, topic: &Topic, index: PartitionIndex) -> Option<PartitionRoute> {
+        let index = PartitionIndex(index.0.checked_rem(topic.partition_count())?);
+        let state = topic.partition(index)?.agreed();
+        let leader = state.leader.filter(|node| !self.is_fenced(*node));
+        Some(PartitionRoute {
+            leader: leader.map(|node| if self.has_door(node) { node } else { self.me() }),
+            leader_epoch: state.leader_epoch,
+            replicas: state.replicas.clone(),
+            isr: state.isr.clone(),
+        })
+    }
+
+    /// Prefers the log's origin, then an assigned replica, then this node.
+    fn origin_log(&self, assigned: &[NodeId], index: PartitionIndex) -> PartitionRoute {
+        let origin = origin_of(&self.catalog, index);
+        let mut candidates = origin.iter().chain(assigned).copied();
+        let leader = candidates.find(|node| self.has_door(*node) && self.is_up(*node));
+        let leader = leader.unwrap_or_else(|| self.me());
+        let others = assigned.iter().copied().filter(|node| *node != leader);
+        let others = others.take(assigned.len().saturating_sub(1));
+        let replicas: Vec<NodeId> = [leader].into_iter().chain(others).collect();
+        let isr = replicas.iter().copied().filter(|node| self.is_up(*node));
+        PartitionRoute {
+            leader: Some(leader),
+            leader_epoch: LeaderEpoch(0),
+            isr: isr.collect(),
+            replicas,
+        }
+    }
+
+    fn has_door(&self, node: NodeId) -> bool {
+        node == self.me() || self.topics.remote.has_announced(node, VERSION_OF_KAFKA)
+    }
+
+    fn is_fenced(&self, node: NodeId) -> bool {
+        let registered = self.catalog.node(node);
+        node != self.me() && registered.is_none_or(|it| it.fenced || it.awaits_disk)
+    }
+
+    fn is_up(&self, node: NodeId) -> bool {
+        let down = self.down.get_or_init(|| {
+            let nodes = self.topics.node.cluster.overview().nodes.into_iter();
+            let down = nodes.filter(|node| node.liveness == Liveness::Down);
+            down.map(|node| node.id).collect()
+        });
+        node == self.me() || !(self.is_fenced(node) || down.contains(&node))
+    }
+
+    fn me(&self) -> NodeId {
+        self.topics.node.id()
+    }
+}

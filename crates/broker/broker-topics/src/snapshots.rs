@@ -1,0 +1,144 @@
+//! Saves snapshots of the producer tables, so that a restart need not replay whole logs.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use broker_api::error::PublishError;
+use broker_partitions::metadata::SavedProducers;
+use broker_partitions::replica::Replica;
+use broker_partitions::replica::producers::ProducerTable;
+use broker_partitions::revision::RevisionWatcher;
+use broker_partitions::topic::duplicates::duplicates_id;
+use model::Offset;
+use model::limits::PRODUCER_REPLAY_BYTES_MAX;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+use wire::Batch;
+
+use super::Topics;
+
+const SAVE_INTERVAL: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(super) struct Snapshots {
+    /// The replicas that idempotent producers write to.
+    pub(super) replicas: Mutex<Vec<Weak<Replica>>>,
+    /// The replicas that have had message ids.
+    pub(super) with_ids: Mutex<Vec<Weak<Replica>>>,
+    /// The bytes that a restart would have to replay.
+    unsaved_bytes: AtomicU64,
+    save_now: Notify,
+}
+
+impl Topics {
+    pub async fn save_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        loop {
+            tokio::select! {
+                biased;
+                () = stopped.changed() => return,
+                () = self.snapshots.save_now.notified() => {}
+                () = sleep(SAVE_INTERVAL) => {}
+            }
+            self.save_producers().await;
+            self.advance_id_windows().await;
+        }
+    }
+
+    /// Prepares for a batch of an idempotent producer. Ensures that the partition has a snapshot to replay from, and
+    /// triggers a new one at the replay limit.
+    pub async fn note_producer(
+        &self,
+        replica: &Arc<Replica>,
+        batch: &Batch,
+    ) -> Result<(), PublishError> {
+        let size = batch.bytes().len() as u64;
+        let unsaved = self
+            .snapshots
+            .unsaved_bytes
+            .fetch_add(size, Ordering::Relaxed)
+            + size;
+        if unsaved >= PRODUCER_REPLAY_BYTES_MAX {
+            self.snapshots.save_now.notify_one();
+        }
+        if replica.snapshot.has_producers.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let up_to = replica.end();
+        let mark = SavedProducers {
+            partition: replica.id,
+            up_to,
+            table: ProducerTable::default().encode(up_to),
+        };
+        Box::pin(self.node.metadata.run(move |db| db.save_producers(&[mark]))).await?;
+        self.has_producers(replica);
+        Ok(())
+    }
+
+    /// Registers a replica for periodic producer snapshots.
+    pub fn has_producers(&self, replica: &Arc<Replica>) {
+        if !replica.snapshot.has_producers.swap(true, Ordering::AcqRel) {
+            self.snapshots.replicas.lock().push(Arc::downgrade(replica));
+        }
+    }
+
+    /// Saves the producer tables that changed since the last snapshot. Returns false if the write failed.
+    pub async fn save_producers(&self) -> bool {
+        self.snapshots.unsaved_bytes.store(0, Ordering::Relaxed);
+        let mut partitions = Vec::new();
+        self.snapshots.replicas.lock().retain(|replica| {
+            partitions.extend(replica.upgrade());
+            replica.strong_count() > 0
+        });
+        partitions.retain(|replica| replica.snapshot.unsaved_bytes.load(Ordering::Relaxed) > 0);
+        let saved = partitions.iter().filter_map(|replica| {
+            let (table, up_to) = replica.saved_producers()?;
+            Some(SavedProducers {
+                partition: replica.id,
+                up_to,
+                table,
+            })
+        });
+        let saved: Vec<_> = saved.chain(self.changed_duplicates()).collect();
+        if saved.is_empty() {
+            return true;
+        }
+        let written = self
+            .node
+            .metadata
+            .run(move |db| db.save_producers(&saved))
+            .await;
+        if let Err(error) = written {
+            tracing::warn!(%error, "could not save the producer snapshots; the next start replays more of the logs");
+            // Mark the replicas as dirty again.
+            for replica in partitions {
+                replica
+                    .snapshot
+                    .unsaved_bytes
+                    .fetch_add(1, Ordering::Relaxed);
+            }
+            return false;
+        }
+        true
+    }
+
+    fn changed_duplicates(&self) -> Vec<SavedProducers> {
+        let changed = self.gossip_topics().into_iter().filter_map(|topic| {
+            // Read the ends before encoding, so that a concurrent append is replayed rather than missed.
+            let ends: Vec<_> = topic
+                .replicas()
+                .map(|log| (log.id.index, log.synced_end()))
+                .collect();
+            Some(SavedProducers {
+                partition: duplicates_id(topic.id),
+                up_to: Offset::ZERO,
+                table: topic
+                    .gossip
+                    .duplicates
+                    .encode_if_changed(ends.into_iter())?,
+            })
+        });
+        changed.collect()
+    }
+}

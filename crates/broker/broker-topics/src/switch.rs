@@ -1,0 +1,228 @@
+//! Changes a topic's mode or partition count by creating a successor that takes over its name. `switching` closes the
+//! predecessor.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_access::Permit;
+use broker_api::error::{InvalidSetting, Outage, PublishError, TopicError};
+use broker_api::{Start, TopicDescription, is_unresolved};
+use broker_partitions::topic::{GossipTopic, Topic};
+use broker_remote::version::{VERSION_OF_REPARTITIONING, VERSION_OF_SWITCHING};
+use catalog::{Command, ReplicationChanges, Succession};
+use model::limits::PARTITIONS_PER_TOPIC_MAX;
+use model::{Mode, Offset, OriginEpoch, PartitionIndex, Timestamp, TopicId, TopicName};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Topics;
+
+/// The time that this node has to learn of a topic's successor.
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The maximum time that a successor holds back appends while its predecessor is closing. A node that is down reports
+/// its end offsets later.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Topics {
+    /// Replaces a topic by a successor with this mode and partition count, unless it already has them.
+    pub async fn switch_mode(
+        &self,
+        name: &TopicName,
+        mode: Mode,
+        partitions: Option<u32>,
+        permit: Permit<'_>,
+    ) -> Result<TopicDescription, TopicError> {
+        let topic = self.find_topic(name).await?;
+        let is_same = topic.mode() == mode;
+        let count = (mode == Mode::Leader).then(|| topic.partition_count());
+        if is_same && (partitions.is_none() || partitions == count) {
+            return Ok(self.described(&topic));
+        }
+        let version = match is_same {
+            true => VERSION_OF_REPARTITIONING,
+            false => VERSION_OF_SWITCHING,
+        };
+        let next = self.new_topic_id();
+        let places = match mode {
+            Mode::Gossip if partitions.is_some() => {
+                return Err(TopicError::Setting(InvalidSetting::PartitionsWithGossip));
+            }
+            Mode::Gossip => {
+                self.remote.require_version(version).await?;
+                self.create_subscriptions_topic().await?;
+                Vec::new()
+            }
+            Mode::Leader => {
+                let partitions = partitions.unwrap_or_else(|| self.partitions_before(topic.id));
+                if !(1..=PARTITIONS_PER_TOPIC_MAX).contains(&partitions) {
+                    return Err(TopicError::Partitions(partitions));
+                }
+                self.remote.require_version(version).await?;
+                let places = self.places(next, partitions, topic.copies().copies).await?;
+                places.ok_or(TopicError::NoPlace)?
+            }
+        };
+        let command = Command::SwitchMode {
+            id: topic.id,
+            next,
+            mode,
+            places,
+            at: later_than_all(topic.agreed().created, self.node.time()),
+        };
+        self.agree(name, command, permit).await?;
+        let next = self.topic(name)?;
+        self.inherit_in_sync_min(&next).await?;
+        // Respond only once the predecessor is closed (or the wait times out), so that publishes go to the successor.
+        self.until_open(&next).await;
+        Ok(self.described(&next))
+    }
+
+    /// Changes the partition count of a leader-mode topic. Readers finish the old partitions first, so each key keeps
+    /// its order.
+    pub async fn repartition(
+        &self,
+        name: &TopicName,
+        partitions: u32,
+        permit: Permit<'_>,
+    ) -> Result<TopicDescription, TopicError> {
+        let mode = self.find_topic(name).await?.mode();
+        self.switch_mode(name, mode, Some(partitions), permit).await
+    }
+
+    /// Gives a successor the minimum ISR size of its latest leader-mode predecessor, if it has enough replicas. This takes
+    /// a second command, because `SwitchMode` must have the same effect in all releases.
+    async fn inherit_in_sync_min(&self, topic: &Topic) -> Result<(), TopicError> {
+        let before = self.led_predecessor(topic.id);
+        let min = before.and_then(|it| self.node.catalog().replication_of(it.id).in_sync_min);
+        let fits = |min: &u16| self.check_in_sync_min(*min, topic.copies().copies).is_ok();
+        if let Some(min) = min.filter(|min| topic.needs_leaders() && fits(min)) {
+            let changes = ReplicationChanges {
+                copies: None,
+                in_sync_min: Some(Some(min)),
+            };
+            let command = Command::ConfigureReplication {
+                id: topic.id,
+                changes,
+            };
+            self.agree(&topic.name, command, Permit::Node).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the partition count of the topic's latest leader-mode predecessor, or the node's default.
+    fn partitions_before(&self, topic: TopicId) -> u32 {
+        let default = self.node.options.default_partitions;
+        let before = self.led_predecessor(topic);
+        before.map_or(default, |it| it.partitions.len() as u32)
+    }
+
+    fn led_predecessor(&self, topic: TopicId) -> Option<Arc<catalog::Topic>> {
+        let catalog = self.node.catalog();
+        let before = catalog.before(topic).into_iter().rev();
+        let mut before = before.filter_map(|id| catalog.topic_by_id(id).cloned());
+        before.find(|topic| topic.mode == Mode::Leader)
+    }
+
+    pub fn succession(&self, topic: &Topic) -> Option<Arc<Succession>> {
+        if !topic.is_superseded() {
+            return None;
+        }
+        self.node.catalog().succession(topic.id).cloned()
+    }
+
+    /// Returns the offset from which a superseded gossip topic's logs hold records written after the change of mode.
+    pub fn late_limit(&self, topic: &GossipTopic) -> Option<Offset> {
+        let after = self.succession(topic)?;
+        Some(OriginEpoch::after(Offset::ZERO, after.since).first_offset())
+    }
+
+    /// Waits until the topic's predecessor is closed on all nodes, and this node has merged its provisional topic of
+    /// that name. New records then follow all acknowledged ones, for readers too. Gives up after [`OPEN_TIMEOUT`].
+    pub async fn until_open(&self, topic: &Topic) {
+        let until = Instant::now() + OPEN_TIMEOUT;
+        while !topic.is_open() {
+            let catalog = self.node.catalog();
+            let before = catalog.before(topic.id).last().copied();
+            let after = before.and_then(|before| catalog.succession(before));
+            let is_ready = after.is_none_or(|after| after.is_complete())
+                && !self.node.provisional.has_to_merge(&topic.name, topic.id);
+            if is_ready || Instant::now() >= until {
+                topic.open();
+                return;
+            }
+            let mut changes = self.node.cluster.changes();
+            changes.mark_unchanged();
+            let _ = timeout(POLL_INTERVAL, changes.changed()).await;
+        }
+    }
+
+    /// Returns a topic's successor. Waits if a remote leader has reported the change before this node learned of it.
+    pub async fn successor_of(&self, topic: &Topic) -> Result<Arc<Topic>, PublishError> {
+        let until = Instant::now() + SUCCESSOR_TIMEOUT;
+        loop {
+            if self.is_merged(topic.id).await {
+                return Ok(self.topic_to_publish(&topic.name, Permit::Node).await?);
+            }
+            let next = self.succession(topic).map(|after| after.next);
+            if let Some(next) = next.and_then(|next| self.by_id(next)) {
+                return Ok(next);
+            }
+            if Instant::now() >= until || self.node.is_closed() {
+                return Err(TopicError::Unavailable(Outage::SuccessorUnknown).into());
+            }
+            if self.refresh().await.is_err() {
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Returns the predecessor in which `start` lies, if it does not lie in `topic` itself.
+    pub fn predecessor_at(&self, topic: &Topic, start: &Start) -> Option<Arc<Topic>> {
+        let catalog = self.node.catalog();
+        catalog.successions().next()?;
+        let mut before = catalog.before(topic.id).into_iter();
+        let id = match start {
+            Start::Cursor(cursor) => before.find(|id| *id == cursor.topic()),
+            Start::Earliest => before.next(),
+            Start::Time(time) => before.find(|id| {
+                let after = catalog.succession(*id);
+                after.is_some_and(|after| after.since > *time)
+            }),
+            // A successor's offsets are higher than its predecessor's.
+            Start::Offset(at) => before.find(|id| {
+                let after = catalog.succession(*id);
+                after.is_some_and(|after| after.ends.iter().any(|(_, end)| at < end))
+            }),
+            Start::Latest => None,
+        };
+        self.by_id(id?)
+    }
+
+    /// Returns a topic's predecessors, newest first.
+    pub fn predecessors_of(&self, topic: &Topic) -> Vec<Arc<Topic>> {
+        let before = self.node.catalog().before(topic.id);
+        let before = before.into_iter().rev();
+        before.filter_map(|id| self.by_id(id)).collect()
+    }
+
+    /// Returns the successor's id if a reader at `positions` has finished a closed topic.
+    pub fn next_after(
+        &self,
+        topic: &Topic,
+        positions: &[(PartitionIndex, Offset)],
+    ) -> Option<TopicId> {
+        let after = self.succession(topic).filter(|after| after.is_complete())?;
+        let is_at_end = |(index, at): &(PartitionIndex, Offset)| match after.end_of(*index) {
+            None | Some(Offset::ZERO) => true,
+            Some(end) => !is_unresolved(*at) && *at >= end,
+        };
+        positions.iter().all(is_at_end).then_some(after.next)
+    }
+}
+
+/// Returns the creation time of a successor. Its start offsets derive from that second, and must exceed those of any
+/// origin epoch that starts now.
+fn later_than_all(before: Timestamp, now: Timestamp) -> Timestamp {
+    let second = Duration::from_secs(1);
+    now.after(second).max(before.after(2 * second))
+}

@@ -1,0 +1,185 @@
+//! Operations for administrators: topic descriptions, node status, cluster membership and record deletion.
+
+mod describe;
+mod health;
+mod list;
+mod logs;
+pub(crate) mod nodes;
+mod progress;
+mod stats;
+mod switch_progress;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{FetchError, Outage, StoreFailure, TopicRef};
+use broker_api::{
+    Extent, NodeStatus, PartitionCounts, PartitionDescription, ReadMode, StoreStatus,
+};
+use broker_gossip::Gossip;
+use broker_groups::Groups;
+use broker_nodes::directory::{Directory, with_node_names};
+use broker_nodes::watchdog::Watchdog;
+use broker_partitions::node::Node;
+use broker_partitions::partition::extent;
+use broker_partitions::replica::Replica;
+use broker_partitions::topic::{Topic, partition_in};
+use broker_publish::PublishService;
+use broker_read::ReadService;
+use broker_remote::Remote;
+use broker_topics::Topics;
+use model::{Offset, PartitionId, PartitionIndex, Timestamp, TopicName};
+use seglog::StoreError;
+use tokio::time::{Instant, sleep};
+
+/// Maximum wait for followers to apply a record deletion. A slower follower has left the in-sync set by then.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(5);
+const DELETE_POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+#[derive(Debug)]
+pub(crate) struct Admin {
+    pub(crate) node: Arc<Node>,
+    pub(crate) remote: Remote,
+    pub(crate) directory: Arc<Directory>,
+    pub(crate) topics: Arc<Topics>,
+    pub(crate) watchdog: Arc<Watchdog>,
+    pub(crate) gossip: Arc<Gossip>,
+    pub(crate) publish: Arc<PublishService>,
+    pub(crate) read: Arc<ReadService>,
+    pub(crate) groups: Arc<Groups>,
+    pub(crate) connections: stats::ConnectionGauge,
+    pub(crate) started: (Timestamp, model::Instant),
+}
+
+impl Admin {
+    pub(crate) fn status(&self) -> NodeStatus {
+        let topics = self.topics.all();
+        let partitions = || topics.iter().flat_map(|topic| topic.known_partitions());
+        let catalog = self.node.catalog();
+        let (me, health) = (self.node.id(), self.health_check());
+        let storage_id = catalog.node(me).map(|node| node.storage);
+        let (started, since) = self.started;
+        NodeStatus {
+            node: me,
+            cluster: catalog.cluster(),
+            store: StoreStatus {
+                id: storage_id
+                    .unwrap_or(self.node.registration.start.0)
+                    .to_string(),
+                engine: self.node.store.name(),
+                health: self.node.health(),
+            },
+            started,
+            uptime: self.node.now().since(since),
+            topics: topics.len(),
+            partitions: PartitionCounts {
+                all: partitions().count(),
+                led: topics.iter().map(|topic| topic.led_count()).sum(),
+                lacking: health.under_replicated_partitions(),
+                unavailable: health.unavailable_partitions(),
+            },
+            groups: self.groups.coordinators.groups(),
+            waits_for: self
+                .node
+                .registration
+                .waits_for()
+                .map(|it| with_node_names(&it)),
+            subscriptions: self.gossip.subscribed_topics(),
+            recent_reads: self.gossip.recently_read_topics(),
+            clocks_off: self.watchdog.clocks.off(me).into_iter().collect(),
+        }
+    }
+
+    pub(crate) async fn delete_records(
+        &self,
+        name: &TopicName,
+        index: PartitionIndex,
+        before: Offset,
+    ) -> Result<PartitionDescription, FetchError> {
+        let topic = self.read.topic_to_read(name, ReadMode::Subscribing).await?;
+        let predecessors = self.topics.predecessors_of(&topic).into_iter().rev();
+        let predecessors = predecessors.filter_map(|predecessor| {
+            let end = self.topics.succession(&predecessor)?.end_of(index)?;
+            (end > Offset::ZERO).then_some((predecessor, end))
+        });
+        let mut earlier: Vec<_> = predecessors.collect();
+        let last = earlier.iter().position(|(_, end)| before <= *end);
+        let last = last.and_then(|at| earlier.drain(at..).next());
+        let last = last.map_or(topic, |(predecessor, _)| predecessor);
+        // The topic that holds the offset comes first, so that an offset out of range deletes nothing.
+        let remaining = self.delete_records_of(&last, index, before).await?;
+        for (predecessor, end) in earlier {
+            Box::pin(self.delete_records_of(&predecessor, index, end)).await?;
+        }
+        Ok(remaining)
+    }
+
+    async fn delete_records_of(
+        &self,
+        topic: &Topic,
+        index: PartitionIndex,
+        before: Offset,
+    ) -> Result<PartitionDescription, FetchError> {
+        let partition = partition_in(topic, index)?;
+        let remaining = match partition.led() {
+            Some(partition) => self.delete_local_records(topic, partition, before).await,
+            None => {
+                let topic = topic.id;
+                let partition = PartitionId { topic, index };
+                self.remote.delete_records(partition, before).await
+            }
+        };
+        Ok(PartitionDescription {
+            held: Some(remaining?),
+            ..partition.describe()
+        })
+    }
+
+    pub(crate) async fn delete_local_records(
+        &self,
+        topic: &Topic,
+        replica: Arc<Replica>,
+        before: Offset,
+    ) -> Result<Extent, FetchError> {
+        self.node.registration.check()?;
+        let (start, end) = (replica.start(), replica.end());
+        if before > end {
+            return Err(FetchError::OutOfRange {
+                partition: replica.id.index,
+                wanted: before,
+                start,
+                end,
+            });
+        }
+        // Snapshot the producer state first, because a restart cannot rebuild it from deleted records. Continue on
+        // failure: a full disk may reject the snapshot, and needs the space.
+        self.topics.save_producers().await;
+        let unknown = TopicRef::from(&topic.name);
+        let deleted = Arc::clone(&replica);
+        let remaining = self.node.on_disk(move |store| {
+            let bounds = store.delete_before(replica.id, before);
+            let bounds = bounds.map_err(|error| match error {
+                StoreError::Invalid(_) => FetchError::UnknownTopic(unknown),
+                other => FetchError::Io(StoreFailure::reported(other)),
+            })?;
+            replica.shrunk(store, bounds.start);
+            Ok::<_, FetchError>(extent(&replica))
+        });
+        let remaining = remaining.await??;
+        self.until_deleted(&deleted, before).await?;
+        Ok(remaining)
+    }
+
+    /// Waits until all in-sync replicas have applied the deletion, so that a failover cannot bring the records back.
+    async fn until_deleted(&self, replica: &Replica, before: Offset) -> Result<(), FetchError> {
+        let until = Instant::now() + DELETE_TIMEOUT;
+        self.topics.shared.replication.notify_waiters();
+        while !replica.is_deleted_before(before) {
+            if Instant::now() >= until || self.node.is_closed() {
+                return Err(FetchError::Unavailable(Outage::DeletionNotReplicated));
+            }
+            sleep(DELETE_POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+}

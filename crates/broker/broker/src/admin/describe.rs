@@ -1,0 +1,231 @@
+//! Describes topics: the offset range of each partition, and the state of its replicas.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use broker_api::error::TopicError;
+use broker_api::{Condition, Lag, PartitionDescription, Predecessor, TopicDescription};
+use broker_nodes::directory::NodeNames;
+use broker_partitions::partition::Partition;
+use broker_partitions::topic::gossiped::origin_of;
+use broker_partitions::topic::{GossipTopic, Topic};
+use broker_remote::REPORT_TIMEOUT;
+use catalog::{Catalog, PartitionState};
+use futures_util::{StreamExt, stream};
+use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
+use tokio::time::timeout;
+
+use super::Admin;
+use super::health::HealthCheck;
+
+const CONCURRENT_TOPICS_MAX: usize = 16;
+const CONCURRENT_PREDECESSORS_MAX: usize = 4;
+
+impl Admin {
+    pub(crate) async fn topic_detailed(
+        &self,
+        name: &TopicName,
+    ) -> Result<TopicDescription, TopicError> {
+        let topic = self.topics.find_topic(name).await?;
+        let health = self.health_check();
+        let detailed = self.detailed(Arc::clone(&topic), &health);
+        let (mut described, publishers) =
+            tokio::join!(detailed, self.publish.publishers_of(topic.id));
+        described.publishers = publishers;
+        if topic.needs_leaders() {
+            self.add_replica_status(&topic, &mut described).await;
+        }
+        Ok(described)
+    }
+
+    pub(crate) async fn topics_detailed(&self) -> Vec<TopicDescription> {
+        if let Err(error) = self.topics.refresh().await {
+            tracing::debug!(%error, "could not refresh the catalog; the topic list may be stale");
+        }
+        let (topics, health) = (stream::iter(self.topics.all()), self.health_check());
+        let described = topics.map(|topic| self.detailed(topic, &health));
+        described.buffered(CONCURRENT_TOPICS_MAX).collect().await
+    }
+
+    /// Adds the offset ranges of remote partitions to a local description, unless their leaders are slow to respond.
+    pub(crate) async fn with_offsets(&self, mut described: TopicDescription) -> TopicDescription {
+        if let Some(topic) = self.topics.by_id(described.id)
+            && let Ok(partitions) = timeout(REPORT_TIMEOUT, self.describe_partitions(&topic)).await
+        {
+            described.partitions = partitions;
+        }
+        described
+    }
+
+    pub(super) async fn detailed(
+        &self,
+        topic: Arc<Topic>,
+        health: &HealthCheck<'_>,
+    ) -> TopicDescription {
+        let predecessors = stream::iter(self.topics.predecessors_of(&topic).into_iter().rev());
+        let predecessors = predecessors.map(|it| self.describe_predecessor(it));
+        let predecessors = predecessors.buffered(CONCURRENT_PREDECESSORS_MAX).collect();
+        let (partitions, predecessors) =
+            tokio::join!(self.describe_partitions(&topic), predecessors);
+        TopicDescription {
+            partitions,
+            predecessors,
+            health: Some(health.of(topic.id)),
+            ..self.topics.described(&topic)
+        }
+    }
+
+    async fn describe_predecessor(&self, topic: Arc<Topic>) -> Predecessor {
+        let mut partitions = self.describe_partitions(&topic).await;
+        for reason in partitions.iter_mut().filter_map(|it| it.silence.as_mut()) {
+            reason.push_str(" (records from before a change of mode or partitions)");
+        }
+        let succession = self.topics.succession(&topic);
+        Predecessor {
+            id: topic.id,
+            mode: topic.mode(),
+            until: succession.map_or_else(|| self.node.time(), |it| it.since),
+            partitions,
+        }
+    }
+
+    /// Returns the partitions with their offset ranges, using one request per leader.
+    async fn describe_partitions(&self, topic: &Arc<Topic>) -> Vec<PartitionDescription> {
+        if let Some(topic) = topic.as_gossip() {
+            return self.describe_logs(&topic).await;
+        }
+        let mut partitions: Vec<_> = topic.known_partitions().map(Partition::describe).collect();
+        let elsewhere = partitions.iter().filter(|p| p.held.is_none());
+        let elsewhere: Vec<PartitionIndex> = elsewhere.map(|p| p.index).collect();
+        let mut found = self.remote.extents(topic.id, elsewhere).await;
+        for partition in &mut partitions {
+            match found.remove(&partition.index) {
+                Some(Ok(extent)) => partition.held = Some(extent),
+                Some(Err(why)) => partition.silence = Some(why),
+                None => {}
+            }
+        }
+        partitions
+    }
+
+    /// Describes origin logs as partitions: the origin node is the leader, and live replicas count as in sync.
+    async fn describe_logs(&self, topic: &GossipTopic) -> Vec<PartitionDescription> {
+        let (catalog, logs) = (self.node.catalog(), self.gossip.logs_anywhere(topic).await);
+        let nodes = self.gossip.storing_nodes(topic);
+        let described = logs.into_iter().map(|log| {
+            let leader = origin_of(&catalog, log.index);
+            let replicas = nodes.iter().copied();
+            let replicas: BTreeSet<NodeId> = replicas.chain(leader).collect();
+            let isr = replicas.iter().copied().filter(|id| self.node.is_up(*id));
+            let offsets = log.extent.start..log.extent.end;
+            let records = log.records(offsets.clone());
+            PartitionDescription {
+                index: log.index,
+                leader,
+                leader_epoch: LeaderEpoch::default(),
+                isr: isr.collect(),
+                replicas: replicas.into_iter().collect(),
+                lags: Vec::new(),
+                note: None,
+                held: Some(log.extent),
+                silence: None,
+                skipped: offsets.end.since(offsets.start) - records,
+            }
+        });
+        described.collect()
+    }
+
+    async fn add_replica_status(&self, topic: &Topic, described: &mut TopicDescription) {
+        let replicated = described.partitions.iter().filter(|p| p.replicas.len() > 1);
+        let replicated = replicated.map(|partition| partition.index);
+        let (local, elsewhere): (Vec<_>, Vec<_>) =
+            replicated.partition(|index| topic.led(*index).is_some());
+        let mut lags: BTreeMap<_, _> = self.local_lags(topic, local).into_iter().collect();
+        if !elsewhere.is_empty() {
+            lags.extend(self.remote.lags(topic.id, elsewhere).await);
+        }
+        let (catalog, wanted) = (self.node.catalog(), self.topics.target_replicas(topic.id));
+        let names = self.directory.names();
+        for partition in &mut described.partitions {
+            partition.lags = lags.remove(&partition.index).unwrap_or_default();
+            let state = topic
+                .partition(partition.index)
+                .map(|partition| partition.agreed());
+            partition.note = state.and_then(|state| {
+                let is_full = |id| self.has_full_disk(id);
+                note(&catalog, &names, &state, wanted, &partition.lags, is_full)
+            });
+        }
+    }
+
+    fn has_full_disk(&self, node: NodeId) -> bool {
+        let health = self.watchdog.health_of(node);
+        health.is_some_and(|health| health.condition == Condition::DiskFull)
+    }
+
+    pub(crate) fn local_lags(
+        &self,
+        topic: &Topic,
+        partitions: Vec<PartitionIndex>,
+    ) -> Vec<(PartitionIndex, Vec<Lag>)> {
+        let now = self.node.now();
+        let lags = partitions.into_iter();
+        let lags = lags.filter_map(|index| Some((index, topic.led(index)?.lags(now))));
+        lags.collect()
+    }
+
+    /// Counts the replicas on this node that are out of sync although their leader is up.
+    pub(crate) fn copies_behind(&self) -> usize {
+        let (catalog, me) = (self.node.catalog(), self.node.id());
+        let is_behind = |state: &&Arc<PartitionState>| {
+            state.replicas.contains(&me)
+                && !state.isr.contains(&me)
+                && state.leader.is_some_and(|id| self.node.is_up(id))
+        };
+        let partitions = catalog.topics().flat_map(|topic| &topic.partitions);
+        partitions.filter(is_behind).count()
+    }
+}
+
+/// Describes a partition's replication problems and ongoing moves, for operators.
+fn note(
+    catalog: &Catalog,
+    names: &NodeNames,
+    state: &PartitionState,
+    wanted: usize,
+    lags: &[Lag],
+    is_full: impl Fn(NodeId) -> bool,
+) -> Option<String> {
+    let is_down = |id: NodeId| catalog.node(id).is_none_or(|node| node.fenced);
+    let mut notes = Vec::new();
+    if state.leader.is_none_or(is_down) {
+        notes.push("no complete copy is available".to_owned());
+    }
+    if let Some(leader) = state.leader.filter(|leader| is_full(*leader)) {
+        let leader = names.label(leader);
+        notes.push(format!(
+            "it takes no messages: the disk of node {leader} is full"
+        ));
+    }
+    for id in state.replicas.iter().filter(|id| !state.isr.contains(id)) {
+        let lag = lags.iter().find(|lag| lag.node == *id);
+        let node = names.label(*id);
+        notes.push(match lag {
+            _ if is_down(*id) => format!("node {node} is down"),
+            _ if is_full(*id) => format!("the disk of node {node} is full"),
+            Some(lag) => format!(
+                "node {node} is catching up and lacks {} records",
+                lag.records
+            ),
+            None => format!("node {node} is catching up"),
+        });
+    }
+    if state.replicas.len() < wanted.min(catalog.nodes().count()) {
+        let (existing, wanted) = (state.replicas.len(), wanted);
+        notes.push(format!("only {existing} of {wanted} copies exist yet"));
+    }
+    if state.replicas.len() > wanted {
+        notes.push("a copy is moving to another node".to_owned());
+    }
+    (!notes.is_empty()).then(|| notes.join("; "))
+}

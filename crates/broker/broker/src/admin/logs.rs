@@ -1,0 +1,128 @@
+//! Trims and measures the logs of a topic together with those of its predecessors.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_api::error::{FetchError, TrimError};
+use broker_api::{ReplicaSizes, Start};
+use broker_partitions::topic::Topic;
+use broker_topics::chain::Chain;
+use futures_util::future::join_all;
+use model::{Offset, PartitionIndex, TopicName};
+
+use super::Admin;
+
+const TRIMMED_AT_ONCE: usize = 32;
+
+impl Admin {
+    /// Deletes each partition's records before an offset, or all of them. Returns the new start offsets.
+    pub(crate) async fn trim(
+        &self,
+        name: &TopicName,
+        partitions: &[(PartitionIndex, Option<Offset>)],
+    ) -> Result<Vec<Result<Offset, FetchError>>, TrimError> {
+        let topic = self
+            .topics
+            .find_topic(name)
+            .await
+            .map_err(FetchError::from)?;
+        if !topic.needs_leaders() {
+            return Err(TrimError::Gossip);
+        }
+        let configured = self.topics.configured(&topic).map_err(FetchError::from)?;
+        if !configured.deletes_old_records() {
+            return Err(TrimError::Compacted);
+        }
+        let (chain, mut starts) = (self.topics.chain(&topic), Vec::new());
+        for chunk in partitions.chunks(TRIMMED_AT_ONCE) {
+            let mut running = Vec::new();
+            for (index, before) in chunk {
+                running.push(self.trim_partition(&chain, *index, *before));
+            }
+            starts.extend(join_all(running).await);
+        }
+        Ok(starts)
+    }
+
+    async fn trim_partition(
+        &self,
+        chain: &Chain,
+        index: PartitionIndex,
+        before: Option<Offset>,
+    ) -> Result<Offset, FetchError> {
+        // All ends are known before the first deletion, so that an offset out of range deletes nothing.
+        let mut ends = Vec::new();
+        for link in chain.links() {
+            if index.0 < chain.partitions_in(link) {
+                ends.push((link, self.end_in(chain, link, index).await?));
+            }
+        }
+        let Some(end) = ends.iter().map(|(_, end)| *end).max() else {
+            let topic = chain.current().name.to_string();
+            return Err(FetchError::Partition {
+                topic,
+                partition: index,
+            });
+        };
+        let wanted = before.unwrap_or(end);
+        if wanted > end {
+            let (partition, start) = (index, Offset::ZERO);
+            return Err(FetchError::OutOfRange {
+                partition,
+                wanted,
+                start,
+                end,
+            });
+        }
+        for (link, end) in ends {
+            // A node deletes only its own replica of an origin log.
+            if end == Offset::ZERO || !link.needs_leaders() && link.replica(index).is_none() {
+                continue;
+            }
+            let local_end = link.replica(index).filter(|_| !link.needs_leaders());
+            let before = wanted.min(local_end.map_or(end, |replica| replica.end()));
+            let left = self.delete_records_of(link, index, before).await?.held;
+            if let Some(left) = left.filter(|left| left.start < end) {
+                return Ok(left.start);
+            }
+        }
+        Ok(end)
+    }
+
+    async fn end_in(
+        &self,
+        chain: &Chain,
+        link: &Arc<Topic>,
+        index: PartitionIndex,
+    ) -> Result<Offset, FetchError> {
+        if let Some(end) = chain.succession(link).and_then(|it| it.end_of(index)) {
+            return Ok(end);
+        }
+        let found = self
+            .read
+            .all_positions(link, &[index], &Start::Latest)
+            .await?;
+        Ok(found.first().map_or(Offset::ZERO, |(_, end)| *end))
+    }
+
+    pub(crate) fn replica_sizes(&self, is_visible: impl Fn(&TopicName) -> bool) -> ReplicaSizes {
+        let mut topics = Vec::new();
+        for topic in self.topics.all().iter().filter(|it| is_visible(&it.name)) {
+            let mut sizes = BTreeMap::new();
+            for replica in self
+                .topics
+                .chain(topic)
+                .links()
+                .iter()
+                .flat_map(|it| it.replicas())
+            {
+                *sizes.entry(replica.id.index).or_insert(0) += replica.bytes();
+            }
+            if !sizes.is_empty() {
+                topics.push((topic.name.clone(), sizes.into_iter().collect()));
+            }
+        }
+        let space = self.node.store.space();
+        ReplicaSizes { space, topics }
+    }
+}

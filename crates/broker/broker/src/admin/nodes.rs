@@ -1,0 +1,99 @@
+//! Drains, removes and replaces the nodes of the cluster.
+
+use broker_access::Permit;
+use broker_api::error::NodeError;
+use catalog::{Command, NodeState};
+use model::{Incarnation, NodeId};
+
+use super::Admin;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NodeChange {
+    State(NodeState),
+    /// Removes the node permanently. Its id is never reused.
+    Remove {
+        /// Accepts the loss of records that only this node stores.
+        lose_partitions: bool,
+    },
+    /// Declares the node's data directory lost, so that the same id may start with an empty one.
+    ForgetDisk {
+        lose_partitions: bool,
+    },
+}
+
+impl Admin {
+    pub(crate) fn free_id(&self) -> Option<NodeId> {
+        let catalog = self.node.catalog();
+        let is_free = |id: &NodeId| catalog.node(*id).is_none() && !catalog.is_removed(*id);
+        (0..=u16::MAX).map(NodeId).find(is_free)
+    }
+
+    pub(crate) async fn change_node(
+        &self,
+        id: NodeId,
+        change: NodeChange,
+        permit: Permit<'_>,
+    ) -> Result<(), NodeError> {
+        match self.propose_change(id, change, permit).await {
+            Err(NodeError::Unknown(id)) => {
+                let unknown = self.directory.names().unknown(&id.to_string());
+                Err(NodeError::UnknownId(Box::new(unknown)))
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn propose_change(
+        &self,
+        id: NodeId,
+        change: NodeChange,
+        permit: Permit<'_>,
+    ) -> Result<(), NodeError> {
+        self.node.registration.check()?;
+        let command = match change {
+            NodeChange::State(state) => Command::SetNodeState { id, state },
+            NodeChange::Remove { lose_partitions } => {
+                self.check_not_active(id)?;
+                if !lose_partitions {
+                    self.gossip.check_handed_off(id, false).await?;
+                }
+                Command::RemoveNode {
+                    id,
+                    lose_partitions,
+                }
+            }
+            NodeChange::ForgetDisk { lose_partitions } => {
+                let incarnation = self.incarnation(id).await?;
+                let is_running = self.node.catalog().node(id).is_some_and(|it| !it.fenced);
+                if !lose_partitions && !is_running {
+                    self.gossip.check_handed_off(id, true).await?;
+                }
+                Command::ForgetDisk {
+                    id,
+                    incarnation,
+                    lose_partitions,
+                }
+            }
+        };
+        permit.propose(&self.node, command).await??;
+        Ok(())
+    }
+
+    /// Rejects the removal of a running node that is not drained, so that a mistyped id cannot remove a live node.
+    fn check_not_active(&self, id: NodeId) -> Result<(), NodeError> {
+        let catalog = self.node.catalog();
+        let node = catalog.node(id);
+        match node.is_some_and(|node| !node.fenced && node.state == NodeState::Active) {
+            true => Err(NodeError::Running(id)),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns a node's current incarnation, from an up-to-date catalog.
+    async fn incarnation(&self, id: NodeId) -> Result<Incarnation, NodeError> {
+        let catalog = self.node.cluster.fresh().await;
+        let catalog = catalog.map_err(|error| NodeError::Unavailable(error.into()))?;
+        let node = catalog.node(id).ok_or(NodeError::Unknown(id))?;
+        Ok(node.incarnation)
+    }
+}

@@ -1,0 +1,132 @@
+//! Collects the counters of all nodes, and each node's view of the others.
+
+use std::fmt;
+use std::sync::OnceLock;
+
+use broker_api::environment::{ClusterOverview, Liveness, NodeOverview};
+use broker_api::{ClusterStats, Link, NodeStats};
+use futures_util::future::join_all;
+use model::NodeId;
+
+use super::Admin;
+
+/// A larger cluster reports only some links, so that the response does not grow with the square of its size.
+const FULLY_LINKED_NODES_MAX: usize = 32;
+
+/// The source of the number of client connections, which only the doors know.
+#[derive(Default)]
+pub(crate) struct ConnectionGauge(pub(crate) OnceLock<Box<dyn Fn() -> u64 + Send + Sync>>);
+
+impl Admin {
+    pub(crate) async fn cluster_stats(&self) -> ClusterStats {
+        let others = self.node.others().into_iter();
+        let asked = others.map(async |node| (node, self.remote.stats(node).await));
+        let mut stats = ClusterStats::default();
+        stats.nodes.push(self.local_stats());
+        for (node, response) in join_all(asked).await {
+            match response {
+                Ok(of_node) => stats.nodes.push(of_node),
+                Err(why) => stats.unavailable.push((node, why.to_string())),
+            }
+        }
+        stats.nodes.sort_by_key(|node| node.id);
+        stats
+    }
+
+    pub(crate) fn local_stats(&self) -> NodeStats {
+        let (_, since) = self.started;
+        let cluster = &self.node.cluster;
+        NodeStats {
+            id: self.node.id(),
+            uptime: self.node.now().since(since),
+            connections: self.connections.0.get().map(|count| count()),
+            partitions_led: self.topics.all().iter().map(|it| it.led_count()).sum(),
+            counters: self.node.counters(),
+            links: links(&cluster.overview(), |node| cluster.is_relayed(node)),
+        }
+    }
+}
+
+fn links(overview: &ClusterOverview, is_relayed: impl Fn(NodeId) -> bool) -> Vec<Link> {
+    let is_small = overview.nodes.len() <= FULLY_LINKED_NODES_MAX;
+    let is_listed = |node: &&NodeOverview| {
+        let is_neighbour = node.neighbours.contains(&overview.me);
+        node.id != overview.me && (is_small || is_neighbour || node.liveness != Liveness::Alive)
+    };
+    let links = overview.nodes.iter().filter(is_listed).map(|node| Link {
+        node: node.id,
+        liveness: node.liveness,
+        round_trip: node.round_trip,
+        is_relayed: is_relayed(node.id),
+    });
+    links.collect()
+}
+
+impl fmt::Debug for ConnectionGauge {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ConnectionGauge")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use broker_api::environment::Role;
+    use model::{BootId, Incarnation, Slot, StorageId, Timestamp};
+
+    use super::*;
+
+    /// Returns node 0's view of a cluster in which node 7 is down.
+    fn overview(count: u16) -> ClusterOverview {
+        let registered = Arc::new(catalog::Node {
+            id: NodeId(0),
+            slot: Slot(0),
+            storage: StorageId::from_bytes([0; 16]),
+            disk: 0,
+            awaits_disk: false,
+            boot: BootId::from_bytes([0; 16]),
+            incarnation: Incarnation(1),
+            addresses: catalog::Addresses::default(),
+            rack: None,
+            state: catalog::NodeState::Active,
+            fenced: false,
+            joined: Timestamp::default(),
+        });
+        let nodes = (0..count).map(|id| NodeOverview {
+            id: NodeId(id),
+            registered: Arc::clone(&registered),
+            liveness: match id {
+                7 => Liveness::Down,
+                _ => Liveness::Alive,
+            },
+            since: Timestamp::default(),
+            round_trip: None,
+            release: None,
+            neighbours: (0..6).map(|bit| NodeId(id ^ (1 << bit))).collect(),
+            role: Role::Learner,
+            is_controller: false,
+        });
+        ClusterOverview {
+            cluster: None,
+            me: NodeId(0),
+            controller: None,
+            term: 0,
+            revision: 0,
+            voters_changing: false,
+            has_majority: true,
+            silent_voters: Vec::new(),
+            nodes: nodes.collect(),
+        }
+    }
+
+    #[test]
+    fn a_large_cluster_lists_only_neighbours_and_failed_nodes() {
+        let listed = |count| {
+            let links = links(&overview(count), |_| false);
+            Vec::from_iter(links.iter().map(|link| link.node.0))
+        };
+        assert_eq!(listed(32), Vec::from_iter(1..32));
+        assert_eq!(listed(33), [1, 2, 4, 7, 8, 16, 32]);
+    }
+}

@@ -1,0 +1,77 @@
+//! The broker's API for doors. Every operation checks the caller's rights.
+//!
+//! The services are a private field in [`gate`], and only `authorize` returns them, so an operation that forgets the
+//! check does not compile. `authorize_change` also returns the permit that services need to change the catalog.
+
+mod access;
+mod classic;
+mod cluster;
+mod configuration;
+mod failed_copies;
+mod gate;
+mod groups;
+mod multi_topic;
+mod publish;
+mod queues;
+mod read;
+mod scheduled;
+mod topics;
+mod writer;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_access::Principal;
+use broker_api::error::Denied;
+use broker_api::{ReadMode, ReadRequest};
+pub use broker_publish::chain::ChainAppend;
+use futures_util::future::BoxFuture;
+use login::{Operation, Resource};
+use tokio::time::Instant;
+
+pub use self::cluster::Monitor;
+pub use self::gate::{Client, Obstacle, Readiness};
+pub use self::publish::TopicProducer;
+pub use self::writer::TopicWriter;
+
+/// The identity, origin and deadline of a request.
+#[derive(Debug, Clone, Default)]
+pub struct Caller {
+    pub principal: Principal,
+    /// The client's address; `None` for in-process callers.
+    pub address: Option<SocketAddr>,
+    pub agent: Option<Arc<str>>,
+    /// The time at which reads stop waiting and return the records found so far.
+    pub deadline: Option<Instant>,
+    /// With [`ReadMode::Passive`], no read of this request subscribes the node to a gossip topic.
+    pub read_mode: ReadMode,
+}
+
+/// A running operation. Boxed, so that the broker's futures are compiled once here and not in each door.
+pub type Call<'a, T, E> = BoxFuture<'a, Result<T, E>>;
+
+impl Caller {
+    fn restrict(&self, request: &mut ReadRequest) {
+        request.wait = self.limit(request.wait);
+        if self.read_mode == ReadMode::Passive {
+            request.mode = ReadMode::Passive;
+        }
+    }
+
+    fn limit(&self, wait: Duration) -> Duration {
+        let left = |deadline: Instant| deadline.saturating_duration_since(Instant::now());
+        self.deadline.map_or(wait, |it| left(it).min(wait))
+    }
+}
+
+fn call<'a, S, T, E, F>(granted: Result<S, Denied>, run: impl FnOnce(S) -> F) -> Call<'a, T, E>
+where
+    E: From<Denied>,
+    F: Future<Output = Result<T, E>> + Send + 'a,
+{
+    match granted {
+        Ok(services) => Box::pin(run(services)),
+        Err(denied) => Box::pin(async { Err(denied.into()) }),
+    }
+}

@@ -1,0 +1,266 @@
+//! Operations of classic group members, and of the tools that administer their groups.
+
+use std::collections::BTreeMap;
+
+use broker_api::error::GroupError;
+use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
+use broker_groups::unexpected_answer;
+use broker_remote::message::classic::{ClassicRequest, ClassicResponse};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use groups::consumer_protocol::{
+    decode_assignment, decode_subscription, encode_assignment, encode_subscription,
+};
+use groups::{
+    Assignment, Description, Error, Fence, GroupName, Join, Joined, Leave, MemberDescription,
+    MemberId, MemberSubscription, Synced,
+};
+use model::{NodeId, TopicName};
+
+use super::Operation::{Delete, Describe, Read};
+use super::Resource::{Group, Topic};
+use super::{Call, Client, Operation, call};
+
+type ClassicCall<'a, T> = Call<'a, T, ClassicError>;
+
+impl Client {
+    /// Returns the node that coordinates each group. The groups need not exist.
+    pub fn group_coordinators<'a>(
+        &'a self,
+        groups: &'a [&'a str],
+    ) -> BoxFuture<'a, Vec<Result<NodeId, GroupError>>> {
+        Box::pin(async move {
+            let (mut found, mut prepared) = (Vec::with_capacity(groups.len()), None);
+            for group in groups {
+                found.push(match self.authorize(Describe, Group(group)) {
+                    Ok(services) => {
+                        if prepared.is_none() {
+                            prepared = Some(services.groups.prepare_coordinators(group).await);
+                        }
+                        let prepared = prepared.clone().unwrap_or(Ok(()));
+                        prepared.and_then(|()| services.groups.coordinator_node(group))
+                    }
+                    Err(denied) => Err(denied.into()),
+                });
+            }
+            found
+        })
+    }
+
+    /// Joins a group, and waits for the end of the rebalance. Takes a consumer's topics from its first protocol.
+    pub fn classic_join(&self, mut join: Join) -> ClassicCall<'_, Joined> {
+        if let MemberSubscription::ByClient {
+            protocol_type,
+            protocols,
+            topics,
+        } = &mut join.subscription
+        {
+            let is_consumer = **protocol_type == *MemberSubscription::CONSUMER;
+            let first = protocols.first().filter(|_| is_consumer);
+            let subscription = first.and_then(|(_, metadata)| decode_subscription(metadata));
+            *topics = subscription.unwrap_or_default().topics;
+            // The coordinator must neither reveal nor assign a topic that the member cannot read.
+            topics.retain(|name| !name.is_internal() && self.may(Read, Topic(name)));
+        }
+        Box::pin(async move {
+            let group = join.group.clone();
+            match self.call_as_member(ClassicRequest::Join(join)).await? {
+                ClassicResponse::Joined(joined) => {
+                    self.note_member(&group, Some(&joined.member), false);
+                    Ok(joined)
+                }
+                _ => Err(unexpected_answer()),
+            }
+        })
+    }
+
+    /// Waits for the member's assignment, which is [`Assignment::Opaque`] even if the coordinator computed it.
+    pub fn classic_sync(&self, sync: groups::Sync) -> ClassicCall<'_, Synced> {
+        Box::pin(async {
+            match self.call_as_member(ClassicRequest::Sync(sync)).await? {
+                ClassicResponse::Synced(synced) => Ok(synced),
+                _ => Err(unexpected_answer()),
+            }
+        })
+    }
+
+    pub fn classic_heartbeat(&self, group: GroupName, fence: Fence) -> ClassicCall<'_, ()> {
+        Box::pin(async move {
+            let member = fence.member.clone();
+            let request = ClassicRequest::Heartbeat {
+                group: group.clone(),
+                fence,
+            };
+            self.call_as_member(request).await?;
+            self.note_member(&group, Some(&member), false);
+            Ok(())
+        })
+    }
+
+    /// Removes members. Returns the error of each departure, in request order.
+    pub fn classic_leave(&self, leave: Leave) -> ClassicCall<'_, Vec<Option<Error>>> {
+        Box::pin(async {
+            match self.call_as_member(ClassicRequest::Leave(leave)).await? {
+                ClassicResponse::Left(errors) => Ok(errors),
+                _ => Err(unexpected_answer()),
+            }
+        })
+    }
+
+    /// Commits offsets durably, and deletes the commits that are given as `None`. Returns the partitions that failed.
+    /// Without a fence, the group must be empty.
+    pub fn commit_offsets(
+        &self,
+        group: GroupName,
+        fence: Option<Fence>,
+        mut offsets: PartitionMap<Option<CommittedOffset>>,
+    ) -> ClassicCall<'_, PartitionMap<OffsetError>> {
+        Box::pin(async move {
+            let mut failures = self.remove_denied(Read, &mut offsets, || OffsetError::Denied);
+            let member = fence.as_ref().map(|fence| fence.member.clone());
+            let topics = offsets.0.len();
+            let request = ClassicRequest::Commit {
+                group: group.clone(),
+                fence,
+                offsets,
+            };
+            let ClassicResponse::Failures(failed) = self.call_as_member(request).await? else {
+                return Err(unexpected_answer());
+            };
+            if failed.0.len() < topics {
+                self.note_member(&group, member.as_ref(), true);
+            }
+            failures.0.extend(failed.0);
+            Ok(failures)
+        })
+    }
+
+    /// Returns the offsets at which a group continues in these partitions, or in all that the caller may see. Omits
+    /// partitions in which the group has no position.
+    pub fn committed_offsets(
+        &self,
+        group: GroupName,
+        mut partitions: Option<PartitionSet>,
+    ) -> ClassicCall<'_, PartitionMap<Result<CommittedOffset, OffsetError>>> {
+        let granted = self.authorize(Describe, Group(group.as_str()));
+        call(granted, |services| async move {
+            let denied = |it| self.remove_denied(Describe, it, || Err(OffsetError::Denied));
+            let mut all = partitions.as_mut().map(denied).unwrap_or_default();
+            let request = ClassicRequest::FetchOffsets { group, partitions };
+            let ClassicResponse::Offsets(found) = services.groups.call_classic(request).await?
+            else {
+                return Err(unexpected_answer());
+            };
+            for (topic, offsets) in found
+                .0
+                .into_iter()
+                .filter(|it| self.may(Describe, Topic(&it.0)))
+            {
+                let offsets = offsets.into_iter().map(|(index, it)| (index, Ok(it)));
+                all.0.insert(topic, offsets.collect());
+            }
+            Ok(all)
+        })
+    }
+
+    /// Deletes a group's commits in topics that no member subscribes to. Returns the partitions that failed.
+    pub fn delete_offsets(
+        &self,
+        group: GroupName,
+        mut partitions: PartitionSet,
+    ) -> ClassicCall<'_, PartitionMap<OffsetError>> {
+        Box::pin(async move {
+            let granted = self
+                .authorize_confirmed(Delete, Group(group.as_str()))
+                .await;
+            let services = granted.map_err(GroupError::from)?;
+            let mut failures = self.remove_denied(Read, &mut partitions, || OffsetError::Denied);
+            let request = ClassicRequest::DeleteOffsets { group, partitions };
+            let ClassicResponse::Failures(failed) = services.groups.call_classic(request).await?
+            else {
+                return Err(unexpected_answer());
+            };
+            failures.0.extend(failed.0);
+            Ok(failures)
+        })
+    }
+
+    /// Describes a group with every member's subscription and assignment as a classic member would have them.
+    pub fn classic_group(&self, group: GroupName) -> ClassicCall<'_, Description> {
+        let granted = self.authorize(Describe, Group(group.as_str()));
+        call(granted, |services| async move {
+            let request = ClassicRequest::Describe(group);
+            let ClassicResponse::Described(mut group) =
+                services.groups.call_classic(request).await?
+            else {
+                return Err(unexpected_answer());
+            };
+            if *group.protocol_type == *MemberSubscription::CONSUMER && !self.has_all_rights()? {
+                group.members.iter_mut().for_each(|it| self.hide_topics(it));
+            }
+            Ok(group)
+        })
+    }
+
+    async fn call_as_member(
+        &self,
+        request: ClassicRequest,
+    ) -> Result<ClassicResponse, ClassicError> {
+        let group = request.group().clone();
+        let granted = || self.authorize(Read, Group(group.as_str()));
+        let response = call(granted(), |it| it.groups.call_classic(request));
+        self.while_allowed(response, || granted().map(drop)).await
+    }
+
+    fn note_member(&self, group: &GroupName, member: Option<&MemberId>, has_committed: bool) {
+        if let Ok(services) = self.authorize(Read, Group(group.as_str())) {
+            let client = (self.caller().address, self.caller().agent.as_deref());
+            let member = member.map_or("", MemberId::as_str);
+            let groups = &services.groups;
+            groups.note_classic_request(group.as_str(), member, client, has_committed);
+        }
+    }
+
+    /// Removes the topics on which the caller lacks a right, and returns their partitions with the value `denied`.
+    fn remove_denied<T, U>(
+        &self,
+        operation: Operation,
+        all: &mut PartitionMap<T>,
+        denied: impl Fn() -> U,
+    ) -> PartitionMap<U> {
+        let is_denied = |name: &TopicName, _: &mut _| self.check(operation, Topic(name)).is_err();
+        let removed = all.0.extract_if(.., is_denied).map(|(name, partitions)| {
+            let rows: BTreeMap<_, _> = partitions.into_keys().map(|it| (it, denied())).collect();
+            (name, rows)
+        });
+        PartitionMap(removed.collect())
+    }
+
+    /// Re-encodes a subscription or assignment that names hidden topics without them, and without its user data.
+    fn hide_topics(&self, member: &mut MemberDescription) {
+        if let Some(mut subscription) = decode_subscription(&member.metadata) {
+            let mut named = subscription.topics.iter().chain(subscription.owned.keys());
+            if !named.all(|name| self.may(Describe, Topic(name))) {
+                subscription
+                    .topics
+                    .retain(|name| self.may(Describe, Topic(name)));
+                member.metadata = encode_subscription(&subscription.topics);
+            }
+        } else {
+            member.metadata = Bytes::new();
+        }
+        if let Assignment::Opaque(bytes) = &mut member.assignment {
+            match decode_assignment(bytes) {
+                Some(partitions)
+                    if partitions
+                        .keys()
+                        .all(|name| self.may(Describe, Topic(name))) => {}
+                Some(mut partitions) => {
+                    partitions.retain(|name, _| self.may(Describe, Topic(name)));
+                    *bytes = encode_assignment(&partitions);
+                }
+                None => bytes.clear(),
+            }
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Operations that monitor the cluster and change its nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_access::Right;
+use broker_api::environment::ClusterOverview;
+use broker_api::error::{Denied, NodeError};
+use broker_api::{ClusterStats, Counters, GroupDescription, NodeHealth, NodeStatus};
+use broker_nodes::directory::NodeNames;
+use futures_util::future::BoxFuture;
+use model::{NodeId, TopicName};
+use seglog::Waits;
+
+use super::Operation::{Alter, Describe};
+use super::Resource::Cluster;
+use super::{Call, Client, call};
+use crate::admin::nodes::NodeChange;
+use crate::services::Services;
+
+/// Read access to the status and metrics of this node and its cluster, for an authorized caller.
+#[derive(Debug, Clone)]
+pub struct Monitor(pub(crate) Arc<Services>);
+
+impl Client {
+    pub fn describe_cluster(&self) -> Result<Monitor, Denied> {
+        self.authorize(Describe, Cluster).cloned().map(Monitor)
+    }
+
+    /// Changes a node of the cluster. Returns a [`Monitor`], so that the caller can report the result.
+    pub fn change_node(&self, id: NodeId, change: NodeChange) -> Call<'_, Monitor, NodeError> {
+        let granted = self.authorize_change(Right::To(Alter, Cluster));
+        call(granted, |(services, permit)| async move {
+            services.admin.change_node(id, change, permit).await?;
+            Ok(Monitor(Arc::clone(services)))
+        })
+    }
+}
+
+impl Monitor {
+    pub fn status(&self) -> NodeStatus {
+        self.0.admin.status()
+    }
+
+    pub fn counters(&self) -> Counters {
+        self.0.node.counters()
+    }
+
+    /// Collects the counters and links of all nodes that respond within half a second.
+    pub fn cluster_stats(&self) -> BoxFuture<'_, ClusterStats> {
+        Box::pin(self.0.admin.cluster_stats())
+    }
+
+    /// Returns statistics on the time that publishes have waited for this node's store since it started.
+    pub fn waits(&self) -> Waits {
+        self.0.node.store.waits()
+    }
+
+    pub fn overview(&self) -> ClusterOverview {
+        self.0.node.cluster.overview()
+    }
+
+    pub fn node_names(&self) -> NodeNames {
+        self.0.directory.names()
+    }
+
+    pub fn free_id(&self) -> Option<NodeId> {
+        self.0.admin.free_id()
+    }
+
+    pub fn health_of(&self, node: NodeId) -> Option<NodeHealth> {
+        self.0.watchdog.health_of(node)
+    }
+
+    /// Returns how many milliseconds this node's clock is ahead of the other nodes' clocks; negative if behind.
+    pub fn clock_ahead(&self) -> i64 {
+        self.0.watchdog.clocks.ahead(self.0.node.id())
+    }
+
+    pub fn scheduled(&self) -> broker_api::ScheduleStats {
+        self.0.scheduler.stats()
+    }
+
+    /// Counts the clients that published to each topic through this node within `period`, by address and agent.
+    pub fn active_publishers(&self, period: Duration) -> Vec<(TopicName, usize)> {
+        self.0.publish.active_publishers(period)
+    }
+
+    pub fn local_groups(&self) -> BoxFuture<'_, Vec<GroupDescription>> {
+        Box::pin(self.0.groups.groups_of_this_node())
+    }
+
+    /// Describes the same groups as [`Self::local_groups`], without calling other nodes for end offsets.
+    pub fn local_groups_without_lags(&self) -> Vec<GroupDescription> {
+        self.0.groups.running_groups()
+    }
+}

@@ -1,0 +1,76 @@
+//! Keeps a queue's failed topic from bypassing the right to write to the queue's topic.
+//!
+//! A redrive recognises a queue's copies by their headers alone. Publishing such a record to the failed topic therefore
+//! adds a message to the queue. So would one that is in flight while its topic becomes the failed topic. Only a queue that
+//! has another failed topic lets it pass, so that failed messages can be archived.
+
+use broker_api::error::{
+    COPY_SOURCES_MAX, Denied, GroupError, Outage, PermissionError, PublishError,
+};
+use broker_api::{CopySource, FailedCopies};
+use model::TopicName;
+
+use super::Operation::Write;
+use super::Resource::Topic;
+use super::{Call, Client};
+use crate::services::Services;
+
+impl Client {
+    /// Checks that the caller may publish these copies to `target`. A door calls it before it appends a client's batch.
+    /// Returns at once unless the caller lacks the right to write to a topic that they name.
+    pub async fn check_failed_copies(
+        &self,
+        target: &TopicName,
+        copies: &FailedCopies,
+    ) -> Result<(), PublishError> {
+        for source in self.unwritable_sources(copies)? {
+            let services = self.authorize(Write, Topic(target))?;
+            if failed_topic_of(services, &source.queue)
+                .await?
+                .is_none_or(|it| it == *target)
+            {
+                return Err(denied(source).into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks copies that are published later, when any topic may have become a failed topic.
+    pub(super) fn check_delayed_copies(&self, copies: &FailedCopies) -> Result<(), Denied> {
+        let sources = self.unwritable_sources(copies)?;
+        sources.first().map_or(Ok(()), |it| Err(denied(it)))
+    }
+
+    fn unwritable_sources<'a>(
+        &self,
+        copies: &'a FailedCopies,
+    ) -> Result<Vec<&'a CopySource>, Denied> {
+        if copies.0.len() > COPY_SOURCES_MAX && !self.may_on_every_topic(Write)? {
+            return Err(PermissionError::TooManyFailedCopies.into());
+        }
+        let sources = copies.0.iter();
+        Ok(Vec::from_iter(
+            sources.filter(|it| !self.may(Write, Topic(&it.topic))),
+        ))
+    }
+}
+
+fn failed_topic_of<'a>(
+    services: &'a Services,
+    queue: &'a str,
+) -> Call<'a, Option<TopicName>, PublishError> {
+    Box::pin(async move {
+        match services.groups.queue_description(queue).await {
+            Ok(queue) => Ok(queue.and_then(|it| it.settings.failed_topic)),
+            Err(GroupError::Unknown { .. } | GroupError::InvalidName) => Ok(None),
+            Err(GroupError::CoordinatorUnavailable(why)) => {
+                Err(PublishError::LeaderUnavailable(why))
+            }
+            Err(_) => Err(PublishError::LeaderUnavailable(Outage::NoLeader)),
+        }
+    })
+}
+
+fn denied(source: &CopySource) -> Denied {
+    PermissionError::FailedCopy(Box::new(source.topic.clone())).into()
+}

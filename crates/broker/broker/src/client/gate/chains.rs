@@ -1,0 +1,139 @@
+//! Reads of many chains at once. Each topic is authorized by itself, and fails by itself.
+
+use std::sync::Arc;
+
+use broker_api::error::{FetchError, TopicRef};
+use broker_api::{ChainPart, ChainRead, FoundOffset, OffsetQuery, PartitionRoute, TopicKey};
+use broker_topics::chain::Chain;
+use broker_topics::lookup::Lookup;
+use futures_util::future::BoxFuture;
+use model::{PartitionIndex, TopicId, TopicName};
+
+use super::Client;
+use crate::client::Operation::{self, Describe, Read};
+use crate::client::Resource::Topic;
+
+impl Client {
+    /// Reads stored batches, and returns one result for each position, in order. An error ends the wait.
+    pub fn read_chains<'a>(
+        &'a self,
+        request: &'a ChainRead,
+    ) -> BoxFuture<'a, Vec<Result<ChainPart, FetchError>>> {
+        Box::pin(async move {
+            let keys = request.topics.iter().map(|(key, _)| key).collect();
+            let chains = Box::pin(self.find_chains(Read, keys)).await;
+            let (read, mode) = (&self.services.read, self.caller.read_mode);
+            let wait = self.caller.limit(request.wait);
+            let mut parts = read.read_chains(request, &chains, wait, mode).await;
+            // The caller may have lost a right during the wait.
+            let mut rest = parts.iter_mut();
+            for ((_, positions), chain) in request.topics.iter().zip(&chains) {
+                let checked = chain
+                    .as_ref()
+                    .ok()
+                    .map(|it| self.check(Read, Topic(&it.current().name)));
+                for part in rest.by_ref().take(positions.len()) {
+                    if let Some(Err(denied)) = &checked {
+                        *part = Err(denied.clone().into());
+                    }
+                }
+            }
+            parts
+        })
+    }
+
+    /// Returns one result for each query, in order; `None` if no record matches.
+    pub fn find_offsets(
+        &self,
+        topics: Vec<(TopicName, Vec<(PartitionIndex, OffsetQuery)>)>,
+    ) -> BoxFuture<'_, Vec<Result<Option<FoundOffset>, FetchError>>> {
+        Box::pin(async move {
+            let (names, queries): (Vec<_>, Vec<_>) = topics.into_iter().unzip();
+            let keys: Vec<_> = names.into_iter().map(TopicKey::Name).collect();
+            let chains = self.find_chains(Describe, keys.iter().collect()).await;
+            let mut all = Vec::new();
+            for (chain, queries) in chains.into_iter().zip(queries) {
+                all.extend(
+                    queries
+                        .into_iter()
+                        .map(|(index, query)| (chain.clone(), index, query)),
+                );
+            }
+            let read = &self.services.read;
+            read.find_offsets(all, self.caller.read_mode).await
+        })
+    }
+
+    /// Returns the chain id and the route of each of these partitions that a reader should fetch from another node.
+    /// Every node serves a gossip topic itself.
+    pub fn routes_elsewhere(
+        &self,
+        key: &TopicKey,
+        partitions: &[PartitionIndex],
+    ) -> Vec<(TopicId, PartitionIndex, PartitionRoute)> {
+        let chain = self.local_chain(Read, key).ok();
+        let Some(chain) = chain.filter(|it| it.current().needs_leaders()) else {
+            return Vec::new();
+        };
+        let (router, count) = (self.services.topics.router(), chain.partitions());
+        let others = partitions.iter();
+        let others = others.filter(|index| index.0 < count && !chain.current().is_local(**index));
+        let route = |index: &PartitionIndex| {
+            Some((chain.id(), *index, router.led(chain.current(), *index)?))
+        };
+        others.filter_map(route).collect()
+    }
+
+    /// Returns those of the partitions that may have a leader that this node cannot learn of, because it is cut off from
+    /// the majority and from one of their in-sync replicas.
+    pub fn cut_off_partitions(
+        &self,
+        key: &TopicKey,
+        partitions: &[PartitionIndex],
+    ) -> Vec<PartitionIndex> {
+        let Ok(chain) = self.local_chain(Read, key) else {
+            return Vec::new();
+        };
+        let (topic, node) = (chain.current(), &self.services.node);
+        let is_cut_off = |index: &PartitionIndex| {
+            topic.needs_leaders() && node.blocking_replica(topic.partition_id(*index)).is_some()
+        };
+        partitions.iter().copied().filter(is_cut_off).collect()
+    }
+
+    /// Asks the cluster once before it reports topics as unknown.
+    async fn find_chains(
+        &self,
+        operation: Operation,
+        keys: Vec<&TopicKey>,
+    ) -> Vec<Result<Arc<Chain>, FetchError>> {
+        let (mut chains, mut lookup) = (Vec::with_capacity(keys.len()), Lookup::default());
+        for key in keys {
+            let mut chain = self.local_chain(operation, key);
+            if matches!(chain, Err(FetchError::UnknownTopic(_))) {
+                chain = match lookup.refresh(&self.services.topics).await {
+                    Ok(()) => self.local_chain(operation, key),
+                    Err(error) => Err(error.into()),
+                };
+            }
+            chains.push(chain.map(Arc::new));
+        }
+        chains
+    }
+
+    fn local_chain(&self, operation: Operation, key: &TopicKey) -> Result<Chain, FetchError> {
+        match key {
+            TopicKey::Name(name) => {
+                let topics = &self.authorize(operation, Topic(name))?.topics;
+                Ok(topics.chain(&topics.topic(name)?))
+            }
+            TopicKey::Id(id) => {
+                self.has_all_rights()?;
+                let chain = self.services.topics.chain_by_id(*id);
+                let chain = chain.ok_or(FetchError::UnknownTopic(TopicRef::Id(*id)))?;
+                self.check(operation, Topic(&chain.current().name))?;
+                Ok(chain)
+            }
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Pages of topics and groups, and the caller's own rights. Hidden entries are removed before a page is cut or counted.
+
+use std::cmp::Reverse;
+
+use broker_api::error::{Denied, GroupError};
+use broker_api::{
+    GroupDescription, GroupFilter, GroupPage, GroupReport, ListPage, NameFilter, TopicDescription,
+    TopicFilter, name_matcher,
+};
+use broker_groups::GroupIndex;
+use broker_remote::GroupRequest;
+use futures_util::future::BoxFuture;
+use model::TopicName;
+use model::limits::LIST_DIAGNOSED_GROUPS_MAX;
+
+use super::Client;
+use crate::client::Operation::{Create, Describe};
+use crate::client::Resource::{Group, Topic};
+use crate::client::{Call, Operation, Resource, call};
+
+impl Client {
+    /// Returns a page of the topic names in the local catalog.
+    pub fn topic_name_page(&self, filter: &NameFilter) -> ListPage<TopicName> {
+        let (mut names, matches) = (self.topic_names(), name_matcher(filter.contains.as_deref()));
+        names.retain(|name| matches(name.as_str()));
+        filter.page(names, TopicName::as_str)
+    }
+
+    /// Returns a page of topics with the offset ranges reported by their partition leaders.
+    pub fn topic_page<'a>(
+        &'a self,
+        filter: &'a TopicFilter,
+    ) -> BoxFuture<'a, ListPage<TopicDescription>> {
+        let is_visible = |name: &TopicName| self.may(Describe, Topic(name));
+        Box::pin(self.services.admin.topic_page(filter, is_visible))
+    }
+
+    /// Returns a page of groups. They are diagnosed if the filter's `max` is at most [`LIST_DIAGNOSED_GROUPS_MAX`].
+    pub fn group_page<'a>(&'a self, filter: &'a GroupFilter) -> BoxFuture<'a, GroupPage> {
+        Box::pin(async {
+            let groups = &self.services.groups;
+            let mut index = match &filter.topic {
+                Some(topic) if !self.may(Describe, Topic(topic)) => GroupIndex::default(),
+                _ => groups.index(filter).await,
+            };
+            let mut names = index.names();
+            names.retain(|name| self.may(Describe, Group(name)));
+            let mut page = if filter.by_lag || filter.only_failed {
+                let matches = |it: &GroupDescription| !filter.only_failed || has_failed(it);
+                let all = groups.describe_matching(&mut index, &names, matches).await;
+                let all = self.visible_reports(all);
+                match filter.by_lag {
+                    true => most_lagging(all, filter.names.max),
+                    false => filter.names.page(all, |it| &it.group.name),
+                }
+            } else {
+                let page = filter.names.page(names, String::as_str);
+                let described = groups.describe_indexed(&mut index, &page.entries).await;
+                page.with_entries(self.visible_reports(described))
+            };
+            let is_short = |max: usize| max <= LIST_DIAGNOSED_GROUPS_MAX;
+            if filter.names.max.is_some_and(is_short) {
+                groups.diagnose(&mut page.entries).await;
+            }
+            let silent = index.silent;
+            GroupPage { page, silent }
+        })
+    }
+
+    /// Returns the groups that this node coordinates.
+    pub fn local_groups(&self) -> Call<'_, Vec<groups::Summary>, GroupError> {
+        Box::pin(async {
+            let mut groups = self.services.groups.local_summaries().await?;
+            groups.retain(|it| self.may(Describe, Group(it.group.as_str())));
+            Ok(groups)
+        })
+    }
+
+    /// Describes a group like [`group`](Self::group), and diagnoses it.
+    pub fn group_report(&self, name: &str) -> Call<'_, GroupReport, GroupError> {
+        let granted = self.authorize(Describe, Group(name));
+        let request = GroupRequest::Describe { group: name.into() };
+        call(granted, |services| async {
+            let mut report = self.visible_report(services.groups.describe_in_full(request).await?);
+            let reports = std::slice::from_mut(&mut report);
+            services.groups.diagnose(reports).await;
+            Ok(report)
+        })
+    }
+
+    /// Returns the operations that the caller may perform on a resource, which need not exist.
+    pub fn allowed(&self, resource: Resource<'_>) -> Vec<Operation> {
+        let operations = login::operations_on(resource);
+        operations.filter(|it| self.may(*it, resource)).collect()
+    }
+
+    /// Returns whether there is a name under which the caller may create a topic.
+    pub fn can_create_topics(&self) -> Result<bool, Denied> {
+        let user = self.caller.principal.user();
+        let rules = || self.services.access.rules(&self.services.node.catalog());
+        Ok(self.has_all_rights()? || rules().allow_some_topic(user, Create))
+    }
+
+    fn visible_reports(&self, groups: Vec<GroupDescription>) -> Vec<GroupReport> {
+        let groups = groups.into_iter();
+        groups.map(|group| self.visible_report(group)).collect()
+    }
+
+    fn visible_report(&self, group: GroupDescription) -> GroupReport {
+        let mut report = GroupReport::from(group);
+        report.group = self.visible_group(report.group);
+        report
+    }
+}
+
+fn has_failed(group: &GroupDescription) -> bool {
+    group.queue.as_ref().is_some_and(|it| it.failed() > 0)
+}
+
+fn most_lagging(mut entries: Vec<GroupReport>, max: Option<usize>) -> ListPage<GroupReport> {
+    entries.retain(|it| it.group.lag() != Some(0));
+    // The sort is stable, so groups with equal lag stay sorted by name.
+    entries.sort_by_cached_key(|it| Reverse(it.group.lag()));
+    let total = entries.len();
+    entries.truncate(max.unwrap_or(usize::MAX));
+    ListPage {
+        entries,
+        total,
+        next: None,
+    }
+}

@@ -1,0 +1,104 @@
+//! Routes for clients that connect to each partition's leader themselves.
+
+use std::sync::Arc;
+
+use broker_access::Right;
+use broker_api::error::{Denied, Outage, TopicError};
+use broker_api::{NodeRoutes, TopicRoute};
+use broker_partitions::topic;
+use broker_topics::lookup::Lookup;
+use futures_util::future::BoxFuture;
+use model::{TopicId, TopicName};
+
+use super::Client;
+use crate::client::Operation::{Create, Describe, Write};
+use crate::client::Resource::Topic;
+
+/// The number of topics that one lookup may create. Clients ask again for the others.
+const CREATIONS_PER_LOOKUP_MAX: usize = 64;
+
+impl Client {
+    /// Lists the nodes. Needs a valid login where one is required, but no right.
+    pub fn node_routes(&self) -> Result<NodeRoutes, Denied> {
+        self.has_all_rights()?;
+        Ok(self.services.topics.router().nodes())
+    }
+
+    /// Routes all topics that the caller may describe, sorted by name.
+    pub fn routes(&self) -> Vec<TopicRoute> {
+        let topics = self.visible(self.services.topics.all(), |it| Topic(&it.name));
+        let router = self.services.topics.router();
+        topics.iter().map(|it| router.topic(it)).collect()
+    }
+
+    /// Routes a topic from this node's local state.
+    pub fn route(&self, name: &TopicName) -> Result<TopicRoute, TopicError> {
+        let topics = &self.authorize(Describe, Topic(name))?.topics;
+        Ok(topics.router().topic(&topics.topic(name)?))
+    }
+
+    /// Routes the topic with this [`TopicRoute::id`], or returns `None` if this node knows none.
+    pub fn route_by_id(&self, id: TopicId) -> Result<Option<TopicRoute>, TopicError> {
+        let chain = self.services.topics.chain_by_id(id);
+        let route = chain.map(|it| self.route(&it.current().name)).transpose()?;
+        // The name may have passed to another topic meanwhile.
+        Ok(route.filter(|it| it.id == id))
+    }
+
+    /// Routes topics, in the order of `names`. Asks the cluster once before it reports a topic as unknown. With
+    /// `may_create`, creates missing topics as a publish would.
+    pub fn find_routes<'a>(
+        &'a self,
+        names: &'a [TopicName],
+        may_create: bool,
+    ) -> BoxFuture<'a, Vec<Result<TopicRoute, TopicError>>> {
+        Box::pin(async move {
+            let mut lookup = CreatingLookup {
+                client: self,
+                creations_left: may_create.then_some(CREATIONS_PER_LOOKUP_MAX),
+                existing: Lookup::default(),
+            };
+            let mut found = Vec::with_capacity(names.len());
+            for name in names {
+                found.push(lookup.find(name).await);
+            }
+            let router = self.services.topics.router();
+            let routed = found.into_iter().map(|it| Ok(router.topic(&it?)));
+            routed.collect()
+        })
+    }
+}
+
+struct CreatingLookup<'a> {
+    client: &'a Client,
+    creations_left: Option<usize>,
+    existing: Lookup,
+}
+
+impl CreatingLookup<'_> {
+    async fn find(&mut self, name: &TopicName) -> Result<Arc<topic::Topic>, TopicError> {
+        let client = self.client;
+        let topics = &client.authorize(Describe, Topic(name))?.topics;
+        if let Some(topic) = topics.by_name(name) {
+            return Ok(topic);
+        }
+        let right = match [Write, Create].map(|it| client.may(it, Topic(name))) {
+            [_, true] => Some(Right::To(Create, Topic(name))),
+            [true, _] => Some(Right::ToCreateByPublishing(name)),
+            _ => None,
+        };
+        if let (Some(right), Some(left)) = (right, &mut self.creations_left)
+            && topics.would_create(name)
+        {
+            let postponed = TopicError::Unavailable(Outage::CatalogBehind);
+            *left = left.checked_sub(1).ok_or(postponed)?;
+            let created = topics.topic_to_publish(name, client.permit(right)).await;
+            if matches!(created, Err(TopicError::Unavailable(_))) {
+                // Each further attempt would wait for the same timeout.
+                *left = 0;
+            }
+            return created;
+        }
+        self.existing.find(topics, name).await
+    }
+}

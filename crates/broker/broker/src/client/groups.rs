@@ -1,0 +1,117 @@
+//! Operations on consumer groups.
+
+use broker_api::error::GroupError;
+use broker_api::{
+    Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupSubscribe, MemberOptions,
+    Start,
+};
+use broker_remote::GroupRequest;
+use model::TopicName;
+
+use super::Operation::{Alter, Delete, Describe, Read};
+use super::Resource::{Group, Topic};
+use super::{Call, Client, call};
+
+type GroupCall<'a, T> = Call<'a, T, GroupError>;
+
+impl Client {
+    pub fn group_subscribe(&self, subscribe: GroupSubscribe) -> GroupCall<'_, Assignment> {
+        let mut topics = subscribe.topics.iter();
+        let readable = topics.try_for_each(|topic| self.check(Read, Topic(topic)));
+        let granted = readable.and_then(|()| self.authorize(Read, Group(&subscribe.group)));
+        let request = GroupRequest::Subscribe(subscribe);
+        call(granted, |services| async {
+            Ok(self.visible_assignment(services.groups.call_group(request).await?.assigned()?))
+        })
+    }
+
+    pub fn group_unsubscribe(&self, group: &str, consumer: &str) -> GroupCall<'_, ()> {
+        let granted = self.authorize(Read, Group(group));
+        let (group, consumer) = (group.to_owned(), consumer.to_owned());
+        call(granted, |services| {
+            services.groups.leave_for_client(group, consumer)
+        })
+    }
+
+    /// Reads as a member of a group. The options may be just [`MemberOptions::after`].
+    pub fn group_poll(
+        &self,
+        poll: GroupPoll,
+        options: impl Into<MemberOptions>,
+    ) -> GroupCall<'_, GroupPolled> {
+        self.poll_as_member(poll, options.into())
+    }
+
+    /// Has no type parameter, or each door would compile its own copy of the group code.
+    fn poll_as_member(
+        &self,
+        mut poll: GroupPoll,
+        options: MemberOptions,
+    ) -> GroupCall<'_, GroupPolled> {
+        poll.wait = self.caller().limit(poll.wait);
+        let (topic, group) = (poll.topic.clone(), poll.group.clone());
+        let granted = move || {
+            self.check(Read, Topic(&topic))?;
+            self.authorize(Read, Group(&group))
+        };
+        let address = self.caller().address;
+        let read = call(granted(), |services| async move {
+            // The cursor to commit may belong to a different topic than the one being polled.
+            if let Some(done) = &poll.done {
+                Box::pin(self.check_cursor(done)).await?;
+            }
+            let mut polled = services
+                .groups
+                .poll_for_client(address, poll, options)
+                .await?;
+            polled.assignment = self.visible_assignment(polled.assignment);
+            Ok(polled)
+        });
+        Box::pin(self.while_allowed(read, move || granted().map(drop)))
+    }
+
+    /// Commits a group's offsets durably.
+    pub fn commit(&self, commit: Commit) -> GroupCall<'_, ()> {
+        let granted = self.authorize(Read, Group(&commit.group));
+        call(granted, |services| async move {
+            self.check_cursor(&commit.cursor).await?;
+            services.groups.commit_for_client(commit).await
+        })
+    }
+
+    pub fn group(&self, name: &str) -> GroupCall<'_, GroupDescription> {
+        let granted = self.authorize(Describe, Group(name));
+        let request = GroupRequest::Describe { group: name.into() };
+        call(granted, |services| async {
+            Ok(self.visible_group(services.groups.describe_in_full(request).await?))
+        })
+    }
+
+    /// Resets an empty group's offsets in one topic to `start`.
+    pub fn reset_group(
+        &self,
+        name: &str,
+        topic: &TopicName,
+        start: &Start,
+    ) -> GroupCall<'_, GroupDescription> {
+        let (visible, name) = (self.check(Describe, Topic(topic)), name.to_owned());
+        let request = GroupRequest::Reset {
+            group: name.clone(),
+            topic: topic.clone(),
+            start: start.clone(),
+        };
+        call(visible, |()| async move {
+            let services = self.authorize_confirmed(Alter, Group(&name)).await?;
+            Ok(self.visible_group(services.groups.describe_in_full(request).await?))
+        })
+    }
+
+    pub fn delete_group(&self, name: &str) -> GroupCall<'_, ()> {
+        let group = name.to_owned();
+        Box::pin(async move {
+            let services = self.authorize_confirmed(Delete, Group(&group)).await?;
+            let request = GroupRequest::Delete { group };
+            services.groups.call_group(request).await?.done()
+        })
+    }
+}

@@ -1,0 +1,70 @@
+//! Operations that follow several topics. A named topic needs the right to read it. A pattern matches only the topics
+//! that the caller may read, and is matched again whenever the rights change.
+
+use broker_api::error::{Denied, GroupError};
+use broker_api::{MultiCommit, MultiGroupPoll, MultiPoll, MultiPolled, TopicSet};
+use model::TopicName;
+
+use super::Operation::Read;
+use super::Resource::{Group, Topic};
+use super::{Call, Client, call};
+
+impl Client {
+    pub fn poll_topics(&self, mut poll: MultiPoll) -> Call<'_, MultiPolled, GroupError> {
+        poll.wait = self.caller().limit(poll.wait);
+        let topics = poll.topics.clone();
+        let read = call(self.authorize_topics(&topics), |services| async move {
+            let (mode, may_read) = (self.caller().read_mode, self.may_read());
+            services.read.poll_topics(poll, mode, &may_read).await
+        });
+        Box::pin(self.while_allowed(read, move || self.check_topics(&topics)))
+    }
+
+    pub fn group_poll_topics(&self, mut poll: MultiGroupPoll) -> Call<'_, MultiPolled, GroupError> {
+        poll.wait = self.caller().limit(poll.wait);
+        let (topics, group) = (poll.topics.clone(), poll.group.clone());
+        let granted = move || {
+            self.check_topics(&topics)?;
+            self.authorize(Read, Group(&group))
+        };
+        let read = call(granted(), |services| async move {
+            let (address, may_read) = (self.caller().address, self.may_read());
+            let polled = services
+                .groups
+                .poll_topics_for_client(address, poll, &may_read);
+            let mut polled = polled.await?;
+            polled.assignment = polled.assignment.map(|it| self.visible_assignment(it));
+            Ok(polled)
+        });
+        Box::pin(self.while_allowed(read, move || granted().map(drop)))
+    }
+
+    /// Commits a group's offsets in several topics durably, with one write.
+    pub fn commit_topics(&self, commit: MultiCommit) -> Call<'_, (), GroupError> {
+        call(
+            self.authorize(Read, Group(&commit.group)),
+            |services| async move {
+                let may_read = self.may_read();
+                services
+                    .groups
+                    .commit_topics_for_client(commit, &may_read)
+                    .await
+            },
+        )
+    }
+
+    /// Returns the named topics and those that match now, for [`group_subscribe`](Self::group_subscribe).
+    pub fn names_in(&self, topics: &TopicSet) -> Result<Vec<TopicName>, GroupError> {
+        let services = self.authorize_topics(topics)?;
+        services.groups.names_in(topics, &self.may_read())
+    }
+
+    /// Checks the caller's login, and its right to read each named topic.
+    pub fn check_topics(&self, topics: &TopicSet) -> Result<(), Denied> {
+        self.authorize_topics(topics).map(drop)
+    }
+
+    fn may_read(&self) -> impl Fn(&TopicName) -> bool + Sync {
+        |name| self.may(Read, Topic(name))
+    }
+}

@@ -1,0 +1,164 @@
+//! Operations that publish records and batches, and that allocate idempotent producers.
+
+use broker_access::{Permit, Right};
+use broker_api::error::PublishError;
+use broker_api::{
+    Acks, FailedCopies, ProducerGrant, Publish, Published, Receipt, TopicDescription,
+};
+use broker_publish::sources::Source;
+use model::{Mode, PartitionIndex, ProducerId, TopicId, TopicName};
+use wire::Batch;
+
+use super::Operation::{IdempotentWrite, Write};
+use super::Resource::{Cluster, Topic};
+use super::{Call, Client, call};
+use crate::services::Services;
+
+#[derive(Debug, Clone)]
+pub struct TopicProducer {
+    pub grant: ProducerGrant,
+    pub topic: TopicDescription,
+    pub is_new: bool,
+}
+
+impl<'a> Client {
+    /// Publishes records. Returns one receipt per record in order, or none with [`Acks::None`].
+    pub fn publish(&'a self, publish: Publish, acks: Acks) -> Call<'a, Vec<Receipt>, PublishError> {
+        let (topic, count) = (publish.topic.clone(), publish.records.len());
+        call(
+            self.authorize(Write, Topic(&topic)),
+            |services| async move {
+                let copies = FailedCopies::among(&publish.records);
+                self.check_failed_copies(&topic, &copies).await?;
+                let receipts = services
+                    .publish
+                    .publish(publish, acks, self.creation_permit(&topic))
+                    .await?;
+                self.record_publish(services, &topic, None, count as u64);
+                Ok(receipts)
+            },
+        )
+    }
+
+    /// Publishes records like [`publish`](Self::publish), but reports partial success record by record.
+    pub fn publish_each(
+        &'a self,
+        publish: Publish,
+        acks: Acks,
+    ) -> Call<'a, Published, PublishError> {
+        let topic = publish.topic.clone();
+        call(
+            self.authorize(Write, Topic(&topic)),
+            |services| async move {
+                let copies = FailedCopies::among(&publish.records);
+                self.check_failed_copies(&topic, &copies).await?;
+                let published = services
+                    .publish
+                    .publish_each(publish, acks, self.creation_permit(&topic))
+                    .await?;
+                let count = published.receipts.iter().flatten().count();
+                self.record_publish(services, &topic, None, count as u64);
+                Ok(published)
+            },
+        )
+    }
+
+    /// Appends one batch; there is no receipt with [`Acks::None`]. Once the topic exists, batches keep the order in
+    /// which the calls were first polled.
+    ///
+    /// With `id`, the call neither creates the topic nor accepts a recreated topic of the same name. This protects
+    /// publishers that may retry much later.
+    pub fn append(
+        &'a self,
+        topic: &'a TopicName,
+        id: Option<TopicId>,
+        partition: PartitionIndex,
+        batch: Batch,
+        acks: Acks,
+    ) -> Call<'a, Option<Receipt>, PublishError> {
+        let (count, producer) = (batch.header().record_count, batch.header().producer);
+        call(self.authorize(Write, Topic(topic)), |services| async move {
+            let receipt = services
+                .publish
+                .append(
+                    topic,
+                    id,
+                    partition,
+                    batch,
+                    acks,
+                    self.creation_permit(topic),
+                )
+                .await?;
+            self.record_publish(services, topic, producer.map(|it| it.id), count.into());
+            Ok(receipt)
+        })
+    }
+
+    pub fn new_producer(&'a self) -> Call<'a, ProducerGrant, PublishError> {
+        call(self.authorize(IdempotentWrite, Cluster), |services| {
+            services.publish.new_producer()
+        })
+    }
+
+    /// Allocates a producer id for a caller who may write to at least one topic. Works without a majority.
+    pub fn new_producer_for_any_topic(&'a self) -> Call<'a, ProducerGrant, PublishError> {
+        call(self.authorize_producer(), |services| {
+            services.publish.new_producer_promptly()
+        })
+    }
+
+    /// Allocates a producer id for one topic, and creates the topic as a publish would. For a gossip topic this works
+    /// without a majority.
+    pub fn new_producer_for(
+        &'a self,
+        name: &'a TopicName,
+    ) -> Call<'a, TopicProducer, PublishError> {
+        call(self.authorize(Write, Topic(name)), |services| async move {
+            let (topic, is_new) = services
+                .topics
+                .topic_found_or_created(name, self.creation_permit(name))
+                .await?;
+            let topic = services.topics.described(&topic);
+            let grant = match topic.mode {
+                Mode::Gossip => services.publish.new_gossip_producer().await?,
+                Mode::Leader => services.publish.new_producer().await?,
+            };
+            Ok(TopicProducer {
+                grant,
+                topic,
+                is_new,
+            })
+        })
+    }
+
+    fn creation_permit(&'a self, topic: &'a TopicName) -> Permit<'a> {
+        self.permit(Right::ToCreateByPublishing(topic))
+    }
+
+    /// Logs a publish, and adds the caller to the topic's recent publishers.
+    pub(super) fn record_publish(
+        &self,
+        services: &Services,
+        topic: &TopicName,
+        producer: Option<ProducerId>,
+        count: u64,
+    ) {
+        if count > 0 {
+            let client = || {
+                self.caller()
+                    .address
+                    .map(broker_partitions::address::describe)
+            };
+            tracing::debug!(%topic, messages = count, client = client().map(tracing::field::display), "published");
+        }
+        if let Some(address) = self.caller().address.filter(|_| count > 0) {
+            let source = Source {
+                // An IPv4 client of an IPv6 socket is shown with its IPv4 address.
+                client: address.ip().to_canonical(),
+                agent: self.caller().agent.as_deref(),
+                producer,
+            };
+            services.publish.note_publisher(topic, &source, count);
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Operations on work queues. [`groups`](super::groups) describes, resets and deletes them.
+
+use broker_access::Right;
+use broker_api::error::{FetchError, GroupError, PermissionError, QueueError, TopicError};
+use broker_api::{
+    GroupDescription, LeaseAnswer, LeaseResult, MessagePage, MessageQuery, NewQueue, QueueSettings,
+    QueueSettingsChange, Redriven, Take, Taken,
+};
+use broker_remote::GroupRequest;
+use broker_remote::message::queues::QueueRequest;
+use model::TopicName;
+
+use super::Operation::{Alter, Describe, Read, Write};
+use super::Resource::{Group, Topic};
+use super::{Call, Client, call};
+use crate::services::Services;
+
+type QueueCall<'a, T> = Call<'a, T, GroupError>;
+
+impl Client {
+    /// Acknowledges the given leases, then waits for messages and leases them. The leases are on disk when it returns.
+    /// If the future is dropped, messages that it had leased become ready again.
+    pub fn take(&self, mut take: Take) -> QueueCall<'_, Taken> {
+        take.wait = self.caller().limit(take.wait);
+        let (topic, group) = (take.topic.clone(), take.group.clone());
+        let granted = move || {
+            self.check(Read, Topic(&topic))?;
+            self.authorize(Read, Group(&group))
+        };
+        let taken = call(granted(), |services| services.groups.take_for_client(take));
+        Box::pin(self.while_allowed(taken, move || granted().map(drop)))
+    }
+
+    /// Answers for leases, and returns one result for each once they are on disk. Holding a lease proves the right to
+    /// read its topic.
+    pub fn answer(&self, answer: LeaseAnswer) -> QueueCall<'_, Vec<LeaseResult>> {
+        let granted = self.authorize(Read, Group(&answer.group));
+        call(granted, |services| {
+            services.groups.answer_or_abandon(answer)
+        })
+    }
+
+    pub fn create_queue(&self, new: NewQueue) -> QueueCall<'_, GroupDescription> {
+        Box::pin(async move {
+            let services = self.authorize_confirmed(Alter, Group(&new.name)).await?;
+            let topic = new.topic.as_ref().map(|(topic, _)| topic);
+            topic.map_or(Ok(()), |topic| self.check(Read, Topic(topic)))?;
+            self.prepare_settings(services, &new.settings, topic)
+                .await?;
+            self.changed_queue(services, QueueRequest::Create(new))
+                .await
+        })
+    }
+
+    pub fn configure_queue(
+        &self,
+        name: &str,
+        change: QueueSettingsChange,
+    ) -> QueueCall<'_, GroupDescription> {
+        let group = name.to_owned();
+        Box::pin(async move {
+            let services = self.authorize_confirmed(Alter, Group(&group)).await?;
+            if matches!(change.failed_topic, Some(Some(_))) {
+                let queue = services.groups.queue_description(&group).await?;
+                let topic = queue.ok_or(QueueError::NotQueue)?.topic;
+                self.check_queue_topic(topic.as_ref())?;
+                self.prepare_settings(services, &change, topic.as_ref())
+                    .await?;
+            }
+            self.changed_queue(services, QueueRequest::Configure { group, change })
+                .await
+        })
+    }
+
+    /// Lists open and failed messages with their contents, which needs the right to read the queue's topic.
+    pub fn queue_messages(&self, query: MessageQuery) -> QueueCall<'_, MessagePage> {
+        call(
+            self.authorize(Describe, Group(&query.group)),
+            |services| async move {
+                let page = services.groups.messages_for_client(query).await?;
+                self.check_queue_topic(page.topic.as_ref())?;
+                Ok(page)
+            },
+        )
+    }
+
+    /// Delivers up to `max` failed messages again, to this queue only.
+    pub fn redrive(&self, name: &str, max: Option<u64>) -> QueueCall<'_, Redriven> {
+        let (group, max) = (name.to_owned(), max.unwrap_or(u64::MAX));
+        self.clear_failed(QueueRequest::Redrive { group, max })
+    }
+
+    /// Gives up all failed messages. Their records, and their copies in the failed topic, are not deleted.
+    pub fn discard_failed(&self, name: &str) -> QueueCall<'_, Redriven> {
+        self.clear_failed(QueueRequest::Discard {
+            group: name.to_owned(),
+        })
+    }
+
+    fn clear_failed(&self, request: QueueRequest) -> QueueCall<'_, Redriven> {
+        Box::pin(async move {
+            let services = self
+                .authorize_confirmed(Alter, Group(request.group()))
+                .await?;
+            services.groups.redrive_for_client(request).await
+        })
+    }
+
+    async fn changed_queue(
+        &self,
+        services: &Services,
+        request: QueueRequest,
+    ) -> Result<GroupDescription, GroupError> {
+        let request = GroupRequest::Queue(Box::new(request));
+        Ok(self.visible_group(services.groups.describe_in_full(request).await?))
+    }
+
+    /// Validates a change, and creates its failed topic as a publish by the caller would.
+    async fn prepare_settings(
+        &self,
+        services: &Services,
+        change: &QueueSettingsChange,
+        topic: Option<&TopicName>,
+    ) -> Result<(), GroupError> {
+        let Some(name) = &QueueSettings::default()
+            .changed(change, topic)?
+            .failed_topic
+        else {
+            return Ok(());
+        };
+        // The failed topic receives the contents of the queue's topic. Without one, the first take may choose any.
+        if topic.is_none() && !self.may_on_every_topic(Read)? {
+            return Err(FetchError::Denied(PermissionError::QueueWithoutTopic).into());
+        }
+        self.check(Write, Topic(name))?;
+        let permit = self.permit(Right::ToCreateByPublishing(name));
+        match services.topics.topic_found_or_created(name, permit).await {
+            Ok(_) => Ok(()),
+            Err(TopicError::Denied(why)) => Err(FetchError::Denied(why).into()),
+            Err(error) if error.code().is_transient() => Err(FetchError::from(error).into()),
+            Err(error) => Err(QueueError::FailedTopic(error.to_string()).into()),
+        }
+    }
+
+    /// Checks the right to read a topic that the caller did not name, without revealing a hidden name.
+    fn check_queue_topic(&self, topic: Option<&TopicName>) -> Result<(), GroupError> {
+        match topic {
+            Some(topic) if !self.may(Read, Topic(topic)) && !self.may(Describe, Topic(topic)) => {
+                Err(FetchError::Denied(PermissionError::QueueTopic).into())
+            }
+            Some(topic) => Ok(self.check(Read, Topic(topic))?),
+            None => Ok(()),
+        }
+    }
+}

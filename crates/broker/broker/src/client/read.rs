@@ -1,0 +1,109 @@
+//! Operations that read topics. A waiting read fails as soon as the caller loses the right to read.
+
+use broker_api::error::FetchError;
+use broker_api::{Batches, Browse, Browsed, Delivered, Polled, ReadMode, ReadRequest, Start};
+use broker_read::SharedResponse;
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, FutureExt as _, join_all};
+use model::TopicName;
+use wire::cursor::Cursor;
+
+use super::Operation::Read;
+use super::Resource::Topic;
+use super::{Call, Client, call};
+
+type ReadCall<'a, T> = Call<'a, T, FetchError>;
+
+impl<'a> Client {
+    /// Reads stored batches, and returns one result per request in order. The first request to complete ends the wait
+    /// of all others. Byte limits apply to the batches of all requests together.
+    pub fn read(
+        &'a self,
+        requests: Vec<ReadRequest>,
+    ) -> BoxFuture<'a, Vec<Result<Batches, FetchError>>> {
+        let shared = SharedResponse::default();
+        let reads = requests.into_iter().map(|mut request| {
+            self.caller().restrict(&mut request);
+            let topic = request.topic.clone();
+            let read = call(self.authorize(Read, Topic(&topic)), |services| {
+                services.read.read(request, shared.clone())
+            });
+            let read = self.while_allowed(read, move || self.check(Read, Topic(&topic)));
+            let shared = shared.clone();
+            read.inspect(move |_| shared.end_waits())
+        });
+        Box::pin(join_all(reads))
+    }
+
+    pub fn poll(&'a self, request: impl Into<ReadRequest>) -> ReadCall<'a, Polled> {
+        // Not generic, so that the future is compiled in this crate.
+        fn poll(client: &Client, mut request: ReadRequest) -> ReadCall<'_, Polled> {
+            client.caller().restrict(&mut request);
+            let topic = request.topic.clone();
+            let granted = client.authorize(Read, Topic(&topic));
+            let read = call(granted, |services| services.read.poll(request));
+            Box::pin(client.while_allowed(read, move || client.check(Read, Topic(&topic))))
+        }
+        poll(self, request.into())
+    }
+
+    /// Returns a page of a topic, or waits for the records after a head. Never creates the topic.
+    pub fn browse(&'a self, mut request: Browse) -> ReadCall<'a, Browsed> {
+        request.wait = self.caller().limit(request.wait);
+        if self.caller().read_mode == ReadMode::Passive {
+            request.mode = ReadMode::Passive;
+        }
+        let topic = request.topic.clone();
+        let granted = self.authorize(Read, Topic(&topic));
+        let read = call(granted, |services| services.read.browse(request));
+        Box::pin(self.while_allowed(read, move || self.check(Read, Topic(&topic))))
+    }
+
+    /// Returns the newest of the partitions' last records, by timestamp and then by offset.
+    pub fn last(&'a self, topic: &'a TopicName) -> ReadCall<'a, Option<Delivered>> {
+        let granted = self.authorize(Read, Topic(topic));
+        call(granted, |services| {
+            services.read.last(topic, None, self.caller().read_mode)
+        })
+    }
+
+    /// Returns the newest record with this key. A null value is a tombstone.
+    pub fn last_of_key(
+        &'a self,
+        topic: &'a TopicName,
+        key: &'a Bytes,
+    ) -> ReadCall<'a, Option<Delivered>> {
+        let granted = self.authorize(Read, Topic(topic));
+        call(granted, |services| {
+            services
+                .read
+                .last(topic, Some(key), self.caller().read_mode)
+        })
+    }
+
+    /// Returns true if this node can serve the topic's records without first subscribing to it.
+    pub fn can_read_passively(&self, topic: &TopicName) -> Result<bool, FetchError> {
+        Ok(self
+            .authorize(Read, Topic(topic))?
+            .gossip
+            .can_read_passively(topic))
+    }
+
+    /// Fails if the topic does not exist and a publish would not create it.
+    pub fn check_readable(&'a self, topic: &'a TopicName) -> ReadCall<'a, ()> {
+        call(self.authorize(Read, Topic(topic)), |services| async move {
+            services.topics.find_expected(topic).await.map(drop)
+        })
+    }
+
+    /// Resolves `start` to an offset in each partition. If the topic does not exist yet, the cursor
+    /// [awaits](Cursor::awaits_topic) it.
+    pub fn resolve(&'a self, topic: &'a TopicName, start: &Start) -> ReadCall<'a, Cursor> {
+        let granted = self.authorize(Read, Topic(topic));
+        call(granted, |services| {
+            services
+                .read
+                .resolve(topic, start.clone(), self.caller().read_mode)
+        })
+    }
+}

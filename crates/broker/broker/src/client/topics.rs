@@ -1,0 +1,179 @@
+//! Operations that create, describe, change and delete topics.
+
+use broker_access::Right;
+use broker_api::error::{FetchError, TopicError};
+use broker_api::{
+    LoginMode, NewTopic, PartitionDescription, Reconfiguration, ReplicationChanges, TopicChanges,
+    TopicDescription, TopicKind, TopicProgress, TopicSettings, check_settings,
+};
+use model::{Mode, NodeId, Offset, PartitionIndex, TopicName};
+
+use super::Operation::{Alter, AlterConfigs, Create, Delete, Describe};
+use super::Resource::{Group, Topic};
+use super::{Call, Client, call};
+
+type TopicCall<'a> = Call<'a, TopicDescription, TopicError>;
+
+impl<'a> Client {
+    pub fn create_topic(&'a self, topic: NewTopic) -> TopicCall<'a> {
+        Box::pin(async move {
+            let name = topic.name.clone();
+            let (services, permit) = self.authorize_change(Right::To(Create, Topic(&name)))?;
+            match topic.kind {
+                TopicKind::Plain => services.topics.create_topic(topic, permit).await,
+                TopicKind::Compacted => services.topics.create_compacted(topic, permit).await,
+                TopicKind::Signed => services.topics.create_signed(topic, permit).await,
+            }
+        })
+    }
+
+    /// Describes a topic from this node's local state.
+    pub fn topic(&self, name: &TopicName) -> Result<TopicDescription, TopicError> {
+        let services = self.authorize(Describe, Topic(name))?;
+        Ok(services.topics.described(&*services.topics.topic(name)?))
+    }
+
+    /// Describes a topic with the offset ranges reported by its partition leaders.
+    pub fn topic_detailed(&'a self, name: &'a TopicName) -> TopicCall<'a> {
+        let granted = self.authorize(Describe, Topic(name));
+        call(granted, |services| services.admin.topic_detailed(name))
+    }
+
+    /// Reports how far each node is with a topic, and how far its latest change of mode or partitions has come. Waits
+    /// about half a second for other nodes, and never subscribes a node.
+    pub fn topic_progress(&'a self, name: &'a TopicName) -> Call<'a, TopicProgress, TopicError> {
+        let granted = self.authorize(Describe, Topic(name));
+        let is_visible = |group: &str| self.may(Describe, Group(group));
+        call(granted, |services| {
+            services.admin.topic_progress(name, is_visible)
+        })
+    }
+
+    /// Applies several changes in sequence, not atomically.
+    pub fn reconfigure(&'a self, name: &'a TopicName, changes: Reconfiguration) -> TopicCall<'a> {
+        let alters = changes.partitions.is_some() || changes.copies.copies.is_some();
+        let has_settings =
+            changes.is_compacted.is_some() || changes.settings != TopicChanges::default();
+        let configures = !alters || has_settings || changes.copies.in_sync_min.is_some();
+        // Check rights and values first, so that a rejected request changes nothing.
+        let needed = [(alters, Alter), (configures, AlterConfigs)].into_iter();
+        let granted = needed
+            .filter(|(is_needed, _)| *is_needed)
+            .try_for_each(|(_, operation)| self.check(operation, Topic(name)));
+        call(granted, |()| async move {
+            check_settings(&TopicSettings::default().with(&changes.settings))?;
+            let mut topic = None;
+            if let Some(partitions) = changes.partitions {
+                let topics = &self.authorize(Alter, Topic(name))?.topics;
+                topics.check_copies(&*topics.find_topic(name).await?, changes.copies)?;
+                topic = Some(self.repartition(name, partitions).await?);
+            }
+            if changes.copies != ReplicationChanges::default() {
+                topic = Some(self.configure_copies(name, changes.copies).await?);
+            }
+            if let Some(is_on) = changes.is_compacted {
+                self.set_compaction(name, is_on).await?;
+            }
+            match topic.filter(|_| !has_settings) {
+                Some(topic) => Ok(topic),
+                None => self.configure_topic(name, changes.settings).await,
+            }
+        })
+    }
+
+    pub fn configure_topic(&'a self, name: &'a TopicName, changes: TopicChanges) -> TopicCall<'a> {
+        let granted = self.authorize_change(Right::To(AlterConfigs, Topic(name)));
+        call(granted, |(services, permit)| {
+            services.topics.configure_topic(name, changes, permit)
+        })
+    }
+
+    /// Changes the replication factor or the minimum ISR size. The latter moves no data, and counts as a setting.
+    pub fn configure_copies(
+        &'a self,
+        name: &'a TopicName,
+        changes: ReplicationChanges,
+    ) -> TopicCall<'a> {
+        let operation = changes.copies.map_or(AlterConfigs, |_| Alter);
+        let granted = self.authorize_change(Right::To(operation, Topic(name)));
+        call(granted, |(services, permit)| {
+            services.topics.configure_copies(name, changes, permit)
+        })
+    }
+
+    /// Turns compaction on or off. A compacted topic keeps only the newest record of each key.
+    pub fn set_compaction(&'a self, name: &'a TopicName, is_on: bool) -> TopicCall<'a> {
+        let granted = self.authorize_change(Right::To(AlterConfigs, Topic(name)));
+        call(granted, |(services, permit)| {
+            services.topics.set_compaction(name, is_on, permit)
+        })
+    }
+
+    /// Changes the mode of a live topic. `partitions` defaults to the count that the topic last had in leader mode, or
+    /// else to the node's default.
+    pub fn switch_mode(
+        &'a self,
+        name: &'a TopicName,
+        mode: Mode,
+        partitions: Option<u32>,
+    ) -> TopicCall<'a> {
+        let granted = self.authorize_change(Right::To(Alter, Topic(name)));
+        call(granted, |(services, permit)| async move {
+            let switched = services.topics.switch_mode(name, mode, partitions, permit);
+            Ok(services.admin.with_offsets(switched.await?).await)
+        })
+    }
+
+    pub fn repartition(&'a self, name: &'a TopicName, partitions: u32) -> TopicCall<'a> {
+        let granted = self.authorize_change(Right::To(Alter, Topic(name)));
+        call(granted, |(services, permit)| {
+            services.topics.repartition(name, partitions, permit)
+        })
+    }
+
+    /// Subscribes `node` (default: this node) to topics, or unsubscribes it. The topics need not exist yet.
+    pub fn subscribe_node(
+        &'a self,
+        topics: &'a [TopicName],
+        node: Option<NodeId>,
+        is_on: bool,
+    ) -> Call<'a, NodeId, TopicError> {
+        let node = node.unwrap_or_else(|| self.node());
+        let authorize = || {
+            let mut all = topics.iter();
+            all.try_fold(None, |_, name| self.authorize(Alter, Topic(name)).map(Some))
+        };
+        Box::pin(async move {
+            let Some(services) = authorize()? else {
+                return Ok(node);
+            };
+            // Subscriptions must work without a majority, so they fall back to the possibly stale local catalog.
+            if self.login_mode() != LoginMode::Off && services.node.can_propose() {
+                let _ = services.topics.refresh().await;
+                authorize()?;
+            }
+            services.gossip.subscribe_node(topics, node, is_on).await?;
+            Ok(node)
+        })
+    }
+
+    /// Deletes a partition's records before an offset, and returns the partition's new state.
+    pub fn delete_records(
+        &'a self,
+        name: &'a TopicName,
+        index: PartitionIndex,
+        before: Offset,
+    ) -> Call<'a, PartitionDescription, FetchError> {
+        Box::pin(async move {
+            let services = self.authorize_confirmed(Delete, Topic(name)).await?;
+            services.admin.delete_records(name, index, before).await
+        })
+    }
+
+    pub fn delete_topic(&'a self, name: &'a TopicName) -> Call<'a, (), TopicError> {
+        let granted = self.authorize_change(Right::To(Delete, Topic(name)));
+        call(granted, |(services, permit)| {
+            services.topics.delete_topic(name, permit)
+        })
+    }
+}

@@ -1,0 +1,39 @@
+//! The in-process API that every door calls.
+//!
+//! A door translates its protocol into calls of a [`Client`], and makes no decisions of its own. The API's types have no
+//! serialization. `services.rs` wires up the services behind the API, which are the crates beside this one.
+//!
+//! Blocking work on the store and on `hark.db` runs off the async workers. Futures may be dropped at any point: accepted
+//! writes still complete, and reserved resources are released.
+//!
+//! Start with [`Broker`] for the life cycle, and [`Client`] for the operations.
+
+mod admin;
+mod broker;
+mod client;
+mod open;
+mod reconcile;
+mod rpc;
+mod services;
+#[cfg(feature = "testing")]
+pub mod testing;
+
+pub use admin::nodes::NodeChange;
+pub use broker::Broker;
+pub use broker_access::Principal;
+pub use broker_api::error::*;
+pub use broker_api::*;
+pub use broker_groups::reread_progress;
+pub use broker_nodes::directory::{NodeNames, NodeSyntax, with_node_names};
+pub use broker_partitions::standalone::StandaloneCluster;
+pub use broker_partitions::storage_identity::bind;
+pub use broker_partitions::stored::{StoredTopic, Unreadable, stored_topics};
+pub use broker_publish::check::check_records;
+#[doc(hidden)]
+pub use broker_remote::reread;
+pub use broker_schedule::entry::reread_scheduled;
+pub use catalog::{Encryption, NodeState};
+pub use client::*;
+pub use login::{Operation, Resource};
+pub use rpc::Rpc;
+pub use seglog::{DiskSpace, Health, Wait, Waits};

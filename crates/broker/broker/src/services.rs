@@ -1,0 +1,219 @@
+//! Wires up the broker's services. Each depends only on services created before it.
+
+#[cfg(test)]
+mod tests;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use broker_access::Access;
+use broker_api::BrokerOptions;
+use broker_api::error::OpenError;
+use broker_gossip::Gossip;
+use broker_groups::Groups;
+use broker_nodes::directory::Directory;
+use broker_nodes::watchdog::Watchdog;
+use broker_partitions::node::{Environment, Node};
+use broker_partitions::revision::{RevisionWatcher, every};
+use broker_partitions::tasks::Tasks;
+use broker_publish::PublishService;
+use broker_publish::adoption::Adoption;
+use broker_publish::switching::Switching;
+use broker_read::ReadService;
+use broker_remote::Remote;
+use broker_replication::Replication;
+use broker_schedule::Scheduler;
+use broker_topics::Topics;
+use broker_topics::change_log::ChangeLog;
+use broker_topics::internal::GROUPS_ID;
+use broker_topics::retention::Retention;
+
+use crate::admin::Admin;
+use crate::open::restore;
+use crate::reconcile::Reconciler;
+
+#[derive(Debug)]
+pub(crate) struct Services {
+    pub(crate) node: Arc<Node>,
+    pub(crate) access: Arc<Access>,
+    pub(crate) directory: Arc<Directory>,
+    pub(crate) topics: Arc<Topics>,
+    pub(crate) watchdog: Arc<Watchdog>,
+    pub(crate) retention: Arc<Retention>,
+    pub(crate) replication: Arc<Replication>,
+    pub(crate) gossip: Arc<Gossip>,
+    pub(crate) publish: Arc<PublishService>,
+    pub(crate) adoption: Arc<Adoption>,
+    pub(crate) read: Arc<ReadService>,
+    pub(crate) groups: Arc<Groups>,
+    pub(crate) scheduler: Arc<Scheduler>,
+    pub(crate) admin: Arc<Admin>,
+}
+
+impl Services {
+    /// Restores the state on disk, applies the catalog, and starts the background tasks.
+    #[expect(clippy::too_many_lines, reason = "one line for each handle")]
+    pub(crate) async fn start(
+        data: &Path,
+        environment: Environment,
+        options: BrokerOptions,
+    ) -> Result<(Arc<Self>, Tasks), OpenError> {
+        let restored = restore(data, &environment, &options).await?;
+        let node = Node::new(
+            environment,
+            options,
+            restored.metadata,
+            restored.registration,
+        );
+        for entry in restored.provisional {
+            node.provisional.put(entry);
+        }
+        let remote = Remote::new(node.cluster.clone(), node.counts.clone(), GROUPS_ID);
+        let access = Access::new(node.clone(), remote.clone());
+        let directory = Directory::open(node.clone(), remote.clone()).await?;
+        let topics = Topics::new(
+            node.clone(),
+            remote.clone(),
+            restored.inventory,
+            restored.ages,
+        );
+        let watchdog = Watchdog::new(node.clone(), remote.clone());
+        let retention = Arc::new(Retention {
+            node: node.clone(),
+            remote: remote.clone(),
+            topics: topics.clone(),
+            watchdog: watchdog.clone(),
+        });
+        let replication = Replication::new(
+            node.clone(),
+            remote.clone(),
+            topics.clone(),
+            watchdog.clone(),
+        );
+        let gossip = Gossip::new(
+            node.clone(),
+            remote.clone(),
+            topics.clone(),
+            directory.clone(),
+            data,
+        );
+        let publish =
+            PublishService::new(node.clone(), remote.clone(), topics.clone(), gossip.clone());
+        let switching = Arc::new(Switching {
+            node: node.clone(),
+            topics: topics.clone(),
+            gossip: gossip.clone(),
+            publish: publish.clone(),
+        });
+        let adoption = Arc::new(Adoption {
+            node: node.clone(),
+            remote: remote.clone(),
+            topics: topics.clone(),
+            publish: publish.clone(),
+        });
+        let read = Arc::new(ReadService {
+            node: node.clone(),
+            remote: remote.clone(),
+            topics: topics.clone(),
+            replication: replication.clone(),
+            gossip: gossip.clone(),
+        });
+        let groups = Groups::new(
+            node.clone(),
+            remote.clone(),
+            topics.clone(),
+            replication.clone(),
+            gossip.clone(),
+            read.clone(),
+            publish.clone(),
+        );
+        let scheduler = Scheduler::new(watchdog.clone(), publish.clone(), read.clone());
+        let reconciler = Arc::new(Reconciler {
+            node: node.clone(),
+            access: access.clone(),
+            topics: topics.clone(),
+            gossip: gossip.clone(),
+            groups: groups.clone(),
+        });
+        let admin = Arc::new(Admin {
+            node: node.clone(),
+            directory: directory.clone(),
+            topics: topics.clone(),
+            watchdog: watchdog.clone(),
+            gossip: gossip.clone(),
+            publish: publish.clone(),
+            read: read.clone(),
+            groups: groups.clone(),
+            remote,
+            connections: Default::default(),
+            started: (node.clock.wall(), node.now()),
+        });
+        reconciler.open_topics().await?;
+        let services = Arc::new(Self {
+            node,
+            access,
+            directory,
+            topics,
+            watchdog,
+            retention,
+            replication,
+            gossip,
+            publish,
+            adoption,
+            read,
+            groups,
+            scheduler,
+            admin,
+        });
+        let tasks = services.start_tasks(&reconciler, &switching);
+        Ok((services, tasks))
+    }
+
+    fn start_tasks(
+        self: &Arc<Self>,
+        reconciler: &Arc<Reconciler>,
+        switching: &Arc<Switching>,
+    ) -> Tasks {
+        let tasks = Tasks::default();
+        tasks.spawn(self, Self::expire_regularly);
+        tasks.spawn(&Arc::new(self.admin.remote.clone()), Remote::watch_suspects);
+        tasks.spawn(&ChangeLog::new(self.node.cluster.clone()), ChangeLog::run);
+        tasks.spawn(&self.watchdog, Watchdog::watch_clocks);
+        tasks.spawn(&self.topics, Topics::save_regularly);
+        tasks.spawn(&self.retention, Retention::compact_regularly);
+        tasks.spawn(reconciler, Reconciler::follow_catalog);
+        tasks.spawn(&self.publish, PublishService::refill_producer_ids);
+        tasks.spawn(&self.topics, Topics::balance_replicas);
+        tasks.spawn(&self.replication, Replication::follow_leaders);
+        tasks.spawn(&self.replication, Replication::watch_followers);
+        tasks.spawn(&self.watchdog, Watchdog::watch_disk);
+        tasks.spawn(&self.gossip, Gossip::spread_logs);
+        tasks.spawn(switching, Switching::close_predecessors);
+        tasks.spawn(&self.adoption, Adoption::announce_topics);
+        tasks.spawn(&self.adoption, Adoption::resolve_topics);
+        tasks.spawn(&self.gossip, Gossip::exchange_subscriptions);
+        tasks.spawn(&self.directory, Directory::share_profiles);
+        tasks.spawn(&self.directory, Directory::fetch_listeners);
+        tasks.spawn(&self.gossip, Gossip::announce_key);
+        tasks.spawn(&self.groups, Groups::run_coordinators);
+        tasks.spawn(&self.groups, Groups::exchange_progress);
+        tasks.spawn(&self.scheduler, Scheduler::run_logs);
+        tasks
+    }
+
+    async fn expire_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut ticks = every(self.node.options.retention_interval);
+        while stopped.unless_changed(ticks.tick()).await.is_some() {
+            self.groups.coordinators.forget_silent();
+            self.groups.visits.forget_silent(self.node.time());
+            self.publish.publishers.forget_silent(self.node.now());
+            // Before registration, the catalog may be stale and miss a longer retention.
+            if self.node.registration.check().is_ok() {
+                self.topics.drop_moved().await;
+                // Snapshot the producers first, because a restart cannot replay deleted batches.
+                self.topics.save_producers().await;
+                self.retention.retain().await;
+            }
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Tests of per-consumer state, cancelled polls and wakeups.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use broker_api::environment::{OsEntropy, SystemClock};
+use broker_api::error::GroupError;
+use broker_api::{BrokerOptions, GroupPoll, GroupPolled, GroupSubscribe, NewTopic, Start};
+use broker_partitions::node::Environment;
+use broker_partitions::standalone::StandaloneCluster;
+use broker_partitions::tasks::Tasks;
+use broker_remote::message::{GroupRequest, GroupResponse};
+use groups::{Join, MemberSubscription, Request};
+use model::limits::GROUPS_PARTITIONS;
+use model::{TopicId, TopicName};
+use seglog::{LogOptions, LogStore, RealDisk};
+use tempfile::TempDir;
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+use wire::cursor::Cursor;
+
+use super::Services;
+
+async fn broker(initial_rebalance_delay: Duration) -> (Arc<Services>, Tasks, TempDir) {
+    let dir = tempfile::tempdir().unwrap();
+    let disk = Arc::new(RealDisk::open(dir.path()).unwrap());
+    let options = LogOptions {
+        reserve_bytes: 0,
+        ..LogOptions::default()
+    };
+    let store = Arc::new(LogStore::open(disk, options, None).unwrap());
+    let long = Duration::from_secs(3600);
+    let options = BrokerOptions {
+        auto_create_topics: false,
+        default_copies: 1,
+        preferred_leader_delay: Duration::from_secs(3600),
+        retention_interval: long,
+        initial_rebalance_delay,
+        ..BrokerOptions::default()
+    };
+    let (clock, entropy) = (Arc::new(SystemClock::new()), Arc::new(OsEntropy));
+    let standalone = StandaloneCluster::open(dir.path(), clock.clone(), entropy.clone()).await;
+    let environment = Environment {
+        store,
+        cluster: standalone.unwrap(),
+        clock,
+        entropy,
+    };
+    let (services, tasks) = Services::start(dir.path(), environment, options)
+        .await
+        .unwrap();
+    let topic = NewTopic {
+        partitions: Some(2),
+        ..NewTopic::named(topic("t"))
+    };
+    services
+        .topics
+        .create_topic(topic, broker_access::Permit::Node)
+        .await
+        .unwrap();
+    services.groups.create_groups_topic().await.unwrap();
+    let started = services.groups.local_coordinators().await;
+    assert_eq!(started.len(), GROUPS_PARTITIONS as usize);
+    (services, tasks, dir)
+}
+
+fn topic(name: &str) -> TopicName {
+    name.parse().unwrap()
+}
+
+fn poll(name: &str, group: &str) -> GroupPoll {
+    GroupPoll {
+        group: group.to_owned(),
+        consumer: "one".to_owned(),
+        topic: topic(name),
+        done: None,
+        start: Start::Earliest,
+        auto_commit: false,
+        max_records: 10,
+        wait: Duration::ZERO,
+        session_timeout: Duration::from_secs(30),
+    }
+}
+
+async fn poll_locally(services: &Services, poll: GroupPoll) -> Result<GroupPolled, GroupError> {
+    match services.groups.call_group(GroupRequest::Poll(poll)).await? {
+        GroupResponse::Polled(polled) => Ok(polled),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn a_failed_join_leaves_no_slot() {
+    let (services, _tasks, _dir) = broker(Duration::ZERO).await;
+    let unknown = poll_locally(&services, poll("unknown", "g")).await;
+    assert_eq!(unknown.unwrap_err().code().as_str(), "unknown_topic");
+    let foreign = GroupPoll {
+        done: Some(Cursor::new(TopicId::from_bytes([1; 16]), [])),
+        ..poll("t", "g")
+    };
+    let foreign = poll_locally(&services, foreign).await;
+    assert_eq!(foreign.unwrap_err().code().as_str(), "foreign_cursor");
+    let hasty = GroupSubscribe {
+        group: "g".to_owned(),
+        consumer: "one".to_owned(),
+        topics: vec![topic("t")],
+        session_timeout: Duration::ZERO,
+    };
+    let hasty = GroupRequest::Subscribe(hasty);
+    let hasty = services.groups.call_group(hasty).await;
+    assert_eq!(
+        hasty.unwrap_err().code().as_str(),
+        "invalid_session_timeout"
+    );
+    assert_eq!(services.groups.count_slots(), 0);
+    poll_locally(&services, poll("t", "g")).await.unwrap();
+    assert_eq!(services.groups.count_slots(), 1);
+    let leave = GroupRequest::Unsubscribe {
+        group: "g".to_owned(),
+        consumer: "one".to_owned(),
+    };
+    services.groups.call_group(leave).await.unwrap();
+    assert_eq!(services.groups.count_slots(), 0);
+}
+
+#[tokio::test]
+async fn cancelled_polls_share_one_join_task() {
+    let (services, _tasks, _dir) = broker(Duration::from_secs(20)).await;
+    let before = Handle::current().metrics().num_alive_tasks();
+    for _ in 0..20 {
+        let poll = poll_locally(&services, poll("t", "g"));
+        assert!(timeout(Duration::from_millis(2), poll).await.is_err());
+    }
+    assert_eq!(Handle::current().metrics().num_alive_tasks(), before + 1);
+}
+
+/// A waiting poll notices a rebalance before its next heartbeat, even if a wakeup for records comes at the same time.
+#[tokio::test]
+async fn a_rebalance_wakeup_is_not_lost_among_record_wakeups() {
+    let (services, _tasks, _dir) = broker(Duration::ZERO).await;
+    let read = services.topics.topic(&topic("t")).unwrap();
+    for round in 0..8 {
+        let group = format!("g{round}");
+        let wait = Duration::from_secs(20);
+        let waiting = {
+            let (services, poll) = (Arc::clone(&services), poll("t", &group));
+            tokio::spawn(async move { poll_locally(&services, GroupPoll { wait, ..poll }).await })
+        };
+        let begun = Instant::now();
+        while services.node.counters().polls_waiting == 0 {
+            assert!(begun.elapsed() < wait, "the poll never waits");
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        // Let the poll go to sleep. The code below does not yield to it until both notifications are sent.
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        let started = Instant::now();
+        let joining = join(&group, "two");
+        services.groups.submit_and_wake(&group, joining).unwrap();
+        read.waiters.notify_all();
+        let polled = waiting.await.unwrap().unwrap();
+        let held: usize = polled
+            .assignment
+            .partitions
+            .iter()
+            .map(|(_, p)| p.len())
+            .sum();
+        assert_eq!(held, 1, "the second member has joined");
+        let waited = started.elapsed();
+        assert!(waited < Duration::from_secs(1), "round {round}: {waited:?}");
+    }
+}
+
+fn join(group: &str, consumer: &str) -> Request {
+    let session_timeout = Duration::from_secs(30);
+    Request::Join(Join {
+        group: group.parse().unwrap(),
+        member: None,
+        instance: Some(consumer.parse().unwrap()),
+        client: consumer.into(),
+        host: "".into(),
+        session_timeout,
+        rebalance_timeout: session_timeout,
+        subscription: MemberSubscription::ByServer {
+            topics: BTreeSet::from([topic("t")]),
+        },
+        member_id_required: false,
+    })
+}
