@@ -39,7 +39,7 @@ impl Groups {
     ) -> Result<(), GroupError> {
         let group = name::<GroupName>(group)?;
         if let Some(queue) = coordinator.queues.get(&group) {
-            return self.delete_queue(&queue).await;
+            return self.queues.delete(&queue).await;
         }
         let ledger = coordinator.ledgers.of(&group);
         let exclusive = ledger.commits.write().await;
@@ -49,7 +49,7 @@ impl Groups {
         ledger.clear();
         drop(exclusive);
         self.progress.forget(&group);
-        Box::pin(self.publish_progress()).await;
+        Box::pin(self.exchange.publish()).await;
         Ok(())
     }
 
@@ -151,7 +151,7 @@ impl Groups {
     ) -> Result<GroupDescription, GroupError> {
         let group = new_name::<GroupName>(group)?;
         if let Some(queue) = coordinator.queues.get(&group) {
-            return self.reset_queue(&queue, topic, start).await;
+            return self.queues.reset(&queue, topic, start).await;
         }
         self.group(coordinator, group.as_str())?;
         let first = self

@@ -2,11 +2,10 @@
 
 use broker_api::error::{FetchError, GroupError, Outage};
 use broker_remote::GroupRequest;
-use broker_topics::internal::GROUPS_ID;
 use model::{NodeId, PartitionIndex};
 
+use super::GROUPS;
 use super::Groups;
-use super::route::partition_of;
 
 impl Groups {
     /// Rejects a reset or deletion that cannot be persisted while nodes are down. Polls and commits wait instead.
@@ -21,14 +20,13 @@ impl Groups {
     }
 
     fn blocked_reason(&self, group: &str) -> Option<Outage> {
-        let catalog = self.node.catalog();
-        let topic = catalog.topic_by_id(GROUPS_ID)?;
-        self.partition_blocked_reason(partition_of(topic, group))
+        let index = GROUPS.partition_of(&self.node.catalog(), group.as_bytes())?;
+        self.partition_blocked_reason(index)
     }
 
     pub(super) fn partition_blocked_reason(&self, index: PartitionIndex) -> Option<Outage> {
         let catalog = self.node.catalog();
-        let state = catalog.topic_by_id(GROUPS_ID)?.partition(index)?;
+        let state = GROUPS.state(&catalog, index)?;
         let me = self.node.id();
         let is_down = |id: &NodeId| *id != me && self.node.cluster.is_down(*id);
         let down = state.isr.iter().find(|id| is_down(id))?;

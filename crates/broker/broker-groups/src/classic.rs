@@ -58,7 +58,7 @@ impl Groups {
                 Outage::CoordinatorLoading,
             ));
         }
-        if let Some(fallback) = self.coordinators.at(FALLBACK_PARTITION) {
+        if let Some(fallback) = self.coordinators.get(FALLBACK_PARTITION) {
             coordinators.retain(|it| !Arc::ptr_eq(it, &fallback));
         }
         let mut all = Vec::new();

@@ -219,7 +219,7 @@ impl Groups {
         drop(exclusive);
         if !gossiped.is_empty() {
             self.progress.set(group, &gossiped);
-            Box::pin(self.publish_progress()).await;
+            Box::pin(self.exchange.publish()).await;
         }
         Ok(())
     }

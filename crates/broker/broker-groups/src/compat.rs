@@ -5,12 +5,14 @@
 use std::collections::BTreeMap;
 use std::sync::mpsc;
 
+use broker_coordinator::Chunk;
 use bytes::Bytes;
 use groups::StateRecord;
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
+use seglog::ReadError;
 use seglog::{Store, StoreError};
 
-use super::log::{batches, decode, encode, replay_log};
+use super::log::{batches, decode, encode};
 
 /// Returns the id of the legacy groups log, which is the same in every data directory.
 pub const fn legacy_log() -> PartitionId {
@@ -31,13 +33,7 @@ pub fn migrate_legacy_groups(
     if created.is_empty() || !store.partitions().contains(&legacy_log()) {
         return Ok(());
     }
-    let mut latest: BTreeMap<Bytes, StateRecord> = BTreeMap::new();
-    let read = replay_log(store, legacy_log(), |record| {
-        let record = decode(&record)?;
-        latest.insert(record.key(), record);
-        Ok(())
-    });
-    read.map_err(StoreError::Damaged)?;
+    let mut latest = read_legacy_log(store).map_err(StoreError::Damaged)?;
     latest.retain(|_, record| record.value().is_some());
     for (id, epoch) in created {
         let is_local = |record: &&StateRecord| {
@@ -47,6 +43,29 @@ pub fn migrate_legacy_groups(
         fill(store, *id, *epoch, now, records)?;
     }
     Ok(())
+}
+
+/// Returns the newest record of each key.
+fn read_legacy_log(store: &dyn Store) -> Result<BTreeMap<Bytes, StateRecord>, String> {
+    let bounds = store.bounds(legacy_log()).map_err(|it| it.to_string())?;
+    let (mut latest, mut next) = (BTreeMap::new(), bounds.start);
+    while next < bounds.end {
+        next = match Chunk::read(store, legacy_log(), next..bounds.end) {
+            Ok(chunk) => {
+                for (_, record) in chunk.records {
+                    let record = decode(&record)?;
+                    latest.insert(record.key(), record);
+                }
+                chunk.next
+            }
+            Err(ReadError::Damaged { at, resume_at }) => {
+                tracing::error!(%at, %resume_at, "skipped damaged records in the groups log");
+                resume_at
+            }
+            Err(error) => return Err(error.to_string()),
+        };
+    }
+    Ok(latest)
 }
 
 fn fill(

@@ -12,7 +12,6 @@ use broker_partitions::node::Node;
 use broker_partitions::topic::Topic;
 use broker_remote::GroupRequest;
 use groups::{Answer, CommitRequest, Input, Join, Output, Request, StateRecord, Ticket, Token};
-use model::LeaderEpoch;
 use model::limits::COMMIT_POSITIONS_IN_FLIGHT_MAX;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
@@ -21,15 +20,14 @@ use super::Progress;
 use super::duplicate_names::DuplicateNames;
 use super::handover::Ledgers;
 use super::log::{Log, PendingBatch, encode};
-use super::queues::Queues;
+use super::queues::QueueTable;
 use super::slot::ConsumerSlots;
 
 /// The coordinator of the groups in one partition of `__groups`, while this node leads that partition.
 #[derive(Debug)]
 pub struct Coordinator {
-    epoch: LeaderEpoch,
     pub(super) machine: Mutex<Machine>,
-    pub(super) queues: Queues,
+    pub(super) queues: QueueTable,
     pub(super) slots: ConsumerSlots,
     /// The records that consumers have received and not committed.
     pub(super) ledgers: Ledgers,
@@ -84,15 +82,13 @@ type MachineResponse = Result<Answer, groups::Error>;
 impl Coordinator {
     pub(super) fn new(
         coordinator: groups::Coordinator,
-        queues: Queues,
-        epoch: LeaderEpoch,
+        queues: QueueTable,
         log: Arc<Log>,
         node: Arc<Node>,
         progress: Arc<Progress>,
     ) -> Self {
         let (writes, written) = mpsc::unbounded_channel();
         Self {
-            epoch,
             machine: Mutex::new(Machine {
                 coordinator,
                 answers: BTreeMap::new(),
@@ -116,11 +112,6 @@ impl Coordinator {
                 stopped: watch::Sender::new(false),
             },
         }
-    }
-
-    /// Returns whether this node still leads the partition in the epoch in which this coordinator started.
-    pub(crate) fn is_current(&self) -> bool {
-        !*self.task.stopped.borrow() && self.log.is_led_in(self.epoch)
     }
 
     /// Reports a topic's new partition count to the state machine; 0 means that the topic was deleted.
@@ -157,16 +148,6 @@ impl Coordinator {
             true => Ok(()),
             false => Err(QueueError::IsQueue),
         }
-    }
-
-    pub(crate) fn stop(&self) {
-        let mut machine = self.machine.lock();
-        machine.is_stopped = true;
-        machine.answers.clear();
-        drop(machine);
-        self.task.stopped.send_replace(true);
-        self.queues.stop();
-        self.slots.notify_all();
     }
 
     pub(crate) fn forget_silent(&self) {
@@ -264,12 +245,26 @@ impl Coordinator {
 
     /// Submits a write to the log. Immediate failures are reported through the same queue as later ones.
     pub(super) fn write(&self, machine: &mut Machine, ticket: Ticket, records: Vec<StateRecord>) {
-        let batches = self.log.append(
-            &*self.node.store,
-            self.node.clock.wall(),
-            records.iter().map(encode),
-        );
+        let batches = self
+            .log
+            .append(self.node.clock.wall(), records.iter().map(encode));
         machine.in_flight += 1;
         let _ = machine.writes.send(SubmittedWrite { ticket, batches });
+    }
+}
+
+impl broker_coordinator::Coordinator for Coordinator {
+    fn is_current(&self) -> bool {
+        !*self.task.stopped.borrow() && self.log.is_current()
+    }
+
+    fn stop(&self) {
+        let mut machine = self.machine.lock();
+        machine.is_stopped = true;
+        machine.answers.clear();
+        drop(machine);
+        self.task.stopped.send_replace(true);
+        self.queues.stop();
+        self.slots.notify_all();
     }
 }

@@ -1,119 +1,69 @@
-//! Starts and stops this node's coordinators: one for each partition of `__groups` that it leads.
+//! Restores and finds this node's coordinators: one for each partition of `__groups` that it leads.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::SilentCoordinator;
 use broker_api::error::{GroupError, Outage};
-use broker_partitions::replica::Replica;
-use broker_partitions::revision::{Revision, RevisionWatcher};
+use broker_coordinator::{Absence, Driver, Loading, Service, StateLog};
+use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
 use broker_topics::applied::Inventory;
-use broker_topics::internal::GROUPS_ID;
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use groups::Options;
-use model::{LeaderEpoch, PartitionId, PartitionIndex, TopicId, TopicName};
-use parking_lot::RwLock;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until};
+use model::{PartitionIndex, TopicId, TopicName};
 
 use super::Groups;
 use super::coordinator::Coordinator;
 use super::fallback::FALLBACK_PARTITION;
-use super::log::{Loaders, Log, replay_log};
-use super::queues::Queues;
+use super::log::{Loaders, Log};
+use super::queues::QueueTable;
 
-const CHECK_INTERVAL: Duration = Duration::from_millis(5);
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 
-#[derive(Debug, Default)]
-pub struct Coordinators {
-    running: RwLock<BTreeMap<PartitionIndex, Arc<Coordinator>>>,
-    /// Advances whenever a coordinator starts.
-    started: Revision,
-}
-
-enum StartOutcome {
-    All,
-    /// This node leads a partition whose inherited log is not fully committed yet.
-    Soon,
-    /// Some logs could not be read.
-    Later,
-}
-
-impl Coordinators {
-    pub(crate) fn all(&self) -> Vec<Arc<Coordinator>> {
-        let running = self.running.read();
-        let current = running.values().filter(|groups| groups.is_current());
-        current.cloned().collect()
-    }
-
-    pub fn groups(&self) -> usize {
-        self.all().iter().map(|groups| groups.count()).sum()
-    }
-
-    /// Reports a topic's new partition count to all coordinators; 0 means that the topic was deleted.
-    pub fn partitions_changed(&self, topic: &Topic, count: u32) {
-        for groups in self.all() {
-            groups.partitions_changed(topic, count);
-        }
-    }
-
-    pub fn forget_silent(&self) {
-        self.all().iter().for_each(|groups| groups.forget_silent());
-    }
-
-    pub fn stop(&self) {
-        let running = std::mem::take(&mut *self.running.write());
-        running.values().for_each(|groups| groups.stop());
-        self.started.advance();
-    }
-
-    pub(super) fn begin(&self, index: PartitionIndex, coordinator: &Arc<Coordinator>) {
-        self.running.write().insert(index, Arc::clone(coordinator));
-    }
-
-    pub(super) fn at(&self, index: PartitionIndex) -> Option<Arc<Coordinator>> {
-        let running = self.running.read();
-        let groups = running.get(&index);
-        groups.filter(|groups| groups.is_current()).cloned()
-    }
-
-    fn stop_deposed(&self) {
-        let mut running = self.running.write();
-        running.retain(|_, groups| {
-            let is_current = groups.is_current();
-            if !is_current {
-                groups.stop();
-            }
-            is_current
-        });
+impl Service<Coordinator> for Groups {
+    fn load(self: Arc<Self>, log: StateLog) -> Loading<Coordinator> {
+        Box::pin(async move {
+            let replayed = log.replay(Loaders::default(), |it, _, record| it.apply(&record));
+            let (replayed, index) = (replayed.await?, log.index());
+            // Hold the lock so that no topic is created or deleted before the coordinator can be notified of it.
+            let inventory = self.topics.applied.inventory.lock().await;
+            let log = Log::new(Some(log), replayed.bytes);
+            let coordinator = self.restored(replayed.state, &inventory, log);
+            self.coordinators.insert(index, &coordinator);
+            let driver: Driver = Box::pin(Arc::clone(&coordinator).drive().map(Ok));
+            Ok((coordinator, driver))
+        })
     }
 }
 
 impl Groups {
-    pub async fn run_coordinators(self: Arc<Self>, mut stopped: RevisionWatcher) {
-        let mut watcher = self.topics.applied.watcher();
-        let mut drivers = JoinSet::new();
-        loop {
-            watcher.mark_seen();
-            let again = match self.start_missing(&mut drivers).await {
-                StartOutcome::All => Duration::MAX,
-                StartOutcome::Soon => CHECK_INTERVAL,
-                StartOutcome::Later => RETRY_INTERVAL,
-            };
-            tokio::select! {
-                biased;
-                () = stopped.changed() => break,
-                () = watcher.changed() => {}
-                Some(_) = drivers.join_next() => {}
-                () = sleep(again) => {}
-            }
-        }
+    pub async fn run_coordinators(self: Arc<Self>, stopped: RevisionWatcher) {
+        self.coordinators.run(self.clone(), stopped).await;
+    }
+
+    pub fn stop_coordinators(&self) {
         self.coordinators.stop();
-        while drivers.join_next().await.is_some() {}
+    }
+
+    /// Returns the number of groups and queues that this node coordinates.
+    pub fn count(&self) -> usize {
+        self.coordinators.all().iter().map(|it| it.count()).sum()
+    }
+
+    /// Reports a topic's new partition count to all coordinators; 0 means that the topic was deleted.
+    pub fn partitions_changed(&self, topic: &Topic, count: u32) {
+        for coordinator in self.coordinators.all() {
+            coordinator.partitions_changed(topic, count);
+        }
+    }
+
+    pub fn forget_silent(&self) {
+        for coordinator in self.coordinators.all() {
+            coordinator.forget_silent();
+        }
+        self.visits.forget_silent(self.node.time());
     }
 
     /// Returns the coordinator of a partition that this node leads, waiting for it to start if necessary.
@@ -121,42 +71,23 @@ impl Groups {
         &self,
         index: PartitionIndex,
     ) -> Result<Arc<Coordinator>, GroupError> {
-        let mut started = self.coordinators.started.watcher();
-        let mut changes = self.node.cluster.changes();
-        let until = Instant::now() + START_TIMEOUT;
-        let unavailable = |why| Err(GroupError::CoordinatorUnavailable(why));
-        loop {
-            started.mark_seen();
-            changes.mark_unchanged();
-            if let Some(groups) = self.coordinators.at(index) {
-                return Ok(groups);
-            }
-            if self.node.is_closed() {
-                return unavailable(Outage::Stopping);
-            }
-            if !self.leads_groups(index) {
-                return unavailable(Outage::CoordinatorMoved);
-            }
-            if let Some(why) = self.partition_blocked_reason(index) {
-                return unavailable(why);
-            }
-            tokio::select! {
-                biased;
-                () = started.changed() => {}
-                // Leadership may have moved to another node.
-                Ok(()) = changes.changed() => {}
-                () = sleep_until(until) => return unavailable(Outage::CoordinatorLoading),
-            }
-        }
+        let blocker = || self.partition_blocked_reason(index);
+        let found = self.coordinators.wait_for(index, START_TIMEOUT, &blocker);
+        found.await.map_err(|absence| {
+            GroupError::CoordinatorUnavailable(match absence {
+                Absence::Stopping => Outage::Stopping,
+                Absence::NotLeader => Outage::CoordinatorMoved,
+                Absence::StillLoading => Outage::CoordinatorLoading,
+                Absence::Blocked(why) => why,
+            })
+        })
     }
 
     /// Returns all coordinators of this node, waiting for those that are starting.
     pub async fn local_coordinators(&self) -> Vec<Arc<Coordinator>> {
-        let topic = self.topics.any_by_id(GROUPS_ID);
-        let partitions = topic.iter().flat_map(|topic| topic.partitions.iter());
-        let mine = partitions.filter(|partition| self.leads_groups(partition.index));
+        let led = self.coordinators.led_partitions().into_iter();
         // Wait concurrently: without a majority, every wait may time out.
-        let found = join_all(mine.map(|partition| self.local_coordinator(partition.index))).await;
+        let found = join_all(led.map(|index| self.local_coordinator(index))).await;
         let mut all = Vec::new();
         for found in found {
             match found {
@@ -166,65 +97,18 @@ impl Groups {
                 }
             }
         }
-        all.extend(self.coordinators.at(FALLBACK_PARTITION));
+        all.extend(self.coordinators.get(FALLBACK_PARTITION));
         all
     }
 
     /// Reports this node as unresponsive if some of its coordinators have not started.
     pub(crate) fn late_coordinators(&self) -> Option<SilentCoordinator> {
-        let topic = self.topics.any_by_id(GROUPS_ID)?;
-        let is_late = |index| self.leads_groups(index) && self.coordinators.at(index).is_none();
-        let is_any_late = topic.indexes().any(is_late);
+        let mut led = self.coordinators.led_partitions().into_iter();
+        let is_any_late = led.any(|index| self.coordinators.get(index).is_none());
         is_any_late.then(|| SilentCoordinator {
             node: Some(self.node.id()),
             reason: Outage::CoordinatorLoading.to_string(),
         })
-    }
-
-    fn leads_groups(&self, index: PartitionIndex) -> bool {
-        let catalog = self.node.catalog();
-        let topic = catalog.topic_by_id(GROUPS_ID);
-        let state = topic.and_then(|topic| topic.partition(index));
-        state.is_some_and(|state| state.is_led_by(self.node.id()))
-    }
-
-    async fn start_missing(&self, drivers: &mut JoinSet<()>) -> StartOutcome {
-        self.coordinators.stop_deposed();
-        let Some(topic) = self.topics.any_by_id(GROUPS_ID) else {
-            return StartOutcome::All;
-        };
-        let mut outcome = StartOutcome::All;
-        for partition in topic.partitions.iter() {
-            let is_mine = partition.agreed().is_led_by(self.node.id());
-            if !is_mine || self.node.is_closed() || self.coordinators.at(partition.index).is_some()
-            {
-                continue;
-            }
-            let Some(replica) = partition.led() else {
-                outcome = StartOutcome::Soon;
-                continue;
-            };
-            match self.start_coordinator(replica).await {
-                Ok(groups) => drop(drivers.spawn(groups.drive())),
-                Err(why) => {
-                    tracing::error!(partition = %partition.index, why, "could not restore the groups of a partition; retrying");
-                    outcome = StartOutcome::Later;
-                }
-            }
-        }
-        outcome
-    }
-
-    async fn start_coordinator(&self, replica: Arc<Replica>) -> Result<Arc<Coordinator>, String> {
-        let (id, epoch) = (replica.id, replica.leader_epoch());
-        let (records, bytes) = self.replay_groups(id).await?;
-        // Hold the lock so that no topic is created or deleted before the coordinator can be notified of it.
-        let inventory = self.topics.applied.inventory.lock().await;
-        let groups = self.restored(records, &inventory, epoch, Log::new(replica, bytes));
-        self.coordinators.begin(id.index, &groups);
-        drop(inventory);
-        self.coordinators.started.advance();
-        Ok(groups)
     }
 
     pub(super) fn restored(
@@ -234,7 +118,6 @@ impl Groups {
             queues,
         }: Loaders,
         inventory: &Inventory,
-        epoch: LeaderEpoch,
         log: Log,
     ) -> Arc<Coordinator> {
         let mut seed = [0; 8];
@@ -257,33 +140,14 @@ impl Groups {
             |topic| catalog.is_deleted(topic),
         );
         let log = Arc::new(log);
-        let queues = Queues::restored(Arc::clone(&self.queue_services), Arc::clone(&log), queues);
+        let queues = QueueTable::restored(Arc::clone(&self.queues), Arc::clone(&log), queues);
         Arc::new(Coordinator::new(
             coordinator,
             queues,
-            epoch,
             log,
             Arc::clone(&self.node),
             Arc::clone(&self.progress),
         ))
-    }
-
-    async fn replay_groups(&self, id: PartitionId) -> Result<(Loaders, u64), String> {
-        loop {
-            let read = self.node.on_disk(move |store| {
-                let mut records = Loaders::default();
-                let read = replay_log(store, id, |record| records.apply(&record))?;
-                Ok::<_, String>((records, read))
-            });
-            let (records, read) = read.await.map_err(|error| error.to_string())??;
-            let mut is_repaired = false;
-            for at in read.damaged {
-                is_repaired |= self.replication.repair(id, at).await;
-            }
-            if !is_repaired {
-                return Ok((records, read.bytes));
-            }
-        }
     }
 
     /// Returns the topics that groups may read: those in the catalog, and stored ones that it does not list yet.

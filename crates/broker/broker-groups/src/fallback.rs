@@ -9,26 +9,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::environment::Cluster;
-use broker_api::error::{GroupError, Outage, QueueError};
-use broker_api::{LeaseAnswer, LeaseResult};
+use broker_api::error::{GroupError, Outage};
+use broker_coordinator::{Coordinator as _, LOCAL_PARTITION};
 use broker_remote::GroupRequest;
 use broker_remote::message::queues::QueueRequest;
-use broker_topics::internal::GROUPS_ID;
 use catalog::PartitionState;
-use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
-use queue::LeaseError;
+use model::{NodeId, PartitionIndex, TopicName};
 use tokio::time::sleep;
 
+use super::GROUPS;
 use super::Groups;
 use super::coordinator::Coordinator;
 use super::error::stopping;
 use super::log::{Loaders, Log};
 use super::member::name;
 use super::queues::is_fallback_lease;
-use super::route::partition_of;
 
 /// The pseudo partition of `__groups` that addresses the fallback coordinator.
-pub const FALLBACK_PARTITION: PartitionIndex = PartitionIndex(u32::MAX);
+pub const FALLBACK_PARTITION: PartitionIndex = LOCAL_PARTITION;
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -41,24 +39,7 @@ impl Groups {
         }
     }
 
-    /// Answers for leases. If the coordinator of a gossip topic's queue stays unavailable, reports them as lost: a worker
-    /// that retried the answer would not return to taking messages from the fallback coordinator.
-    pub async fn answer_or_abandon(
-        &self,
-        answer: LeaseAnswer,
-    ) -> Result<Vec<LeaseResult>, GroupError> {
-        let (group, count) = (answer.group.clone(), answer.leases.len());
-        match self.answer_for_client(answer).await {
-            Err(
-                GroupError::CoordinatorUnavailable(_)
-                | GroupError::NotDurable(_)
-                | GroupError::Queue(QueueError::NotStored),
-            ) if self.queue_uses_fallback(&group) => Ok(vec![Err(LeaseError::Foreign); count]),
-            results => results,
-        }
-    }
-
-    fn queue_uses_fallback(&self, group: &str) -> bool {
+    pub(crate) fn queue_uses_fallback(&self, group: &str) -> bool {
         let shared = name(group).ok().and_then(|it| self.progress.queue(&it));
         shared.is_some_and(|(topic, _)| self.topics.gossip_by_name(&topic).is_some())
             && self.fallback_node(group).is_some()
@@ -132,12 +113,11 @@ impl Groups {
             ));
         }
         let inventory = self.topics.applied.inventory.lock().await;
-        if let Some(known) = self.coordinators.at(FALLBACK_PARTITION) {
+        if let Some(known) = self.coordinators.get(FALLBACK_PARTITION) {
             return Ok(known);
         }
-        let epoch = LeaderEpoch(0);
-        let groups = self.restored(Loaders::default(), &inventory, epoch, Log::discarding());
-        self.coordinators.begin(FALLBACK_PARTITION, &groups);
+        let groups = self.restored(Loaders::default(), &inventory, Log::new(None, 0));
+        self.coordinators.insert(FALLBACK_PARTITION, &groups);
         tracing::info!(
             "group coordinators are unreachable; this node is the fallback coordinator for gossip topics"
         );
@@ -164,17 +144,14 @@ fn is_needed(cluster: &dyn Cluster, group: Option<&str>) -> bool {
         return true;
     }
     let catalog = cluster.catalog();
-    let Some(topic) = catalog.topic_by_id(GROUPS_ID) else {
-        return false;
-    };
-    let is_lacking = |state: &Arc<PartitionState>| {
+    let is_lacking = |state: &PartitionState| {
         let is_down = |leader| catalog.node(leader).is_none_or(|node| node.fenced);
         state.leader.is_none_or(is_down) || state.isr.len() < state.replicas.len().div_ceil(2)
     };
     match group {
-        Some(group) => topic
-            .partition(partition_of(topic, group))
+        Some(group) => GROUPS
+            .state_of(&catalog, group.as_bytes())
             .is_some_and(is_lacking),
-        None => topic.partitions.iter().any(is_lacking),
+        None => GROUPS.states(&catalog).iter().any(|it| is_lacking(it)),
     }
 }

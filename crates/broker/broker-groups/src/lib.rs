@@ -41,6 +41,7 @@ mod testing;
 
 use std::sync::Arc;
 
+use broker_coordinator::{Host, StateTopic};
 use broker_gossip::Gossip;
 use broker_partitions::node::Node;
 use broker_publish::PublishService;
@@ -48,30 +49,40 @@ use broker_read::ReadService;
 use broker_remote::Remote;
 use broker_replication::Replication;
 use broker_topics::Topics;
+use broker_topics::internal::GROUPS_ID;
+use model::limits::GROUPS_PARTITIONS;
 
 pub(crate) use self::activity::ConsumerActivity;
 pub use self::classic::unexpected_answer;
 pub use self::compat::{legacy_log, migrate_legacy_groups};
-pub(crate) use self::coordinators::Coordinators;
+use self::coordinator::Coordinator;
 pub use self::fallback::FALLBACK_PARTITION;
 pub use self::index::GroupIndex;
-pub(crate) use self::log::GROUPS_TOPIC;
 pub(crate) use self::member::check_name;
 pub(crate) use self::progress::Progress;
+use self::progress::ProgressExchange;
 pub use self::progress::reread_progress;
-use self::queues::QueueServices;
+pub use self::queues::QueueClient;
+use self::queues::QueueService;
+
+static GROUPS: StateTopic = StateTopic {
+    id: GROUPS_ID,
+    name: "__groups",
+    partitions: GROUPS_PARTITIONS,
+    local_log: None,
+};
 
 #[derive(Debug)]
 pub struct Groups {
     node: Arc<Node>,
     remote: Remote,
     topics: Arc<Topics>,
-    replication: Arc<Replication>,
     gossip: Arc<Gossip>,
     read: Arc<ReadService>,
-    pub coordinators: Coordinators,
+    coordinators: Arc<Host<Coordinator>>,
     progress: Arc<Progress>,
-    queue_services: Arc<QueueServices>,
+    exchange: Arc<ProgressExchange>,
+    queues: Arc<QueueService>,
     pub visits: ConsumerActivity,
 }
 
@@ -86,22 +97,31 @@ impl Groups {
         publish: Arc<PublishService>,
     ) -> Arc<Self> {
         let progress = Arc::new(Progress::new(Arc::clone(&gossip.progress_changed)));
+        let exchange = Arc::new(ProgressExchange {
+            node: node.clone(),
+            remote: remote.clone(),
+            topics: topics.clone(),
+            gossip: gossip.clone(),
+            progress: progress.clone(),
+        });
         Arc::new(Self {
-            coordinators: Coordinators::default(),
-            queue_services: Arc::new(QueueServices {
-                node: Arc::clone(&node),
-                topics: Arc::clone(&topics),
-                read: Arc::clone(&read),
+            coordinators: Host::new(&GROUPS, node.clone(), topics.clone(), replication),
+            queues: Arc::new(QueueService {
+                node: node.clone(),
+                remote: remote.clone(),
+                topics: topics.clone(),
+                read: read.clone(),
                 publish,
-                progress: Arc::clone(&progress),
+                progress: progress.clone(),
+                exchange: exchange.clone(),
                 bytes: 0.into(),
             }),
+            exchange,
             progress,
             visits: ConsumerActivity::default(),
             node,
             remote,
             topics,
-            replication,
             gossip,
             read,
         })

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker_api::{GroupDescription, GroupList, SilentCoordinator};
 use broker_remote::message::{RequestKind, Response};
 use broker_remote::{no_leader, unexpected_response};
-use broker_topics::internal::GROUPS_ID;
 use futures_util::future::join_all;
 use model::NodeId;
 
+use super::GROUPS;
 use super::Groups;
 
 impl Groups {
@@ -27,10 +27,7 @@ impl Groups {
     /// Returns the other nodes that coordinate groups, and an entry for the groups without a coordinator, if any.
     pub(super) fn other_coordinators(&self) -> (Vec<NodeId>, Option<SilentCoordinator>) {
         let catalog = self.node.cluster.catalog();
-        let states = catalog.topic_by_id(GROUPS_ID);
-        let states = states
-            .map(|topic| topic.partitions.as_slice())
-            .unwrap_or_default();
+        let states = GROUPS.states(&catalog);
         let leaders: BTreeSet<Option<NodeId>> = states.iter().map(|state| state.leader).collect();
         let leaderless = leaders.contains(&None).then(|| SilentCoordinator {
             node: None,

@@ -3,31 +3,20 @@
 //! A log that has grown too large is rewritten: the whole live state is appended, and all earlier records are
 //! deleted. A crash between the two steps leaves only harmless duplicates.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use broker_api::Acks;
-use broker_partitions::replica::{AppendOutcome, Replica};
+use broker_api::error::PublishError;
+use broker_coordinator::{PendingAppend, StateLog};
+use broker_partitions::replica::Replica;
 use groups::{CoordinatorLoader, StateRecord};
 use model::limits::BATCH_BYTES_DEFAULT;
-use model::{Instant, LeaderEpoch, Offset, PartitionId, Record, Timestamp};
-use seglog::{ReadError, Store};
-use tokio::sync::{Notify, oneshot};
+use model::{Instant, Offset, Record, Timestamp};
+use seglog::Store;
+use tokio::sync::Notify;
 use wire::{Batch, BatchBuilder, BatchError};
 
 use super::growth::LogGrowth;
 use super::queues::{QueueLoaders, is_queue_record};
-
-pub(crate) const GROUPS_TOPIC: &str = "__groups";
-
-const READ_BYTES: usize = 1 << 20;
-
-#[derive(Debug)]
-pub(super) struct ReplaySummary {
-    pub(super) bytes: u64,
-    /// The start offsets of damaged ranges, which were skipped.
-    pub(super) damaged: Vec<Offset>,
-}
 
 /// The groups and the queues of a log that is being replayed.
 #[derive(Debug, Default)]
@@ -45,55 +34,10 @@ impl Loaders {
     }
 }
 
-pub(super) fn replay_log(
-    store: &dyn Store,
-    id: PartitionId,
-    mut take: impl FnMut(Record) -> Result<(), String>,
-) -> Result<ReplaySummary, String> {
-    let mut damaged = Vec::new();
-    let bounds = store.bounds(id).map_err(|error| error.to_string())?;
-    let (mut next, mut bytes) = (bounds.start, 0);
-    while next < bounds.end {
-        match store.read(id, next, READ_BYTES) {
-            Ok(batches) => {
-                for batch in &batches {
-                    bytes += batch.bytes().len() as u64;
-                    read_batch(batch, bounds.start, &mut take)?;
-                }
-                let last = batches.last().map(|batch| batch.header().last_offset);
-                next = last.map_or(bounds.end, |last| last.saturating_add(1));
-            }
-            Err(ReadError::Damaged { at, resume_at }) if resume_at > next => {
-                tracing::error!(%id, %at, %resume_at, "skipped damaged records in the groups log");
-                damaged.push(at);
-                next = resume_at;
-            }
-            Err(error) => return Err(error.to_string()),
-        }
-    }
-    Ok(ReplaySummary { bytes, damaged })
-}
-
-fn read_batch(
-    batch: &Batch,
-    start: Offset,
-    take: &mut impl FnMut(Record) -> Result<(), String>,
-) -> Result<(), String> {
-    let records = compress::records(batch).map_err(|error| error.to_string())?;
-    for item in records {
-        let (offset, record) = item.map_err(|error| error.to_string())?;
-        if offset < start {
-            continue;
-        }
-        take(record)?;
-    }
-    Ok(())
-}
-
 #[derive(Debug)]
 pub(super) struct Log {
     /// `None` for the fallback coordinator, which persists nothing.
-    replica: Option<Arc<Replica>>,
+    stored: Option<StateLog>,
     pub(super) growth: LogGrowth,
     /// Wakes the coordinator's task when the writes of queues have made a rewrite due.
     pub(super) rewrite_due: Notify,
@@ -101,39 +45,13 @@ pub(super) struct Log {
 }
 
 /// An append that is in flight, or was rejected.
-#[derive(Debug)]
-pub(crate) enum PendingBatch {
-    Accepted(oneshot::Receiver<AppendOutcome>),
-    Refused(String),
-}
-
-impl PendingBatch {
-    pub(crate) async fn committed(self) -> Result<(), String> {
-        match self {
-            Self::Accepted(outcome) => match outcome.await {
-                Ok(Ok(_)) => Ok(()),
-                Ok(Err(error)) => Err(error.to_string()),
-                Err(_) => Err("the store is gone".to_owned()),
-            },
-            Self::Refused(why) => Err(why),
-        }
-    }
-}
+pub(crate) type PendingBatch = Result<PendingAppend, PublishError>;
 
 impl Log {
-    pub(crate) fn new(replica: Arc<Replica>, bytes: u64) -> Self {
+    pub(super) fn new(stored: Option<StateLog>, bytes: u64) -> Self {
         Self {
-            replica: Some(replica),
+            stored,
             growth: LogGrowth::new(bytes),
-            rewrite_due: Notify::new(),
-            is_failing: AtomicBool::new(false),
-        }
-    }
-
-    pub(super) fn discarding() -> Self {
-        Self {
-            replica: None,
-            growth: LogGrowth::new(0),
             rewrite_due: Notify::new(),
             is_failing: AtomicBool::new(false),
         }
@@ -149,19 +67,18 @@ impl Log {
         outcome.is_ok()
     }
 
-    pub(crate) fn partition(&self) -> Option<PartitionId> {
-        self.replica.as_ref().map(|replica| replica.id)
+    pub(super) const fn is_discarding(&self) -> bool {
+        self.stored.is_none()
     }
 
-    pub(super) fn is_led_in(&self, epoch: LeaderEpoch) -> bool {
-        let replica = self.replica.as_ref();
-        replica.is_none_or(|it| it.serves() && it.leader_epoch() == epoch)
+    pub(super) fn is_current(&self) -> bool {
+        self.stored.as_ref().is_none_or(StateLog::is_current)
     }
 
     /// Returns the offset after the last committed record.
-    pub(crate) fn end(&self) -> Offset {
-        let end = self.replica.as_ref().map(|replica| replica.end());
-        end.unwrap_or_default()
+    pub(super) fn end(&self) -> Offset {
+        let replica = self.stored.as_ref().and_then(StateLog::replica);
+        replica.map(Replica::end).unwrap_or_default()
     }
 
     pub(super) fn request_rewrite_if_due(&self, now: Instant) {
@@ -170,35 +87,32 @@ impl Log {
         }
     }
 
-    pub(crate) fn moved_start(&self, start: Offset) {
-        if let Some(partition) = &self.replica {
-            partition.moved_start(start);
+    pub(super) async fn delete_before(&self, start: Offset) -> Result<(), String> {
+        match &self.stored {
+            Some(stored) => stored.delete_before(start).await,
+            None => Ok(()),
         }
     }
 
-    pub(crate) fn append(
+    pub(super) fn append(
         &self,
-        store: &dyn Store,
         now: Timestamp,
         records: impl Iterator<Item = Record>,
     ) -> Vec<PendingBatch> {
-        let Some(replica) = &self.replica else {
+        let Some(stored) = &self.stored else {
             return Vec::new();
         };
         let batches = match batches(now, records) {
             Ok(batches) => batches,
-            Err(error) => return vec![PendingBatch::Refused(error.to_string())],
+            Err(error) => return vec![Err(error.into())],
         };
         let mut pending = Vec::with_capacity(batches.len());
         for batch in batches {
             self.growth.add(batch.bytes().len() as u64);
             // These batches are small and few, so they bypass the memory budget for publishes.
-            match replica.append(store, batch, Acks::All, ()) {
-                Ok(outcome) => pending.push(PendingBatch::Accepted(outcome)),
-                Err(error) => {
-                    pending.push(PendingBatch::Refused(error.to_string()));
-                    break;
-                }
+            pending.push(stored.append(batch, None, ()));
+            if pending.last().is_some_and(Result::is_err) {
+                break;
             }
         }
         pending
@@ -224,10 +138,10 @@ pub(super) fn batches(
 pub(super) async fn committed(batches: Vec<PendingBatch>) -> Result<(), String> {
     let mut result = Ok(());
     for batch in batches {
-        let committed = batch.committed().await;
+        let committed = async { batch?.committed().await.map(drop) }.await;
         result = result.and(committed);
     }
-    result
+    result.map_err(|error| error.to_string())
 }
 
 pub(super) fn encode(record: &StateRecord) -> Record {

@@ -13,10 +13,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::TopicSettings;
+use broker_gossip::Gossip;
+use broker_partitions::log_reader::{LogReader, Visibility};
+use broker_partitions::node::Node;
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::GossipTopic;
-use broker_partitions::topic::replay::replay;
+use broker_remote::Remote;
 use broker_remote::version::VERSION_OF_COMPACTION;
+use broker_topics::Topics;
 use broker_topics::internal::PROGRESS_ID;
 use catalog::Command;
 use groups::GroupName;
@@ -173,9 +177,6 @@ impl Progress {
     }
 
     fn learn(&self, batch: &Batch) {
-        if batch.header().is_control {
-            return;
-        }
         let records = compress::records(batch).into_iter().flatten();
         let records = records.filter_map(|item| Some(item.ok()?.1));
         for record in records {
@@ -202,11 +203,33 @@ impl Progress {
 }
 
 impl Groups {
-    pub async fn exchange_progress(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub async fn exchange_progress(self: Arc<Self>, stopped: RevisionWatcher) {
+        self.exchange.run(stopped).await;
+    }
+
+    pub(super) fn in_gossip_topics(&self, positions: &Positions) -> Positions {
+        let mut positions = positions.clone();
+        positions.retain(|(id, _)| self.topics.gossip_by_id(id.topic).is_some());
+        positions
+    }
+}
+
+/// Writes this node's [`Progress`] to `__progress`, and reads that of the other nodes.
+#[derive(Debug)]
+pub(crate) struct ProgressExchange {
+    pub(crate) node: Arc<Node>,
+    pub(crate) remote: Remote,
+    pub(crate) topics: Arc<Topics>,
+    pub(crate) gossip: Arc<Gossip>,
+    pub(crate) progress: Arc<Progress>,
+}
+
+impl ProgressExchange {
+    async fn run(&self, mut stopped: RevisionWatcher) {
         loop {
             self.track_down_nodes();
             self.read_progress().await;
-            self.publish_progress().await;
+            self.publish().await;
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,
@@ -215,12 +238,6 @@ impl Groups {
             }
             sleep(LINGER).await;
         }
-    }
-
-    pub(super) fn in_gossip_topics(&self, positions: &Positions) -> Positions {
-        let mut positions = positions.clone();
-        positions.retain(|(id, _)| self.topics.gossip_by_id(id.topic).is_some());
-        positions
     }
 
     async fn read_progress(&self) {
@@ -236,9 +253,9 @@ impl Groups {
             }
             let (progress, end) = (Arc::clone(&self.progress), offsets.end);
             let learn = move |batch: &Batch| progress.learn(batch);
-            let learnt = self
-                .node
-                .on_disk(move |store| replay(store, log.id, offsets, learn));
+            let learnt = self.node.on_disk(move |store| {
+                LogReader::new(store, log.id, offsets, Visibility::Published).replay(learn)
+            });
             match learnt.await {
                 Ok(Ok(())) => drop(self.progress.read.lock().insert(index, end)),
                 Ok(Err(error)) => {
@@ -249,7 +266,7 @@ impl Groups {
         }
     }
 
-    pub(super) async fn publish_progress(&self) {
+    pub(super) async fn publish(&self) {
         let groups = std::mem::take(&mut *self.progress.unwritten.lock());
         // A single node need not share its progress.
         if groups.is_empty() || self.node.catalog().nodes().count() < 2 {

@@ -12,6 +12,7 @@
 
 mod admin;
 mod cache;
+mod client;
 mod copy;
 mod diagnose;
 mod failed;
@@ -33,6 +34,7 @@ use broker_api::error::GroupError;
 use broker_partitions::node::Node;
 use broker_publish::PublishService;
 use broker_read::ReadService;
+use broker_remote::Remote;
 use broker_topics::Topics;
 use futures_util::future::join_all;
 use groups::GroupName;
@@ -42,6 +44,7 @@ use queue::{Input, Queue, Request};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+pub use self::client::QueueClient;
 pub(super) use self::diagnose::findings;
 pub(super) use self::gossip::{SharedQueue, is_fallback_lease};
 pub(super) use self::host::QueueHost;
@@ -49,23 +52,26 @@ pub(super) use self::stored::{QueueLoaders, is_queue_record};
 use super::Progress;
 use super::error::stopping;
 use super::log::Log;
+use super::progress::ProgressExchange;
 
-/// The services that all queues of a node use.
+/// Serves requests for queues at their coordinator, and holds what all queues of a node share.
 #[derive(Debug)]
-pub(super) struct QueueServices {
+pub(super) struct QueueService {
     pub(super) node: Arc<Node>,
+    pub(super) remote: Remote,
     pub(super) topics: Arc<Topics>,
     pub(super) read: Arc<ReadService>,
     pub(super) publish: Arc<PublishService>,
     pub(super) progress: Arc<Progress>,
+    pub(super) exchange: Arc<ProgressExchange>,
     /// The estimated memory of open messages and cached records.
     pub(super) bytes: AtomicUsize,
 }
 
 /// The queues of one coordinator.
 #[derive(Debug)]
-pub(super) struct Queues {
-    services: Arc<QueueServices>,
+pub(super) struct QueueTable {
+    services: Arc<QueueService>,
     log: Arc<Log>,
     /// `None` once the coordinator has stopped.
     hosts: RwLock<Option<BTreeMap<GroupName, Arc<QueueHost>>>>,
@@ -74,9 +80,9 @@ pub(super) struct Queues {
     to_drive: Mutex<Option<mpsc::UnboundedReceiver<Arc<QueueHost>>>>,
 }
 
-impl Queues {
+impl QueueTable {
     pub(super) fn restored(
-        services: Arc<QueueServices>,
+        services: Arc<QueueService>,
         log: Arc<Log>,
         loaders: QueueLoaders,
     ) -> Self {
@@ -182,7 +188,7 @@ impl Queues {
     }
 
     fn is_fallback(&self) -> bool {
-        self.log.partition().is_none()
+        self.log.is_discarding()
     }
 
     fn new_id(&self) -> u64 {

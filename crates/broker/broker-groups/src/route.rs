@@ -10,20 +10,17 @@ use std::time::Duration;
 
 use broker_api::environment::ProposeError;
 use broker_api::error::{FetchError, GroupError, Outage, QueueError};
-use broker_api::{GroupPoll, MemberOptions, NewTopic, Start, deadline};
+use broker_api::{GroupPoll, MemberOptions, Start, deadline};
+use broker_coordinator::Location;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::message::{GroupRequest, GroupResponse, PartitionEpoch, RequestKind, Response};
 use broker_remote::version::{VERSION_OF_KAFKA, VERSION_OF_QUEUES};
 use broker_remote::{RpcError, no_leader, unexpected_response};
-use broker_topics::change::creation;
-use broker_topics::internal::GROUPS_ID;
-use catalog::{Refusal, Topic};
-use model::limits::GROUPS_PARTITIONS;
 use model::{LeaderEpoch, NodeId, PartitionIndex};
 use tokio::time::{Instant, timeout};
 
 use super::coordinator::Coordinator;
-use super::{FALLBACK_PARTITION, GROUPS_TOPIC, Groups, legacy_log};
+use super::{FALLBACK_PARTITION, GROUPS, Groups, legacy_log};
 
 /// Upper limit on the timeout of a request to a remote coordinator, not counting a poll's own wait.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,16 +28,6 @@ const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that a request is retried after its coordinator fails.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Location {
-    Local(PartitionIndex),
-    Remote {
-        node: NodeId,
-        partition: PartitionEpoch,
-        revision: u64,
-    },
-}
 
 impl Groups {
     /// Sends a request to the group's coordinator, which may be this node. If the coordinator fails and can be
@@ -112,13 +99,11 @@ impl Groups {
         location: Location,
         request: &GroupRequest,
     ) -> Result<Result<GroupResponse, GroupError>, RpcError> {
-        match location {
-            Location::Local(index) => {
-                let memory = &mut ResponseMemory::default();
-                Ok(self.serve_group(index, request.clone(), memory).await)
-            }
-            remote => Box::pin(self.call_remote_coordinator(remote, request.clone())).await,
+        if location.node != self.node.id() {
+            return Box::pin(self.call_remote_coordinator(location, request.clone())).await;
         }
+        let (index, memory) = (location.partition.index, &mut ResponseMemory::default());
+        Ok(self.serve_group(index, request.clone(), memory).await)
     }
 
     /// Creates `__groups` unless it exists, so that `group` and all other groups have a coordinator.
@@ -132,23 +117,19 @@ impl Groups {
     /// Returns the node that coordinates a group, if it serves classic members.
     pub fn coordinator_node(&self, group: &str) -> Result<NodeId, GroupError> {
         let location = self.regular_coordinator(group).unwrap_or(Err(no_leader()));
-        match location.map_err(unavailable)? {
-            Location::Local(_) => Ok(self.node.id()),
-            Location::Remote { node, .. } => {
-                self.check_version(node, VERSION_OF_KAFKA)
-                    .map_err(unavailable)?;
-                Ok(node)
-            }
+        let node = location.map_err(unavailable)?.node;
+        if node != self.node.id() {
+            self.check_version(node, VERSION_OF_KAFKA)
+                .map_err(unavailable)?;
         }
+        Ok(node)
     }
 
     /// Returns the nodes that may hold a group's state: its coordinator, and the fallback coordinator if it needs one.
     pub(super) fn coordinator_nodes(&self, group: &str) -> BTreeSet<NodeId> {
-        let regular = match self.regular_coordinator(group) {
-            Some(Ok(Location::Local(_))) => Some(self.node.id()),
-            Some(Ok(Location::Remote { node, .. })) => Some(node),
-            Some(Err(_)) | None => None,
-        };
+        let regular = self
+            .regular_coordinator(group)
+            .and_then(|it| Some(it.ok()?.node));
         regular
             .into_iter()
             .chain(self.fallback_node(group))
@@ -160,18 +141,14 @@ impl Groups {
         &self,
         group: &str,
     ) -> impl Iterator<Item = Arc<Coordinator>> {
-        let catalog = self.node.catalog();
-        let regular = catalog
-            .topic_by_id(GROUPS_ID)
-            .map(|topic| partition_of(topic, group));
+        let regular = GROUPS.partition_of(&self.node.catalog(), group.as_bytes());
         let indexes = [FALLBACK_PARTITION].into_iter().chain(regular);
-        indexes.filter_map(|index| self.coordinators.at(index))
+        indexes.filter_map(|index| self.coordinators.get(index))
     }
 
     fn has_next_coordinator(&self, group: &str) -> bool {
         let catalog = self.node.catalog();
-        let topic = catalog.topic_by_id(GROUPS_ID);
-        let state = topic.and_then(|topic| topic.partition(partition_of(topic, group)));
+        let state = GROUPS.state_of(&catalog, group.as_bytes());
         !self.node.is_closed() && state.is_some_and(|state| state.replicas.len() > 1)
     }
 
@@ -193,7 +170,7 @@ impl Groups {
         groups.check_kind(&request)?;
         Ok(match request {
             GroupRequest::Queue(request) => {
-                Box::pin(self.serve_queue(&groups, *request, memory)).await?
+                Box::pin(self.queues.serve(&groups, *request, memory)).await?
             }
             GroupRequest::Poll(poll) => {
                 self.answer_poll(&groups, poll, None.into(), memory).await?
@@ -288,35 +265,27 @@ impl Groups {
     /// Creates `__groups` if it does not exist. A node with groups from an earlier release leads all its partitions.
     pub async fn create_groups_topic(&self) -> Result<(), ProposeError> {
         let cluster = &self.node.cluster;
-        if cluster.catalog().topic_by_id(GROUPS_ID).is_some() {
+        if GROUPS.exists_in(&cluster.catalog()) {
             return Ok(());
         }
         let sole_leader = self.has_legacy_groups().then(|| cluster.me());
-        let name = GROUPS_TOPIC.parse();
-        let name = name.map_err(|_| ProposeError::Refused(Refusal::UnknownTopic))?;
         let places = match sole_leader {
             Some(_) => None,
             // If no placement is available now, replicas are added later.
             None => {
-                let places = self.topics.places(GROUPS_ID, GROUPS_PARTITIONS, None).await;
+                let places = self.topics.places(GROUPS.id, GROUPS.partitions, None).await;
                 places.ok().flatten()
             }
         };
-        let (new, now) = (NewTopic::named(name), self.node.time());
-        let places = (GROUPS_PARTITIONS, places);
-        let created = cluster.propose(creation(GROUPS_ID, new, places, now, sole_leader));
-        match created.await {
-            Err(ProposeError::Refused(Refusal::TopicExists(_))) => {
-                if sole_leader.is_some() {
-                    tracing::error!(
-                        "the cluster already has groups; this node's earlier groups stay on disk but are not served"
-                    );
-                }
-                self.remote.refresh().await;
-                Ok(())
+        if !GROUPS.create(&self.node, places, sole_leader).await? {
+            if sole_leader.is_some() {
+                tracing::error!(
+                    "the cluster already has groups; this node's earlier groups stay on disk but are not served"
+                );
             }
-            other => other.map(drop),
+            self.remote.refresh().await;
         }
+        Ok(())
     }
 
     pub fn has_legacy_groups(&self) -> bool {
@@ -364,33 +333,19 @@ impl Groups {
 
     fn fallback_location(&self, node: NodeId) -> Location {
         let (index, epoch) = (FALLBACK_PARTITION, LeaderEpoch(0));
-        match node == self.node.id() {
-            true => Location::Local(index),
-            false => Location::Remote {
-                node,
-                partition: PartitionEpoch { index, epoch },
-                revision: 0,
-            },
+        Location {
+            node,
+            partition: PartitionEpoch { index, epoch },
+            revision: 0,
         }
     }
 
     fn regular_coordinator(&self, group: &str) -> Option<Result<Location, RpcError>> {
         let catalog = self.node.cluster.catalog();
-        let topic = catalog.topic_by_id(GROUPS_ID)?;
-        let index = partition_of(topic, group);
-        let state = topic.partition(index)?;
-        Some(match state.leader {
-            None => Err(no_leader()),
-            Some(node) if node == self.node.cluster.me() => Ok(Location::Local(index)),
-            Some(node) => Ok(Location::Remote {
-                node,
-                partition: PartitionEpoch {
-                    index,
-                    epoch: state.leader_epoch,
-                },
-                revision: catalog.revision(),
-            }),
-        })
+        let location = GROUPS.locate(&catalog, group.as_bytes());
+        GROUPS
+            .exists_in(&catalog)
+            .then(|| location.ok_or_else(no_leader))
     }
 
     fn check_version(&self, node: NodeId, version: u8) -> Result<(), RpcError> {
@@ -408,14 +363,11 @@ impl Groups {
         location: Location,
         request: GroupRequest,
     ) -> Result<Result<GroupResponse, GroupError>, RpcError> {
-        let Location::Remote {
+        let Location {
             node,
             partition: coordinator,
             revision,
-        } = location
-        else {
-            return Err(no_leader());
-        };
+        } = location;
         match request {
             GroupRequest::Classic(_) => self.check_version(node, VERSION_OF_KAFKA)?,
             GroupRequest::Queue(_)
@@ -453,11 +405,6 @@ impl Groups {
             _ => Err(unexpected_response(node)),
         }
     }
-}
-
-pub(crate) fn partition_of(topic: &Topic, group: &str) -> PartitionIndex {
-    let count = u32::try_from(topic.partitions.len()).unwrap_or(1);
-    wire::partition_for_key(group.as_bytes(), count.max(1))
 }
 
 fn unavailable(error: RpcError) -> GroupError {

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_partitions::blocking::unblock;
 use groups::{Input, Ticket};
 use model::Offset;
 use tokio::sync::mpsc;
@@ -80,7 +79,7 @@ impl Coordinator {
         let (groups, queues) =
             tokio::join!(biased; committed(pending), self.queues.write_snapshots());
         let rewritten = match groups.and_then(|()| queues.map_err(|error| error.to_string())) {
-            Ok(()) => self.delete_before(first).await,
+            Ok(()) => self.log.delete_before(first).await,
             Err(why) => Err(why),
         };
         match rewritten {
@@ -99,29 +98,11 @@ impl Coordinator {
         let first = self.log.end();
         self.log.growth.begin_rewrite();
         let live = machine.coordinator.live_records().map(|it| encode(&it));
-        let pending = self
-            .log
-            .append(&*self.node.store, self.node.clock.wall(), live);
+        let pending = self.log.append(self.node.clock.wall(), live);
         let held: Vec<(Ticket, _)> = machine.held.take().into_iter().flatten().collect();
         for (ticket, records) in held {
             self.write(&mut machine, ticket, records);
         }
         (first, pending)
-    }
-
-    async fn delete_before(&self, first: Offset) -> Result<(), String> {
-        let Some(partition) = self.log.partition() else {
-            return Ok(());
-        };
-        let store = Arc::clone(&self.node.store);
-        let deleted = unblock(move || store.delete_before(partition, first)).await;
-        match deleted {
-            Ok(Ok(bounds)) => {
-                self.log.moved_start(bounds.start);
-                Ok(())
-            }
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err("the node is stopping".to_owned()),
-        }
     }
 }

@@ -3,6 +3,7 @@
 pub mod address;
 pub mod ages;
 pub mod blocking;
+pub mod log_reader;
 pub mod metadata;
 pub mod node;
 pub mod partition;

@@ -9,9 +9,8 @@ use model::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, TopicName}
 use seglog::{ReadError, Store};
 use wire::{Batch, EpochStart};
 
+use crate::log_reader::{LogReader, Visibility};
 use crate::metadata::{Metadata, TopicRow};
-
-const READ_BYTES: usize = 1 << 20;
 
 /// A topic in a data directory. A topic that changed its mode or partition count appears as several with the same name.
 #[derive(Debug, Clone)]
@@ -89,24 +88,19 @@ impl PartitionScan<'_> {
                 return Ok(());
             }
         };
-        let mut next = bounds.start;
-        while next < bounds.end {
-            match self.store.read(self.id, next, READ_BYTES) {
-                Ok(batches) if batches.is_empty() => break,
-                Ok(batches) => {
-                    for batch in &batches {
-                        self.read_batch(batch, next, take)?;
-                        next = batch.header().last_offset.saturating_add(1);
-                    }
-                }
-                Err(ReadError::Damaged { at, resume_at }) if resume_at > next => {
+        let mut batches = LogReader::new(
+            self.store,
+            self.id,
+            bounds.start..bounds.end,
+            Visibility::Stored,
+        );
+        while let Some(batch) = batches.next() {
+            match batch {
+                Ok(batch) => self.read_batch(&batch, bounds.start, take)?,
+                Err(ReadError::Damaged { at, .. }) => {
                     self.record_unreadable(at, "the records are damaged".to_owned());
-                    next = resume_at;
                 }
-                Err(error) => {
-                    self.record_unreadable(next, error.to_string());
-                    break;
-                }
+                Err(error) => self.record_unreadable(batches.position(), error.to_string()),
             }
         }
         Ok(())
@@ -120,7 +114,7 @@ impl PartitionScan<'_> {
     ) -> Result<(), E> {
         let header = batch.header();
         self.is_origin_log |= EpochStart::read(batch).is_some();
-        if header.is_control {
+        if !Visibility::Published.includes(&header) {
             return Ok(());
         }
         let number = header.producer.filter(|_| self.is_origin_log);

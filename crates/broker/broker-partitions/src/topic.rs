@@ -4,7 +4,6 @@ pub mod duplicates;
 pub mod gossiped;
 pub mod lookup;
 pub mod mode;
-pub mod replay;
 
 use std::fmt;
 use std::sync::Arc;

@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use broker_api::error::PublishError;
+use broker_partitions::log_reader::{LogReader, Visibility};
 use broker_partitions::topic::Topic;
 use model::{
     Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence, Timestamp,
@@ -17,7 +18,6 @@ use wire::{Batch, BatchBuilder};
 
 use super::PublishService;
 
-const READ_BYTES: usize = 1 << 20;
 /// The approximate size of a republished batch, unless a record is larger or the target accepts less.
 const BATCH_BYTES: usize = 256 << 10;
 
@@ -47,14 +47,15 @@ impl PublishService {
         };
         let (mut from, mut count) = (offsets.start, 0);
         while from < offsets.end {
-            let read = self
-                .node
-                .try_on_disk(move |store| store.read(log, from, READ_BYTES));
-            let batches = read.await.map_err(PublishError::store_failed)?;
-            let Some(last) = batches.last().map(|batch| batch.header().last_offset) else {
-                break;
-            };
-            for batch in batches.iter().filter(|batch| !batch.header().is_control) {
+            let unread = from..offsets.end;
+            let read = self.node.try_on_disk(move |store| {
+                let mut reader =
+                    LogReader::new(store, log, unread, Visibility::Published).limit_reads(1);
+                let batches: Result<Vec<Batch>, _> = reader.by_ref().collect();
+                batches.map(|batches| (batches, reader.position()))
+            });
+            let (batches, next) = read.await.map_err(PublishError::store_failed)?;
+            for batch in &batches {
                 for item in compress::records(batch).map_err(PublishError::store_failed)? {
                     let (offset, record) = item.map_err(PublishError::store_failed)?;
                     count += 1;
@@ -63,7 +64,7 @@ impl PublishService {
                     }
                 }
             }
-            from = last.saturating_add(1);
+            from = next;
         }
         for (index, batch) in batcher.finish() {
             self.append_again(target, index, batch).await?;

@@ -10,6 +10,7 @@ use broker_api::error::{FetchError, StoreFailure};
 use broker_api::{
     FetchedPartition, Gap, GapReason, Share, UNRESOLVED_END, UNRESOLVED_START, is_unresolved,
 };
+use broker_partitions::log_reader::Visibility;
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::tail::DecodedBatch;
 use broker_partitions::topic::Topic;
@@ -290,7 +291,7 @@ impl Span<'_> {
         let duplicates = self.topic.duplicates();
         let skips = match self.purpose {
             Purpose::Exact | Purpose::Peer => false,
-            _ if header.is_control => true,
+            _ if !Visibility::Published.includes(&header) => true,
             // A partly read batch is always finished.
             _ if self.next > header.base_offset => false,
             Purpose::Group | Purpose::Chain => duplicates.is_some_and(|it| it.is_second(at)),

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use super::entry::Entry;
 use super::index::Index;
+use super::log::decode;
 use super::shard::Shard;
 
 /// The garbage that a log may hold beyond the size of its waiting messages.
@@ -40,12 +41,15 @@ impl Shard {
             let Some(end) = self.end_if_wasteful(*start, 0) else {
                 break;
             };
-            let chunk = self.log.read_chunk(*start..end).await;
+            let chunk = self.log.stored.read_chunk(*start..end).await;
             let chunk = chunk.map_err(|error| error.to_string())?;
+            let records = chunk.records.into_iter();
+            let entries = records.map(|(offset, record)| Ok((offset, decode(record)?.0)));
+            let entries: Vec<(Offset, Entry)> = entries.collect::<Result<_, String>>()?;
             // This also waits for earlier writes, such as the removals that made the other entries obsolete.
             let copied = self.change(|index| {
-                let entries = chunk.entries.into_iter();
-                let kept = entries.filter_map(|(offset, entry, _)| to_keep(index, offset, entry));
+                let entries = entries.into_iter();
+                let kept = entries.filter_map(|(offset, entry)| to_keep(index, offset, entry));
                 kept.collect()
             });
             copied.await.map_err(|error| error.to_string())?;
@@ -57,7 +61,7 @@ impl Shard {
             };
         }
         let _no_reads = self.deleting.write().await;
-        self.log.delete_before(*start).await
+        self.log.stored.delete_before(*start).await
     }
 
     /// Returns the committed end of the log if it has too much garbage after `start`.

@@ -1,20 +1,19 @@
 //! Reads and writes a log of scheduled messages: a partition of `__scheduled` that this node leads, or the local log.
 
-use std::ops::Range;
 use std::sync::Arc;
 
-use broker_api::error::{Outage, PublishError, StoreFailure};
+use broker_api::error::PublishError;
 use broker_api::{Acks, ScheduledMessage};
+use broker_coordinator::StateLog;
+use broker_partitions::log_reader::batch_at;
 use broker_partitions::node::Node;
-use broker_partitions::replica::{Replica, deposed};
+use broker_partitions::replica::deposed;
 use broker_publish::PublishService;
 use broker_remote::message::scheduled::Position;
-use broker_replication::Replication;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
-use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
+use model::Record;
+use model::{Offset, PartitionId, PartitionIndex, TopicId};
 use seglog::{Health, ReadError, Store};
-use tokio::sync::oneshot;
 use wire::Batch;
 
 use super::Scheduler;
@@ -26,27 +25,11 @@ pub const LOCAL_LOG: PartitionId = PartitionId {
     index: PartitionIndex(0),
 };
 
-const CHUNK_BYTES: usize = 1 << 20;
-
 #[derive(Debug)]
 pub(super) struct Log {
     pub(super) node: Arc<Node>,
-    replication: Arc<Replication>,
     publish: Arc<PublishService>,
-    id: PartitionId,
-    /// The replica, and the epoch in which this node leads it. `None` for the local log.
-    leader: Option<(Arc<Replica>, LeaderEpoch)>,
-}
-
-/// Completes when a batch is committed, with the number of disks that have it.
-pub(super) type Commit = BoxFuture<'static, Result<u16, PublishError>>;
-
-/// Consecutive entries, each with its offset and stored size.
-#[derive(Debug, Default)]
-pub(super) struct Chunk {
-    pub(super) entries: Vec<(Offset, Entry, u64)>,
-    pub(super) next: Offset,
-    pub(super) bytes: u64,
+    pub(super) stored: StateLog,
 }
 
 /// A waiting message, as read from the log.
@@ -58,92 +41,28 @@ pub(super) struct StoredMessage {
 }
 
 impl Log {
-    pub(super) fn new(scheduler: &Scheduler, replica: Option<Arc<Replica>>) -> Self {
+    pub(super) fn new(scheduler: &Scheduler, stored: StateLog) -> Self {
         Self {
             node: scheduler.node.clone(),
-            replication: scheduler.replication.clone(),
             publish: scheduler.publish.clone(),
-            id: replica.as_ref().map_or(LOCAL_LOG, |replica| replica.id),
-            leader: replica.map(|replica| (Arc::clone(&replica), replica.leader_epoch())),
+            stored,
         }
     }
 
-    pub(super) const fn is_local(&self) -> bool {
-        self.leader.is_none()
-    }
-
-    /// Returns false once this node has stopped leading the partition in the epoch in which it opened the log.
-    pub(super) fn is_current(&self) -> bool {
-        let leader = self.leader.as_ref();
-        leader.is_none_or(|(replica, epoch)| replica.serves() && replica.leader_epoch() == *epoch)
-    }
-
-    pub(super) fn bounds(&self) -> Result<Range<Offset>, ReadError> {
-        let bounds = self.node.store.bounds(self.id)?;
-        Ok(bounds.start..bounds.end)
-    }
-
-    /// Returns the number of disks that have the committed part of the log.
-    pub(super) fn committed_copies(&self) -> u16 {
-        let leader = self.leader.as_ref();
-        leader.map_or(1, |(replica, _)| replica.committed_copies())
+    pub(super) fn is_local(&self) -> bool {
+        self.stored.replica().is_none()
     }
 
     /// Fails if a write is known to be unable to commit, so that the index stays in step with the log.
     pub(super) fn check_writable(&self) -> Result<(), PublishError> {
-        if self.node.is_closed() || !self.is_current() {
+        if self.node.is_closed() || !self.stored.is_current() {
             return Err(deposed());
         }
-        match (self.node.store.health(), &self.leader) {
+        match (self.node.store.health(), self.stored.replica()) {
             (Health::Full, _) => Err(PublishError::Full),
             (Health::Failed(why), _) => Err(PublishError::store_failed(why)),
             (Health::Ok, None) => Ok(self.node.registration.check_not_replaced()?),
-            (Health::Ok, Some((replica, _))) => self.publish.check_replicas(replica, Acks::All),
-        }
-    }
-
-    /// Appends a batch, whose commit fails unless it starts at `at`. `memory` is dropped after the local write.
-    pub(super) fn append(
-        &self,
-        batch: Batch,
-        at: Offset,
-        memory: impl Send + Sync + 'static,
-    ) -> Result<Commit, PublishError> {
-        let gone = |_| PublishError::Stopped(StoreFailure::Gone);
-        let Some((replica, epoch)) = &self.leader else {
-            let (reply, written) = oneshot::channel();
-            let done = Box::new(move |result| drop((reply.send(result), memory)));
-            let failed = |error| PublishError::from_append(error, LOCAL_LOG);
-            let batch = batch.placed_at(at, LeaderEpoch(0));
-            (self.node.store.append(self.id, batch, done)).map_err(failed)?;
-            return Ok(Box::pin(async move {
-                written.await.map_err(gone)?.map(|()| 1).map_err(failed)
-            }));
-        };
-        let expected = (at, *epoch);
-        let outcome = replica.append(&*self.node.store, batch, Acks::All, memory)?;
-        Ok(Box::pin(async move {
-            let receipt = outcome.await.map_err(gone)??;
-            match (receipt.offset, receipt.leader_epoch) == expected {
-                true => Ok(receipt.copies),
-                false => Err(PublishError::OutcomeUnknown(Outage::LeaderChanged)),
-            }
-        }))
-    }
-
-    /// Reads the first entries of `offsets`, which must not be empty. Skips damage that no other replica can repair.
-    pub(super) async fn read_chunk(&self, offsets: Range<Offset>) -> Result<Chunk, ReadError> {
-        let (id, Range { start, end }) = (self.id, offsets);
-        let chunk = self.read_repaired(move |store| read_chunk(store, id, start..end));
-        match chunk.await {
-            Err(ReadError::Damaged { at, resume_at }) if resume_at > start => {
-                tracing::error!(%id, %at, %resume_at, "skipped damaged records in a log of scheduled messages");
-                Ok(Chunk {
-                    next: resume_at,
-                    ..Chunk::default()
-                })
-            }
-            chunk => chunk,
+            (Health::Ok, Some(replica)) => self.publish.check_replicas(replica, Acks::All),
         }
     }
 
@@ -154,7 +73,7 @@ impl Log {
         max_bytes: u64,
         keep: fn(StoredMessage) -> T,
     ) -> Result<Vec<(Offset, T)>, ReadError> {
-        let (id, offsets) = (self.id, Arc::new(offsets));
+        let (id, offsets) = (self.stored.id(), Arc::new(offsets));
         let read = move |store: &dyn Store| {
             let (mut found, mut bytes, mut batch) = (Vec::new(), 0, Vec::new());
             for offset in offsets.iter() {
@@ -167,36 +86,7 @@ impl Log {
             }
             Ok(found)
         };
-        self.read_repaired(read).await
-    }
-
-    pub(super) async fn delete_before(&self, start: Offset) -> Result<(), String> {
-        let (id, leader) = (self.id, self.leader.clone());
-        let delete = move |store: &dyn Store| {
-            let deleted = store.delete_before(id, start);
-            deleted.map(|bounds| {
-                if let Some((replica, _)) = leader {
-                    replica.shrunk(store, bounds.start);
-                }
-            })
-        };
-        self.node.try_on_disk(delete).await
-    }
-
-    async fn read_repaired<T: Send + 'static>(
-        &self,
-        read: impl Fn(&dyn Store) -> Result<T, ReadError> + Clone + Send + 'static,
-    ) -> Result<T, ReadError> {
-        let mut repaired = None;
-        loop {
-            let result = self.node.on_disk(read.clone()).await.map_err(unreadable)?;
-            let Err(ReadError::Damaged { at, .. }) = result else {
-                return result;
-            };
-            if repaired.replace(at) == Some(at) || !self.replication.repair(self.id, at).await {
-                return result;
-            }
-        }
+        self.stored.read(read).await
     }
 }
 
@@ -217,26 +107,11 @@ impl StoredMessage {
     }
 }
 
-fn read_chunk(
-    store: &dyn Store,
-    id: PartitionId,
-    offsets: Range<Offset>,
-) -> Result<Chunk, ReadError> {
-    let mut chunk = Chunk {
-        next: offsets.end,
-        ..Chunk::default()
-    };
-    let batches = store.read(id, offsets.start, CHUNK_BYTES)?;
-    let is_wanted = |batch: &&Batch| batch.header().base_offset < offsets.end;
-    for batch in batches.iter().take_while(is_wanted) {
-        chunk.next = batch.header().last_offset.saturating_add(1);
-        chunk.bytes += batch.bytes().len() as u64;
-        for (offset, value) in values(batch)? {
-            let entry = Entry::decode(&value).map_err(unreadable)?;
-            chunk.entries.push((offset, entry, stored_size(&value)));
-        }
-    }
-    Ok(chunk)
+/// Decodes a record of the log. Returns its entry and stored size.
+pub(super) fn decode(record: Record) -> Result<(Entry, u64), String> {
+    let value = record.value.unwrap_or_default();
+    let entry = Entry::decode(&value).map_err(|error| error.to_string())?;
+    Ok((entry, stored_size(&value)))
 }
 
 /// Reads one message. `batch` caches the values of the last batch, because neighbours are often due together.
@@ -251,9 +126,9 @@ fn read_message(
         batch.get(place).map(|(_, value)| value.clone())
     };
     if find(batch).is_none()
-        && let Some(read) = store.read(id, offset, 1)?.first()
+        && let Some(read) = batch_at(store, id, offset)?
     {
-        *batch = values(read)?;
+        *batch = values(&read)?;
     }
     let value = find(batch).unwrap_or_default();
     match Entry::decode(&value).map_err(unreadable)? {

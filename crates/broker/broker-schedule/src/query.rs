@@ -10,10 +10,10 @@ use broker_remote::message::scheduled::{
     Position, ScheduleLog, ScheduleOperation, ScheduleResponse, Target,
 };
 use broker_remote::version::VERSION_OF_QUEUES;
-use broker_topics::internal::SCHEDULED_ID;
 use futures_util::{StreamExt as _, stream};
 use model::{Mode, NodeId, Timestamp, TopicName};
 
+use super::SCHEDULED;
 use super::Scheduler;
 use super::route::{FAILOVER_TIMEOUT, of_empty_log};
 
@@ -130,7 +130,7 @@ impl Scheduler {
         if let Some(node) = holder {
             return self.call(node, ScheduleLog::Local, target, operation).await;
         }
-        let exists = || self.node.catalog().topic_by_id(SCHEDULED_ID).is_some();
+        let exists = || SCHEDULED.exists_in(&self.node.catalog());
         if !exists() {
             // Another node may just have created it.
             self.topics.refresh().await?;

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use broker_api::environment::ProposeError;
 use broker_api::error::{Outage, PublishError, ScheduleError, TopicError};
-use broker_api::{NewTopic, SCHEDULED_PAGE_MAX, ScheduleReceipt, ScheduledMessage};
+use broker_api::{SCHEDULED_PAGE_MAX, ScheduleReceipt, ScheduledMessage};
 use broker_partitions::topic::Topic;
 use broker_remote::message::scheduled::{
     ScheduleLog, ScheduleOperation, ScheduleRequest, ScheduleResponse, Target,
@@ -12,19 +11,14 @@ use broker_remote::message::scheduled::{
 use broker_remote::message::{RequestKind, Response};
 use broker_remote::version::VERSION_OF_QUEUES;
 use broker_remote::{RpcError, unexpected_response};
-use broker_topics::change::creation;
-use broker_topics::internal::SCHEDULED_ID;
-use catalog::Refusal;
 use model::limits::GROUPS_LOG_SEGMENT_BYTES;
 use model::{NodeId, TopicId};
 use seglog::PartitionSettings;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::shard::COMMIT_TIMEOUT;
-use super::{LOCAL_LOG, Scheduler};
+use super::{LOCAL_LOG, SCHEDULED, Scheduler};
 
-const SCHEDULED_TOPIC: &str = "__scheduled";
-const PARTITIONS: u32 = 8;
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that a gossip publish waits for the cluster version to be raised.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -93,8 +87,12 @@ impl Scheduler {
     ) -> Result<ScheduleResponse, ScheduleError> {
         let (until, mut unknown_outcome) = (Instant::now() + retry_for, None);
         loop {
-            let called = match self.leader_of(target.id) {
-                Some((node, log)) => self.call(node, log, target, operation.clone()).await,
+            let location = SCHEDULED.locate(&self.node.cluster.catalog(), target.id.as_bytes());
+            let called = match location {
+                Some(at) => {
+                    let log = ScheduleLog::Replicated(at.partition.index);
+                    self.call(at.node, log, target, operation.clone()).await
+                }
                 None => Err(PublishError::LeaderUnavailable(Outage::NoLeader).into()),
             };
             match &called {
@@ -154,7 +152,7 @@ impl Scheduler {
             target,
             operation,
         } = request;
-        if log == ScheduleLog::Local && self.node.store.bounds(LOCAL_LOG).is_err() {
+        if log == ScheduleLog::Local && !self.shards.has_local_log() {
             return of_empty_log(&operation);
         }
         let bytes = operation.bytes() as u64;
@@ -186,7 +184,7 @@ impl Scheduler {
 
     /// Returns the number and the size of the messages in this node's logs.
     fn held(&self) -> (u64, u64) {
-        let shards = self.loaded_shards();
+        let shards = self.shards.all();
         let each = shards.iter();
         let each = each.map(|shard| shard.with_index(|it| (it.messages(), it.bytes())));
         each.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
@@ -218,29 +216,16 @@ impl Scheduler {
         Ok(())
     }
 
-    fn leader_of(&self, topic: TopicId) -> Option<(NodeId, ScheduleLog)> {
-        let catalog = self.node.cluster.catalog();
-        let scheduled = catalog.topic_by_id(SCHEDULED_ID)?;
-        let index = wire::partition_for_key(topic.as_bytes(), scheduled.partitions.len() as u32);
-        let leader = scheduled.partition(index)?.leader?;
-        Some((leader, ScheduleLog::Replicated(index)))
-    }
-
     /// Creates `__scheduled` unless it exists.
     async fn create_topic(&self) -> Result<(), TopicError> {
-        if self.node.catalog().topic_by_id(SCHEDULED_ID).is_some() {
+        if SCHEDULED.exists_in(&self.node.catalog()) {
             return Ok(());
         }
         self.node.registration.check()?;
         self.remote.require_version(VERSION_OF_QUEUES).await?;
-        let name = SCHEDULED_TOPIC.parse().map_err(|_| TopicError::Reserved)?;
-        let places = self.topics.places(SCHEDULED_ID, PARTITIONS, None).await?;
-        let (new, now) = (NewTopic::named(name), self.node.time());
-        let command = creation(SCHEDULED_ID, new, (PARTITIONS, places), now, None);
-        match self.node.cluster.propose(command).await {
-            Ok(_) | Err(ProposeError::Refused(Refusal::TopicExists(_))) => {}
-            Err(error) => return Err(TopicError::Unavailable(error.into())),
-        }
+        let places = self.topics.places(SCHEDULED.id, SCHEDULED.partitions, None);
+        let created = SCHEDULED.create(&self.node, places.await?, None).await;
+        created.map_err(|error| TopicError::Unavailable(error.into()))?;
         self.remote.refresh().await;
         Ok(())
     }
@@ -248,7 +233,7 @@ impl Scheduler {
     /// Creates the local log unless it exists. Without a majority, it is enough that all nodes have announced the
     /// version.
     async fn create_local_log(&self) -> Result<(), TopicError> {
-        if self.node.store.bounds(LOCAL_LOG).is_ok() {
+        if self.shards.has_local_log() {
             return Ok(());
         }
         let no_majority = Err(TopicError::Unavailable(Outage::NoMajority));

@@ -1,7 +1,7 @@
 //! A loaded log of scheduled messages, with its index.
 //!
 //! A write updates the index at once, under the lock that orders the log, and then waits for its commit. So concurrent
-//! requests share a sync. If a commit fails, the index is ahead of the log: the shard is abandoned and loaded again.
+//! requests share a sync. If a commit fails, the index is ahead of the log: the shard is stopped and loaded again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use broker_api::ScheduledMessage;
 use broker_api::error::{Outage, PublishError, ScheduleError};
+use broker_coordinator::{Coordinator, PendingAppend, Replayed};
+use broker_partitions::replica::Replica;
 use broker_partitions::replica::deposed;
 use broker_partitions::revision::Revision;
 use broker_remote::message::scheduled::{Position, ScheduleResponse, Target};
@@ -21,7 +23,7 @@ use wire::BatchBuilder;
 
 use super::entry::{Entry, MessageRef, stored_size};
 use super::index::{Index, hash_of};
-use super::log::{Commit, Log, StoredMessage};
+use super::log::{Log, StoredMessage, decode};
 
 /// Batches are small, because reading one message reads its whole batch.
 const BATCH_BYTES: usize = 16 * 1024;
@@ -29,7 +31,7 @@ const PAGE_BYTES: u64 = 1 << 20;
 pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A batch in flight, and the offset after it.
-type Write = (Commit, Offset);
+type Write = (PendingAppend, Offset);
 
 #[derive(Debug)]
 pub(super) struct Shard {
@@ -37,7 +39,7 @@ pub(super) struct Shard {
     /// The start of the log when it was loaded.
     pub(super) start: Offset,
     pub(super) state: Mutex<State>,
-    /// Follows `State::committed`, and jumps to the maximum when the shard is abandoned.
+    /// Follows `State::committed`, and jumps to the maximum when the shard is stopped.
     pub(super) progress: Revision,
     /// Held for writing while compaction deletes records, and for reading between an index lookup and its disk read.
     pub(super) deleting: RwLock<()>,
@@ -70,17 +72,20 @@ impl Shard {
     /// Replays a log that has no write in flight. The caller must pass the receiver to [`Self::commit`].
     pub(super) async fn load(
         log: Log,
-    ) -> Result<(Arc<Self>, mpsc::UnboundedReceiver<Write>), ReadError> {
-        let bounds = log.bounds()?;
-        let (mut index, mut next, mut log_bytes) = (Index::default(), bounds.start, 0);
-        while next < bounds.end {
-            let chunk = log.read_chunk(next..bounds.end).await?;
-            for (offset, entry, size) in &chunk.entries {
-                index.apply(*offset, entry, *size);
-            }
-            log_bytes += chunk.bytes;
-            next = chunk.next;
-        }
+    ) -> Result<(Arc<Self>, mpsc::UnboundedReceiver<Write>), String> {
+        let replayed = log
+            .stored
+            .replay(Index::default(), |index, offset, record| {
+                let (entry, size) = decode(record)?;
+                index.apply(offset, &entry, size);
+                Ok(())
+            });
+        let Replayed {
+            state: index,
+            offsets: bounds,
+            bytes: log_bytes,
+        } = replayed.await?;
+        let next = bounds.end;
         let (writes, receiver) = mpsc::unbounded_channel();
         let progress = Revision::default();
         progress.raise(bounds.end.get());
@@ -90,7 +95,7 @@ impl Shard {
                 index,
                 next: bounds.end,
                 committed: bounds.end,
-                copies: log.committed_copies(),
+                copies: log.stored.replica().map_or(1, Replica::committed_copies),
                 log_bytes,
                 writes: Some(writes),
             }),
@@ -107,8 +112,8 @@ impl Shard {
         &self,
         mut writes: mpsc::UnboundedReceiver<Write>,
     ) -> Result<(), PublishError> {
-        while let Some((commit, end)) = writes.recv().await {
-            let copies = commit.await?;
+        while let Some((append, end)) = writes.recv().await {
+            let copies = append.committed().await?;
             let mut state = self.state.lock();
             (state.committed, state.copies) = (end, copies);
             drop(state);
@@ -117,15 +122,13 @@ impl Shard {
         Ok(())
     }
 
-    /// Rejects further writes.
-    pub(super) fn close(&self) {
-        self.state.lock().writes = None;
+    pub(super) async fn until_stopped(&self) {
+        self.progress.reached(u64::MAX).await;
     }
 
-    /// Closes the shard, and fails the requests that wait for a commit.
-    pub(super) fn abandon(&self) {
-        self.close();
-        self.progress.raise(u64::MAX);
+    /// Rejects further writes.
+    fn close(&self) {
+        self.state.lock().writes = None;
     }
 
     pub(super) fn with_index<T>(&self, work: impl FnOnce(&mut Index) -> T) -> T {
@@ -304,8 +307,8 @@ impl Shard {
         let mut entries = entries.iter().zip(sizes);
         for batch in builders.into_iter().filter_map(BatchBuilder::build) {
             let (header, at) = (batch.header(), state.next);
-            let commit = match self.log.append(batch, at, memory.cloned()) {
-                Ok(commit) => commit,
+            let append = match self.log.stored.append(batch, Some(at), memory.cloned()) {
+                Ok(append) => append,
                 Err(error) if at == first => return Err(error),
                 Err(error) => {
                     let why = Outage::Publish(Box::new(error));
@@ -317,8 +320,8 @@ impl Shard {
                 state.next = state.next.saturating_add(1);
             }
             state.log_bytes += header.size as u64;
-            // Without a receiver the shard is about to be abandoned, which fails this write's caller.
-            let _ = writes.send((commit, state.next));
+            // Without a receiver the shard is about to be stopped, which fails this write's caller.
+            let _ = writes.send((append, state.next));
         }
         Ok(state.next)
     }
@@ -334,6 +337,21 @@ impl Shard {
             Err(_) => Outage::FollowersSilent,
         };
         Err(PublishError::OutcomeUnknown(why))
+    }
+}
+
+impl Coordinator for Shard {
+    fn is_current(&self) -> bool {
+        self.log.stored.is_current()
+    }
+
+    fn stop(&self) {
+        self.close();
+        self.progress.raise(u64::MAX);
+    }
+
+    fn depose(&self) {
+        self.close();
     }
 }
 

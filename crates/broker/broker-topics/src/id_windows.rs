@@ -3,10 +3,10 @@
 use std::sync::{Arc, Weak};
 
 use broker_api::error::PublishError;
+use broker_partitions::log_reader::{LogReader, Visibility};
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::ids::IdTable;
 use broker_partitions::replica::ids::marker::Fingerprint;
-use broker_partitions::topic::replay::replay;
 use model::{Offset, PartitionId};
 use seglog::{Bounds, ReadError, Store};
 use wire::Batch;
@@ -67,5 +67,6 @@ pub(super) fn replay_ids(
             table.record(message, &batch.header());
         }
     };
-    replay(store, id, start.max(bounds.start)..bounds.end, record)
+    let offsets = start.max(bounds.start)..bounds.end;
+    LogReader::new(store, id, offsets, Visibility::Stored).replay(record)
 }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use broker_api::error::{StoreFailure, TopicError};
 use broker_partitions::ages::AgeMarks;
 use broker_partitions::blocking::unblock;
+use broker_partitions::log_reader::{LogReader, Visibility};
 use broker_partitions::metadata::{Metadata, MetadataError, SavedProducers, TopicRow};
 use broker_partitions::node::Node;
 use broker_partitions::node::counts::Counts;
@@ -328,7 +329,8 @@ fn replay(
     let behind = saved.up_to.max(bounds.start)..bounds.end;
     // Treat the batches as uncommitted, because they may still be truncated.
     let note = |batch: &Batch| table.record(&batch.header(), saved.up_to);
-    broker_partitions::topic::replay::replay(store, id, behind, note)
+    LogReader::new(store, id, behind, Visibility::Stored)
+        .replay(note)
         .map_err(|error| unreadable(id, &error))?;
     Ok(table)
 }

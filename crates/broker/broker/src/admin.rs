@@ -78,7 +78,7 @@ impl Admin {
                 lacking: health.under_replicated_partitions(),
                 unavailable: health.unavailable_partitions(),
             },
-            groups: self.groups.coordinators.groups(),
+            groups: self.groups.count(),
             waits_for: self
                 .node
                 .registration

@@ -103,7 +103,7 @@ impl Broker {
             } = &*self.services;
             node.begin_close();
             topics.applied.stop();
-            groups.coordinators.stop();
+            groups.stop_coordinators();
             let all = topics.with_internal();
             all.iter().for_each(|topic| topic.waiters.notify_all());
             topics.expected.notify_all();

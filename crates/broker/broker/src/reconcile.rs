@@ -174,7 +174,7 @@ impl Reconciler {
         topic.delete();
         self.topics.applied.failures.lock().remove(&topic.id);
         if is_deleted {
-            self.groups.coordinators.partitions_changed(topic, 0);
+            self.groups.partitions_changed(topic, 0);
             tracing::debug!(topic = %topic.name, id = %topic.id, "topic is gone");
         } else {
             tracing::error!(
@@ -292,9 +292,7 @@ impl Reconciler {
             }
             let partitions = self.topics.partitions_of(agreed);
             if !topic.name.is_internal() {
-                self.groups
-                    .coordinators
-                    .partitions_changed(&topic, partitions);
+                self.groups.partitions_changed(&topic, partitions);
                 self.topics.expected.notify(&topic.name);
                 if self.gossip.has_subscription(&topic.name) {
                     self.gossip.interests.changed.notify_one();
@@ -307,9 +305,7 @@ impl Reconciler {
             if has_grown || agreed.name.is_predecessor() {
                 // Groups assign the added partitions. Those still reading a predecessor need its new internal name.
                 let partitions = self.topics.partitions_of(agreed);
-                self.groups
-                    .coordinators
-                    .partitions_changed(&topic, partitions);
+                self.groups.partitions_changed(&topic, partitions);
             }
         }
         opened
@@ -354,7 +350,7 @@ impl Reconciler {
         for topic in self.topics.gossip_topics() {
             topic.grow(slots);
             if !topic.name.is_internal() {
-                self.groups.coordinators.partitions_changed(&topic, slots);
+                self.groups.partitions_changed(&topic, slots);
             }
         }
     }

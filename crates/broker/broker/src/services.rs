@@ -10,7 +10,7 @@ use broker_access::Access;
 use broker_api::BrokerOptions;
 use broker_api::error::OpenError;
 use broker_gossip::Gossip;
-use broker_groups::Groups;
+use broker_groups::{Groups, QueueClient};
 use broker_nodes::directory::Directory;
 use broker_nodes::watchdog::Watchdog;
 use broker_partitions::node::{Environment, Node};
@@ -46,6 +46,7 @@ pub(crate) struct Services {
     pub(crate) adoption: Arc<Adoption>,
     pub(crate) read: Arc<ReadService>,
     pub(crate) groups: Arc<Groups>,
+    pub(crate) queues: QueueClient,
     pub(crate) scheduler: Arc<Scheduler>,
     pub(crate) admin: Arc<Admin>,
 }
@@ -161,6 +162,7 @@ impl Services {
             publish,
             adoption,
             read,
+            queues: QueueClient::new(groups.clone()),
             groups,
             scheduler,
             admin,
@@ -197,15 +199,14 @@ impl Services {
         tasks.spawn(&self.gossip, Gossip::announce_key);
         tasks.spawn(&self.groups, Groups::run_coordinators);
         tasks.spawn(&self.groups, Groups::exchange_progress);
-        tasks.spawn(&self.scheduler, Scheduler::run_logs);
+        tasks.spawn(&self.scheduler, Scheduler::run_shards);
         tasks
     }
 
     async fn expire_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut ticks = every(self.node.options.retention_interval);
         while stopped.unless_changed(ticks.tick()).await.is_some() {
-            self.groups.coordinators.forget_silent();
-            self.groups.visits.forget_silent(self.node.time());
+            self.groups.forget_silent();
             self.publish.publishers.forget_silent(self.node.now());
             // Before registration, the catalog may be stale and miss a longer retention.
             if self.node.registration.check().is_ok() {

@@ -64,7 +64,7 @@ impl Groups {
         let changes = plan.further_changes(coordinator, group)?;
         self.amend(coordinator, group, changes).await?;
         if is_reset && !gossiped.is_empty() {
-            Box::pin(self.publish_progress()).await;
+            Box::pin(self.exchange.publish()).await;
         }
         self.node.counts.commits.add(1);
         Ok(plan.failures)
@@ -216,7 +216,7 @@ impl Groups {
         }
         self.progress.set(group, &self.in_gossip_topics(&set));
         self.progress.forget_partitions(group, &deleted);
-        Box::pin(self.publish_progress()).await;
+        Box::pin(self.exchange.publish()).await;
         Ok(())
     }
 

@@ -12,6 +12,7 @@ use groups::GroupName;
 use model::NodeId;
 use tokio::time::timeout;
 
+use super::ProgressExchange;
 use crate::Groups;
 use crate::coordinator::Coordinator;
 
@@ -28,7 +29,7 @@ impl Groups {
         let found = &mut scan.output.found;
         if scan.topic.needs_leaders()
             || found.records.is_empty()
-            || !self.pull_from_returned_nodes().await
+            || !self.exchange.pull_from_returned_nodes().await
         {
             return;
         }
@@ -44,7 +45,9 @@ impl Groups {
             *next = handled_to(*index).map_or(*next, |to| to.max(*next));
         }
     }
+}
 
+impl ProgressExchange {
     /// Pulls the progress of all nodes that have become reachable again. Returns false if there are none.
     pub(crate) async fn pull_from_returned_nodes(&self) -> bool {
         let Some(topic) = self.topics.gossip_by_id(PROGRESS_ID) else {

@@ -16,13 +16,13 @@ use queue::{Queue, Request, Settings, SettingsChange};
 use wire::Cursor;
 
 use super::QueueHost;
+use super::QueueService;
 use super::host::stored_reply;
-use crate::Groups;
 use crate::coordinator::Coordinator;
 use crate::error::stopping;
 use crate::member::{name, new_name};
 
-impl Groups {
+impl QueueService {
     /// Returns the queue of a take. Creates it, or binds it to the topic, if necessary.
     pub(super) async fn queue_of_take(
         &self,
@@ -115,11 +115,7 @@ impl Groups {
         }
         let group = new_name(&new.name)?;
         if coordinator.queues.get(&group).is_none() {
-            let cursor = coordinator
-                .queues
-                .services
-                .end_of(settings.failed_topic.as_ref())
-                .await?;
+            let cursor = self.end_of(settings.failed_topic.as_ref()).await?;
             requests.push(skip_copies(cursor));
         }
         let host = self.add_queue(coordinator, group, settings.clone()).await?;
@@ -165,7 +161,7 @@ impl Groups {
         queues.add(group, queue).ok_or_else(stopping)
     }
 
-    pub(crate) async fn reset_queue(
+    pub(crate) async fn reset(
         &self,
         host: &QueueHost,
         topic: &TopicName,
@@ -203,11 +199,11 @@ impl Groups {
         Ok(host.describe())
     }
 
-    pub(crate) async fn delete_queue(&self, host: &QueueHost) -> Result<(), GroupError> {
+    pub(crate) async fn delete(&self, host: &QueueHost) -> Result<(), GroupError> {
         host.call(Request::Delete).await?;
         self.progress.define_queue(&host.name, None);
         self.progress.forget(&host.name);
-        Box::pin(self.publish_progress()).await;
+        Box::pin(self.exchange.publish()).await;
         Ok(())
     }
 }

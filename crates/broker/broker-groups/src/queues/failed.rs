@@ -16,7 +16,7 @@ use wire::Cursor;
 
 use super::reader::message;
 use super::records::Lookup;
-use super::{QueueHost, QueueServices, copy};
+use super::{QueueHost, QueueService, copy};
 
 const COPY_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// The time after which a request stops reading the failed topic, and reports that more is left.
@@ -206,7 +206,7 @@ impl QueueHost {
     }
 }
 
-impl QueueServices {
+impl QueueService {
     /// Returns the current end of a failed topic. Fails unless all its leaders respond.
     pub(super) async fn end_of(&self, topic: Option<&TopicName>) -> Result<Cursor, FetchError> {
         let Some(topic) = topic else {

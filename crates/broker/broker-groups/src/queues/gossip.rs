@@ -79,7 +79,7 @@ impl QueueHost {
         if self.is_stopped() {
             return false;
         }
-        let is_fallback = self.log.partition().is_none();
+        let is_fallback = self.log.is_discarding();
         // A fallback coordinator must not replace settings that were changed on the other side.
         if !is_fallback || progress.queue(&self.name).is_none() {
             progress.define_queue(&self.name, Some((topic, state.queue.settings())));

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::cache::RecordCache;
 use super::reader::{ReaderSignals, ReaderState};
-use super::{QueueServices, stored};
+use super::{QueueService, stored};
 use crate::error::stopping;
 use crate::log::{Log, PendingBatch};
 
@@ -31,7 +31,7 @@ pub(super) type PendingReply = oneshot::Receiver<Reply>;
 #[derive(Debug)]
 pub(crate) struct QueueHost {
     pub(crate) name: GroupName,
-    pub(super) services: Arc<QueueServices>,
+    pub(super) services: Arc<QueueService>,
     pub(super) log: Arc<Log>,
     pub(super) state: Mutex<HostState>,
     pub(super) signals: Signals,
@@ -63,7 +63,7 @@ pub(super) struct HostState {
     /// The progress in a gossip topic that this queue has shared or adopted.
     pub(super) marks: BTreeMap<PartitionId, Offset>,
     pub(super) copy_error: Option<String>,
-    /// This queue's part of [`QueueServices::bytes`].
+    /// This queue's part of [`QueueService::bytes`].
     bytes: usize,
 }
 
@@ -77,7 +77,7 @@ impl QueueHost {
     pub(super) fn new(
         name: GroupName,
         queue: Queue,
-        services: Arc<QueueServices>,
+        services: Arc<QueueService>,
         log: Arc<Log>,
     ) -> Self {
         let state = HostState {
@@ -192,7 +192,7 @@ impl QueueHost {
     ) {
         let node = &self.services.node;
         let records = records.map(|it| stored::encode(&self.name, it));
-        let batches = self.log.append(&*node.store, node.clock.wall(), records);
+        let batches = self.log.append(node.clock.wall(), records);
         state.write = Some(SubmittedWrite { batches, erases });
         self.signals.write_submitted.notify_one();
     }

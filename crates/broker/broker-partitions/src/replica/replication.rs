@@ -13,6 +13,7 @@ use wire::Batch;
 use super::ids::marker::Fingerprint;
 use super::producers::ProducerTable;
 use super::{Log, Replica};
+use crate::log_reader::batch_at;
 
 /// A receiver that yields true once all batches of one call are durable.
 pub(crate) type WriteCompletion = oneshot::Receiver<bool>;
@@ -333,8 +334,7 @@ impl<'a> StoredHistory<'a> {
     }
 
     fn batch(&self, at: Offset) -> Result<Batch, ReadError> {
-        let batches = self.store.read(self.replica.id, at, 1)?;
-        let first = batches.into_iter().next();
+        let first = batch_at(self.store, self.replica.id, at)?;
         first.ok_or_else(|| ReadError::Io(format!("there is no batch at offset {at}")))
     }
 }

@@ -7,6 +7,8 @@ use parking_lot::Mutex;
 use seglog::{Bounds, Store};
 use wire::{Batch, EpochStart};
 
+use crate::log_reader::batch_at;
+
 /// One range per epoch.
 #[derive(Debug, Default)]
 pub struct SkippedOffsets(Mutex<Vec<Range<Offset>>>);
@@ -18,8 +20,7 @@ impl SkippedOffsets {
         let mut end = bounds.end;
         while let Some(last) = end.get().checked_sub(1).filter(|_| end > bounds.start) {
             let base = Offset::new(last - last % OFFSETS_PER_EPOCH).unwrap_or_default();
-            let read = store.read(log, base.max(bounds.start), 1);
-            let first = read.ok().and_then(|batches| batches.into_iter().next());
+            let first = batch_at(store, log, base.max(bounds.start)).ok().flatten();
             let range = first.as_ref().and_then(range_of);
             // A large epoch overflows into the offset blocks after its own, which then have no marker.
             end = range.as_ref().map_or(base, |range| range.start.min(base));

@@ -12,12 +12,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use model::{Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
 use parking_lot::Mutex;
 use seglog::{Bounds, ReadError, Store};
-use wire::{Batch, BatchHeader};
+use wire::BatchHeader;
+
+use crate::log_reader::{LogReader, Visibility};
 
 const PRODUCERS_MAX: usize = 10_000;
 const PAIRS_MAX: usize = 100_000;
 /// The size and the maximum number of reads when searching another log for a batch.
-const READ_BYTES: usize = 1 << 20;
 const READS_MAX: usize = 16;
 
 /// An origin log and an offset in it.
@@ -136,7 +137,7 @@ impl Duplicates {
     ) -> Result<(), ReadError> {
         let saved = self.known.lock().ends.get(&id.index).copied();
         let since = saved.unwrap_or_default().max(bounds.start)..bounds.end;
-        crate::topic::replay::replay(store, id, since, |batch| {
+        LogReader::new(store, id, since, Visibility::Stored).replay(|batch| {
             let header = batch.header();
             if let Some(other) = self.note(id.index, &header) {
                 self.find_and_pair(store, id, other, &header);
@@ -167,17 +168,13 @@ pub fn find(
     wanted: &BatchHeader,
 ) -> Option<Offset> {
     let id = PartitionId { topic, index: log };
-    let mut next = store.find_time(id, wanted.max_timestamp).ok()??;
-    for _ in 0..READS_MAX {
-        let batches = store.read(id, next, READ_BYTES).ok()?;
-        let mut headers = batches.iter().map(Batch::header);
-        let found = headers.find(|header| header.producer == wanted.producer);
-        if let Some(found) = found {
-            return Some(found.base_offset);
-        }
-        next = batches.last()?.header().last_offset.saturating_add(1);
-    }
-    None
+    let start = store.find_time(id, wanted.max_timestamp).ok()??;
+    let batches = LogReader::new(store, id, start..Offset::MAX, Visibility::Stored);
+    let mut headers = batches
+        .limit_reads(READS_MAX)
+        .map_while(|it| Some(it.ok()?.header()));
+    let found = headers.find(|header| header.producer == wanted.producer)?;
+    Some(found.base_offset)
 }
 
 /// Returns the pseudo-partition under which `hark.db` stores a topic's duplicates table.

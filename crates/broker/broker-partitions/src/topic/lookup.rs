@@ -12,13 +12,11 @@ use seglog::{ReadError, Store};
 use wire::{Batch, EpochStart, Gap};
 
 use super::Topic;
+use crate::log_reader::{LogReader, Visibility, batch_at};
 use crate::replica::Replica;
 
-/// A read of this size returns exactly one batch.
-const ONE_BATCH: usize = 1;
 /// The bytes that one round of a search reads before it yields to other reads.
 const ROUND_BYTES: usize = 32 * 1024 * 1024;
-const READ_BYTES: usize = 1024 * 1024;
 /// The number of records in the first step of a backward search. Each further step doubles it.
 const FIRST_RECORDS: u64 = 64;
 
@@ -41,13 +39,12 @@ pub fn last_of(
             return Ok(None);
         };
         let kept = replica.cache.tail.from(last);
-        let batches = match kept.first() {
-            Some(kept) => vec![kept.batch().clone()],
-            None => store
-                .read(replica.id, last, ONE_BATCH)
+        let batch = match kept.first() {
+            Some(kept) => Some(kept.batch().clone()),
+            None => batch_at(store, replica.id, last)
                 .map_err(|error| read_failed(error, topic, replica))?,
         };
-        let Some(batch) = batches.into_iter().next() else {
+        let Some(batch) = batch else {
             return Ok(None);
         };
         if let Some(start) = EpochStart::read(&batch) {
@@ -131,28 +128,14 @@ fn look_through(
         first: range.start,
         bytes: 0,
     };
-    let mut next = range.start;
-    while next < range.end {
-        let read = store.read(replica.id, next, READ_BYTES);
-        let batches = read.map_err(|error| read_failed(error, topic, replica))?;
-        if batches.is_empty() {
-            break;
-        }
-        for batch in batches {
-            let header = batch.header();
-            next = header.last_offset.saturating_add(1);
-            if header.base_offset >= range.end {
-                break;
-            }
-            looked.first = looked.first.min(header.base_offset).max(start);
-            looked.bytes += header.size;
-            if header.is_control {
-                if let Some(epoch) = EpochStart::read(&batch) {
-                    // Skip the unused offsets between two epochs.
-                    looked.first = looked.first.min(epoch.previous_end).max(start);
-                }
-                continue;
-            }
+    for batch in LogReader::new(store, replica.id, range.clone(), Visibility::Stored) {
+        let batch = batch.map_err(|error| read_failed(error, topic, replica))?;
+        let header = batch.header();
+        // Skip the unused offsets between two epochs.
+        let first = EpochStart::read(&batch).map_or(header.base_offset, |it| it.previous_end);
+        looked.first = looked.first.min(first).max(start);
+        looked.bytes += header.size;
+        if Visibility::Published.includes(&header) {
             let found = last_match(&batch, index, |offset, record| {
                 (key.is_none() || record.key.as_ref() == key)
                     && (start..range.end).contains(&offset)
@@ -196,14 +179,14 @@ pub fn find_time(
         return Ok(replica.end());
     };
     let base = base.max(replica.start());
-    let batches = match store.read(replica.id, base, ONE_BATCH) {
-        Ok(batches) => batches,
+    let batch = match batch_at(store, replica.id, base) {
+        Ok(batch) => batch,
         // The read that follows reports the damage.
         Err(ReadError::Damaged { .. }) => return Ok(base),
         Err(error) => return Err(failed(error)),
     };
-    let records = batches
-        .first()
+    let records = batch
+        .as_ref()
         .and_then(|batch| compress::records(batch).ok());
     let mut records = records.into_iter().flatten().map_while(Result::ok);
     let first = records.find(|(offset, record)| *offset >= base && record.timestamp >= Some(time));
@@ -213,21 +196,14 @@ pub fn find_time(
 /// Returns the timestamp of the first retained record at or after an offset, or `None` if there is none or it cannot be
 /// read.
 pub fn timestamp_at(store: &dyn Store, replica: &Replica, at: Offset) -> Option<Timestamp> {
-    let mut next = at.max(replica.start());
-    while next < replica.end() {
-        let batch = store
-            .read(replica.id, next, ONE_BATCH)
-            .ok()?
-            .into_iter()
-            .next()?;
-        let header = batch.header();
-        if !header.is_control {
-            let mut records = compress::records(&batch).ok()?.map_while(Result::ok);
-            if let Some((_, record)) = records.find(|(offset, _)| *offset >= next) {
-                return record.timestamp;
-            }
+    let offsets = at.max(replica.start())..replica.end();
+    let start = offsets.start;
+    for batch in LogReader::new(store, replica.id, offsets, Visibility::Published).unbuffered() {
+        let batch = batch.ok()?;
+        let mut records = compress::records(&batch).ok()?.map_while(Result::ok);
+        if let Some((_, record)) = records.find(|(offset, _)| *offset >= start) {
+            return record.timestamp;
         }
-        next = header.last_offset.max(next).saturating_add(1);
     }
     None
 }

@@ -60,7 +60,7 @@ fn failed_topic_of<'a>(
     queue: &'a str,
 ) -> Call<'a, Option<TopicName>, PublishError> {
     Box::pin(async move {
-        match services.groups.queue_description(queue).await {
+        match services.queues.describe(queue).await {
             Ok(queue) => Ok(queue.and_then(|it| it.settings.failed_topic)),
             Err(GroupError::Unknown { .. } | GroupError::InvalidName) => Ok(None),
             Err(GroupError::CoordinatorUnavailable(why)) => {

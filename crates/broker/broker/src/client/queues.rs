@@ -27,7 +27,7 @@ impl Client {
             self.check(Read, Topic(&topic))?;
             self.authorize(Read, Group(&group))
         };
-        let taken = call(granted(), |services| services.groups.take_for_client(take));
+        let taken = call(granted(), |services| services.queues.take(take));
         Box::pin(self.while_allowed(taken, move || granted().map(drop)))
     }
 
@@ -35,9 +35,7 @@ impl Client {
     /// read its topic.
     pub fn answer(&self, answer: LeaseAnswer) -> QueueCall<'_, Vec<LeaseResult>> {
         let granted = self.authorize(Read, Group(&answer.group));
-        call(granted, |services| {
-            services.groups.answer_or_abandon(answer)
-        })
+        call(granted, |services| services.queues.answer(answer))
     }
 
     pub fn create_queue(&self, new: NewQueue) -> QueueCall<'_, GroupDescription> {
@@ -61,7 +59,7 @@ impl Client {
         Box::pin(async move {
             let services = self.authorize_confirmed(Alter, Group(&group)).await?;
             if matches!(change.failed_topic, Some(Some(_))) {
-                let queue = services.groups.queue_description(&group).await?;
+                let queue = services.queues.describe(&group).await?;
                 let topic = queue.ok_or(QueueError::NotQueue)?.topic;
                 self.check_queue_topic(topic.as_ref())?;
                 self.prepare_settings(services, &change, topic.as_ref())
@@ -77,7 +75,7 @@ impl Client {
         call(
             self.authorize(Describe, Group(&query.group)),
             |services| async move {
-                let page = services.groups.messages_for_client(query).await?;
+                let page = services.queues.messages(query).await?;
                 self.check_queue_topic(page.topic.as_ref())?;
                 Ok(page)
             },
@@ -102,7 +100,7 @@ impl Client {
             let services = self
                 .authorize_confirmed(Alter, Group(request.group()))
                 .await?;
-            services.groups.redrive_for_client(request).await
+            services.queues.redrive(request).await
         })
     }
 

@@ -4,12 +4,12 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::ops::Range;
 
+use broker_partitions::log_reader::{LogReader, Visibility};
 use model::{Offset, PartitionId};
 use seglog::Store;
 
 /// Maximum number of keys per pass, about 64 MB of memory. Further keys take another pass.
 const KEYS_MAX: usize = 1_000_000;
-const READ_BYTES: usize = 4 << 20;
 
 /// The newest offset of each key in an offset range. Keys are stored as two independent 64-bit hashes, which makes
 /// collisions negligible.
@@ -28,35 +28,24 @@ impl OffsetMap {
         id: PartitionId,
         offsets: Range<Offset>,
     ) -> Result<Self, String> {
-        let mut newest = Self {
-            end: offsets.start,
-            ..Self::default()
-        };
-        while newest.end < offsets.end && newest.offsets.len() < KEYS_MAX {
-            let batches = store.read(id, newest.end, READ_BYTES);
-            let batches = batches.map_err(|error| error.to_string())?;
-            for batch in &batches {
-                let header = batch.header();
-                if header.last_offset >= offsets.end {
-                    // This batch is not committed yet.
-                    newest.end = offsets.end;
-                    return Ok(newest);
-                }
-                if !header.is_control {
-                    let records = compress::records(batch).map_err(|error| error.to_string())?;
-                    for item in records {
-                        let (offset, record) = item.map_err(|error| error.to_string())?;
-                        if let Some(key) = record.key {
-                            newest.offsets.insert(newest.hash(&key), offset);
-                        }
-                    }
-                }
-                newest.end = header.last_offset.saturating_add(1);
-            }
-            if batches.is_empty() {
+        let (mut newest, end) = (Self::default(), offsets.end);
+        let mut batches = LogReader::new(store, id, offsets, Visibility::Published);
+        while newest.offsets.len() < KEYS_MAX
+            && let Some(batch) = batches.next()
+        {
+            let batch = batch.map_err(|error| error.to_string())?;
+            if batch.header().last_offset >= end {
+                // This batch is not committed yet.
                 break;
             }
+            for item in compress::records(&batch).map_err(|error| error.to_string())? {
+                let (offset, record) = item.map_err(|error| error.to_string())?;
+                if let Some(key) = record.key {
+                    newest.offsets.insert(newest.hash(&key), offset);
+                }
+            }
         }
+        newest.end = batches.position().min(end);
         Ok(newest)
     }
 

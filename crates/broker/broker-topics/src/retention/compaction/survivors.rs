@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use broker_partitions::log_reader::Visibility;
 use model::{LeaderEpoch, Offset, PartitionId, Record};
 use seglog::{ReadError, Store};
 use wire::{Batch, BatchBuilder, Gap};
@@ -103,7 +104,7 @@ impl<'a> Survivors<'a> {
             return;
         }
         let is_pinned = |retention_filter: &RecordFilter<'_>| (retention_filter.is_pinned)(base);
-        let is_pinned = header.is_control
+        let is_pinned = !Visibility::Published.includes(&header)
             || header.is_transactional
             || self.retention_filter.as_ref().is_none_or(is_pinned);
         let filter_batch = (!is_pinned).then(|| self.filter_batch(&batch)).flatten();

@@ -1,0 +1,315 @@
+//! Starts and stops the coordinators of one state topic on this node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::fmt::Debug;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::Outage;
+use broker_partitions::node::Node;
+use broker_partitions::revision::{Revision, RevisionWatcher};
+use broker_replication::Replication;
+use broker_topics::Topics;
+use futures_util::future::BoxFuture;
+use model::PartitionIndex;
+use parking_lot::RwLock;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::{StateLog, StateTopic};
+
+/// The pseudo partition of a coordinator that depends on no other node.
+pub const LOCAL_PARTITION: PartitionIndex = PartitionIndex(u32::MAX);
+
+/// The polling interval while a new leader commits the log that it inherited.
+const READY_INTERVAL: Duration = Duration::from_millis(5);
+/// The pause before a log is replayed again after a failure.
+const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The state of one log, in memory.
+pub trait Coordinator: Debug + Send + Sync + 'static {
+    /// Returns false once the coordinator has stopped, or its log is no longer [current](StateLog::is_current).
+    fn is_current(&self) -> bool;
+
+    /// Rejects further requests, fails those that wait, and ends the driver. Idempotent.
+    fn stop(&self);
+
+    /// Reacts to the loss of leadership. The driver must end, but may first learn the outcomes of its writes.
+    fn depose(&self) {
+        self.stop();
+    }
+}
+
+/// A coordinator's background work. If it fails, the state in memory may be ahead of the log, which is replayed again.
+pub type Driver = BoxFuture<'static, Result<(), String>>;
+
+/// The replay of a log, which yields its coordinator.
+pub type Loading<C> = BoxFuture<'static, Result<(Arc<C>, Driver), String>>;
+
+/// A service with one coordinator for each log.
+pub trait Service<C>: Send + Sync + 'static {
+    /// Replays a log that has no write in flight, and [inserts](Host::insert) its coordinator.
+    fn load(self: Arc<Self>, log: StateLog) -> Loading<C>;
+}
+
+/// The reason why this node has no coordinator for a partition.
+#[derive(Debug)]
+pub enum Absence {
+    Stopping,
+    NotLeader,
+    StillLoading,
+    Blocked(Outage),
+}
+
+/// The running coordinators of one service.
+#[derive(Debug)]
+pub struct Host<C> {
+    topic: &'static StateTopic,
+    node: Arc<Node>,
+    topics: Arc<Topics>,
+    replication: Arc<Replication>,
+    running: RwLock<BTreeMap<PartitionIndex, Arc<C>>>,
+    /// Advances whenever a coordinator starts, and at shutdown.
+    started: Revision,
+    /// Wakes [`Self::run`] for a new local log, which no change of the catalog announces.
+    wanted: Notify,
+}
+
+impl<C: Coordinator> Host<C> {
+    pub fn new(
+        topic: &'static StateTopic,
+        node: Arc<Node>,
+        topics: Arc<Topics>,
+        replication: Arc<Replication>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            topic,
+            node,
+            topics,
+            replication,
+            running: RwLock::default(),
+            started: Revision::default(),
+            wanted: Notify::new(),
+        })
+    }
+
+    pub fn get(&self, index: PartitionIndex) -> Option<Arc<C>> {
+        let running = self.running.read();
+        running.get(&index).filter(|it| it.is_current()).cloned()
+    }
+
+    pub fn all(&self) -> Vec<Arc<C>> {
+        let running = self.running.read();
+        let current = running.values().filter(|it| it.is_current());
+        current.cloned().collect()
+    }
+
+    /// Returns the coordinator of a partition that this node leads, and waits for it while it is loading. `blocker`
+    /// returns a reason why loading cannot finish.
+    pub async fn wait_for(
+        &self,
+        index: PartitionIndex,
+        timeout: Duration,
+        blocker: &(dyn Fn() -> Option<Outage> + Sync),
+    ) -> Result<Arc<C>, Absence> {
+        if let Some(coordinator) = self.get(index) {
+            return Ok(coordinator);
+        }
+        let (mut started, mut changes) = (self.started.watcher(), self.node.cluster.changes());
+        let until = Instant::now() + timeout;
+        loop {
+            started.mark_seen();
+            changes.mark_unchanged();
+            if let Some(coordinator) = self.get(index) {
+                return Ok(coordinator);
+            }
+            if self.node.is_closed() {
+                return Err(Absence::Stopping);
+            }
+            if !self.leads(index) {
+                return Err(Absence::NotLeader);
+            }
+            if let Some(why) = blocker() {
+                return Err(Absence::Blocked(why));
+            }
+            self.wanted.notify_one();
+            tokio::select! {
+                biased;
+                () = started.changed() => {}
+                // Leadership may have moved to another node.
+                Ok(()) = changes.changed() => {}
+                () = sleep_until(until) => return Err(Absence::StillLoading),
+            }
+        }
+    }
+
+    /// Returns the partitions of the topic that this node leads in its newest catalog.
+    pub fn led_partitions(&self) -> Vec<PartitionIndex> {
+        let catalog = self.node.catalog();
+        let states = (0..).map(PartitionIndex).zip(self.topic.states(&catalog));
+        let led = states.filter(|(_, state)| state.is_led_by(self.node.id()));
+        led.map(|(index, _)| index).collect()
+    }
+
+    pub fn has_local_log(&self) -> bool {
+        let log = self.topic.local_log;
+        log.is_some_and(|log| self.node.store.bounds(log).is_ok())
+    }
+
+    pub fn insert(&self, index: PartitionIndex, coordinator: &Arc<C>) {
+        self.running.write().insert(index, Arc::clone(coordinator));
+        self.started.advance();
+    }
+
+    pub fn stop(&self) {
+        let running = std::mem::take(&mut *self.running.write());
+        running.values().for_each(|it| it.stop());
+        self.started.advance();
+    }
+
+    /// Runs one task for each log that this node is responsible for, until shutdown.
+    pub async fn run(self: &Arc<Self>, service: Arc<dyn Service<C>>, mut stopped: RevisionWatcher) {
+        let (mut applied, shutdown) = (self.topics.applied.watcher(), Revision::default());
+        let (mut served, mut tasks) = (BTreeSet::new(), JoinSet::new());
+        loop {
+            applied.mark_seen();
+            let topic = self.topics.any_by_id(self.topic.id);
+            let indexes = topic.iter().flat_map(|topic| topic.indexes());
+            for index in indexes.chain([LOCAL_PARTITION]) {
+                if self.is_assigned(index) && served.insert(index) {
+                    let (host, service, shutdown) =
+                        (self.clone(), service.clone(), shutdown.clone());
+                    tasks.spawn(async move {
+                        host.serve(&service, index, &shutdown).await;
+                        index
+                    });
+                }
+            }
+            tokio::select! {
+                biased;
+                () = stopped.changed() => break,
+                Some(ended) = tasks.join_next() => match ended {
+                    Ok(index) => drop(served.take(&index)),
+                    Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                    Err(_) => break,
+                },
+                () = applied.changed() => {}
+                () = self.wanted.notified() => {}
+            }
+        }
+        shutdown.advance();
+        self.stop();
+        while tasks.join_next().await.is_some() {}
+    }
+
+    /// Serves a log for as long as it is assigned to this node.
+    async fn serve(
+        &self,
+        service: &Arc<dyn Service<C>>,
+        index: PartitionIndex,
+        shutdown: &Revision,
+    ) {
+        let topic = self.topic.name;
+        let mut pause = Duration::ZERO;
+        loop {
+            let loaded = tokio::select! {
+                biased;
+                () = shutdown.reached(1) => return,
+                loaded = self.load(service, index, pause) => loaded,
+            };
+            let (coordinator, driver) = match loaded {
+                None => return,
+                Some(Ok(loaded)) => loaded,
+                Some(Err(why)) => {
+                    tracing::error!(topic, partition = %index, why, "could not load the state of a coordinator; retrying");
+                    pause = RELOAD_INTERVAL;
+                    continue;
+                }
+            };
+            let outcome = tokio::select! {
+                biased;
+                outcome = driver => outcome,
+                never = self.end_in_time(&coordinator, shutdown) => match never {},
+            };
+            self.running.write().remove(&index);
+            coordinator.stop();
+            pause = Duration::ZERO;
+            if let Err(why) = outcome {
+                tracing::debug!(topic, partition = %index, why, "a coordinator's write failed");
+                pause = RELOAD_INTERVAL;
+            }
+        }
+    }
+
+    /// Loads a log once all its records are committed. Returns `None` if it is no longer assigned to this node.
+    async fn load(
+        &self,
+        service: &Arc<dyn Service<C>>,
+        index: PartitionIndex,
+        pause: Duration,
+    ) -> Option<Result<(Arc<C>, Driver), String>> {
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
+        while self.is_assigned(index) {
+            match self.open_log(index) {
+                Some(log) => return Some(Arc::clone(service).load(log).await),
+                None => sleep(READY_INTERVAL).await,
+            }
+        }
+        None
+    }
+
+    /// Deposes a coordinator when its log gets another leader, and stops it at shutdown.
+    async fn end_in_time(&self, coordinator: &C, shutdown: &Revision) -> Infallible {
+        let mut applied = self.topics.applied.watcher();
+        let depose = async {
+            while coordinator.is_current() {
+                applied.changed().await;
+            }
+            coordinator.depose();
+            pending().await
+        };
+        tokio::select! {
+            biased;
+            () = shutdown.reached(1) => coordinator.stop(),
+            () = depose => {}
+        }
+        pending().await
+    }
+
+    fn open_log(&self, index: PartitionIndex) -> Option<StateLog> {
+        let (node, replication) = (self.node.clone(), self.replication.clone());
+        if index == LOCAL_PARTITION {
+            return Some(StateLog::local(node, replication, self.topic.local_log?));
+        }
+        let replica = self.topics.any_by_id(self.topic.id)?.led(index)?;
+        let is_committed = replica.is_written() && replica.is_drained();
+        is_committed.then(|| StateLog::replicated(node, replication, replica))
+    }
+
+    /// Returns whether this node leads a partition in its newest catalog, which it may not have applied yet.
+    fn leads(&self, index: PartitionIndex) -> bool {
+        let catalog = self.node.catalog();
+        match self.topic.state(&catalog, index) {
+            Some(state) => state.is_led_by(self.node.id()),
+            None => index == LOCAL_PARTITION && self.has_local_log(),
+        }
+    }
+
+    /// Returns whether this node must run the coordinator of a partition, by the catalog that it has applied.
+    fn is_assigned(&self, index: PartitionIndex) -> bool {
+        if self.node.is_closed() {
+            return false;
+        }
+        if index == LOCAL_PARTITION {
+            return self.has_local_log();
+        }
+        let topic = self.topics.any_by_id(self.topic.id);
+        let partition = topic.as_ref().and_then(|topic| topic.partition(index));
+        partition.is_some_and(|it| it.agreed().is_led_by(self.node.id()))
+    }
+}

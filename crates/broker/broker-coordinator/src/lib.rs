@@ -1,0 +1,16 @@
+//! The common host of coordinators: services that keep their state in an internal topic, as in Kafka.
+//!
+//! ```text
+//! key ─► partition of the state topic ─► its leader ─► coordinator: state in memory, changes in the log
+//! ```
+//!
+//! A [`StateTopic`] routes a key to a node. There, the [`Host`] has the service replay the partition's [`StateLog`] when
+//! the node becomes its leader, and ends the coordinator when the node is deposed.
+
+mod host;
+mod log;
+mod topic;
+
+pub use self::host::{Absence, Coordinator, Driver, Host, LOCAL_PARTITION, Loading, Service};
+pub use self::log::{Chunk, PendingAppend, Replayed, StateLog};
+pub use self::topic::{Location, StateTopic};

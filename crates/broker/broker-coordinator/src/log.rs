@@ -1,0 +1,252 @@
+//! Replays, appends to and trims the log of one coordinator.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use broker_api::Acks;
+use broker_api::error::{Outage, PublishError, StoreFailure};
+use broker_partitions::blocking::unblock;
+use broker_partitions::log_reader::{LogReader, Visibility};
+use broker_partitions::node::Node;
+use broker_partitions::replica::{AppendOutcome, Replica};
+use broker_replication::Replication;
+use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Record};
+use seglog::{AppendError, ReadError, Store};
+use tokio::sync::oneshot;
+use wire::Batch;
+
+use crate::LOCAL_PARTITION;
+
+/// A partition of a state topic during one term of this node's leadership, or the node's local log.
+#[derive(Debug)]
+pub struct StateLog {
+    node: Arc<Node>,
+    replication: Arc<Replication>,
+    id: PartitionId,
+    /// The replica, and the epoch in which this node leads it. `None` for the local log.
+    leader: Option<(Arc<Replica>, LeaderEpoch)>,
+}
+
+/// Consecutive records of a log.
+#[derive(Debug, Default)]
+pub struct Chunk {
+    pub records: Vec<(Offset, Record)>,
+    pub next: Offset,
+    /// The stored size.
+    pub bytes: u64,
+}
+
+/// The state that a whole log describes.
+#[derive(Debug)]
+pub struct Replayed<S> {
+    pub state: S,
+    pub offsets: Range<Offset>,
+    pub bytes: u64,
+}
+
+/// An append in flight. Dropping it does not cancel the append.
+#[derive(Debug)]
+pub struct PendingAppend(Pending);
+
+#[derive(Debug)]
+enum Pending {
+    Local(PartitionId, oneshot::Receiver<Result<(), AppendError>>),
+    Replicated {
+        outcome: oneshot::Receiver<AppendOutcome>,
+        epoch: LeaderEpoch,
+        at: Option<Offset>,
+    },
+}
+
+impl StateLog {
+    pub(crate) fn replicated(
+        node: Arc<Node>,
+        replication: Arc<Replication>,
+        replica: Arc<Replica>,
+    ) -> Self {
+        let (id, epoch) = (replica.id, replica.leader_epoch());
+        Self {
+            leader: Some((replica, epoch)),
+            ..Self::local(node, replication, id)
+        }
+    }
+
+    pub(crate) const fn local(
+        node: Arc<Node>,
+        replication: Arc<Replication>,
+        id: PartitionId,
+    ) -> Self {
+        Self {
+            node,
+            replication,
+            id,
+            leader: None,
+        }
+    }
+
+    pub const fn id(&self) -> PartitionId {
+        self.id
+    }
+
+    /// Returns the index under which the [host](crate::Host) knows this log.
+    pub const fn index(&self) -> PartitionIndex {
+        match self.leader {
+            Some(_) => self.id.index,
+            None => LOCAL_PARTITION,
+        }
+    }
+
+    /// Returns `None` for the local log.
+    pub fn replica(&self) -> Option<&Replica> {
+        self.leader.as_ref().map(|(replica, _)| &**replica)
+    }
+
+    /// Returns false once this node has stopped leading the partition in the epoch in which it opened the log.
+    pub fn is_current(&self) -> bool {
+        let leader = self.leader.as_ref();
+        leader.is_none_or(|(replica, epoch)| replica.serves() && replica.leader_epoch() == *epoch)
+    }
+
+    /// Applies all records to `state`, off the async workers.
+    pub async fn replay<S: Send + 'static>(
+        &self,
+        mut state: S,
+        apply: fn(&mut S, Offset, Record) -> Result<(), String>,
+    ) -> Result<Replayed<S>, String> {
+        let bounds = self.node.store.bounds(self.id);
+        let bounds = bounds.map_err(|error| error.to_string())?;
+        let (mut next, mut bytes) = (bounds.start, 0);
+        while next < bounds.end {
+            let chunk = self.read_chunk(next..bounds.end).await;
+            let chunk = chunk.map_err(|error| error.to_string())?;
+            (next, bytes) = (chunk.next, bytes + chunk.bytes);
+            let applied = unblock(move || {
+                let mut records = chunk.records.into_iter();
+                let applied = records.try_for_each(|(at, record)| apply(&mut state, at, record));
+                applied.map(|()| state)
+            });
+            state = applied.await.map_err(|error| error.to_string())??;
+        }
+        Ok(Replayed {
+            state,
+            offsets: bounds.start..bounds.end,
+            bytes,
+        })
+    }
+
+    /// Reads the first records of `offsets`. Skips damage that no other replica can repair.
+    pub async fn read_chunk(&self, offsets: Range<Offset>) -> Result<Chunk, ReadError> {
+        let id = self.id;
+        let chunk = self.read(move |store| Chunk::read(store, id, offsets.clone()));
+        match chunk.await {
+            Err(ReadError::Damaged { at, resume_at }) => {
+                tracing::error!(%id, %at, %resume_at, "skipped damaged records in the log of a coordinator");
+                Ok(Chunk {
+                    next: resume_at,
+                    ..Chunk::default()
+                })
+            }
+            chunk => chunk,
+        }
+    }
+
+    /// Runs a blocking read, and repeats it after repairing damage from another replica.
+    pub async fn read<T: Send + 'static>(
+        &self,
+        read: impl Fn(&dyn Store) -> Result<T, ReadError> + Clone + Send + 'static,
+    ) -> Result<T, ReadError> {
+        let mut repaired = None;
+        loop {
+            let result = self.node.on_disk(read.clone()).await.map_err(unreadable)?;
+            let Err(ReadError::Damaged { at, .. }) = result else {
+                return result;
+            };
+            if repaired.replace(at) == Some(at) || !self.replication.repair(self.id, at).await {
+                return result;
+            }
+        }
+    }
+
+    /// Appends a batch. With `at`, which a local log requires, its commit fails unless it starts at that offset. `memory`
+    /// is dropped after the local write.
+    pub fn append(
+        &self,
+        batch: Batch,
+        at: Option<Offset>,
+        memory: impl Send + Sync + 'static,
+    ) -> Result<PendingAppend, PublishError> {
+        let store = &*self.node.store;
+        let Some((replica, epoch)) = &self.leader else {
+            let (reply, written) = oneshot::channel();
+            let done = Box::new(move |result| drop((reply.send(result), memory)));
+            let batch = batch.placed_at(at.unwrap_or_default(), LeaderEpoch(0));
+            let accepted = store.append(self.id, batch, done);
+            accepted.map_err(|error| PublishError::from_append(error, self.id))?;
+            return Ok(PendingAppend(Pending::Local(self.id, written)));
+        };
+        let outcome = replica.append(store, batch, Acks::All, memory)?;
+        let epoch = *epoch;
+        Ok(PendingAppend(Pending::Replicated { outcome, epoch, at }))
+    }
+
+    pub async fn delete_before(&self, start: Offset) -> Result<(), String> {
+        let (id, leader) = (self.id, self.leader.clone());
+        let delete = move |store: &dyn Store| {
+            let deleted = store.delete_before(id, start);
+            deleted.map(|bounds| {
+                if let Some((replica, _)) = leader {
+                    replica.shrunk(store, bounds.start);
+                }
+            })
+        };
+        self.node.try_on_disk(delete).await
+    }
+}
+
+impl Chunk {
+    /// Reads about a megabyte from the start of `offsets`. Blocks on the disk.
+    pub fn read(
+        store: &dyn Store,
+        log: PartitionId,
+        offsets: Range<Offset>,
+    ) -> Result<Self, ReadError> {
+        let (start, mut chunk) = (offsets.start, Self::default());
+        let mut batches = LogReader::new(store, log, offsets, Visibility::Published).limit_reads(1);
+        for batch in batches.by_ref() {
+            let batch = batch?;
+            chunk.bytes += batch.bytes().len() as u64;
+            for item in compress::records(&batch).map_err(unreadable)? {
+                let (offset, record) = item.map_err(unreadable)?;
+                if offset >= start {
+                    chunk.records.push((offset, record));
+                }
+            }
+        }
+        chunk.next = batches.position();
+        Ok(chunk)
+    }
+}
+
+impl PendingAppend {
+    /// Waits for the commit, and returns the number of disks that have the batch.
+    pub async fn committed(self) -> Result<u16, PublishError> {
+        let gone = |_| PublishError::Stopped(StoreFailure::Gone);
+        match self.0 {
+            Pending::Local(id, written) => match written.await.map_err(gone)? {
+                Ok(()) => Ok(1),
+                Err(error) => Err(PublishError::from_append(error, id)),
+            },
+            Pending::Replicated { outcome, epoch, at } => {
+                let receipt = outcome.await.map_err(gone)??;
+                match receipt.leader_epoch == epoch && at.is_none_or(|at| at == receipt.offset) {
+                    true => Ok(receipt.copies),
+                    false => Err(PublishError::OutcomeUnknown(Outage::LeaderChanged)),
+                }
+            }
+        }
+    }
+}
+
+fn unreadable(error: impl ToString) -> ReadError {
+    ReadError::Io(error.to_string())
+}

@@ -1,0 +1,94 @@
+//! Creates a state topic, and finds the coordinator of a key in it.
+
+use std::sync::Arc;
+
+use broker_api::NewTopic;
+use broker_api::environment::ProposeError;
+use broker_partitions::node::Node;
+use broker_remote::PartitionEpoch;
+use broker_topics::change::creation;
+use catalog::{Catalog, PartitionState, Refusal};
+use model::{NodeId, PartitionId, PartitionIndex, TopicId};
+
+/// An internal topic whose partition leaders are coordinators.
+#[derive(Debug)]
+pub struct StateTopic {
+    /// Fixed, so that concurrent creations by two nodes yield one topic.
+    pub id: TopicId,
+    pub name: &'static str,
+    pub partitions: u32,
+    /// A log outside the topic and without replicas, which gets a coordinator on each node that has created it.
+    pub local_log: Option<PartitionId>,
+}
+
+/// The address of a coordinator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Location {
+    pub node: NodeId,
+    pub partition: PartitionEpoch,
+    /// The revision of the catalog that names this leader.
+    pub revision: u64,
+}
+
+impl StateTopic {
+    pub fn exists_in(&self, catalog: &Catalog) -> bool {
+        catalog.topic_by_id(self.id).is_some()
+    }
+
+    /// Returns the states of all partitions; none if the topic does not exist.
+    pub fn states<'a>(&self, catalog: &'a Catalog) -> &'a [Arc<PartitionState>] {
+        let topic = catalog.topic_by_id(self.id);
+        topic.map_or(&[], |topic| &topic.partitions)
+    }
+
+    pub fn state<'a>(
+        &self,
+        catalog: &'a Catalog,
+        index: PartitionIndex,
+    ) -> Option<&'a PartitionState> {
+        Some(self.states(catalog).get(index.0 as usize)?)
+    }
+
+    /// Returns the partition that holds the state of `key`, if the topic exists.
+    pub fn partition_of(&self, catalog: &Catalog, key: &[u8]) -> Option<PartitionIndex> {
+        let count = u32::try_from(self.states(catalog).len()).ok()?;
+        (count > 0).then(|| wire::partition_for_key(key, count))
+    }
+
+    pub fn state_of<'a>(&self, catalog: &'a Catalog, key: &[u8]) -> Option<&'a PartitionState> {
+        self.state(catalog, self.partition_of(catalog, key)?)
+    }
+
+    /// Returns the coordinator of `key`, if the topic exists and the key's partition has a leader.
+    pub fn locate(&self, catalog: &Catalog, key: &[u8]) -> Option<Location> {
+        let index = self.partition_of(catalog, key)?;
+        let state = self.state(catalog, index)?;
+        Some(Location {
+            node: state.leader?,
+            partition: PartitionEpoch {
+                index,
+                epoch: state.leader_epoch,
+            },
+            revision: catalog.revision(),
+        })
+    }
+
+    /// Creates the topic with the replicas of `places`, or else with one replica of each partition, all on `sole_leader`
+    /// if given. Returns false if another node has created it first.
+    pub async fn create(
+        &self,
+        node: &Node,
+        places: Option<Vec<Vec<NodeId>>>,
+        sole_leader: Option<NodeId>,
+    ) -> Result<bool, ProposeError> {
+        let name = self.name.parse();
+        let name = name.map_err(|_| ProposeError::Refused(Refusal::UnknownTopic))?;
+        let (new, places) = (NewTopic::named(name), (self.partitions, places));
+        let command = creation(self.id, new, places, node.time(), sole_leader);
+        match node.cluster.propose(command).await {
+            Ok(_) => Ok(true),
+            Err(ProposeError::Refused(Refusal::TopicExists(_))) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+}

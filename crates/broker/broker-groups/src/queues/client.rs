@@ -1,0 +1,137 @@
+//! Validates queue requests on the client's node, and sends them to the coordinator.
+
+use std::sync::Arc;
+
+use broker_api::error::{GroupError, QueueError};
+use broker_api::free_oversized;
+use broker_api::{
+    LeaseAnswer, LeaseResult, MessagePage, MessageQuery, QueueDescription, Redriven, Take, Taken,
+};
+use broker_remote::message::groups::wrong_response;
+use broker_remote::message::queues::{QueueRequest, QueueResponse, TakeId};
+use broker_remote::message::{GroupRequest, GroupResponse};
+use groups::{GroupName, InstanceId};
+use model::limits::{REASON_BYTES_MAX, TAKE_RECORDS_MAX};
+use queue::LeaseError;
+use queue::{Verdict, check_delay, check_lease};
+
+use super::random;
+use crate::Groups;
+use crate::member::{name, new_name};
+
+/// The operations on queues, for clients of any node.
+#[derive(Debug)]
+pub struct QueueClient {
+    groups: Arc<Groups>,
+}
+
+impl QueueClient {
+    pub const fn new(groups: Arc<Groups>) -> Self {
+        Self { groups }
+    }
+
+    pub async fn take(&self, mut take: Take) -> Result<Taken, GroupError> {
+        if !take.consumer.is_empty() {
+            new_name::<InstanceId>(&take.consumer)?;
+        }
+        take.lease.map_or(Ok(()), check_lease)?;
+        limit_leases(&mut take.acks)?;
+        take.max_records = take.max_records.clamp(1, TAKE_RECORDS_MAX);
+        let id = TakeId {
+            random: random(&self.groups.node),
+            retries: 0,
+        };
+        match self.call(QueueRequest::Take(take, id)).await? {
+            QueueResponse::Taken(taken) => Ok(taken),
+            _ => Err(wrong_response()),
+        }
+    }
+
+    /// Answers for leases. If the coordinator of a gossip topic's queue stays unavailable, reports them as lost: a worker
+    /// that retried the answer would not return to taking messages from the fallback coordinator.
+    pub async fn answer(&self, answer: LeaseAnswer) -> Result<Vec<LeaseResult>, GroupError> {
+        let (group, count) = (answer.group.clone(), answer.leases.len());
+        match self.send_answer(answer).await {
+            Err(
+                GroupError::CoordinatorUnavailable(_)
+                | GroupError::NotDurable(_)
+                | GroupError::Queue(QueueError::NotStored),
+            ) if self.groups.queue_uses_fallback(&group) => {
+                Ok(vec![Err(LeaseError::Foreign); count])
+            }
+            results => results,
+        }
+    }
+
+    async fn send_answer(&self, mut answer: LeaseAnswer) -> Result<Vec<LeaseResult>, GroupError> {
+        limit_leases(&mut answer.leases)?;
+        match &mut answer.verdict {
+            Verdict::Ack => {}
+            Verdict::Extend { lease } => lease.map_or(Ok(()), check_lease)?,
+            Verdict::Nack { delay, reason, .. } => {
+                delay.map_or(Ok(()), check_delay)?;
+                limit_reason(reason);
+            }
+            Verdict::Reject { reason } => limit_reason(reason),
+        }
+        match self.call(QueueRequest::Answer(answer)).await? {
+            QueueResponse::Answered(results) => Ok(results),
+            _ => Err(wrong_response()),
+        }
+    }
+
+    pub async fn messages(&self, query: MessageQuery) -> Result<MessagePage, GroupError> {
+        match self.call(QueueRequest::Messages(query)).await? {
+            QueueResponse::Messages(page) => Ok(page),
+            _ => Err(wrong_response()),
+        }
+    }
+
+    pub async fn redrive(&self, request: QueueRequest) -> Result<Redriven, GroupError> {
+        match self.call(request).await? {
+            QueueResponse::Redriven(redriven) => Ok(redriven),
+            _ => Err(wrong_response()),
+        }
+    }
+
+    /// Describes a queue without its lags. Returns `None` for a consumer group.
+    pub async fn describe(&self, group: &str) -> Result<Option<Box<QueueDescription>>, GroupError> {
+        name::<GroupName>(group)?;
+        let group = group.to_owned();
+        let response = self
+            .groups
+            .call_group(GroupRequest::Describe { group })
+            .await?;
+        Ok(response.described()?.queue)
+    }
+
+    async fn call(&self, request: QueueRequest) -> Result<QueueResponse, GroupError> {
+        name::<GroupName>(request.group())?;
+        match self
+            .groups
+            .call_group(GroupRequest::Queue(Box::new(request)))
+            .await?
+        {
+            GroupResponse::Queue(response) => Ok(*response),
+            _ => Err(wrong_response()),
+        }
+    }
+}
+
+fn limit_leases(leases: &mut [String]) -> Result<(), QueueError> {
+    if leases.len() > TAKE_RECORDS_MAX {
+        return Err(QueueError::TooManyLeases);
+    }
+    free_oversized(leases);
+    Ok(())
+}
+
+/// Truncates a reason instead of refusing it: a worker that sends a stack trace must still be able to answer.
+fn limit_reason(reason: &mut Option<Arc<str>>) {
+    if let Some(text) = reason {
+        *text = text
+            .split_at(text.floor_char_boundary(REASON_BYTES_MAX))
+            .0
+            .into();
+    }
+}
