@@ -22,7 +22,7 @@ mod replay;
 
 use std::fmt;
 
-use chacha20poly1305::aead::AeadInPlace;
+use chacha20poly1305::aead::AeadInOut;
 use chacha20poly1305::{KeyInit, Tag, XChaCha20Poly1305, XNonce};
 use model::limits::{DATAGRAM_BYTES_MAX, DATAGRAM_RECEIVED_BYTES_MAX};
 use model::{BootId, ClusterId};
@@ -126,10 +126,10 @@ impl Sealer {
         let associated = associated(&datagram[..PREFIX_BYTES], self.cluster);
         let tag = key
             .cipher
-            .encrypt_in_place_detached(
+            .encrypt_inout_detached(
                 &XNonce::from(nonce),
                 &associated,
-                &mut datagram[HEAD_BYTES..],
+                (&mut datagram[HEAD_BYTES..]).into(),
             )
             .map_err(|_| TooLong(message.len()))?;
         datagram.extend_from_slice(&tag);
@@ -209,7 +209,7 @@ impl<'a> Parts<'a> {
         let associated = associated(self.prefix, cluster);
         let (nonce, tag) = (XNonce::from(self.nonce), Tag::from(self.tag));
         cipher
-            .decrypt_in_place_detached(&nonce, &associated, &mut plain, &tag)
+            .decrypt_inout_detached(&nonce, &associated, plain.as_mut_slice().into(), &tag)
             .ok()?;
         let (boot, rest) = plain.split_first_chunk()?;
         let (sequence, message) = rest.split_first_chunk()?;
@@ -229,7 +229,11 @@ impl Key {
     /// Derives the key id from the tag of an empty message under a reserved nonce, which reveals nothing about the key.
     fn new(key: &[u8; 32]) -> Self {
         let cipher = XChaCha20Poly1305::new(key.into());
-        let tag = cipher.encrypt_in_place_detached(&XNonce::from(KEY_ID_NONCE), b"key id", &mut []);
+        let tag = cipher.encrypt_inout_detached(
+            &XNonce::from(KEY_ID_NONCE),
+            b"key id",
+            [].as_mut_slice().into(),
+        );
         let mut id = [0; KEY_ID_BYTES];
         for (to, from) in id.iter_mut().zip(tag.unwrap_or_default()) {
             *to = from;

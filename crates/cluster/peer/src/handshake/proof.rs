@@ -93,7 +93,7 @@ impl Transcript<'_> {
             msg: tag,
             aad: &self.bytes(by),
         };
-        cipher(key).decrypt(XNonce::from_slice(nonce), data).is_ok()
+        XNonce::try_from(nonce).is_ok_and(|nonce| cipher(key).decrypt(&nonce, data).is_ok())
     }
 
     fn tag(&self, by: Role, key: &ClusterKey, nonce: &[u8; NONCE_BYTES]) -> Vec<u8> {
@@ -102,7 +102,7 @@ impl Transcript<'_> {
             aad: &self.bytes(by),
         };
         // Encryption fails only above 256 GiB, and an empty tag never verifies.
-        let tag = cipher(key).encrypt(XNonce::from_slice(nonce), data);
+        let tag = cipher(key).encrypt(&XNonce::from(*nonce), data);
         tag.unwrap_or_default()
     }
 
