@@ -45,6 +45,8 @@ pub(crate) struct Summary {
     pub median: f64,
     /// Half the range relative to the median. `None` for a single round or a median of zero.
     pub spread: Option<f64>,
+    pub lowest: f64,
+    pub highest: f64,
     pub total: f64,
 }
 
@@ -92,11 +94,14 @@ impl Metric {
 impl Summary {
     pub(crate) fn of(mut values: Vec<f64>) -> Option<Self> {
         values.sort_by(f64::total_cmp);
-        let (range, count) = (values.last()? - values.first()?, values.len());
+        let (lowest, highest) = (*values.first()?, *values.last()?);
+        let (range, count) = (highest - lowest, values.len());
         let median = f64::midpoint(*values.get((count - 1) / 2)?, *values.get(count / 2)?);
         Some(Self {
             median,
             spread: (count > 1 && median > 0.0).then_some(range / 2.0 / median),
+            lowest,
+            highest,
             total: values.iter().sum(),
         })
     }

@@ -5,7 +5,8 @@ use crate::figure::{Metric, number};
 use crate::run::{Peer, Run};
 
 const LEGEND: &str = "\
-Figures are medians of the rounds, ± half their range. Rates are messages per second. A ratio above 1 favours Hark for
+Figures are medians of the rounds, ± half their range, or with the range if it is wider than twice the median.
+Rates are messages per second. A ratio above 1 favours Hark for
 rates, and one below 1 for times and memory. The last four columns list the systems in the same order: the latency of an
 acknowledgement or take, and the processor time per message. Processor time and memory are summed over all nodes.
 Kafka's processor time excludes JIT compilation; a cell shows its share of all processor time if that is 20% or more.
@@ -65,11 +66,14 @@ fn headline(report: &Report, run: Run, metric: Metric) -> String {
     let mut parts = Vec::new();
     if let Some(summary) = report.summary(run, metric) {
         parts.push(metric.format(summary.median));
-        parts.extend(
-            summary
-                .spread
-                .map(|spread| format!("±{:.0}%", spread * 100.0)),
-        );
+        parts.extend(summary.spread.map(|spread| match spread < 1.0 {
+            true => format!("±{:.0}%", spread * 100.0),
+            false => format!(
+                "({} to {})",
+                number(summary.lowest),
+                number(summary.highest)
+            ),
+        }));
     }
     if let Some(lost) = report.summary(run, Metric::Lost) {
         parts.push(format!("({} lost)", lost.total));
