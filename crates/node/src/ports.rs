@@ -90,15 +90,17 @@ impl HttpPort {
         let (origins, waits_for) = (plan.origins.clone(), join.waits_for());
         let http = door_http::waiting_handler(origins, plan.serves_console, waits_for.clone());
         let handler = door_grpc::waiting_handler(waits_for, http);
-        // Each connection is short, so none is left open when the real doors take over the ports.
+        // An HTTP connection serves one request, so only Kafka clients could stay when the real doors take over.
+        let waiting = Arc::new(WaitingService::default());
         let answer_on = |port| {
             let (tls, handler) = (plan.access.tls.clone(), Arc::clone(&handler));
-            door_http::serve_short_requests(port, tls, handler, Arc::new(WaitingService))
+            door_http::serve_short_requests(port, tls, handler, Arc::clone(&waiting))
         };
         let done = tokio::select! {
             done = &mut ready => done,
             _ = join_all(main.iter().chain(kafka.sockets()).map(answer_on)) => ready.await,
         };
+        waiting.close();
         Ok((done, Self::Listening(main, kafka)))
     }
 

@@ -12,24 +12,41 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse};
 use kafka_protocol::protocol::SegmentedBuf;
 use listener::{Connection, Service, Stream, UNCOUNTED_BYTES};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::sync::SetOnce;
 use tokio::time::timeout;
 
 use crate::apis::{api_versions, is_served};
 use crate::codec::{Prefix, decode, encode};
 
-/// Connections are short, so that none is left when the real door takes over the port.
+/// Connections are short, so that silent clients cannot occupy all slots.
 const LIFETIME: Duration = Duration::from_secs(2);
 const FIELDS_MAX: usize = 1024;
 
 /// Answers ApiVersions and Metadata, and closes the connection at any other request.
-#[derive(Debug)]
-pub struct WaitingService;
+#[derive(Debug, Default)]
+pub struct WaitingService {
+    closed: SetOnce<()>,
+}
+
+impl WaitingService {
+    /// Ends all connections, so that their clients reconnect to the real door.
+    pub fn close(&self) {
+        let _ = self.closed.set(());
+    }
+
+    async fn answer(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
+        let requests = async { while exchange(stream).await.is_some() {} };
+        tokio::select! {
+            _ = self.closed.wait() => {}
+            _ = timeout(LIFETIME, requests) => {}
+        }
+    }
+}
 
 impl Service for WaitingService {
     async fn serve(self: Arc<Self>, mut stream: Stream, _connection: Connection) {
-        let requests = async { while exchange(&mut stream).await.is_some() {} };
-        drop(timeout(LIFETIME, requests).await);
+        self.answer(&mut stream).await;
     }
 
     fn lifetime_max(&self) -> Option<Duration> {
@@ -38,7 +55,7 @@ impl Service for WaitingService {
 }
 
 /// Answers one request. Returns `None` if the connection must end.
-async fn exchange(stream: &mut Stream) -> Option<()> {
+async fn exchange(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Option<()> {
     let length = usize::try_from(stream.read_i32().await.ok()?).ok();
     let mut frame = vec![0; length.filter(|length| *length <= UNCOUNTED_BYTES)?];
     stream.read_exact(&mut frame).await.ok()?;
@@ -77,4 +94,23 @@ fn without_leaders(request: MetadataRequest) -> MetadataResponse {
             .with_error_code(ResponseError::LeaderNotAvailable.code())
     });
     MetadataResponse::default().with_topics(topics.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_ends_as_soon_as_the_real_door_opens() {
+        let (service, (mut stream, _client)) = (WaitingService::default(), tokio::io::duplex(64));
+        let (began, opens_after) = (Instant::now(), LIFETIME / 4);
+        let open = async {
+            sleep(opens_after).await;
+            service.close();
+        };
+        tokio::join!(service.answer(&mut stream), open);
+        assert_eq!(began.elapsed(), opens_after);
+    }
 }
