@@ -5,6 +5,7 @@ mod calendar;
 mod disk;
 mod open_files;
 pub mod os;
+pub mod panics;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

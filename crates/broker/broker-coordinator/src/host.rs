@@ -191,11 +191,7 @@ impl<C: Coordinator> Host<C> {
             tokio::select! {
                 biased;
                 () = stopped.changed() => break,
-                Some(ended) = tasks.join_next() => match ended {
-                    Ok(index) => drop(served.take(&index)),
-                    Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-                    Err(_) => break,
-                },
+                Some(Ok(index)) = tasks.join_next() => drop(served.take(&index)),
                 () = applied.changed() => {}
                 () = self.wanted.notified() => {}
             }

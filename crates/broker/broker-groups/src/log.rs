@@ -11,7 +11,6 @@ use broker_partitions::replica::Replica;
 use groups::{CoordinatorLoader, StateRecord};
 use model::limits::BATCH_BYTES_DEFAULT;
 use model::{Instant, Offset, Record, Timestamp};
-use seglog::Store;
 use tokio::sync::Notify;
 use wire::{Batch, BatchBuilder, BatchError};
 

@@ -174,11 +174,11 @@ impl Coordinator {
     ) -> Result<Arc<Membership>, GroupError> {
         let joining = Arc::clone(&slot.joining).lock_owned().await;
         let (this, slot) = (Arc::clone(self), Arc::clone(slot));
-        let join = tokio::spawn(async move {
+        let join = tokio::spawn(system::panics::contain(async move {
             let _joining = joining;
             this.join(&slot, topics, session_timeout, replace_topics)
                 .await
-        });
+        }));
         join.await.map_err(|_| stopping())?
     }
 }

@@ -3,17 +3,27 @@
 #[cfg(feature = "testing")]
 pub mod simulated;
 
-use tokio::task::JoinHandle;
+use tokio::sync::oneshot;
 
-/// Runs `work` on a blocking thread, to completion even if the caller is cancelled. The handle fails only on a panic or
-/// at runtime shutdown.
-pub fn unblock<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+/// Runs `work` on a blocking thread, to completion even if the caller is cancelled. The receiver fails only on a panic
+/// or at runtime shutdown.
+pub fn unblock<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> oneshot::Receiver<T> {
+    let (reply, result) = oneshot::channel();
+    spawn(Box::new(move || drop(reply.send(work()))));
+    result
+}
+
+/// Not generic, so that the runtime's code for tasks is compiled once.
+fn spawn(work: Box<dyn FnOnce() + Send>) {
     #[cfg(feature = "testing")]
     if let Some(time) = simulated::disk_time() {
-        return tokio::spawn(async move {
+        tokio::spawn(async move {
             tokio::time::sleep(time).await;
-            work()
+            work();
         });
+        return;
     }
-    tokio::task::spawn_blocking(work)
+    tokio::task::spawn_blocking(system::panics::inherit(work));
 }

@@ -85,7 +85,6 @@ impl Shard {
             offsets: bounds,
             bytes: log_bytes,
         } = replayed.await?;
-        let next = bounds.end;
         let (writes, receiver) = mpsc::unbounded_channel();
         let progress = Revision::default();
         progress.raise(bounds.end.get());

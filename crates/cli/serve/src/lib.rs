@@ -17,6 +17,7 @@ mod plan;
 mod process;
 mod serve;
 mod sources;
+mod supervisor;
 
 pub use allocator::limit_malloc_arenas;
 pub use data_directory::{lock_directory, standalone_broker};

@@ -13,6 +13,7 @@ use crate::banner::Banner;
 use crate::data_directory::create_directory;
 use crate::exit_code::with_export;
 use crate::plan::{KEY_VARIABLE, plan};
+use crate::supervisor::supervise;
 use crate::{ServeOptions, Sources, logging};
 
 /// The log target of this file, chosen so that `--log-level node=…` selects its lines too.
@@ -50,14 +51,14 @@ fn run(options: ServeOptions, format: Format) -> Outcome {
     }
     loop {
         let runtime = node_runtime()?;
-        match runtime.block_on(run_node(&mut plan, format)) {
+        match runtime.block_on(supervise(Box::pin(run_node(&mut plan, format)))) {
             // Dropping the runtime ends all parts of the first attempt, and so frees its ports and files.
-            Err(StartError::NeedsCertificate { id, .. }) if plan.cluster.select_certificate(id) => {
-            }
+            Ok(Err(StartError::NeedsCertificate { id, .. }))
+                if plan.cluster.select_certificate(id) => {}
             outcome => {
                 // Do not wait for an interrupted recovery: exiting during it is as safe as a crash.
                 runtime.shutdown_background();
-                return outcome
+                return outcome?
                     .map_err(|error| with_export(error, &plan.data, key_file.as_deref()))?;
             }
         }

@@ -15,6 +15,7 @@ use hyper::Response;
 use hyper::body::Frame;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use listener::{LimitError, UNCOUNTED_BYTES};
+use system::panics::contain;
 use tokio::sync::mpsc;
 
 use crate::call::Deadline;
@@ -65,7 +66,7 @@ pub(crate) fn streamed(
         door: door.clone(),
         frames: frames.clone(),
     });
-    tokio::spawn(async move {
+    tokio::spawn(contain(async move {
         let ended = tokio::select! {
             biased;
             ended = deadline.limit(call) => ended,
@@ -78,7 +79,7 @@ pub(crate) fn streamed(
         let _ = frames
             .send(Frame::trailers(trailers(ended.as_ref().err())))
             .await;
-    });
+    }));
     let body = stream::poll_fn(move |cx| sent.poll_recv(cx).map(|it| it.map(Ok::<_, Infallible>)));
     response(Body::new(StreamBody::new(body)))
 }

@@ -25,6 +25,7 @@ use http_api::SocketFrame;
 use listener::{Keepalive, LimitError};
 use listener_http::Connection;
 use model::{ErrorCode, TopicName};
+use system::panics::contain;
 use tokio::time::{Instant, sleep_until};
 
 use crate::convert::{fed_gap, fed_record, unavailable, unavailable_in};
@@ -77,7 +78,7 @@ pub(crate) async fn socket(
         _ => Some(follow(&door, topics, query).await?),
     };
     let (accept, upgraded) = handshake.into_parts();
-    tokio::spawn(async move {
+    tokio::spawn(contain(async move {
         // An error means that the client disconnected before the upgrade.
         let Ok(upgraded) = upgraded.await else {
             return;
@@ -91,7 +92,7 @@ pub(crate) async fn socket(
             connection,
         };
         session.run(topic.as_ref(), subscription).await;
-    });
+    }));
     Ok(Handshake::answer(accept))
 }
 

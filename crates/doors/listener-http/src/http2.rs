@@ -23,6 +23,7 @@ use hyper::Request;
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
 use listener::{Keepalive, LINGER, Limits, UNCOUNTED_BYTES};
 use model::limits::{HTTP_HEAD_BYTES_MAX, HTTP2_STREAMS_MAX};
+use system::panics::contain;
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
 
 pub use self::filter::FrameFilter;
@@ -199,6 +200,6 @@ impl Server<'_> {
         let method = parts.method.clone();
         let request = Request::from_parts(parts, body);
         let response = self.handler.handle(request, self.connection);
-        tokio::spawn(response::send(response, method, respond, guard));
+        tokio::spawn(contain(response::send(response, method, respond, guard)));
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::Either;
 use model::limits::HTTP_CONNECTIONS_RESERVED;
+use system::panics::contain;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -157,17 +158,17 @@ impl Listener {
                 dispatch(service, stream, connection).await;
             };
             match lifetime {
-                None => drop(tokio::spawn(served)),
-                Some(lifetime) => drop(tokio::spawn(timeout(lifetime, served))),
+                None => drop(tokio::spawn(contain(served))),
+                Some(lifetime) => drop(tokio::spawn(contain(timeout(lifetime, served)))),
             }
         } else if let Ok(slot) = Arc::clone(&self.0.reserve).try_acquire_owned() {
             let time = OVER_LIMIT_HANDSHAKE_TIMEOUT.min(self.limits().header_timeout);
             let opening = self.clone().open(tcp, client, slot, time);
-            tokio::spawn(async move {
+            tokio::spawn(contain(async move {
                 if let Some((stream, connection)) = opening.await {
                     service.refuse(stream, connection, full).await;
                 }
-            });
+            }));
         } else {
             return Err((tcp, full));
         }

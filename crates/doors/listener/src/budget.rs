@@ -79,7 +79,7 @@ impl Budget {
             let _permit = permit;
             work()
         };
-        tokio::task::spawn_blocking(limited).await
+        tokio::task::spawn_blocking(system::panics::inherit(limited)).await
     }
 
     /// Caches response data that can be read again from the log. It is evicted when other clients need the memory.

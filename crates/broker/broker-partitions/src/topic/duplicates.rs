@@ -188,8 +188,8 @@ pub const fn duplicates_id(topic: TopicId) -> PartitionId {
 #[cfg(test)]
 mod tests {
     use model::{Record, Sequence, Timestamp};
-    use wire::BatchBuilder;
     use wire::batch::Producer;
+    use wire::{Batch, BatchBuilder};
 
     use super::*;
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
 
 use model::limits;
+use system::panics::contain;
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 
 /// The running handlers. Each is its own task, so that a slow call does not block the rest.
@@ -38,7 +39,7 @@ impl Calls {
         if self.running.len() >= limits::PEER_CALLS_IN_FLIGHT_MAX {
             return CallPermit::Full;
         }
-        let task = self.tasks.spawn(answer);
+        let task = self.tasks.spawn(contain(answer));
         self.numbers.insert(task.id(), call);
         self.running.insert(call, task);
         CallPermit::Taken

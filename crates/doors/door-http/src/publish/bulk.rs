@@ -12,6 +12,7 @@ use http_api::{BulkReceipt, PartitionReceipt};
 use listener::LimitError;
 use listener_http::BodyReader;
 use model::{ErrorCode, PartitionIndex, TopicName};
+use system::panics::contain;
 use tokio::task::{JoinError, JoinHandle};
 
 use super::lines::{Chunk, LineBuffer};
@@ -136,11 +137,11 @@ impl BulkPublisher<'_> {
             let chunk = self.pending.take();
             let (door, mut memory) = (self.door.clone(), self.reader.serve(chunk.bytes));
             let (topic, acks) = (self.topic.clone(), self.acks);
-            self.in_flight = Some(tokio::spawn(async move {
+            self.in_flight = Some(tokio::spawn(contain(async move {
                 door.budget().grow(&mut memory, chunk.record_bytes).await?;
                 let done = send(&door, &topic, acks, chunk).await?;
                 Ok(done)
-            }));
+            })));
         }
     }
 

@@ -1,0 +1,66 @@
+//! Marks the work in which a panic may be contained.
+//!
+//! A panic while serving a request ends only that request, or else one bad input could stop every node. Any other panic
+//! has ended work that the node depends on, such as replication or retention, so the node must stop.
+
+use std::cell::Cell;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+thread_local! {
+    static IS_CONTAINED: Cell<bool> = const { Cell::new(false) };
+}
+
+pin_project_lite::pin_project! {
+    /// A future that serves requests; see [`contain`].
+    #[derive(Debug)]
+    pub struct Contained<F> {
+        #[pin]
+        future: F,
+    }
+}
+
+/// Restores the thread's previous mark, also while unwinding.
+struct Restore(bool);
+
+/// Marks a task that serves only requests, so that a panic in it leaves the node running.
+pub const fn contain<F: Future>(future: F) -> Contained<F> {
+    Contained { future }
+}
+
+/// Returns whether this thread is serving a request.
+pub fn is_contained() -> bool {
+    IS_CONTAINED.get()
+}
+
+/// Gives blocking work the mark of the caller, for when it runs on another thread.
+pub fn inherit<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
+    let is_contained = is_contained();
+    move || {
+        let _restore = Restore::after_marking(is_contained);
+        work()
+    }
+}
+
+impl<F: Future> Future for Contained<F> {
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
+        let _restore = Restore::after_marking(true);
+        self.project().future.poll(context)
+    }
+}
+
+impl Restore {
+    #[inline]
+    fn after_marking(is_contained: bool) -> Self {
+        Self(IS_CONTAINED.replace(is_contained))
+    }
+}
+
+impl Drop for Restore {
+    #[inline]
+    fn drop(&mut self) {
+        IS_CONTAINED.set(self.0);
+    }
+}
