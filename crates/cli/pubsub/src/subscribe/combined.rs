@@ -8,8 +8,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use hark_client::consumer::{POLL_WAIT_BRIEF, Selection};
-use hark_client::{CallError, ErrorCode, Request};
+use hark_client::consumer::{Membership, POLL_WAIT_BRIEF, Selection};
+use hark_client::{CallError, Client, ErrorCode, Request};
 use http_api::{CommitRequest, PollAnswer};
 use model::limits::POLL_RECORDS_MAX;
 use model::{StartAt, TopicName};
@@ -81,12 +81,12 @@ pub(super) async fn print(mut reader: TopicReader, mut stop_events: StopEvents) 
 
 /// Returns whether a request for several topics has reached a node of an earlier release.
 pub(super) fn is_unsupported(error: &CallError) -> bool {
-    match error.code() {
-        // The names were validated here, and the cursors come from a node.
-        Some(ErrorCode::InvalidTopicName | ErrorCode::InvalidCursor) => true,
-        Some(ErrorCode::InvalidQuery) => error.to_string().contains("topic_id"),
-        _ => false,
-    }
+    use ErrorCode::{InvalidCursor, InvalidQuery, InvalidTopicName};
+    // The command has validated the names and the options, and the cursors come from a node.
+    matches!(
+        error.code(),
+        Some(InvalidCursor | InvalidQuery | InvalidTopicName)
+    )
 }
 
 /// Returns the selection of the topics that have ends, or `None` if there are none.
@@ -163,16 +163,7 @@ async fn prepare_group(subscription: &Subscription, topics: &BTreeSet<TopicName>
     let Some(member) = args.group.as_deref().map(|it| args.membership(it)) else {
         return true;
     };
-    // A commit without positions changes nothing, but has to reach the coordinator.
-    let commit = Request::post(&["commit"]).json(&CommitRequest {
-        group: member.group.clone(),
-        consumer: Some(member.consumer.clone()),
-        cursor: MultiCursor::new(Origin::default(), StartAt::Earliest).encode(),
-    });
-    if let Err(error) = client.call_bytes(&commit).await
-        && error.code() == Some(ErrorCode::CoordinatorUnavailable)
-        && error.to_string().contains("does not know version")
-    {
+    if has_earlier_coordinator(client, &member).await {
         return false;
     }
     // A poll only adds topics, so a member that restarts under its name would keep those of its last run.
@@ -180,6 +171,24 @@ async fn prepare_group(subscription: &Subscription, topics: &BTreeSet<TopicName>
         let _ = member.join(client, topics).await;
     }
     true
+}
+
+/// Returns whether the group's coordinator describes the group, but is unavailable for a request about several topics.
+/// No error code tells that apart from an outage.
+async fn has_earlier_coordinator(client: &Client, member: &Membership) -> bool {
+    let error_of = async |request| client.call_bytes(request).await.err();
+    // A commit without positions changes nothing, but has to reach the coordinator.
+    let commit = Request::post(&["commit"]).json(&CommitRequest {
+        group: member.group.clone(),
+        consumer: Some(member.consumer.clone()),
+        cursor: MultiCursor::new(Origin::default(), StartAt::Earliest).encode(),
+    });
+    let describe = Request::group(&member.group, Request::get, &[]);
+    let is_unavailable = |it: CallError| it.code() == Some(ErrorCode::CoordinatorUnavailable);
+    error_of(&commit).await.is_some_and(is_unavailable)
+        && !error_of(&describe).await.is_some_and(|it| it.is_retryable())
+        // An outage may have ended between the two requests.
+        && error_of(&commit).await.is_some_and(is_unavailable)
 }
 
 /// Returns the result of a command that is stopped before its first poll.
@@ -241,4 +250,43 @@ async fn show(reader: &mut TopicReader, mut answer: PollAnswer<'static>) -> Outc
     }
     reader.queue_output().await?;
     Ok(answer.cursor)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Sends these errors to successive connections.
+    async fn refuse(port: TcpListener, errors: &[(u16, &str)]) {
+        for (status, code) in errors {
+            let (mut stream, _) = port.accept().await.unwrap();
+            stream.read_u8().await.unwrap();
+            let body = format!(r#"{{"error":{{"code":"{code}","message":""}}}}"#);
+            let response = format!("HTTP/1.1 {status} X\r\nconnection: close\r\n\r\n{body}");
+            stream.write_all(response.as_bytes()).await.unwrap();
+            stream.shutdown().await.unwrap();
+            stream.read_to_end(&mut Vec::new()).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn an_earlier_coordinator_is_told_apart_from_an_outage() {
+        let (unavailable, unknown) = ((503, "coordinator_unavailable"), (404, "unknown_group"));
+        for (errors, is_earlier) in [
+            (&[unknown][..], false),
+            (&[unavailable, unavailable], false),
+            (&[unavailable, unknown, unknown], false),
+            (&[unavailable, unknown, unavailable], true),
+        ] {
+            let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let client = Client::new(&port.local_addr().unwrap().to_string().into()).unwrap();
+            let member = Membership::new("g", "c".to_owned());
+            let probe = has_earlier_coordinator(&client, &member);
+            let (found, ()) = tokio::join!(probe, refuse(port, errors));
+            assert_eq!(found, is_earlier, "{errors:?}");
+        }
+    }
 }

@@ -402,7 +402,7 @@ async fn nodes_of_an_earlier_release_get_no_new_requests() {
     };
     let refused = broker.group_poll_topics(member).await.unwrap_err();
     assert_eq!(refused.code(), ErrorCode::CoordinatorUnavailable);
-    // `hark sub` looks for these words, and then polls each topic separately.
+    // `hark sub` of 0.2.0 looks for these words, and then polls each topic separately.
     assert!(
         refused.to_string().contains("does not know version"),
         "{refused}"
