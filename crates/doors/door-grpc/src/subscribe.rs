@@ -7,7 +7,7 @@ use broker::{
     Delivered, GapReason, MemberOptions, MultiCursor, MultiStart, Operation, Resource, Selection,
     Start,
 };
-use door::{Delivery, Door, Feed, MemberSettings, MultiSubscription, ReadOptions, Subscription};
+use door::{Delivery, Door, MemberSettings, ReadOptions, Subscription};
 use grpc_api::{Gap, Header, Record, SubscribeRequest, SubscribeResponse, Unavailable};
 use listener::LimitError;
 use model::limits::{PARTITIONS_PER_TOPIC_MAX, SESSION_TIMEOUT_DEFAULT};
@@ -36,12 +36,11 @@ pub(crate) async fn subscribe(
     let (request, memory) = payload
         .one::<SubscribeRequest>(door.budget(), SMALL_BYTES_MAX)
         .await?;
-    let mut subscription = match non_empty(&request.group) {
+    let (topics, mut subscription) = match non_empty(&request.group) {
         Some(_) => member(&door, request)?,
         None => alone(&door, request).await?,
     };
     drop(memory);
-    let topics = subscription.selection();
     let may_read = || match &topics {
         Selection::One(topic) => door.client().check(Operation::Read, Resource::Topic(topic)),
         Selection::Several(topics) => door.client().check_topics(topics),
@@ -89,7 +88,7 @@ pub(crate) async fn subscribe(
     }
 }
 
-async fn alone(door: &Door, request: SubscribeRequest) -> Result<Feed, GrpcError> {
+async fn alone(door: &Door, request: SubscribeRequest) -> Result<(Selection, Subscription), GrpcError> {
     if non_empty(&request.consumer).is_some() || request.session_timeout_ms.is_some() {
         return Err(GrpcError::request(
             "'consumer' and 'session_timeout_ms' need a 'group'",
@@ -114,25 +113,23 @@ async fn alone(door: &Door, request: SubscribeRequest) -> Result<Feed, GrpcError
     let prefer = fields::preferred_node(door, request.prefer, &request.prefer_name)?;
     let options = ReadOptions::new(prefer, by_time).map_err(GrpcError::request)?;
     let (slot, partitions) = (door.readers().slot()?, partitions(request.partitions)?);
-    match topics {
+    let subscription = match topics.clone() {
         Selection::One(topic) => {
-            let start = cursor
-                .map(door::parse_cursor)
-                .transpose()?
-                .map_or(start, Start::Cursor);
-            let subscribed = Subscription::alone(door, slot, topic, partitions, start, options);
-            Ok(Feed::One(subscribed.await?))
+            let cursor = cursor.map(door::parse_cursor).transpose()?;
+            let start = cursor.map_or(start, Start::Cursor);
+            Subscription::to_topic(door, slot, topic, partitions, start, options).await?
         }
-        Selection::Several(_) if partitions.is_some() => Err(GrpcError::request(
-            "'partitions' needs one topic, without a pattern",
-        )),
+        Selection::Several(_) if partitions.is_some() => {
+            let why = "'partitions' needs one topic, without a pattern";
+            return Err(GrpcError::request(why));
+        }
         Selection::Several(topics) => {
             let cursor = cursor.map(str::parse::<MultiCursor>).transpose()?;
             let start = cursor.map_or(MultiStart::At(start), MultiStart::After);
-            let subscribed = Box::pin(MultiSubscription::alone(door, slot, topics, start, options));
-            Ok(Feed::Several(Box::new(subscribed.await?)))
+            Subscription::to_topics(door, slot, topics, start, options).await?
         }
-    }
+    };
+    Ok((topics, subscription))
 }
 
 fn selection(request: &SubscribeRequest) -> Result<Selection, GrpcError> {
@@ -143,7 +140,7 @@ fn selection(request: &SubscribeRequest) -> Result<Selection, GrpcError> {
     }
 }
 
-fn member(door: &Door, request: SubscribeRequest) -> Result<Feed, GrpcError> {
+fn member(door: &Door, request: SubscribeRequest) -> Result<(Selection, Subscription), GrpcError> {
     let of_others = [
         ("cursor", !request.cursor.is_empty()),
         ("partitions", !request.partitions.is_empty()),
@@ -184,12 +181,8 @@ fn member(door: &Door, request: SubscribeRequest) -> Result<Feed, GrpcError> {
         consumer: request.consumer,
     };
     let slot = door.readers().slot()?;
-    Ok(match topics {
-        Selection::One(topic) => Feed::One(Subscription::in_group(door, slot, topic, member)),
-        Selection::Several(topics) => Feed::Several(Box::new(MultiSubscription::in_group(
-            door, slot, topics, member,
-        ))),
-    })
+    let subscription = Subscription::in_group(door, slot, topics.clone(), member);
+    Ok((topics, subscription))
 }
 
 fn partitions(mut numbers: Vec<u32>) -> Result<Option<Vec<PartitionIndex>>, GrpcError> {
@@ -203,7 +196,7 @@ fn partitions(mut numbers: Vec<u32>) -> Result<Option<Vec<PartitionIndex>>, Grpc
 }
 
 fn next_response(
-    subscription: &mut Feed,
+    subscription: &mut Subscription,
     previous: &SubscribeResponse,
     records_max: usize,
 ) -> SubscribeResponse {
@@ -226,12 +219,8 @@ fn next_response(
                 .gaps
                 .push(gap(label(subscription.label()), missing)),
             Delivery::Unavailable(away) => {
-                response.unavailable = away.into_iter().map(|it| unavailable(None, it)).collect();
-            }
-            Delivery::UnavailableIn(away) => {
-                let away = away
-                    .into_iter()
-                    .map(|(topic, it)| unavailable(Some(&topic), it));
+                let away = away.into_iter();
+                let away = away.map(|(topic, it)| unavailable(topic.as_ref(), it));
                 response.unavailable = away.collect();
             }
         }

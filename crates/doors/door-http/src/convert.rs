@@ -14,6 +14,6 @@ pub(crate) use cluster::{cluster_answer, node_names, numbers};
 pub(crate) use groups::{group_answer, groups_answer};
 pub(crate) use queues::{millis, queue_message, settings_change};
 pub(crate) use records::{
-    assignment, batch_receipt, cursor, fed_gap, fed_record, gap_answer, line_record, multi_cursor,
-    receipt, request_record, unavailable, unavailable_in,
+    assignment, batch_receipt, cursor, popped_gap, popped_record, gap_answer, line_record, multi_cursor,
+    receipt, request_record, unavailable, unavailable_frame, unavailable_in,
 };

@@ -1,7 +1,7 @@
 //! Starts the subscription of an SSE or WebSocket request.
 
 use broker::Selection;
-use door::{Feed, MultiSubscription, Subscription};
+use door::Subscription;
 use http_api::{NodeRef, Partitions, list_text_or_null, owned_text_or_null};
 use serde::Deserialize;
 
@@ -33,7 +33,7 @@ pub(crate) async fn follow(
     door: &Door,
     topics: Selection,
     query: FollowQuery,
-) -> Result<Feed, HttpError> {
+) -> Result<Subscription, HttpError> {
     let (slot, now) = (door.readers().slot()?, door.client().now());
     let topic = match topics {
         Selection::One(topic) => topic,
@@ -41,13 +41,11 @@ pub(crate) async fn follow(
             multi_topic::refuse_partitions(query.partition.as_deref())?;
             let start = multi_topic::start(now, query.cursor.as_deref(), query.from.as_deref())?;
             let options = read_options(door, query.prefer.as_ref(), query.order)?;
-            let subscribed = Box::pin(MultiSubscription::alone(door, slot, topics, start, options));
-            return Ok(Feed::Several(Box::new(subscribed.await?)));
+            return Ok(Subscription::to_topics(door, slot, topics, start, options).await?);
         }
     };
     let partitions = query.partition.as_deref().map(partitions).transpose()?;
     let start = start(now, query.cursor.as_deref(), query.from.as_deref())?;
     let options = read_options(door, query.prefer.as_ref(), query.order)?;
-    let subscribed = Subscription::alone(door, slot, topic, partitions, start, options);
-    Ok(Feed::One(subscribed.await?))
+    Ok(Subscription::to_topic(door, slot, topic, partitions, start, options).await?)
 }

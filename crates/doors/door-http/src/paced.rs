@@ -18,7 +18,7 @@ use broker::{
     BrowsedRecord, Delivered, FetchError, Part, Poll, ReadMode, ReadRequest, Share, Start,
 };
 use bytes::Bytes;
-use door::{Feed, memory_cost};
+use door::{Subscription, memory_cost};
 use futures_util::stream;
 use http_api::{LastAnswer, PollAnswer};
 use listener::{PIECE_BYTES, UNCOUNTED_BYTES};
@@ -139,16 +139,18 @@ impl PacedResponse {
         }
     }
 
-    /// Creates a response that consists of `begin` followed by the large record that `feed` has just popped.
+    /// Creates a response that consists of `begin` followed by the large record that `subscription` has just popped.
     pub(crate) fn followed(
         door: &Door,
-        feed: &Feed,
+        subscription: &Subscription,
         begin: Vec<u8>,
         record: Delivered,
     ) -> Option<Self> {
-        let (name, id) = feed.source()?;
+        let (name, id) = subscription.current_topic()?;
         Some(Self {
-            runs: feed.label().map(|name| Runs::of_one_record(name, id)),
+            runs: subscription
+                .label()
+                .map(|name| Runs::of_one_record(name, id)),
             ..Self::new(door, name.clone(), id, begin, [Item::Record(record)].into())
         })
     }

@@ -9,15 +9,14 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use broker::{GroupError, Selection};
 use bytes::Bytes;
-use door::{Delivery, Feed};
+use door::{Delivery, Subscription};
 use futures_util::stream;
-use http_api::{SocketFrame, UnavailableAnswer};
 use listener::PIECE_BYTES;
 use listener_http::Connection;
 use model::ErrorCode;
 use serde::Serialize;
 
-use crate::convert::{fed_gap, fed_record, unavailable, unavailable_in};
+use crate::convert::{popped_gap, popped_record, unavailable_frame};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::event_source::EVENTS;
@@ -78,10 +77,10 @@ pub(crate) async fn stream(
 }
 
 enum Step {
-    Begin(Client, Feed),
-    Follow(Client, Feed),
+    Begin(Client, Subscription),
+    Follow(Client, Subscription),
     /// A large record is being sent in chunks.
-    SendLarge(Box<PacedResponse>, Client, Feed),
+    SendLarge(Box<PacedResponse>, Client, Subscription),
     End,
 }
 
@@ -94,7 +93,7 @@ struct Client {
 impl Client {
     /// Waits for items. Returns false when a heartbeat is due. A half-closed client gets a heartbeat at once, which
     /// reveals whether it has disconnected.
-    async fn wait(&self, subscription: &mut Feed) -> Result<bool, GroupError> {
+    async fn wait(&self, subscription: &mut Subscription) -> Result<bool, GroupError> {
         tokio::select! {
             biased;
             filled = subscription.fill(self.door.options().heartbeat) => filled,
@@ -164,7 +163,7 @@ enum Events {
 }
 
 /// Serializes about one chunk of events. The rest stay in the subscription, where they can be evicted.
-fn next_events(door: &Door, subscription: &mut Feed) -> Events {
+fn next_events(door: &Door, subscription: &mut Subscription) -> Events {
     let mut text = Vec::new();
     while text.len() < PIECE_BYTES
         && let Some((item, id)) = subscription.pop_with_cursor()
@@ -182,33 +181,22 @@ fn next_events(door: &Door, subscription: &mut Feed) -> Events {
                     &mut text,
                     "",
                     id.as_deref(),
-                    &fed_record(subscription, &record),
+                    &popped_record(subscription, &record),
                 );
             }
             Delivery::Gap(gap) => event(
                 &mut text,
                 "gap",
                 id.as_deref(),
-                &fed_gap(subscription, &gap),
+                &popped_gap(subscription, &gap),
             ),
             Delivery::Unavailable(away) => {
-                unavailable_event(&mut text, id.as_deref(), unavailable(&away));
-            }
-            Delivery::UnavailableIn(away) => {
-                unavailable_event(&mut text, id.as_deref(), unavailable_in(&away));
+                let frame = unavailable_frame(&away);
+                event(&mut text, "unavailable", id.as_deref(), &frame);
             }
         }
     }
     Events::Small(text)
-}
-
-fn unavailable_event(to: &mut Vec<u8>, id: Option<&str>, unavailable: Vec<UnavailableAnswer>) {
-    event(
-        to,
-        "unavailable",
-        id,
-        &SocketFrame::Unavailable { unavailable },
-    );
 }
 
 fn event(to: &mut Vec<u8>, name: &str, id: Option<&str>, data: &impl Serialize) {

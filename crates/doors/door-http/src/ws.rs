@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use axum::Extension;
 use broker::{Delivered, GroupError, Operation, Resource, Selection};
-use door::{Delivery, Feed};
+use door::{Delivery, Subscription};
 use futures_util::future::maybe_done;
 use http_api::SocketFrame;
 use listener::{Keepalive, LimitError};
@@ -28,7 +28,7 @@ use model::{ErrorCode, TopicName};
 use system::panics::contain;
 use tokio::time::{Instant, sleep_until};
 
-use crate::convert::{fed_gap, fed_record, unavailable, unavailable_in};
+use crate::convert::{popped_gap, popped_record, unavailable_frame};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::follow::{FollowQuery, follow};
@@ -118,7 +118,7 @@ struct SessionEnded;
 
 impl Session {
     /// Serves the socket until it closes. A client that only publishes has no subscription.
-    async fn run(mut self, topic: Option<&TopicName>, mut subscription: Option<Feed>) {
+    async fn run(mut self, topic: Option<&TopicName>, mut subscription: Option<Subscription>) {
         while let Ok(()) = self.forward_next(topic, &mut subscription).await {}
         let Self {
             publishes,
@@ -134,7 +134,7 @@ impl Session {
     async fn forward_next(
         &mut self,
         topic: Option<&TopicName>,
-        subscription: &mut Option<Feed>,
+        subscription: &mut Option<Subscription>,
     ) -> Result<(), SessionEnded> {
         let door = self.door.clone();
         let filled = self.handle_during(fill(subscription, &door, topic)).await?;
@@ -268,7 +268,7 @@ impl Session {
         }
     }
 
-    async fn feed_records(&mut self, subscription: &mut Feed) -> Result<(), SessionEnded> {
+    async fn feed_records(&mut self, subscription: &mut Subscription) -> Result<(), SessionEnded> {
         for _ in 0..RECORDS_PER_TURN {
             let Some((item, cursor)) = subscription.pop_with_cursor() else {
                 break;
@@ -279,19 +279,14 @@ impl Session {
                     continue;
                 }
                 Delivery::Record(ref record) => SocketFrame::Record {
-                    record: fed_record(subscription, record),
+                    record: popped_record(subscription, record),
                     cursor,
                 },
                 Delivery::Gap(ref gap) => SocketFrame::Gap {
-                    gap: fed_gap(subscription, gap),
+                    gap: popped_gap(subscription, gap),
                     cursor,
                 },
-                Delivery::Unavailable(ref away) => SocketFrame::Unavailable {
-                    unavailable: unavailable(away),
-                },
-                Delivery::UnavailableIn(ref away) => SocketFrame::Unavailable {
-                    unavailable: unavailable_in(away),
-                },
+                Delivery::Unavailable(ref away) => unavailable_frame(away),
             };
             self.feed(&frame).await?;
         }
@@ -301,7 +296,7 @@ impl Session {
     /// Sends a large record as fragments. Between two fragments, the record may be evicted and read again.
     async fn send_in_parts(
         &mut self,
-        subscription: &Feed,
+        subscription: &Subscription,
         record: Delivered,
         cursor: Option<String>,
     ) -> Result<(), SessionEnded> {
@@ -376,7 +371,7 @@ impl Session {
 
 /// Waits until the subscription may have items. Fails if the right to read (to write, for a publisher) is lost.
 async fn fill(
-    subscription: &mut Option<Feed>,
+    subscription: &mut Option<Subscription>,
     door: &Door,
     topic: Option<&TopicName>,
 ) -> Result<(), GroupError> {

@@ -4,9 +4,7 @@
 //! reports failures as a [`Refusal`].
 
 mod counters;
-mod feed;
 mod forwarded;
-mod multi_subscription;
 mod read_options;
 mod refusal;
 pub mod round;
@@ -29,9 +27,7 @@ use tls::Report;
 use tokio::net::TcpListener;
 
 pub use counters::RequestCounter;
-pub use feed::Feed;
 pub use forwarded::{TrustedProxy, forwarded_client};
-pub use multi_subscription::MultiSubscription;
 pub use read_options::{ReadOptions, parse_cursor, parse_start};
 pub use refusal::{Details, Refusal};
 pub use subscription::{Delivery, MemberSettings, Subscription, memory_cost};

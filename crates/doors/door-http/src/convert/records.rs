@@ -7,10 +7,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use broker::{Assignment, Delivered, Gap, GapReason, MultiCursor, Unavailable, set_id};
 use bytes::Bytes;
-use door::Feed;
+use door::Subscription;
 use http_api::{
     Base64, BatchReceipt, Encoding, GapAnswer, HeaderValue, Headers, PublishLine, PublishRequest,
-    Receipt, RecordAnswer, UnavailableAnswer, record_answer,
+    Receipt, RecordAnswer, SocketFrame, UnavailableAnswer, record_answer,
 };
 use model::{ErrorCode, Header, Record, Timestamp, TopicName};
 use wire::cursor::Cursor;
@@ -142,18 +142,21 @@ pub(crate) fn gap_answer(gap: &Gap) -> GapAnswer {
     }
 }
 
-/// Returns the JSON of a record that a feed has just popped.
-pub(crate) fn fed_record<'a>(feed: &'a Feed, record: &'a Delivered) -> RecordAnswer<'a> {
+/// Returns the JSON of a record that a subscription has just popped.
+pub(crate) fn popped_record<'a>(
+    subscription: &'a Subscription,
+    record: &'a Delivered,
+) -> RecordAnswer<'a> {
     RecordAnswer {
-        topic: feed.label().map(|name| name.as_str().into()),
+        topic: subscription.label().map(|name| name.as_str().into()),
         ..record_answer(record)
     }
 }
 
-/// Returns the JSON of a gap that a feed has just popped.
-pub(crate) fn fed_gap(feed: &Feed, gap: &Gap) -> GapAnswer {
+/// Returns the JSON of a gap that a subscription has just popped.
+pub(crate) fn popped_gap(subscription: &Subscription, gap: &Gap) -> GapAnswer {
     GapAnswer {
-        topic: feed.label().map(TopicName::to_string),
+        topic: subscription.label().map(TopicName::to_string),
         ..gap_answer(gap)
     }
 }
@@ -168,6 +171,14 @@ pub(crate) fn unavailable(partitions: &[Unavailable]) -> Vec<UnavailableAnswer> 
 pub(crate) fn unavailable_in(partitions: &[(TopicName, Unavailable)]) -> Vec<UnavailableAnswer> {
     let answer = |(topic, it): &(TopicName, _)| unavailable_answer(Some(topic), it);
     partitions.iter().map(answer).collect()
+}
+
+pub(crate) fn unavailable_frame(
+    partitions: &[(Option<TopicName>, Unavailable)],
+) -> SocketFrame<'static> {
+    let answer = |(topic, it): &(Option<_>, _)| unavailable_answer(topic.as_ref(), it);
+    let unavailable = partitions.iter().map(answer).collect();
+    SocketFrame::Unavailable { unavailable }
 }
 
 fn unavailable_answer(topic: Option<&TopicName>, it: &Unavailable) -> UnavailableAnswer {

@@ -1,0 +1,124 @@
+//! The four kinds of poll behind a subscription: of one topic or several, with or without a group.
+
+use std::time::Duration;
+
+use broker::{
+    GroupError, GroupPoll, MemberOptions, MultiGroupPoll, MultiPoll, MultiStart, Poll, Selection,
+    Start,
+};
+use model::TopicName;
+
+use super::MemberSettings;
+use super::page::{Page, Position};
+use crate::{Door, ReadOptions};
+
+/// The template for each poll, without the position, the record limit and the wait. The rarer kinds are boxed, to keep
+/// idle streams small.
+#[derive(Debug)]
+pub(super) enum Source {
+    Topic(Poll, ReadOptions),
+    Topics(Box<MultiPoll>),
+    GroupTopic(Box<GroupPoll>, MemberOptions),
+    GroupTopics(Box<MultiGroupPoll>),
+}
+
+impl Source {
+    pub(super) fn member(topics: Selection, member: MemberSettings) -> Self {
+        match topics {
+            Selection::One(topic) => {
+                let poll = GroupPoll {
+                    group: member.group,
+                    consumer: member.consumer,
+                    topic,
+                    done: None,
+                    start: member.start,
+                    auto_commit: false,
+                    max_records: 0,
+                    wait: Duration::ZERO,
+                    session_timeout: member.session_timeout,
+                };
+                Self::GroupTopic(Box::new(poll), member.options)
+            }
+            Selection::Several(topics) => Self::GroupTopics(Box::new(MultiGroupPoll {
+                group: member.group,
+                consumer: member.consumer,
+                topics,
+                done: None,
+                after: None,
+                start: member.start,
+                auto_commit: false,
+                never_commits: member.options.never_commits,
+                max_uncommitted: member.options.max_uncommitted,
+                prefer: member.options.prefer,
+                max_records: 0,
+                wait: Duration::ZERO,
+                session_timeout: member.session_timeout,
+            })),
+        }
+    }
+
+    pub(super) fn only_topic(&self) -> Option<&TopicName> {
+        match self {
+            Self::Topic(poll, _) => Some(&poll.topic),
+            Self::GroupTopic(poll, _) => Some(&poll.topic),
+            Self::Topics(_) | Self::GroupTopics(_) => None,
+        }
+    }
+
+    /// Returns `None` without a group.
+    pub(super) fn session_timeout(&self) -> Option<Duration> {
+        match self {
+            Self::Topic(..) | Self::Topics(_) => None,
+            Self::GroupTopic(poll, _) => Some(poll.session_timeout),
+            Self::GroupTopics(poll) => Some(poll.session_timeout),
+        }
+    }
+
+    pub(super) async fn poll(
+        &self,
+        door: &Door,
+        after: &Position,
+        max_records: usize,
+        wait: Duration,
+    ) -> Result<Page, GroupError> {
+        let client = door.client();
+        let polled = match self {
+            Self::Topic(poll, options) => {
+                let poll = Poll {
+                    topic: poll.topic.clone(),
+                    partitions: poll.partitions.clone(),
+                    start: after.of_topic().map_or(Start::Earliest, Start::Cursor),
+                    max_records,
+                    wait,
+                };
+                let polled = client.poll(options.request(door, poll));
+                return Ok(Page::of_topic(polled.await?, None));
+            }
+            Self::GroupTopic(poll, options) => {
+                let poll = GroupPoll {
+                    max_records,
+                    wait,
+                    ..GroupPoll::clone(poll)
+                };
+                let after = after.of_topic();
+                let polled = client.group_poll(poll, MemberOptions { after, ..*options });
+                let response = polled.await?;
+                return Ok(Page::of_topic(response.polled, Some(response.assignment)));
+            }
+            Self::Topics(poll) => client.poll_topics(MultiPoll {
+                start: (after.of_topics())
+                    .map_or(MultiStart::At(Start::Earliest), MultiStart::After),
+                max_records,
+                wait,
+                ..MultiPoll::clone(poll)
+            }),
+            Self::GroupTopics(poll) => client.group_poll_topics(MultiGroupPoll {
+                after: after.of_topics(),
+                max_records,
+                wait,
+                ..MultiGroupPoll::clone(poll)
+            }),
+        };
+        polled.await.map(Page::of_topics)
+    }
+}
