@@ -2,8 +2,23 @@
 
 use core::fmt;
 
+/// A kind of failure, from which a door derives the status of most codes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErrorClass {
+    Invalid,
+    Unauthenticated,
+    Denied,
+    Missing,
+    /// The request is valid, but not in the current state.
+    Conflict,
+    TooLarge,
+    Unsupported,
+    Internal,
+    Transient,
+}
+
 macro_rules! error_codes {
-    ($($variant:ident = $text:literal,)*) => {
+    ($($variant:ident = $text:literal: $class:ident,)*) => {
         /// The reason for a failed request. Each code has a page in `docs/errors/`, and its text never changes.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         pub enum ErrorCode {
@@ -20,6 +35,13 @@ macro_rules! error_codes {
                 }
             }
 
+            /// Returns the kind of failure.
+            pub const fn class(self) -> ErrorClass {
+                match self {
+                    $(Self::$variant => ErrorClass::$class,)*
+                }
+            }
+
             /// Parses a code from a response. Returns `None` for a code that this release does not know.
             pub fn parse(text: &str) -> Option<Self> {
                 match text {
@@ -32,109 +54,92 @@ macro_rules! error_codes {
 }
 
 error_codes! {
-    BodyIncomplete = "body_incomplete",
-    BodyTimeout = "body_timeout",
-    BodyTooLarge = "body_too_large",
-    Busy = "busy",
-    ClusterUnavailable = "cluster_unavailable",
-    CommitFailed = "commit_failed",
-    CoordinatorUnavailable = "coordinator_unavailable",
-    CrossOrigin = "cross_origin",
-    Damaged = "damaged",
-    DiskFull = "disk_full",
-    EmptyPublish = "empty_publish",
-    ForbiddenHost = "forbidden_host",
-    ForeignCursor = "foreign_cursor",
-    GroupNotEmpty = "group_not_empty",
-    IdReused = "id_reused",
-    InternalError = "internal_error",
-    InvalidBatch = "invalid_batch",
-    InvalidCursor = "invalid_cursor",
-    InvalidFrom = "invalid_from",
-    InvalidGroupName = "invalid_group_name",
-    InvalidHost = "invalid_host",
-    InvalidJson = "invalid_json",
-    InvalidLease = "invalid_lease",
-    InvalidNodeId = "invalid_node_id",
-    InvalidPartitions = "invalid_partitions",
-    InvalidPath = "invalid_path",
-    InvalidQuery = "invalid_query",
-    InvalidReplicationFactor = "invalid_replication_factor",
-    InvalidRequest = "invalid_request",
-    InvalidSessionTimeout = "invalid_session_timeout",
-    InvalidSetting = "invalid_setting",
-    InvalidTopicName = "invalid_topic_name",
-    JsonTooDeep = "json_too_deep",
-    LastUser = "last_user",
-    LeaderUnavailable = "leader_unavailable",
-    LeaseLost = "lease_lost",
-    LimitReached = "limit_reached",
-    MessageTooLarge = "message_too_large",
-    MethodNotAllowed = "method_not_allowed",
-    ModeNotAvailable = "mode_not_available",
-    NoPlace = "no_place",
-    NodeInUse = "node_in_use",
-    NotAMember = "not_a_member",
-    NotAuthenticated = "not_authenticated",
-    NotAuthorized = "not_authorized",
-    NotFound = "not_found",
-    NotRegistered = "not_registered",
-    OffsetOutOfRange = "offset_out_of_range",
-    OutOfOrderSequence = "out_of_order_sequence",
-    OutcomeUnknown = "outcome_unknown",
-    PartlyPublished = "partly_published",
-    ProducerFenced = "producer_fenced",
-    ReadFailed = "read_failed",
-    Rebalanced = "rebalanced",
-    ReservedName = "reserved_name",
-    ShuttingDown = "shutting_down",
-    StoreStopped = "store_stopped",
-    TlsRequired = "tls_required",
-    TokenExists = "token_exists",
-    TooManyConnections = "too_many_connections",
-    TooManyLogins = "too_many_logins",
-    TooManyPartitions = "too_many_partitions",
-    TooManyTopics = "too_many_topics",
-    TopicExists = "topic_exists",
-    TopicReplaced = "topic_replaced",
-    Undecodable = "undecodable",
-    UnknownGroup = "unknown_group",
-    UnknownMessage = "unknown_message",
-    UnknownNode = "unknown_node",
-    UnknownPartition = "unknown_partition",
-    UnknownRule = "unknown_rule",
-    UnknownToken = "unknown_token",
-    UnknownTopic = "unknown_topic",
-    UnknownUser = "unknown_user",
-    UnsupportedMediaType = "unsupported_media_type",
-    UnsupportedTransferCoding = "unsupported_transfer_coding",
-    UserExists = "user_exists",
-    WebsocketRequired = "websocket_required",
-    WrongGroupKind = "wrong_group_kind",
-    WrongTopic = "wrong_topic",
+    BodyIncomplete = "body_incomplete": Invalid,
+    BodyTimeout = "body_timeout": Invalid,
+    BodyTooLarge = "body_too_large": TooLarge,
+    Busy = "busy": Transient,
+    ClusterUnavailable = "cluster_unavailable": Transient,
+    CommitFailed = "commit_failed": Transient,
+    CoordinatorUnavailable = "coordinator_unavailable": Transient,
+    CrossOrigin = "cross_origin": Denied,
+    Damaged = "damaged": Internal,
+    DiskFull = "disk_full": Transient,
+    EmptyPublish = "empty_publish": Invalid,
+    ForbiddenHost = "forbidden_host": Denied,
+    ForeignCursor = "foreign_cursor": Invalid,
+    GroupNotEmpty = "group_not_empty": Conflict,
+    IdReused = "id_reused": Conflict,
+    InternalError = "internal_error": Internal,
+    InvalidBatch = "invalid_batch": Invalid,
+    InvalidCursor = "invalid_cursor": Invalid,
+    InvalidFrom = "invalid_from": Invalid,
+    InvalidGroupName = "invalid_group_name": Invalid,
+    InvalidHost = "invalid_host": Invalid,
+    InvalidJson = "invalid_json": Invalid,
+    InvalidLease = "invalid_lease": Invalid,
+    InvalidNodeId = "invalid_node_id": Invalid,
+    InvalidPartitions = "invalid_partitions": Invalid,
+    InvalidPath = "invalid_path": Invalid,
+    InvalidQuery = "invalid_query": Invalid,
+    InvalidReplicationFactor = "invalid_replication_factor": Invalid,
+    InvalidRequest = "invalid_request": Invalid,
+    InvalidSessionTimeout = "invalid_session_timeout": Invalid,
+    InvalidSetting = "invalid_setting": Invalid,
+    InvalidTopicName = "invalid_topic_name": Invalid,
+    JsonTooDeep = "json_too_deep": Invalid,
+    LastUser = "last_user": Conflict,
+    LeaderUnavailable = "leader_unavailable": Transient,
+    LeaseLost = "lease_lost": Conflict,
+    LimitReached = "limit_reached": Transient,
+    MessageTooLarge = "message_too_large": TooLarge,
+    MethodNotAllowed = "method_not_allowed": Unsupported,
+    ModeNotAvailable = "mode_not_available": Invalid,
+    NoPlace = "no_place": Transient,
+    NodeInUse = "node_in_use": Conflict,
+    NotAMember = "not_a_member": Conflict,
+    NotAuthenticated = "not_authenticated": Unauthenticated,
+    NotAuthorized = "not_authorized": Denied,
+    NotFound = "not_found": Missing,
+    NotRegistered = "not_registered": Transient,
+    OffsetOutOfRange = "offset_out_of_range": Conflict,
+    OutOfOrderSequence = "out_of_order_sequence": Conflict,
+    OutcomeUnknown = "outcome_unknown": Transient,
+    PartlyPublished = "partly_published": Transient,
+    ProducerFenced = "producer_fenced": Conflict,
+    ReadFailed = "read_failed": Internal,
+    Rebalanced = "rebalanced": Conflict,
+    ReservedName = "reserved_name": Invalid,
+    ShuttingDown = "shutting_down": Transient,
+    StoreStopped = "store_stopped": Internal,
+    TlsRequired = "tls_required": Denied,
+    TokenExists = "token_exists": Conflict,
+    TooManyConnections = "too_many_connections": Transient,
+    TooManyLogins = "too_many_logins": Denied,
+    TooManyPartitions = "too_many_partitions": Transient,
+    TooManyTopics = "too_many_topics": Transient,
+    TopicExists = "topic_exists": Conflict,
+    TopicReplaced = "topic_replaced": Conflict,
+    Undecodable = "undecodable": Invalid,
+    UnknownGroup = "unknown_group": Missing,
+    UnknownMessage = "unknown_message": Missing,
+    UnknownNode = "unknown_node": Missing,
+    UnknownPartition = "unknown_partition": Missing,
+    UnknownRule = "unknown_rule": Missing,
+    UnknownToken = "unknown_token": Missing,
+    UnknownTopic = "unknown_topic": Missing,
+    UnknownUser = "unknown_user": Missing,
+    UnsupportedMediaType = "unsupported_media_type": Unsupported,
+    UnsupportedTransferCoding = "unsupported_transfer_coding": Unsupported,
+    UserExists = "user_exists": Conflict,
+    WebsocketRequired = "websocket_required": Invalid,
+    WrongGroupKind = "wrong_group_kind": Conflict,
+    WrongTopic = "wrong_topic": Conflict,
 }
 
 impl ErrorCode {
     /// Returns true if the node cannot serve the request now, but may later. Over HTTP these codes have the status 503.
     pub const fn is_transient(self) -> bool {
-        use ErrorCode::*;
-        matches!(
-            self,
-            Busy | ClusterUnavailable
-                | CommitFailed
-                | CoordinatorUnavailable
-                | DiskFull
-                | LeaderUnavailable
-                | LimitReached
-                | NoPlace
-                | NotRegistered
-                | OutcomeUnknown
-                | PartlyPublished
-                | ShuttingDown
-                | TooManyConnections
-                | TooManyPartitions
-                | TooManyTopics
-        )
+        matches!(self.class(), ErrorClass::Transient)
     }
 }
 

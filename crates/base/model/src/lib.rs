@@ -27,7 +27,7 @@ mod time;
 mod topic;
 
 pub use epoch::{OFFSETS_PER_EPOCH, OriginEpoch};
-pub use error_code::ErrorCode;
+pub use error_code::{ErrorClass, ErrorCode};
 pub use identity::{BootId, ClusterId, IdentityError, StorageId, TopicId, TopicIdError};
 pub use lineage::Lineage;
 pub use node::{Argument, Binary, Incarnation, NodeId, NodeIdError, Site, SiteError, Slot};

@@ -3,7 +3,7 @@
 use door::{Door, Refusal};
 use hyper::HeaderMap;
 use hyper::header::HeaderValue;
-use model::ErrorCode;
+use model::{ErrorClass, ErrorCode};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
@@ -30,61 +30,24 @@ pub(crate) enum Status {
 impl Status {
     const fn of(code: ErrorCode) -> Self {
         use ErrorCode::*;
-        match code {
-            TopicExists => Self::AlreadyExists,
-            BodyTimeout => Self::DeadlineExceeded,
-            GroupNotEmpty | IdReused | LastUser | LeaseLost | NodeInUse | NotAMember
-            | OutOfOrderSequence | ProducerFenced | Rebalanced | TlsRequired | TokenExists
-            | TopicReplaced | UserExists | WebsocketRequired | WrongGroupKind | WrongTopic => {
-                Self::FailedPrecondition
-            }
-            BodyIncomplete | Damaged | InternalError | MethodNotAllowed | ReadFailed
-            | StoreStopped => Self::Internal,
-            EmptyPublish
-            | ForeignCursor
-            | InvalidBatch
-            | InvalidCursor
-            | InvalidFrom
-            | InvalidGroupName
-            | InvalidHost
-            | InvalidJson
-            | InvalidLease
-            | InvalidNodeId
-            | InvalidPartitions
-            | InvalidPath
-            | InvalidQuery
-            | InvalidReplicationFactor
-            | InvalidRequest
-            | InvalidSessionTimeout
-            | InvalidSetting
-            | InvalidTopicName
-            | JsonTooDeep
-            | ModeNotAvailable
-            | ReservedName
-            | Undecodable => Self::InvalidArgument,
-            NotFound | UnknownGroup | UnknownMessage | UnknownNode | UnknownPartition
-            | UnknownRule | UnknownToken | UnknownTopic | UnknownUser => Self::NotFound,
-            OffsetOutOfRange => Self::OutOfRange,
-            CrossOrigin | ForbiddenHost | NotAuthorized => Self::PermissionDenied,
-            BodyTooLarge | MessageTooLarge | TooManyLogins => Self::ResourceExhausted,
-            NotAuthenticated => Self::Unauthenticated,
-            Busy
-            | ClusterUnavailable
-            | CommitFailed
-            | CoordinatorUnavailable
-            | DiskFull
-            | LeaderUnavailable
-            | LimitReached
-            | NoPlace
-            | NotRegistered
-            | PartlyPublished
-            | ShuttingDown
-            | TooManyConnections
-            | TooManyPartitions
-            | TooManyTopics => Self::Unavailable,
-            UnsupportedMediaType | UnsupportedTransferCoding => Self::Unimplemented,
+        match (code, code.class()) {
+            (BodyIncomplete | MethodNotAllowed, _) => Self::Internal,
+            (BodyTimeout, _) => Self::DeadlineExceeded,
+            (OffsetOutOfRange, _) => Self::OutOfRange,
             // gRPC libraries retry `Unavailable`, but this call may have taken effect.
-            OutcomeUnknown => Self::Unknown,
+            (OutcomeUnknown, _) => Self::Unknown,
+            (TlsRequired | WebsocketRequired, _) => Self::FailedPrecondition,
+            (TooManyLogins, _) => Self::ResourceExhausted,
+            (TopicExists, _) => Self::AlreadyExists,
+            (_, ErrorClass::Invalid) => Self::InvalidArgument,
+            (_, ErrorClass::Unauthenticated) => Self::Unauthenticated,
+            (_, ErrorClass::Denied) => Self::PermissionDenied,
+            (_, ErrorClass::Missing) => Self::NotFound,
+            (_, ErrorClass::Conflict) => Self::FailedPrecondition,
+            (_, ErrorClass::TooLarge) => Self::ResourceExhausted,
+            (_, ErrorClass::Unsupported) => Self::Unimplemented,
+            (_, ErrorClass::Internal) => Self::Internal,
+            (_, ErrorClass::Transient) => Self::Unavailable,
         }
     }
 }

@@ -7,7 +7,7 @@ use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use door::{Details, Refusal};
 use http_api::{ErrorAnswer, ErrorBody};
-use model::ErrorCode;
+use model::{ErrorClass, ErrorCode};
 
 const PASSWORD_CHALLENGE: &str = r#"Basic realm="hark", charset="UTF-8""#;
 pub(crate) const TOKEN_CHALLENGE: &str = r#"Bearer realm="hark""#;
@@ -166,62 +166,21 @@ impl<E: Into<Refusal>> From<E> for HttpError {
 
 const fn status_of(code: ErrorCode) -> StatusCode {
     use ErrorCode::*;
-    match code {
-        BodyIncomplete
-        | EmptyPublish
-        | ForeignCursor
-        | InvalidBatch
-        | InvalidCursor
-        | InvalidLease
-        | InvalidFrom
-        | InvalidGroupName
-        | InvalidHost
-        | InvalidJson
-        | InvalidNodeId
-        | InvalidPartitions
-        | InvalidPath
-        | InvalidQuery
-        | InvalidReplicationFactor
-        | InvalidRequest
-        | InvalidSessionTimeout
-        | InvalidSetting
-        | InvalidTopicName
-        | JsonTooDeep
-        | ModeNotAvailable
-        | ReservedName
-        | Undecodable => StatusCode::BAD_REQUEST,
-        NotAuthenticated => StatusCode::UNAUTHORIZED,
-        CrossOrigin | ForbiddenHost | NotAuthorized | TlsRequired => StatusCode::FORBIDDEN,
-        NotFound | UnknownGroup | UnknownMessage | UnknownNode | UnknownPartition | UnknownRule
-        | UnknownToken | UnknownTopic | UnknownUser => StatusCode::NOT_FOUND,
-        MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
-        BodyTimeout => StatusCode::REQUEST_TIMEOUT,
-        GroupNotEmpty | IdReused | LastUser | LeaseLost | NodeInUse | NotAMember
-        | OffsetOutOfRange | OutOfOrderSequence | ProducerFenced | Rebalanced | TokenExists
-        | TopicExists | TopicReplaced | UserExists | WrongGroupKind | WrongTopic => {
-            StatusCode::CONFLICT
-        }
-        BodyTooLarge | MessageTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
-        UnsupportedMediaType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
-        WebsocketRequired => StatusCode::UPGRADE_REQUIRED,
-        TooManyLogins => StatusCode::TOO_MANY_REQUESTS,
-        Damaged | InternalError | ReadFailed | StoreStopped => StatusCode::INTERNAL_SERVER_ERROR,
-        UnsupportedTransferCoding => StatusCode::NOT_IMPLEMENTED,
-        Busy
-        | ClusterUnavailable
-        | CommitFailed
-        | CoordinatorUnavailable
-        | DiskFull
-        | LeaderUnavailable
-        | LimitReached
-        | NoPlace
-        | NotRegistered
-        | OutcomeUnknown
-        | PartlyPublished
-        | ShuttingDown
-        | TooManyConnections
-        | TooManyPartitions
-        | TooManyTopics => StatusCode::SERVICE_UNAVAILABLE,
+    match (code, code.class()) {
+        (BodyTimeout, _) => StatusCode::REQUEST_TIMEOUT,
+        (MethodNotAllowed, _) => StatusCode::METHOD_NOT_ALLOWED,
+        (TooManyLogins, _) => StatusCode::TOO_MANY_REQUESTS,
+        (UnsupportedMediaType, _) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        (WebsocketRequired, _) => StatusCode::UPGRADE_REQUIRED,
+        (_, ErrorClass::Invalid) => StatusCode::BAD_REQUEST,
+        (_, ErrorClass::Unauthenticated) => StatusCode::UNAUTHORIZED,
+        (_, ErrorClass::Denied) => StatusCode::FORBIDDEN,
+        (_, ErrorClass::Missing) => StatusCode::NOT_FOUND,
+        (_, ErrorClass::Conflict) => StatusCode::CONFLICT,
+        (_, ErrorClass::TooLarge) => StatusCode::PAYLOAD_TOO_LARGE,
+        (_, ErrorClass::Unsupported) => StatusCode::NOT_IMPLEMENTED,
+        (_, ErrorClass::Internal) => StatusCode::INTERNAL_SERVER_ERROR,
+        (_, ErrorClass::Transient) => StatusCode::SERVICE_UNAVAILABLE,
     }
 }
 
