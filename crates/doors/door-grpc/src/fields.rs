@@ -1,12 +1,10 @@
 //! Conversions of fields that several methods share. In protobuf, an empty string means that the field is not set.
 
-use std::time::Duration;
-
 use broker::Start;
 use door::Door;
 use grpc_api::{Assignment, NodeName};
 
-use model::{ErrorCode, Mode, NodeId, PartitionIndex, STARTS, Timestamp, TopicName};
+use model::{ErrorCode, Mode, NodeId, PartitionIndex, TopicName};
 
 use crate::error::GrpcError;
 
@@ -19,17 +17,14 @@ pub(crate) fn topic_name(text: &str) -> Result<TopicName, GrpcError> {
         .map_err(|error| GrpcError::new(ErrorCode::InvalidTopicName, error))
 }
 
-pub(crate) fn start(text: &str, now: Timestamp) -> Result<Start, GrpcError> {
-    let invalid = || GrpcError::new(ErrorCode::InvalidFrom, format!("'start' is {STARTS}"));
-    door::parse_start(text, now).ok_or_else(invalid)
+/// Parses the field `start`. Returns `default` if it is not set.
+pub(crate) fn start(door: &Door, text: &str, default: Start) -> Result<Start, GrpcError> {
+    let parse = |text| door::parse_start("start", text, door.client().now());
+    Ok(non_empty(text).map_or(Ok(default), parse)?)
 }
 
 pub(crate) fn label(topic: Option<&TopicName>) -> String {
     topic.map(TopicName::to_string).unwrap_or_default()
-}
-
-pub(crate) fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Validates an entry of `reset`. `was_set` says whether the request also sets it, and is `None` for an unknown field.

@@ -47,7 +47,7 @@ pub(crate) async fn describe(door: &Door, request: GroupRequest) -> Result<Group
 
 pub(crate) async fn reset(door: &Door, request: ResetGroupRequest) -> Result<Group, GrpcError> {
     let topic = fields::topic_name(&request.topic)?;
-    let start = fields::start(&request.start, door.client().now())?;
+    let start = door::parse_start("start", &request.start, door.client().now())?;
     Ok(group(
         door.client()
             .reset_group(&request.group, &topic, &start)

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use broker::{LeaseAnswer, LeaseError, Start, Take, Verdict, lease_error_code};
+use broker::{LeaseAnswer, Start, Take, Verdict};
 use bytes::Bytes;
 use door::Door;
 use grpc_api::{
     AnswerRequest, AnswerResponse, LeaseResult, LeasedRecord, TakeRequest, TakeResponse,
     answer_request,
 };
-use model::limits::{POLL_TIMEOUT_DEFAULT, POLL_TIMEOUT_MAX};
 use prost::Message as _;
 
 use crate::error::GrpcError;
@@ -29,18 +28,13 @@ pub(crate) async fn take(door: Door, payload: Payload) -> Result<Bytes, GrpcErro
     Ok(frames::encode(&response))
 }
 
-/// Fails if no lease was accepted, so that a client with one lease cannot overlook it.
 pub(crate) async fn answer(
     door: &Door,
     request: AnswerRequest,
 ) -> Result<AnswerResponse, GrpcError> {
-    let results = door.client().answer(answer_of(request)?).await?;
-    match results.first() {
-        Some(Err(error)) if results.iter().all(Result::is_err) => Err(lease_error(*error)),
-        _ => Ok(AnswerResponse {
-            results: results.into_iter().map(lease_result).collect(),
-        }),
-    }
+    let results = door.answer(answer_of(request)?).await?;
+    let results = results.into_iter().map(lease_result).collect();
+    Ok(AnswerResponse { results })
 }
 
 /// Runs a take. Gives back the records that would make the response too large: a client that rejects a response would
@@ -75,18 +69,13 @@ pub(crate) async fn lease(door: &Door, take: Take) -> Result<TakeResponse, GrpcE
 }
 
 pub(crate) fn take_of(door: &Door, request: TakeRequest) -> Result<Take, GrpcError> {
-    if request.max == Some(0) {
-        return Err(GrpcError::request("'max' is at least 1"));
-    }
-    let start = non_empty(&request.start).map(|text| fields::start(text, door.client().now()));
-    let wait = request.timeout_ms.map(Duration::from_millis);
     Ok(Take {
+        max_records: door::take_limit(request.max.map(|max| max as usize))?,
         topic: fields::topic_name(&request.topic)?,
-        start: start.transpose()?.unwrap_or(Start::Earliest),
+        start: fields::start(door, &request.start, Start::Earliest)?,
         group: request.group,
         consumer: request.consumer,
-        max_records: request.max.map_or(1, |max| max as usize),
-        wait: wait.unwrap_or(POLL_TIMEOUT_DEFAULT).min(POLL_TIMEOUT_MAX),
+        wait: door::wait_time(request.timeout_ms),
         lease: request.lease_ms.map(Duration::from_millis),
         acks: request.ack,
         skips_catch_up: false,
@@ -122,13 +111,9 @@ pub(crate) fn answer_of(request: AnswerRequest) -> Result<LeaseAnswer, GrpcError
 pub(crate) fn lease_result(result: broker::LeaseResult) -> LeaseResult {
     LeaseResult {
         ok: result.is_ok(),
-        error: result.err().map(|it| lease_error(it).to_field()),
+        error: result.err().map(|it| GrpcError::from(it).to_field()),
         lease: String::new(),
     }
-}
-
-fn lease_error(error: LeaseError) -> GrpcError {
-    GrpcError::new(lease_error_code(error), error)
 }
 
 /// Removes records from the end until the response fits, but keeps the first. Returns their leases.
@@ -154,7 +139,7 @@ fn leased_record(leased: broker::LeasedRecord) -> LeasedRecord {
         message: record.message,
         headers: record.headers,
         lease: leased.lease.to_string(),
-        lease_ms: fields::millis(leased.duration),
+        lease_ms: door::millis(leased.duration),
         attempt: leased.attempt,
     }
 }

@@ -6,7 +6,7 @@ use broker::{
     Delivered, GroupDescription, MessageQuery, MessageState, NewQueue, QueueSettingsChange,
     Redriven, Start,
 };
-use door::Door;
+use door::{Door, millis};
 use grpc_api::{
     ConfigureQueueRequest, CreateQueueRequest, Group, GroupRequest, ListQueueMessagesRequest,
     ListQueueMessagesResponse, Queue, QueueConfig, QueueMessage, QueueTotals, RedriveRequest,
@@ -15,12 +15,13 @@ use grpc_api::{
 use model::limits::BROWSE_RECORDS_DEFAULT;
 
 use crate::error::GrpcError;
-use crate::fields::{self, millis, non_empty, topic_name};
+use crate::fields::{self, non_empty, topic_name};
 use crate::groups::group;
 use crate::subscribe::record;
 
 pub(crate) async fn create(door: &Door, request: CreateQueueRequest) -> Result<Group, GrpcError> {
-    let start = non_empty(&request.start).map(|text| fields::start(text, door.client().now()));
+    let now = door.client().now();
+    let start = non_empty(&request.start).map(|text| door::parse_start("start", text, now));
     let topic = match (non_empty(&request.topic), start.transpose()?) {
         (Some(topic), start) => Some((topic_name(topic)?, start.unwrap_or(Start::Earliest))),
         (None, Some(_)) => return Err(GrpcError::request("'start' needs 'topic'")),

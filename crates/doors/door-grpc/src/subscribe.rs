@@ -1,7 +1,6 @@
 //! The `Subscribe` method: streams topics, with or without a consumer group.
 
 use std::pin::pin;
-use std::time::Duration;
 
 use broker::{
     Delivered, GapReason, MemberOptions, MultiCursor, MultiStart, Operation, Resource, Selection,
@@ -10,7 +9,7 @@ use broker::{
 use door::{Delivery, Door, MemberSettings, ReadOptions, Subscription};
 use grpc_api::{Gap, Header, Record, SubscribeRequest, SubscribeResponse, Unavailable};
 use listener::LimitError;
-use model::limits::{PARTITIONS_PER_TOPIC_MAX, SESSION_TIMEOUT_DEFAULT};
+use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{PartitionIndex, TopicName};
 use tokio::time::Instant;
 
@@ -88,7 +87,10 @@ pub(crate) async fn subscribe(
     }
 }
 
-async fn alone(door: &Door, request: SubscribeRequest) -> Result<(Selection, Subscription), GrpcError> {
+async fn alone(
+    door: &Door,
+    request: SubscribeRequest,
+) -> Result<(Selection, Subscription), GrpcError> {
     if non_empty(&request.consumer).is_some() || request.session_timeout_ms.is_some() {
         return Err(GrpcError::request(
             "'consumer' and 'session_timeout_ms' need a 'group'",
@@ -100,11 +102,10 @@ async fn alone(door: &Door, request: SubscribeRequest) -> Result<(Selection, Sub
         ));
     }
     let (topics, cursor) = (selection(&request)?, non_empty(&request.cursor));
-    let start = match (cursor, non_empty(&request.start)) {
-        (Some(_), Some(_)) => return Err(GrpcError::request("give 'cursor' or 'start', not both")),
-        (None, Some(start)) => fields::start(start, door.client().now())?,
-        (_, None) => Start::Latest,
-    };
+    if cursor.is_some() && !request.start.is_empty() {
+        return Err(GrpcError::request("give 'cursor' or 'start', not both"));
+    }
+    let start = fields::start(door, &request.start, Start::Latest)?;
     let by_time = match request.order.as_str() {
         "" | "partition" => false,
         "hlc" => true,
@@ -155,7 +156,6 @@ fn member(door: &Door, request: SubscribeRequest) -> Result<(Selection, Subscrip
     if request.consumer.is_empty() {
         return Err(GrpcError::request("'group' needs 'consumer'"));
     }
-    let start = non_empty(&request.start).map(|text| fields::start(text, door.client().now()));
     let options = MemberOptions {
         after: None,
         prefer: fields::preferred_node(door, request.prefer, &request.prefer_name)?,
@@ -173,10 +173,8 @@ fn member(door: &Door, request: SubscribeRequest) -> Result<(Selection, Subscrip
     let topics = selection(&request)?;
     let member = MemberSettings {
         options,
-        start: start.transpose()?.unwrap_or(Start::Earliest),
-        session_timeout: request
-            .session_timeout_ms
-            .map_or(SESSION_TIMEOUT_DEFAULT, Duration::from_millis),
+        start: fields::start(door, &request.start, Start::Earliest)?,
+        session_timeout: door::session_timeout(request.session_timeout_ms),
         group: request.group,
         consumer: request.consumer,
     };

@@ -6,7 +6,7 @@ use broker::{
     NewTopic, PartitionDescription, Reconfiguration, ReplicationChanges, TopicChanges,
     TopicDescription, TopicKind, TopicSettings,
 };
-use door::Door;
+use door::{Door, millis};
 use grpc_api::{
     ConfigureTopicRequest, CreateTopicRequest, Done, ListTopicsRequest, ListTopicsResponse,
     Partition, Placement, Predecessor, SwitchModeRequest, Topic, TopicConfig, TopicRequest,
@@ -14,7 +14,7 @@ use grpc_api::{
 };
 
 use crate::error::GrpcError;
-use crate::fields::{self, millis, narrow_to_u16, non_empty, topic_name};
+use crate::fields::{self, narrow_to_u16, non_empty, topic_name};
 
 const CLEANUP: [&str; 2] = ["delete", "compact"];
 const INTEGRITY: [&str; 2] = ["link", "signed"];

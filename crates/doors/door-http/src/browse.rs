@@ -16,7 +16,7 @@ use crate::door::Door;
 use crate::error::HttpError;
 use crate::input::{Params, Reader, Topic};
 use crate::paced;
-use crate::poll::{partitions, wait_time};
+use crate::poll::partitions;
 use crate::reply::{self, Reply};
 
 #[derive(Debug, Deserialize)]
@@ -117,7 +117,7 @@ pub(crate) fn request(
         max_records: max_records.min(BROWSE_RECORDS_MAX),
         max_bytes: Share::default(),
         truncate: query.truncate,
-        wait: wait_time(query.timeout_ms),
+        wait: door::wait_time(query.timeout_ms),
         mode: match query.subscribe {
             Some(false) => ReadMode::Passive,
             _ => ReadMode::Subscribing,

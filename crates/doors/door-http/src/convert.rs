@@ -12,8 +12,8 @@ pub(crate) use admin::{
 };
 pub(crate) use cluster::{cluster_answer, node_names, numbers};
 pub(crate) use groups::{group_answer, groups_answer};
-pub(crate) use queues::{millis, queue_message, settings_change};
+pub(crate) use queues::{queue_message, settings_change};
 pub(crate) use records::{
-    assignment, batch_receipt, cursor, popped_gap, popped_record, gap_answer, line_record, multi_cursor,
-    receipt, request_record, unavailable, unavailable_frame, unavailable_in,
+    assignment, batch_receipt, cursor, gap_answer, line_record, multi_cursor, popped_gap,
+    popped_record, receipt, request_record, unavailable, unavailable_frame, unavailable_in,
 };

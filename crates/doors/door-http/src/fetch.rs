@@ -14,7 +14,7 @@ use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
 use crate::input::{Params, Reader, Topic};
 use crate::paced::{Item, PacedResponse};
-use crate::poll::{partitions, start, wait_time};
+use crate::poll::{partitions, start};
 use crate::reply::{self, Reply};
 
 const OCTETS: &str = "application/octet-stream";
@@ -53,7 +53,7 @@ pub(crate) async fn batches(
             query.from.as_deref(),
         )?,
         max_records: usize::MAX,
-        wait: wait_time(query.timeout_ms),
+        wait: door::wait_time(query.timeout_ms),
     };
     drop(query);
     let name = poll.topic.clone();

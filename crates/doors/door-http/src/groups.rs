@@ -15,7 +15,6 @@ use crate::convert::{assignment, group_answer};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::input::{Json, NoQuery, Param, Query, parse_from, topic_name};
-use crate::poll::session_timeout;
 use crate::reply::{self, Reply};
 use crate::subscriptions;
 
@@ -38,7 +37,7 @@ pub(crate) async fn subscribe(
         group: group.clone(),
         consumer: consumer.clone(),
         topics,
-        session_timeout: session_timeout(request.session_timeout_ms),
+        session_timeout: door::session_timeout(request.session_timeout_ms),
     };
     let joined = door.unless_closing(door.client().group_subscribe(subscribe));
     let given = joined.await??;

@@ -2,21 +2,20 @@
 
 use std::time::Duration;
 
-use broker::{
-    LeaseAnswer, LeaseError, LeaseResult, LeasedRecord, Start, Take, Verdict, lease_error_code,
-};
+use broker::{LeaseAnswer, LeaseResult, LeasedRecord, Take, Verdict};
+use door::{millis, take_limit, wait_time};
 use http_api::{
     AckRequest, ExtendRequest, LeaseResultAnswer, LeasedRecordAnswer, LeasesAnswer, NackRequest,
     RejectRequest, TakeAnswer, TakeRequest, record_answer,
 };
-use model::{ErrorCode, Timestamp};
+use model::Timestamp;
 use tokio::time::{Instant, sleep_until};
 
-use crate::convert::{gap_answer, millis, unavailable};
+use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
 use crate::error::HttpError;
-use crate::input::{Json, NoQuery, Reader, parse_from, topic_name};
-use crate::poll::wait_time;
+use crate::input::{Json, NoQuery, Reader, topic_name};
+use crate::poll::group_start;
 use crate::reply::{self, Reply};
 
 /// The time in which a take can finish although its client has half-closed the connection.
@@ -77,13 +76,8 @@ pub(crate) async fn extend(
     Json(request, _memory): Json<ExtendRequest>,
 ) -> Reply {
     let lease = request.lease_ms.map(Duration::from_millis);
-    answer(
-        &door,
-        request.group,
-        request.leases,
-        Verdict::Extend { lease },
-    )
-    .await
+    let verdict = Verdict::Extend { lease };
+    answer(&door, request.group, request.leases, verdict).await
 }
 
 pub(crate) async fn reject(
@@ -92,48 +86,28 @@ pub(crate) async fn reject(
     Json(request, _memory): Json<RejectRequest>,
 ) -> Reply {
     let reason = request.reason.map(Into::into);
-    answer(
-        &door,
-        request.group,
-        request.leases,
-        Verdict::Reject { reason },
-    )
-    .await
+    let verdict = Verdict::Reject { reason };
+    answer(&door, request.group, request.leases, verdict).await
 }
 
-/// Responds with an error status if no lease was accepted, so that a client with one lease cannot overlook it.
 async fn answer(door: &Door, group: String, leases: Vec<String>, verdict: Verdict) -> Reply {
-    let results = door
-        .client()
-        .answer(LeaseAnswer {
-            group,
-            leases,
-            verdict,
-        })
-        .await?;
-    match results.first() {
-        Some(Err(error)) if results.iter().all(Result::is_err) => Err(lease_error(*error)),
-        _ => reply::ok(&LeasesAnswer {
-            results: results.iter().map(lease_result).collect(),
-        }),
-    }
+    let answer = LeaseAnswer {
+        group,
+        leases,
+        verdict,
+    };
+    let results = door.answer(answer).await?;
+    let results = results.iter().map(lease_result).collect();
+    reply::ok(&LeasesAnswer { results })
 }
 
 fn take_of(request: TakeRequest, now: Timestamp) -> Result<Take, HttpError> {
-    if request.max == Some(0) {
-        return Err(HttpError::new(
-            ErrorCode::InvalidRequest,
-            "'max' is at least 1",
-        ));
-    }
     Ok(Take {
+        max_records: take_limit(request.max)?,
         topic: topic_name(&request.topic)?,
-        start: request
-            .from
-            .map_or(Ok(Start::Earliest), |it| parse_from(&it, now))?,
+        start: group_start(request.from.as_deref(), now)?,
         group: request.group,
         consumer: request.consumer.unwrap_or_default(),
-        max_records: request.max.unwrap_or(1),
         wait: wait_time(request.timeout_ms),
         lease: request.lease_ms.map(Duration::from_millis),
         acks: request.ack,
@@ -153,10 +127,8 @@ fn leased_record(leased: &LeasedRecord) -> LeasedRecordAnswer<'_> {
 fn lease_result(result: &LeaseResult) -> LeaseResultAnswer {
     LeaseResultAnswer {
         ok: result.is_ok(),
-        error: result.err().map(|it| Box::new(lease_error(it).into_body())),
+        error: result
+            .err()
+            .map(|it| Box::new(HttpError::from(it).into_body())),
     }
-}
-
-fn lease_error(error: LeaseError) -> HttpError {
-    HttpError::new(lease_error_code(error), error)
 }

@@ -2,19 +2,14 @@
 
 pub(crate) mod multi_topic;
 
-use std::time::Duration;
-
 use axum::response::Response;
 use broker::{GroupPoll, MemberOptions, Poll, Polled, Selection, Start};
-use door::ReadOptions;
+use door::{ReadOptions, session_timeout, wait_time};
 use http_api::{
     NodeRef, Partitions, PollAnswer, TopicTexts, list_text_or_null, owned_text_or_null,
     record_answer, too_many,
 };
-use model::limits::{
-    PARTITIONS_PER_TOPIC_MAX, POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX, POLL_TIMEOUT_DEFAULT,
-    POLL_TIMEOUT_MAX, SESSION_TIMEOUT_DEFAULT,
-};
+use model::limits::{PARTITIONS_PER_TOPIC_MAX, POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX};
 use model::{ErrorCode, PartitionIndex, Timestamp, TopicName};
 use serde::Deserialize;
 
@@ -97,7 +92,7 @@ pub(crate) fn read_options(
     order: Option<Order>,
 ) -> Result<ReadOptions, HttpError> {
     let options = ReadOptions::new(door.resolve_replica(prefer)?, order == Some(Order::Hlc));
-    options.map_err(|why| invalid(why.to_owned()))
+    options.map_err(invalid)
 }
 
 /// Waits for records. Without a group, starts at `cursor`, at `from`, or by default at the end of the topic. In a
@@ -112,7 +107,7 @@ pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQ
     };
     if query.topic_ids == Some(true) {
         let why = "'topic_ids' needs several topics or a pattern";
-        return Err(invalid(why.to_owned()));
+        return Err(invalid(why));
     }
     if query.group.is_some() {
         // A link must have no side effects, but joining rebalances the group, and a cursor commits offsets.
@@ -145,9 +140,22 @@ impl PollQuery {
         match (&self.topic, &self.topics) {
             (Some(topic), None) => Ok(Selection::parse([topic.as_str()])?),
             (None, Some(topics)) => Ok(Selection::parse(topics.0.iter().map(String::as_str))?),
-            (Some(_), Some(_)) => Err(invalid("give 'topic' or 'topics', not both".into())),
-            (None, None) => Err(invalid("missing field `topic`".into())),
+            (Some(_), Some(_)) => Err(invalid("give 'topic' or 'topics', not both")),
+            (None, None) => Err(invalid("missing field `topic`")),
         }
+    }
+
+    /// Returns the cursor that a member commits, and the cursor after which it reads.
+    fn group_cursors<C>(
+        &self,
+        parse: fn(&str) -> Result<C, HttpError>,
+    ) -> Result<(Option<C>, Option<C>), HttpError> {
+        let after = self.after.as_deref().map(parse).transpose()?;
+        let done = self.cursor.as_deref().map(parse).transpose()?;
+        Ok(match self.commit {
+            Some(false) => (None, after.or(done)),
+            _ => (done, after),
+        })
     }
 }
 
@@ -183,26 +191,26 @@ pub(crate) fn plain_poll(
 fn check_group_query(query: &PollQuery) -> Result<(), HttpError> {
     if query.partition.is_some() {
         return Err(invalid(
-            "a group assigns the partitions: leave out 'partition'".into(),
+            "a group assigns the partitions: leave out 'partition'",
         ));
     }
     if query.commit == Some(false) && query.auto_commit == Some(true) {
         return Err(invalid(
-            "give 'commit=false' or 'auto_commit=true', not both".into(),
+            "give 'commit=false' or 'auto_commit=true', not both",
         ));
     }
     if query.order == Some(Order::Hlc) {
         return Err(invalid(
-            "a group shares the partitions among its members: leave out 'order'".into(),
+            "a group shares the partitions among its members: leave out 'order'",
         ));
     }
     match query.consumer {
         Some(_) => Ok(()),
-        None => Err(invalid("'group' needs 'consumer'".into())),
+        None => Err(invalid("'group' needs 'consumer'")),
     }
 }
 
-fn group_start(from: Option<&str>, now: Timestamp) -> Result<Start, HttpError> {
+pub(crate) fn group_start(from: Option<&str>, now: Timestamp) -> Result<Start, HttpError> {
     from.map_or(Ok(Start::Earliest), |from| parse_from(from, now))
 }
 
@@ -213,12 +221,7 @@ pub(crate) fn group_poll(
 ) -> Result<(GroupPoll, MemberOptions), HttpError> {
     check_group_query(&query)?;
     let never_commits = query.commit == Some(false);
-    let after = query.after.as_deref().map(cursor).transpose()?;
-    let done = query.cursor.as_deref().map(cursor).transpose()?;
-    let (done, after) = match never_commits {
-        true => (None, after.or(done)),
-        false => (done, after),
-    };
+    let (done, after) = query.group_cursors(cursor)?;
     let options = MemberOptions {
         after,
         never_commits,
@@ -287,7 +290,7 @@ pub(crate) fn start(
     from: Option<&str>,
 ) -> Result<Start, HttpError> {
     match (at, from) {
-        (Some(_), Some(_)) => Err(invalid("give 'cursor' or 'from', not both".into())),
+        (Some(_), Some(_)) => Err(invalid("give 'cursor' or 'from', not both")),
         (Some(text), None) => cursor(text).map(Start::Cursor),
         (None, Some(text)) => parse_from(text, now),
         (None, None) => Ok(Start::Latest),
@@ -310,30 +313,19 @@ pub(crate) fn partitions(text: &str) -> Result<Vec<PartitionIndex>, HttpError> {
         .split(',')
         .map(one)
         .collect::<Result<_, _>>()
-        .map_err(|_| invalid("'partition' is a number, or several with commas between".into()))?;
+        .map_err(|_| invalid("'partition' is a number, or several with commas between"))?;
     list.sort_unstable();
     list.dedup();
     Ok(list)
 }
 
-/// Returns the session timeout of a group member. The broker checks its bounds.
-pub(crate) fn session_timeout(millis: Option<u64>) -> Duration {
-    millis.map_or(SESSION_TIMEOUT_DEFAULT, Duration::from_millis)
-}
-
 fn max_records(max: Option<usize>) -> Result<usize, HttpError> {
     match max {
-        Some(0) => Err(invalid("'max' is at least 1".into())),
+        Some(0) => Err(invalid("'max' is at least 1")),
         max => Ok(max.unwrap_or(POLL_RECORDS_DEFAULT).min(POLL_RECORDS_MAX)),
     }
 }
 
-pub(crate) fn wait_time(millis: Option<u64>) -> Duration {
-    millis
-        .map_or(POLL_TIMEOUT_DEFAULT, Duration::from_millis)
-        .min(POLL_TIMEOUT_MAX)
-}
-
-fn invalid(message: String) -> HttpError {
+fn invalid(message: impl ToString) -> HttpError {
     HttpError::new(ErrorCode::InvalidQuery, message)
 }

@@ -4,6 +4,7 @@
 //! reports failures as a [`Refusal`].
 
 mod counters;
+mod fields;
 mod forwarded;
 mod read_options;
 mod refusal;
@@ -16,8 +17,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use broker::{
-    AccessError, Caller, Client, Commit, LoginMode, MultiCommit, MultiCursor, Principal, ReadMode,
-    Share,
+    AccessError, Caller, Client, Commit, LeaseAnswer, LeaseResult, LoginMode, MultiCommit,
+    MultiCursor, Principal, ReadMode, Share,
 };
 use futures_util::future::BoxFuture;
 use listener::{Budget, LimitError, Limits, Listener, Readers, Service, Tls};
@@ -27,8 +28,9 @@ use tls::Report;
 use tokio::net::TcpListener;
 
 pub use counters::RequestCounter;
+pub use fields::{millis, parse_cursor, parse_start, session_timeout, take_limit, wait_time};
 pub use forwarded::{TrustedProxy, forwarded_client};
-pub use read_options::{ReadOptions, parse_cursor, parse_start};
+pub use read_options::ReadOptions;
 pub use refusal::{Details, Refusal};
 pub use subscription::{Delivery, MemberSettings, Subscription, memory_cost};
 pub use visitor::Visitor;
@@ -266,6 +268,15 @@ impl Door {
             }),
         };
         Ok(committed.await?)
+    }
+
+    /// Answers for leases. Fails if none was accepted, so that a client with one lease cannot overlook it.
+    pub async fn answer(&self, answer: LeaseAnswer) -> Result<Vec<LeaseResult>, Refusal> {
+        let results = self.client.answer(answer).await?;
+        match results.first() {
+            Some(&Err(error)) if results.iter().all(Result::is_err) => Err(error.into()),
+            _ => Ok(results),
+        }
     }
 
     /// Runs a long poll, counting it against the limit on waiting readers. Fails if shutdown begins first.

@@ -1,15 +1,11 @@
-//! The start position, the replica and the order of a read.
+//! The replica and the order of a read.
 
 use std::time::Duration;
 
-use broker::{
-    MultiCursor, MultiPoll, MultiStart, NodeError, NodeSyntax, Order, Poll, ReadRequest, Start,
-    TopicSet,
-};
-use model::{ErrorCode, NodeId, Timestamp};
-use wire::cursor::{Cursor, CursorError};
+use broker::{MultiPoll, MultiStart, NodeError, NodeSyntax, Order, Poll, ReadRequest, TopicSet};
+use model::NodeId;
 
-use crate::{Door, Refusal};
+use crate::Door;
 
 /// The replica and the order of a read. The default reads from the leaders, partition by partition.
 #[derive(Debug, Clone, Copy, Default)]
@@ -71,20 +67,4 @@ impl Door {
         node.map(|it| self.client().resolve_replica(&it.to_string()))
             .transpose()
     }
-}
-
-/// Parses the cursor of one topic.
-pub fn parse_cursor(text: &str) -> Result<Cursor, Refusal> {
-    text.parse().map_err(|error| match error {
-        CursorError::Version(_) if MultiCursor::is_kind_of(text) => {
-            let why = "this cursor belongs to a read with several topics or a pattern; give the same topics again";
-            Refusal::new(ErrorCode::InvalidCursor, why)
-        }
-        error => Refusal::new(ErrorCode::InvalidCursor, error),
-    })
-}
-
-/// Parses the start position of a read, in one of the forms of [`model::STARTS`].
-pub fn parse_start(text: &str, now: Timestamp) -> Option<Start> {
-    model::parse_start(text, now).map(Start::from)
 }

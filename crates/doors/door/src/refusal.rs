@@ -1,8 +1,8 @@
 //! The protocol-neutral error of a request. Each door maps its code to a status of its own protocol.
 
 use broker::{
-    AccessError, Denied, FetchError, GroupError, MultiCursorError, NodeError, PublishError,
-    ScheduleError, SelectionError, TopicError,
+    AccessError, Denied, FetchError, GroupError, LeaseError, MultiCursorError, NodeError,
+    PublishError, ScheduleError, SelectionError, TopicError, lease_error_code,
 };
 use listener::LimitError;
 use model::{ErrorCode, Offset, PartitionIndex};
@@ -86,6 +86,12 @@ impl From<SelectionError> for Refusal {
 impl From<MultiCursorError> for Refusal {
     fn from(error: MultiCursorError) -> Self {
         Self::new(ErrorCode::InvalidCursor, error)
+    }
+}
+
+impl From<LeaseError> for Refusal {
+    fn from(error: LeaseError) -> Self {
+        Self::new(lease_error_code(error), error)
     }
 }
 

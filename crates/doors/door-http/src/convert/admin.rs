@@ -6,6 +6,7 @@ use broker::{
     Client, Lag, NewTopic, PartitionDescription, Reconfiguration, ReplicationChanges, Resource,
     TopicChanges, TopicDescription, TopicKind, TopicSettings,
 };
+use door::millis;
 use http_api::{
     CleanupName, ConfigRequest, CreateTopicRequest, FollowerAnswer, IntegrityName, ModeName,
     PartitionAnswer, PlacementAnswer, PredecessorAnswer, ProducerTopic, PublisherAnswer,
@@ -184,10 +185,6 @@ fn cleanup(topic: &TopicDescription) -> Option<CleanupName> {
 
 fn integrity(topic: &TopicDescription) -> Option<IntegrityName> {
     topic.is_signed.then_some(IntegrityName::Signed)
-}
-
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 pub(crate) fn producer_topic(topic: &TopicDescription, is_new: bool) -> ProducerTopic {

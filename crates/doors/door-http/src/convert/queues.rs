@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use broker::{Delivered, GroupDescription, QueueMessage, QueueSettings, QueueSettingsChange};
+use door::millis;
 use http_api::{
     QueueAnswer, QueueConfigAnswer, QueueConfigRequest, QueueMessageAnswer, QueueTotalsAnswer,
     record_answer,
@@ -71,10 +72,6 @@ pub(crate) fn queue_message(
         record: record.map(record_answer),
         truncated,
     }
-}
-
-pub(crate) fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn config_answer(settings: &QueueSettings) -> QueueConfigAnswer {

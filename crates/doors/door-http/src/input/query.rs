@@ -6,7 +6,7 @@ use axum::http::Uri;
 use axum::http::request::Parts;
 use broker::{Selection, Start};
 use http_api::plain_words;
-use model::{ErrorCode, STARTS, Timestamp, TopicName};
+use model::{ErrorCode, Timestamp, TopicName};
 use serde::de::DeserializeOwned;
 
 use crate::error::HttpError;
@@ -129,8 +129,7 @@ impl FromRequestParts<()> for NoQuery {
 }
 
 pub(crate) fn parse_from(text: &str, now: Timestamp) -> Result<Start, HttpError> {
-    let invalid = || HttpError::new(ErrorCode::InvalidFrom, format!("'from' is {STARTS}"));
-    door::parse_start(text, now).ok_or_else(invalid)
+    Ok(door::parse_start("from", text, now)?)
 }
 
 #[cfg(test)]

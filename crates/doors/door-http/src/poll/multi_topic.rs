@@ -1,13 +1,14 @@
 //! `/poll` with several topics or a pattern.
 
 use broker::{MultiGroupPoll, MultiPoll, MultiPolled, MultiStart, TopicRecords, TopicSet};
+use door::{session_timeout, wait_time};
 use http_api::{GapAnswer, PollAnswer, RecordAnswer, record_answer};
 use listener::UNCOUNTED_BYTES;
 use model::Timestamp;
 
 use super::{
     PollQuery, check_group_query, check_plain_query, group_start, invalid, max_records,
-    read_options, session_timeout, wait_time,
+    read_options,
 };
 use crate::convert::{assignment, gap_answer, multi_cursor, unavailable_in};
 use crate::door::Door;
@@ -54,9 +55,7 @@ pub(crate) async fn head(door: &Door, topics: &TopicSet, media_type: &'static st
 
 pub(crate) fn refuse_partitions(partitions: Option<&str>) -> Result<(), HttpError> {
     match partitions {
-        Some(_) => Err(invalid(
-            "'partition' needs one topic, without a pattern".into(),
-        )),
+        Some(_) => Err(invalid("'partition' needs one topic, without a pattern")),
         None => Ok(()),
     }
 }
@@ -103,12 +102,7 @@ fn group_poll(
     let prefer = door.resolve_replica(query.prefer.as_ref())?;
     check_group_query(&query)?;
     let never_commits = query.commit == Some(false);
-    let after = query.after.as_deref().map(multi_cursor).transpose()?;
-    let done = query.cursor.as_deref().map(multi_cursor).transpose()?;
-    let (done, after) = match never_commits {
-        true => (None, after.or(done)),
-        false => (done, after),
-    };
+    let (done, after) = query.group_cursors(multi_cursor)?;
     Ok(MultiGroupPoll {
         start: group_start(query.from.as_deref(), door.client().now())?,
         group: query.group.unwrap_or_default(),
