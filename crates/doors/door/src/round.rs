@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use broker::{Acks, Client, Delayed, Due, Publish, Published, Receipt, ScheduleReceipt};
-use futures_util::future::{join, join_all};
+use futures_util::future::{BoxFuture, join, join_all};
 use model::{ErrorCode, Header, PartitionIndex, Record, TopicName};
 
 use crate::Refusal;
@@ -53,21 +53,20 @@ pub async fn publish<E: From<Refusal>>(
     messages: Vec<Result<Message, E>>,
 ) -> Vec<Result<MessageReceipt, E>> {
     let mut outcomes = Vec::with_capacity(messages.len());
-    let mut wave = Wave::default();
+    let mut waves = Vec::<Wave>::new();
     for (position, message) in messages.into_iter().enumerate() {
         match message {
             Err(refusal) => outcomes.push((position, Err(refusal))),
-            Ok(message) => {
-                if !wave.has_room_for(&message) {
-                    std::mem::take(&mut wave)
-                        .publish(client, &mut outcomes)
-                        .await;
-                }
-                wave.add(position, message);
-            }
+            Ok(message) => match waves.last_mut().filter(|it| it.has_room_for(&message)) {
+                Some(wave) => wave.add(position, message),
+                None => waves.push_mut(Wave::default()).add(position, message),
+            },
         }
     }
-    wave.publish(client, &mut outcomes).await;
+    for wave in waves {
+        let published = wave.publish(client).await.into_iter().flatten();
+        outcomes.extend(published.map(|(position, it)| (position, it.map_err(E::from))));
+    }
     outcomes.sort_unstable_by_key(|(position, _)| *position);
     outcomes.into_iter().map(|(_, outcome)| outcome).collect()
 }
@@ -113,31 +112,22 @@ impl Wave {
         lane.records.push(message.record);
     }
 
-    async fn publish<E: From<Refusal>>(
-        self,
-        client: &Client,
-        to: &mut Vec<(usize, Result<MessageReceipt, E>)>,
-    ) {
+    /// Returns the outcomes of each broker call.
+    fn publish<'a>(&'a self, client: &'a Client) -> BoxFuture<'a, Vec<Vec<(usize, Outcome)>>> {
         let (mut calls, mut schedules) = (Vec::new(), Vec::new());
-        for (
-            topic,
-            TopicLanes {
-                acks,
-                lanes,
-                delayed,
-            },
-        ) in &self.0
-        {
-            if !delayed.is_empty() {
-                schedules.push(schedule(client, topic, delayed, *acks));
+        for (name, topic) in &self.0 {
+            if !topic.delayed.is_empty() {
+                schedules.push(schedule(client, name, &topic.delayed, topic.acks));
             }
-            for (partition, lane) in lanes {
-                calls.push(lane.publish(client, topic, *partition, *acks));
+            for (partition, lane) in &topic.lanes {
+                calls.push(lane.publish(client, name, *partition, topic.acks));
             }
         }
-        let (published, scheduled) = join(join_all(calls), join_all(schedules)).await;
-        let outcomes = published.into_iter().chain(scheduled).flatten();
-        to.extend(outcomes.map(|(position, outcome)| (position, outcome.map_err(E::from))));
+        Box::pin(async {
+            let (mut outcomes, scheduled) = join(join_all(calls), join_all(schedules)).await;
+            outcomes.extend(scheduled);
+            outcomes
+        })
     }
 }
 

@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 use axum_core::body::Body;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt as _, Collected};
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
@@ -30,8 +31,7 @@ const BUFFER_BYTES_MAX: usize = 64 * 1024;
 
 pub(crate) async fn serve(mut socket: Box<Socket>, handler: Arc<dyn Handler>, reuse: Reuse) {
     let exchange = Arc::new(Exchange::default());
-    // Boxed, so that a parked connection does not retain the memory of hyper's future.
-    while let Some(parked) = Box::pin(run_hyper(socket, &exchange, &handler, reuse)).await {
+    while let Some(parked) = start_hyper(socket, &exchange, &handler, reuse).await {
         socket = parked;
         if exchange.parked(&mut socket).await.is_none() {
             if socket.connection.listener.is_closing() {
@@ -41,6 +41,16 @@ pub(crate) async fn serve(mut socket: Box<Socket>, handler: Arc<dyn Handler>, re
             return;
         }
     }
+}
+
+/// Boxes [`run_hyper`], so that a parked connection does not retain its memory, and only this crate compiles it.
+fn start_hyper<'a>(
+    socket: Box<Socket>,
+    exchange: &'a Arc<Exchange>,
+    handler: &'a Arc<dyn Handler>,
+    reuse: Reuse,
+) -> BoxFuture<'a, Option<Box<Socket>>> {
+    Box::pin(run_hyper(socket, exchange, handler, reuse))
 }
 
 /// Serves requests until the connection ends. Returns the socket if it is parked instead.

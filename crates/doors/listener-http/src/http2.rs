@@ -16,6 +16,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use h2::server::{Builder, SendResponse};
 use h2::{Ping, PingPong, Reason, RecvStream};
@@ -43,10 +44,17 @@ const GOAWAY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Stream errors after which the connection closes, because RST_STREAM frames pile up if the client does not read.
 const STREAM_ERRORS_MAX: usize = 16_384;
 
-pub(crate) async fn serve(socket: Box<Socket>, handler: Arc<dyn Handler>, reuse: Reuse) {
-    if let Err(error) = run(socket, handler, reuse).await {
-        tracing::debug!(%error, "a connection ended");
-    }
+/// Boxed here, so that the crates that accept connections do not compile this code again.
+pub(crate) fn serve(
+    socket: Box<Socket>,
+    handler: Arc<dyn Handler>,
+    reuse: Reuse,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        if let Err(error) = run(socket, handler, reuse).await {
+            tracing::debug!(%error, "a connection ended");
+        }
+    })
 }
 
 async fn run(

@@ -95,14 +95,22 @@ impl Service for HttpService {
         }
     }
 
-    async fn refuse(self: Arc<Self>, stream: Stream, connection: Connection, why: LimitError) {
+    fn refuse(
+        self: Arc<Self>,
+        stream: Stream,
+        connection: Connection,
+        why: LimitError,
+    ) -> impl Future<Output = ()> {
         let mut socket = Socket::new(stream, connection);
-        if why != LimitError::PlainText {
-            self.serve_health_check(socket, why).await;
-        } else if let Some(protocol) = socket.look_ahead(Protocol::of).await {
-            let handler = self.refusing(why, Vec::new());
-            serve_protocol(socket, protocol, handler, Reuse::SingleRequest).await;
-        }
+        let refused = async move {
+            if why != LimitError::PlainText {
+                self.serve_health_check(socket, why).await;
+            } else if let Some(protocol) = socket.look_ahead(Protocol::of).await {
+                let handler = self.refusing(why, Vec::new());
+                serve_protocol(socket, protocol, handler, Reuse::SingleRequest).await;
+            }
+        };
+        refused.boxed()
     }
 
     fn refusal(&self, why: LimitError, received: &[u8]) -> Vec<u8> {
@@ -122,7 +130,7 @@ async fn serve_protocol(
 ) {
     match protocol {
         Protocol::Http1 => http1::serve(socket, handler, reuse).await,
-        Protocol::Http2 => Box::pin(http2::serve(socket, handler, reuse)).await,
+        Protocol::Http2 => http2::serve(socket, handler, reuse).await,
         Protocol::Tls => {
             tracing::debug!("refused TLS, because the node has no certificate");
             let _ = socket.write_all(TLS_REFUSAL).await;
