@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, FromRequest, Json, Request, State};
-use axum::http::{HeaderMap, StatusCode, Version};
+use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -15,18 +15,15 @@ use bytes::Bytes;
 use files::text::decoded;
 use futures_util::future::BoxFuture;
 use http_api::{BrokerEntry, BrokerMap, read_json};
-use hyper::service::Service as _;
-use hyper_util::service::TowerToHyperService;
-use listener::{LimitError, Limits, Listener, Service, SharedPort, Tls, Unavailable};
-use listener_http::{Connection, Handler, HttpService, Reuse};
-use model::limits::{BROKER_MAP_BYTES_MAX, DISCOVERY_CONNECTIONS_MAX};
+use listener::Unavailable;
+use model::limits::BROKER_MAP_BYTES_MAX;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
 
-use crate::error::HttpError;
+use crate::cors;
 use crate::hosts::{HostName, Hosts};
 use crate::input::media_type;
-use crate::{cors, route};
+use crate::short_requests::{handler_of, serve_short_requests};
 
 pub trait Registry: Send + Sync + 'static {
     /// Adds or updates a broker. Returns the whole map once it is on disk.
@@ -84,43 +81,6 @@ async fn guard(State(hosts): State<Arc<Hosts>>, request: Request, next: Next) ->
     match checked {
         Ok(()) => next.run(Request::from_parts(parts, body)).await,
         Err(refusal) => (refusal.status(), refusal.into_body().message).into_response(),
-    }
-}
-
-/// Serves one small request per connection, until the future is dropped. `kafka` gets the connections of Kafka clients.
-pub async fn serve_short_requests(
-    port: &TcpListener,
-    tls: Option<Tls>,
-    handler: Arc<dyn Handler>,
-    kafka: Arc<impl Service>,
-) {
-    let limits = Limits {
-        connections_max: DISCOVERY_CONNECTIONS_MAX,
-        ..Limits::default()
-    };
-    let listener = Listener::new(limits, tls);
-    let http = HttpService::new(handler, Reuse::SingleRequest);
-    listener.accept(port, SharedPort::new(http, kafka)).await;
-}
-
-pub(crate) fn handler_of(router: Router) -> Arc<dyn Handler> {
-    Arc::new(RouterHandler(TowerToHyperService::new(router)))
-}
-
-struct RouterHandler(TowerToHyperService<Router>);
-
-impl Handler for RouterHandler {
-    fn handle(&self, request: Request, _: &Arc<Connection>) -> BoxFuture<'static, Response> {
-        let response = self.0.call(request);
-        Box::pin(async { response.await.into_response() })
-    }
-
-    fn refuse(&self, why: LimitError, _: &HeaderMap) -> Response {
-        HttpError::from(why).into_response()
-    }
-
-    fn health_paths(&self, _: Version) -> Vec<&'static str> {
-        route::HEALTH_PATHS.to_vec()
     }
 }
 

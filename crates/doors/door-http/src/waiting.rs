@@ -6,9 +6,9 @@ use axum::Router;
 use axum::http::request::Parts;
 use listener_http::Handler;
 
-use crate::discovery::handler_of;
 use crate::error::HttpError;
 use crate::serve::refused;
+use crate::short_requests::handler_of;
 use crate::{Origin, console};
 
 /// Returns a handler that refuses API requests. `waits_for` completes the message "waiting for …", which pages of

@@ -1,0 +1,55 @@
+//! A server for rare, small requests without a broker: those of the discovery service, and of a node that has not joined.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::{HeaderMap, Version};
+use axum::response::{IntoResponse, Response};
+use futures_util::future::BoxFuture;
+use hyper::service::Service as _;
+use hyper_util::service::TowerToHyperService;
+use listener::{LimitError, Limits, Listener, Service, SharedPort, Tls};
+use listener_http::{Connection, Handler, HttpService, Reuse};
+use model::limits::DISCOVERY_CONNECTIONS_MAX;
+use tokio::net::TcpListener;
+
+use crate::error::HttpError;
+use crate::route;
+
+/// Serves one small request per connection, until the future is dropped. `kafka` gets the connections of Kafka clients.
+pub async fn serve_short_requests(
+    port: &TcpListener,
+    tls: Option<Tls>,
+    handler: Arc<dyn Handler>,
+    kafka: Arc<impl Service>,
+) {
+    let limits = Limits {
+        connections_max: DISCOVERY_CONNECTIONS_MAX,
+        ..Limits::default()
+    };
+    let listener = Listener::new(limits, tls);
+    let http = HttpService::new(handler, Reuse::SingleRequest);
+    listener.accept(port, SharedPort::new(http, kafka)).await;
+}
+
+pub(crate) fn handler_of(router: Router) -> Arc<dyn Handler> {
+    Arc::new(RouterHandler(TowerToHyperService::new(router)))
+}
+
+struct RouterHandler(TowerToHyperService<Router>);
+
+impl Handler for RouterHandler {
+    fn handle(&self, request: Request, _: &Arc<Connection>) -> BoxFuture<'static, Response> {
+        let response = self.0.call(request);
+        Box::pin(async { response.await.into_response() })
+    }
+
+    fn refuse(&self, why: LimitError, _: &HeaderMap) -> Response {
+        HttpError::from(why).into_response()
+    }
+
+    fn health_paths(&self, _: Version) -> Vec<&'static str> {
+        route::HEALTH_PATHS.to_vec()
+    }
+}
