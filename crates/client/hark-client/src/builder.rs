@@ -68,7 +68,7 @@ impl ClientBuilder {
     pub async fn connect(self) -> Result<Client, Error> {
         let client = Client::with_access(&self.servers, self.access)?;
         let whoami = Request::get(&["whoami"]);
-        Client::retry(&whoami, Backoff::brief(), || client.call_bytes(&whoami)).await?;
+        client.call_bytes_with(&whoami, Backoff::brief()).await?;
         client.discover_servers().await;
         Ok(client)
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use http_api::WARNING_HEADER;
 use parking_lot::Mutex;
@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use crate::credentials::Credentials;
+use crate::response::{decode, read_body};
 use crate::servers::{Server, Servers};
 use crate::url::{HIDDEN_SERVER, ServerUrl, UrlText};
 use crate::wait_limit::WaitLimit;
@@ -24,13 +25,12 @@ pub(crate) const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The refresh interval of the server list while no request fails.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 const STALE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-const RESPONSE_BYTES_MAX: usize = 256 << 20;
 const SERVERS_MAX: usize = 64;
 /// The HTTP port of a server address that has neither scheme nor port.
 const PORT_DEFAULT: u16 = 7070;
 
 /// A request in flight. Boxed, so that its code is compiled once and not in every calling crate.
-type Call<'a, T> = BoxFuture<'a, Result<T, CallError>>;
+pub(crate) type Call<'a, T> = BoxFuture<'a, Result<T, CallError>>;
 
 /// A connection to a cluster. Clones are cheap and share the connection pool.
 ///
@@ -98,7 +98,7 @@ impl Client {
         request: &Request,
         backoff: Backoff,
     ) -> Result<T, CallError> {
-        Self::retry(request, backoff, || self.ask(request)).await
+        decode(&self.call_bytes_with(request, backoff).await?)
     }
 
     /// Sends a request like [`call`](Self::call), and also returns the warnings in the response headers.
@@ -106,11 +106,29 @@ impl Client {
         &self,
         request: &Request,
     ) -> Result<(T, Vec<String>), CallError> {
-        let response = Self::retry(request, Backoff::brief(), || self.open(request)).await?;
-        let values = response.headers().get_all(WARNING_HEADER).iter();
-        let warnings = values.filter_map(|value| Some(value.to_str().ok()?.to_owned()));
-        let warnings = warnings.collect();
-        Ok((decode(&read_body(response).await?)?, warnings))
+        let (body, warnings) = self.call_bytes_with_warnings(request).await?;
+        Ok((decode(&body)?, warnings))
+    }
+
+    pub(crate) fn call_bytes_with<'a>(
+        &'a self,
+        request: &'a Request,
+        backoff: Backoff,
+    ) -> Call<'a, Bytes> {
+        Box::pin(Self::retry(request, backoff, || self.call_bytes(request)))
+    }
+
+    fn call_bytes_with_warnings<'a>(
+        &'a self,
+        request: &'a Request,
+    ) -> Call<'a, (Bytes, Vec<String>)> {
+        Box::pin(async {
+            let response = Self::retry(request, Backoff::brief(), || self.open(request)).await?;
+            let values = response.headers().get_all(WARNING_HEADER).iter();
+            let warnings = values.filter_map(|value| Some(value.to_str().ok()?.to_owned()));
+            let warnings = warnings.collect();
+            Ok((read_body(response).await?, warnings))
+        })
     }
 
     /// Calls `attempt`, which sends `request`, until it succeeds, a retry is unsafe, or the backoff expires.
@@ -300,32 +318,6 @@ impl Client {
             _ => servers.answered(server),
         }
     }
-}
-
-pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, CallError> {
-    serde_json::from_slice(body).map_err(|error| match body.trim_ascii_start() {
-        [b'<', ..] => CallError::InvalidResponse("it is a web page, perhaps a proxy's".to_owned()),
-        _ => CallError::InvalidResponse(error.to_string()),
-    })
-}
-
-pub(crate) async fn read_body(mut response: Response) -> Result<Bytes, CallError> {
-    let announced = response.content_length().unwrap_or(0);
-    let announced = usize::try_from(announced).unwrap_or(RESPONSE_BYTES_MAX);
-    let mut body = BytesMut::with_capacity(announced.min(RESPONSE_BYTES_MAX));
-    while let Some(chunk) = response
-        .chunk()
-        .await
-        .map_err(|error| CallError::lost(&error))?
-    {
-        if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
-            return Err(CallError::InvalidResponse(format!(
-                "more than {RESPONSE_BYTES_MAX} bytes"
-            )));
-        }
-        body.extend_from_slice(&chunk);
-    }
-    Ok(body.freeze())
 }
 
 fn parse_servers(text: &UrlText, scheme: &str) -> Result<Vec<ServerUrl>, InvalidServer> {

@@ -5,12 +5,14 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use serde::de::DeserializeOwned;
 
 use super::servers::Server;
 use super::{CallError, Client, Request};
-use crate::client::decode;
+use crate::client::Call;
+use crate::response::decode;
 use crate::url::ServerUrl;
 
 const HEDGE_DELAY: Duration = Duration::from_secs(1);
@@ -21,6 +23,14 @@ impl Client {
         &self,
         request: &Request,
     ) -> Result<T, CallError> {
+        decode(&self.call_bytes_hedged(request).await?)
+    }
+
+    pub(crate) fn call_bytes_hedged<'a>(&'a self, request: &'a Request) -> Call<'a, Bytes> {
+        Box::pin(self.hedge(request))
+    }
+
+    async fn hedge(&self, request: &Request) -> Result<Bytes, CallError> {
         let turn = self.servers.lock().in_order();
         let mut asked = vec![first_of(&turn)];
         let mut answers = FuturesUnordered::new();
@@ -30,7 +40,7 @@ impl Client {
             tokio::select! {
                 biased;
                 Some(answer) = answers.next() => match answer {
-                    Ok(answer) => return decode(&answer),
+                    Ok(answer) => return Ok(answer),
                     Err(error) if !error.is_retryable() && !matches!(error, CallError::Insecure(_)) => return Err(error),
                     Err(error) => {
                         // Keep an earlier error if its request may have been executed, or if the new one is a

@@ -53,6 +53,7 @@ mod proxy;
 mod queues;
 pub mod ranges;
 mod request;
+mod response;
 mod scheduled;
 mod send;
 mod servers;

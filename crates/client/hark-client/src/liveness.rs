@@ -3,6 +3,8 @@
 use std::future::Future;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+
 use super::{Backoff, CallError, Client};
 use crate::request::url_of;
 use crate::url::ServerUrl;
@@ -30,14 +32,16 @@ impl Client {
     }
 
     /// Returns when a health probe times out and there is another server to try.
-    async fn until_hung(&self, server: &ServerUrl) {
+    fn until_hung<'a>(&'a self, server: &'a ServerUrl) -> BoxFuture<'a, ()> {
         let mut backoff = Backoff::exponential(PROBE_AFTER, PROBE_INTERVAL_MAX);
-        loop {
-            tokio::time::sleep(backoff.next_delay()).await;
-            if self.servers.lock().has_others() && !self.is_alive(server).await {
-                return;
+        Box::pin(async move {
+            loop {
+                tokio::time::sleep(backoff.next_delay()).await;
+                if self.servers.lock().has_others() && !self.is_alive(server).await {
+                    return;
+                }
             }
-        }
+        })
     }
 
     /// Probes `/healthz`. Only a timeout counts as a failure; an error response shows that the server is not hung.

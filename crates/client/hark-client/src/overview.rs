@@ -2,7 +2,8 @@
 
 use http_api::{StatusAnswer, WhoamiAnswer};
 
-use crate::client::{DISCOVERY_TIMEOUT, decode, read_body};
+use crate::client::{Call, DISCOVERY_TIMEOUT};
+use crate::response::{decode, read_body};
 use crate::url::ServerUrl;
 use crate::{CallError, Client, Request};
 
@@ -26,7 +27,11 @@ impl Client {
     }
 
     /// Fetches the overview from one server. Reports every failure other than a TLS error as unreachable.
-    pub(crate) async fn overview_at(&self, server: &ServerUrl) -> Result<Overview, CallError> {
+    pub(crate) fn overview_at<'a>(&'a self, server: &'a ServerUrl) -> Call<'a, Overview> {
+        Box::pin(self.fetch_overview(server))
+    }
+
+    async fn fetch_overview(&self, server: &ServerUrl) -> Result<Overview, CallError> {
         let ask = async |path| {
             let request = Request::get(&[path]).with_timeout(DISCOVERY_TIMEOUT);
             read_body(self.send(server, &request).await?).await

@@ -5,8 +5,9 @@ use reqwest::{Response, StatusCode};
 use tokio::time::{Instant, timeout};
 
 use crate::access::is_safe_for_secrets;
-use crate::client::{STREAM_TIMEOUT, read_body};
+use crate::client::STREAM_TIMEOUT;
 use crate::proxy::is_html;
+use crate::response::read_body;
 use crate::url::ServerUrl;
 use crate::{CallError, Client, Request};
 

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use reqwest::StatusCode;
 use tokio::time::{Instant, sleep};
 
+use crate::client::Call;
 use crate::consumer::{POLL_WAIT, record_gaps};
 use crate::request::RESPONSE_TIMEOUT;
 use crate::{Backoff, CallError, Client, Error, ErrorCode, Gap, ReceivedMessage, Request, Start};
@@ -245,7 +246,7 @@ impl Worker {
     ///
     /// A node that is cut off from its cluster may respond only after the lease has ended. So the first attempt has a short
     /// timeout, and the next one goes to another node. The timeout doubles, so that a slow cluster still succeeds.
-    async fn send(&self, leases: &[Lease], verdict: &Verdict) -> Result<LeasesAnswer, CallError> {
+    fn send(&self, leases: &[Lease], verdict: &Verdict) -> Call<'_, LeasesAnswer> {
         let shortest = leases
             .iter()
             .map(|it| it.duration)
@@ -255,12 +256,14 @@ impl Worker {
             (shortest / EXTENSIONS_PER_LEASE).clamp(LEASE_MIN, FIRST_ANSWER_TIMEOUT_MAX);
         let leases = leases.iter().map(|it| it.id.clone()).collect();
         let request = verdict.request(self.take.group.clone(), leases).harmless();
-        let attempt = || {
-            let request = request.clone().with_timeout(timeout);
-            timeout = RESPONSE_TIMEOUT.min(2 * timeout);
-            async move { self.client.ask(&request).await }
-        };
-        Client::retry(&request, Backoff::lasting(self.retry_for), attempt).await
+        Box::pin(async move {
+            let attempt = || {
+                let request = request.clone().with_timeout(timeout);
+                timeout = RESPONSE_TIMEOUT.min(2 * timeout);
+                async move { self.client.ask(&request).await }
+            };
+            Client::retry(&request, Backoff::lasting(self.retry_for), attempt).await
+        })
     }
 }
 

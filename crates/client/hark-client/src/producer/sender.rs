@@ -5,13 +5,15 @@ use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use http_api::{BatchReceipt, ModeName, ProducerAnswer, ProducerTopic, Receipt};
 use model::{PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 use parking_lot::Mutex;
-use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use crate::batcher::{BatchSettings, ClosedBatch, publish_body};
+use crate::client::Call;
+use crate::response::decode;
 use crate::{Backoff, CallError, Client, ErrorCode, Request};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -160,6 +162,18 @@ impl BatchSender {
 
     /// Sends a batch until it is acknowledged or rejected, or the retry period ends.
     pub async fn deliver(&self, batch: &ClosedBatch) -> Result<BatchReceipt, DeliveryError> {
+        self.delivery(batch).await
+    }
+
+    /// Boxes the attempts, so that only this crate compiles them.
+    fn delivery<'a>(
+        &'a self,
+        batch: &'a ClosedBatch,
+    ) -> BoxFuture<'a, Result<BatchReceipt, DeliveryError>> {
+        Box::pin(self.send_with_retries(batch))
+    }
+
+    async fn send_with_retries(&self, batch: &ClosedBatch) -> Result<BatchReceipt, DeliveryError> {
         let request = self.request(batch);
         let mut backoff = None;
         let mut is_outcome_unknown = false;
@@ -168,10 +182,14 @@ impl BatchSender {
             let tried = Instant::now();
             // A predecessor may complete between the rejection of this attempt and the arrival of that response.
             let had_predecessor = in_flight.has_predecessor();
-            let answer = match batch.has_id {
-                true => self.call(&request).await.map(of_one_record),
-                false => self.call::<BatchReceipt>(&request).await,
+            let body = match self.may_hedge.load(Relaxed) {
+                true => self.client.call_bytes_hedged(&request),
+                false => self.client.call_bytes(&request),
             };
+            let answer = body.await.and_then(|body| match batch.has_id {
+                true => decode(&body).map(of_one_record),
+                false => decode::<BatchReceipt>(&body),
+            });
             let error = match answer {
                 Ok(receipt) => {
                     // The topic's mode may have changed since the producer connected.
@@ -205,13 +223,6 @@ impl BatchSender {
     /// Stops retrying. Each delivery ends with the result of its current attempt.
     pub fn stop(&self) {
         self.stopped.store(true, Relaxed);
-    }
-
-    async fn call<T: DeserializeOwned + Send>(&self, request: &Request) -> Result<T, CallError> {
-        match self.may_hedge.load(Relaxed) {
-            true => self.client.call_hedged(request).await,
-            false => self.client.ask(request).await,
-        }
     }
 
     fn request(&self, batch: &ClosedBatch) -> Request {
@@ -272,14 +283,14 @@ const fn of_one_record(receipt: Receipt) -> BatchReceipt {
 
 /// Requests a producer id, with retries. If no server was ever reachable and the user set no retry period, it fails
 /// fast, because the address is probably wrong.
-async fn register(
-    client: &Client,
-    request: &Request,
+fn register<'a>(
+    client: &'a Client,
+    request: &'a Request,
     retry: Retry,
     notify: fn(Notice<'_>),
-) -> Result<ProducerAnswer, CallError> {
+) -> Call<'a, ProducerAnswer> {
     let begun = Instant::now();
-    let lasting = || Backoff::lasting(retry.time).since(begun);
+    let lasting = move || Backoff::lasting(retry.time).since(begun);
     let mut has_reached = retry.is_explicit;
     let mut backoff = if has_reached {
         lasting()
@@ -287,25 +298,30 @@ async fn register(
         Backoff::brief()
     };
     let mut is_reported = false;
-    loop {
-        let error = match client.call_hedged(request).await {
-            Ok(answer) => return Ok(answer),
-            Err(error) => error,
-        };
-        if !has_reached && !matches!(error, CallError::Unreachable(_)) {
-            has_reached = true;
-            backoff = lasting();
+    Box::pin(async move {
+        loop {
+            let error = match client.call_hedged(request).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => error,
+            };
+            if !has_reached && !matches!(error, CallError::Unreachable(_)) {
+                has_reached = true;
+                backoff = lasting();
+            }
+            let is_worth_a_notice = retry.is_explicit
+                || matches!(error, CallError::Proxy(_))
+                || error.code() == Some(ErrorCode::NotRegistered);
+            if is_worth_a_notice
+                && error.is_retryable()
+                && !std::mem::replace(&mut is_reported, true)
+            {
+                notify(Notice::Retrying(&error));
+            }
+            if !(error.is_retryable() && backoff.pause(&error).await) {
+                return Err(error);
+            }
         }
-        let is_worth_a_notice = retry.is_explicit
-            || matches!(error, CallError::Proxy(_))
-            || error.code() == Some(ErrorCode::NotRegistered);
-        if is_worth_a_notice && error.is_retryable() && !std::mem::replace(&mut is_reported, true) {
-            notify(Notice::Retrying(&error));
-        }
-        if !(error.is_retryable() && backoff.pause(&error).await) {
-            return Err(error);
-        }
-    }
+    })
 }
 
 #[cfg(test)]

@@ -1,0 +1,50 @@
+//! Reads and decodes the body of a response.
+
+use bytes::{Bytes, BytesMut};
+use http_api::{GroupAnswer, PollAnswer, StatusAnswer, TakeAnswer, TopicAnswer};
+use reqwest::Response;
+use serde::de::DeserializeOwned;
+
+use crate::CallError;
+
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
+
+type Decoder<T> = fn(&[u8]) -> Result<T, CallError>;
+
+/// Makes this crate compile the decoders of the large responses that several crates read.
+#[used]
+static SHARED_DECODERS: (
+    Decoder<GroupAnswer>,
+    Decoder<PollAnswer<'static>>,
+    Decoder<StatusAnswer>,
+    Decoder<TakeAnswer<'static>>,
+    Decoder<TopicAnswer>,
+) = (decode, decode, decode, decode, decode);
+
+/// Decodes JSON. Never inlined, so that other crates link to this crate's instances instead of compiling their own.
+#[inline(never)]
+pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, CallError> {
+    serde_json::from_slice(body).map_err(|error| match body.trim_ascii_start() {
+        [b'<', ..] => CallError::InvalidResponse("it is a web page, perhaps a proxy's".to_owned()),
+        _ => CallError::InvalidResponse(error.to_string()),
+    })
+}
+
+pub(crate) async fn read_body(mut response: Response) -> Result<Bytes, CallError> {
+    let announced = response.content_length().unwrap_or(0);
+    let announced = usize::try_from(announced).unwrap_or(RESPONSE_BYTES_MAX);
+    let mut body = BytesMut::with_capacity(announced.min(RESPONSE_BYTES_MAX));
+    while let Some(chunk) = response
+        .chunk()
+        .await
+        .map_err(|error| CallError::lost(&error))?
+    {
+        if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
+            return Err(CallError::InvalidResponse(format!(
+                "more than {RESPONSE_BYTES_MAX} bytes"
+            )));
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok(body.freeze())
+}
