@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use model::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::lists::{Neighbours, Nodes, SilentVoters, list};
@@ -38,6 +39,38 @@ pub struct ClusterAnswer {
     /// All nodes, sorted by id.
     #[serde(deserialize_with = "list::<Nodes, _, _>")]
     pub nodes: Vec<NodeAnswer>,
+}
+
+impl ClusterAnswer {
+    pub fn node(&self, id: u16) -> Option<&NodeAnswer> {
+        self.nodes.iter().find(|node| node.id == id)
+    }
+
+    pub fn node_name(&self, id: u16) -> Option<&str> {
+        self.node(id)?.name.as_deref()
+    }
+
+    /// Returns a node for use in a sentence: `1`, or `1 (B)` if it has a name.
+    pub fn node_label(&self, id: u16) -> String {
+        match self.node_name(id) {
+            Some(name) => format!("{id} ({name})"),
+            None => id.to_string(),
+        }
+    }
+
+    /// Finds nodes as the server does: by decimal id, by name, by name in another case, or by id in binary.
+    pub fn find_nodes(&self, text: &str) -> Vec<&NodeAnswer> {
+        let readings: [&dyn Fn(&NodeAnswer) -> bool; 4] = [
+            &|node| node.id.to_string() == text,
+            &|node| node.name.as_deref() == Some(text),
+            &|node| (node.name.as_ref()).is_some_and(|it| it.eq_ignore_ascii_case(text)),
+            &|node| text.parse() == Ok(NodeId(node.id)),
+        ];
+        let mut found = readings
+            .iter()
+            .map(|is_meant| Vec::from_iter(self.nodes.iter().filter(|it| is_meant(it))));
+        found.find(|it| !it.is_empty()).unwrap_or_default()
+    }
 }
 
 /// Earlier releases omit `has_majority`, so clients assume a majority.

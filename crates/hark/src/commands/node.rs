@@ -19,7 +19,7 @@ use terminal::text::ID_DIGITS_MIN;
 use self::add::AddArgs;
 use self::clean::CleanArgs;
 use self::recover::RecoverArgs;
-pub(super) use self::show::{cluster_rows, node_label, node_name, nodes_table};
+pub(super) use self::show::{cluster_rows, nodes_table};
 
 #[derive(Debug, Subcommand)]
 #[command(arg_required_else_help = true)]

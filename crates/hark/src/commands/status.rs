@@ -14,7 +14,7 @@ use terminal::text::counted;
 use terminal::time::{rfc3339, rough};
 use terminal::units::Size;
 
-use super::node::{cluster_rows, node_label, node_name, nodes_table};
+use super::node::{cluster_rows, nodes_table};
 
 pub(crate) async fn run(mut context: Context) -> Outcome {
     let request = Request::get(&["status"]);
@@ -133,7 +133,7 @@ fn health(status: &StatusAnswer) -> String {
         } else {
             "ahead of"
         };
-        let node = node_label(&status.cluster, clock.node);
+        let node = status.cluster.node_label(clock.node);
         text = format!("{text}; the clock of node {node} is {by} {way} the others");
     }
     if status.partitions_unavailable > 0 {
@@ -168,7 +168,7 @@ fn disk(status: &StatusAnswer) -> String {
 fn storage_failures(status: &StatusAnswer) -> Vec<String> {
     let nodes = status.cluster.nodes.iter();
     let others = nodes.filter(|node| node.id != status.cluster.id);
-    let label = |id| node_label(&status.cluster, id);
+    let label = |id| status.cluster.node_label(id);
     let storage_failures = others.filter_map(|node| match node.health.as_deref() {
         Some("disk_full") => Some(format!("the disk of node {} is full", label(node.id))),
         Some("stopped") => Some(format!("the store of node {} has stopped", label(node.id))),
@@ -181,7 +181,7 @@ fn down(status: &StatusAnswer) -> String {
     let nodes = status.cluster.nodes.iter();
     let down = nodes.filter(|node| node.fenced || node.liveness == "down");
     let ids: Vec<String> = down
-        .map(|node| node_label(&status.cluster, node.id))
+        .map(|node| status.cluster.node_label(node.id))
         .collect();
     match ids.as_slice() {
         [] => "no node leads them".to_owned(),
@@ -197,7 +197,7 @@ fn lost_majority(status: &StatusAnswer) -> Option<String> {
     }
     let silent = status.cluster.silent_voters.iter().copied().map(NodeId);
     let lost = majority::lost(&silent.collect::<Vec<_>>());
-    let mut lost = redact::mentions::name_nodes(&lost, |id| node_name(&status.cluster, id));
+    let mut lost = redact::mentions::name_nodes(&lost, |id| status.cluster.node_name(id));
     if let Some(first) = lost.get_mut(..1) {
         first.make_ascii_uppercase();
     }

@@ -23,7 +23,6 @@ use terminal::text::escaped;
 use terminal::units::{Size, Span};
 
 use self::table::{ABOUT_LOGS, logs, partitions, predecessors, publishers, summary};
-use super::node::node_label;
 
 const NOTES_MAX: usize = 20;
 
@@ -373,7 +372,7 @@ async fn note_down_nodes(context: &Context) {
         note(&format!(
             "hark: node {} is down: messages from after the change can be read once it is back. If it never comes \
              back, remove it and what only it has: `{} node remove {} --lose-partitions`",
-            node_label(&answer, node.0),
+            answer.node_label(node.0),
             context.program,
             node.argument()
         ));

@@ -169,7 +169,7 @@ async fn first_user_notes(context: &Context) -> Outcome<Vec<String>> {
     let down = down.map(|node| {
         format!(
             "hark: node {} is down: if it runs without reaching the cluster, it requires no login until it is back",
-            super::node::node_label(&cluster, node.id)
+            cluster.node_label(node.id)
         )
     });
     Ok(std::iter::once(effect.to_owned()).chain(down).collect())

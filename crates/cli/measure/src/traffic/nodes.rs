@@ -6,8 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use hark_client::url::ServerUrl;
 use hark_client::{CallError, Client, Request};
-use http_api::{NodeAnswer, StatusAnswer};
-use model::NodeId;
+use http_api::{ClusterAnswer, NodeAnswer, StatusAnswer};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
 use tokio::time::timeout;
@@ -37,7 +36,7 @@ impl Node {
 
     fn member(id: u16, of: &StatusAnswer, url: ServerUrl, client: &Client) -> Self {
         Self {
-            given_name: name_of(id, of).map(str::to_owned),
+            given_name: of.cluster.node_name(id).map(str::to_owned),
             ..Self::new(format!("node {id}"), url, client)
         }
     }
@@ -52,7 +51,10 @@ pub(crate) async fn named(client: &Client) -> Vec<Node> {
     let nodes = client.named().into_iter().map(async |url| {
         let mut node = Node::new(url.place().to_owned(), url, client);
         if let Ok(Ok(status)) = timeout(NAME_TIMEOUT, node.status()).await {
-            node.given_name = name_of(status.cluster.id, &status).map(str::to_owned);
+            node.given_name = status
+                .cluster
+                .node_name(status.cluster.id)
+                .map(str::to_owned);
         }
         node
     });
@@ -64,9 +66,9 @@ pub(crate) async fn select(client: &Client, wanted: &[String]) -> Outcome<Vec<No
     let status: StatusAnswer = client.call(&Request::get(&["status"])).await?;
     let mut selected = Vec::new();
     for text in wanted {
-        let node = resolve(text, &status.cluster.nodes)?;
+        let node = resolve(text, &status.cluster)?;
         let reached = reach(client, node, &status).await.map_err(|why| {
-            let node = label(node);
+            let node = status.cluster.node_label(node.id);
             Failure::failed(format!(
                 "--node: cannot reach node {node}; start it, or add its address to --server: {why}"
             ))
@@ -76,27 +78,13 @@ pub(crate) async fn select(client: &Client, wanted: &[String]) -> Outcome<Vec<No
     Ok(selected)
 }
 
-/// Finds a node as the server does: by its decimal id, its name, its name in another case, or its id in binary.
-fn resolve<'a>(text: &str, nodes: &'a [NodeAnswer]) -> Outcome<&'a NodeAnswer> {
-    let readings: [&dyn Fn(&NodeAnswer) -> bool; 4] = [
-        &|node| node.id.to_string() == text,
-        &|node| node.name.as_deref() == Some(text),
-        &|node| {
-            node.name
-                .as_ref()
-                .is_some_and(|it| it.eq_ignore_ascii_case(text))
-        },
-        &|node| text.parse() == Ok(NodeId(node.id)),
-    ];
-    let mut found = readings
-        .iter()
-        .map(|is_meant| Vec::from_iter(nodes.iter().filter(|it| is_meant(it))));
-    let why = match found.find(|it| !it.is_empty()).as_deref() {
-        Some([node]) => return Ok(node),
-        Some(_) => format!("several nodes are named '{text}', so use an id"),
-        None => format!("no node has the name or id '{text}'"),
+fn resolve<'a>(text: &str, cluster: &'a ClusterAnswer) -> Outcome<&'a NodeAnswer> {
+    let why = match cluster.find_nodes(text)[..] {
+        [node] => return Ok(node),
+        [] => format!("no node has the name or id '{text}'"),
+        _ => format!("several nodes are named '{text}', so use an id"),
     };
-    let known = nodes.iter().map(|node| match &node.name {
+    let known = cluster.nodes.iter().map(|node| match &node.name {
         Some(name) => format!("{name} ({})", node.id),
         None => node.id.to_string(),
     });
@@ -113,18 +101,6 @@ pub(crate) fn names(nodes: &[Node]) -> BTreeMap<String, String> {
         .iter()
         .filter_map(|it| Some((it.name.clone(), it.given_name.clone()?)));
     named.collect()
-}
-
-fn name_of(id: u16, status: &StatusAnswer) -> Option<&str> {
-    let node = status.cluster.nodes.iter().find(|node| node.id == id);
-    node?.name.as_deref()
-}
-
-fn label(node: &NodeAnswer) -> String {
-    match &node.name {
-        Some(name) => format!("{} ({name})", node.id),
-        None => node.id.to_string(),
-    }
 }
 
 /// Returns the live nodes that are reachable, at their advertised address or at a `--server` address.
@@ -163,7 +139,8 @@ pub(crate) async fn find_named_first(client: &Client) -> Outcome<Vec<Node>> {
 
 async fn reach_or_note(client: &Client, node: &NodeAnswer, of: &StatusAnswer) -> Option<Node> {
     let reached = reach(client, node, of).await;
-    let left_out = |why: &String| note(&format!("hark: node {} is left out: {why}", label(node)));
+    let label = of.cluster.node_label(node.id);
+    let left_out = |why: &String| note(&format!("hark: node {label} is left out: {why}"));
     reached.inspect_err(left_out).ok()
 }
 

@@ -16,7 +16,7 @@ pub(in crate::commands) fn nodes_table(cluster: &ClusterAnswer) -> Table {
 pub(in crate::commands) fn cluster_rows(cluster: &ClusterAnswer) -> [(&'static str, String); 3] {
     let id = cluster.cluster.as_deref().unwrap_or("none yet");
     let controller = match cluster.controller {
-        Some(id) => format!("node {}, term {}", node_label(cluster, id), cluster.term),
+        Some(id) => format!("node {}, term {}", cluster.node_label(id), cluster.term),
         None if !cluster.has_majority => "none without a majority of the voters".to_owned(),
         None => "none is known".to_owned(),
     };
@@ -27,21 +27,8 @@ pub(in crate::commands) fn cluster_rows(cluster: &ClusterAnswer) -> [(&'static s
     ]
 }
 
-/// Returns a node for use in a sentence: `1`, or `1 (B)` if it has a name.
-pub(in crate::commands) fn node_label(cluster: &ClusterAnswer, id: u16) -> String {
-    match node_name(cluster, id) {
-        Some(name) => format!("{id} ({name})"),
-        None => id.to_string(),
-    }
-}
-
-pub(in crate::commands) fn node_name(cluster: &ClusterAnswer, id: u16) -> Option<&str> {
-    let node = cluster.nodes.iter().find(|node| node.id == id);
-    node?.name.as_deref()
-}
-
 fn corner(cluster: &ClusterAnswer) -> String {
-    let own = cluster.nodes.iter().find(|node| node.id == cluster.id);
+    let own = cluster.node(cluster.id);
     own.map_or_else(
         || NodeId(cluster.id).binary(ID_DIGITS_MIN).to_string(),
         |node| node.corner.clone(),
@@ -145,7 +132,11 @@ const fn encrypted(node: &NodeAnswer) -> &'static str {
 }
 
 fn neighbours(node: &NodeAnswer, cluster: &ClusterAnswer) -> String {
-    let label = |id: &u16| node_name(cluster, *id).map_or_else(|| id.to_string(), str::to_owned);
+    let label = |id: &u16| {
+        cluster
+            .node_name(*id)
+            .map_or_else(|| id.to_string(), str::to_owned)
+    };
     let labels: Vec<String> = node.neighbours.iter().map(label).collect();
     match labels.is_empty() {
         true => "-".to_owned(),
