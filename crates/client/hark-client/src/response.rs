@@ -10,16 +10,17 @@ use crate::CallError;
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 type Decoder<T> = fn(&[u8]) -> Result<T, CallError>;
-
-/// Makes this crate compile the decoders of the large responses that several crates read.
-#[used]
-static SHARED_DECODERS: (
+type SharedDecoders = (
     Decoder<GroupAnswer>,
     Decoder<PollAnswer<'static>>,
     Decoder<StatusAnswer>,
     Decoder<TakeAnswer<'static>>,
     Decoder<TopicAnswer>,
-) = (decode, decode, decode, decode, decode);
+);
+
+/// Makes this crate compile the decoders of the large responses that several crates read.
+#[used]
+static SHARED_DECODERS: SharedDecoders = (decode, decode, decode, decode, decode);
 
 /// Decodes JSON. Never inlined, so that other crates link to this crate's instances instead of compiling their own.
 #[inline(never)]
