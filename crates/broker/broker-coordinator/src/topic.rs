@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_api::NewTopic;
 use broker_api::environment::ProposeError;
 use broker_partitions::node::Node;
-use broker_remote::PartitionEpoch;
+use broker_remote::{PartitionEpoch, Rejection};
 use broker_topics::change::creation;
 use catalog::{Catalog, PartitionState, Refusal};
 use model::{NodeId, PartitionId, PartitionIndex, TopicId};
@@ -71,6 +71,17 @@ impl StateTopic {
             },
             revision: catalog.revision(),
         })
+    }
+
+    /// Fails unless the catalog names `node` as the partition's leader in the caller's epoch.
+    pub fn check_leader(&self, node: &Node, partition: PartitionEpoch) -> Result<(), Rejection> {
+        let catalog = node.catalog();
+        match self.state(&catalog, partition.index) {
+            Some(it) if it.leader == Some(node.id()) && it.leader_epoch == partition.epoch => {
+                Ok(())
+            }
+            state => Err(Rejection::not_leader(node, state.and_then(|it| it.leader))),
+        }
     }
 
     /// Creates the topic with the replicas of `places`, or else with one replica of each partition, all on `sole_leader`

@@ -6,7 +6,6 @@ use std::time::Duration;
 use broker_api::NodeSet;
 use broker_api::error::{InvalidSetting, Outage, PublishError, TopicError, TopicRef};
 use broker_partitions::topic::GossipTopic;
-use broker_remote::Response;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -15,6 +14,7 @@ use overlay::Peer;
 use tokio::time::{Instant, timeout_at};
 
 use super::Gossip;
+use crate::rpc;
 
 /// Maximum wait at shutdown for other nodes to store this node's records.
 const HANDOFF_TIMEOUT: Duration = Duration::from_secs(1);
@@ -72,7 +72,7 @@ impl Gossip {
             while pending.len() + confirmed.len() < wanted
                 && let Some(node) = others.pop_front()
             {
-                let has = self.remote.has(node, log, end, until);
+                let has = rpc::await_offset(&self.remote, node, log, end, until);
                 pending.push(has.map(move |is_stored| is_stored.then_some(node)));
             }
             match timeout_at(until, pending.next()).await {
@@ -127,11 +127,14 @@ impl Gossip {
         others.into_iter().filter_map(Peer::node).collect()
     }
 
-    /// Responds once the local replica of `log` reaches `end`, or at the deadline.
-    pub async fn handle_await(&self, log: PartitionId, end: Offset, until: Instant) -> Response {
-        let Some(topic) = self.topics.any_by_id(log.topic) else {
-            return Response::Taken(vec![None]);
-        };
+    /// Returns the end of the local replica of `log` once it reaches `end`, or `None` at the deadline.
+    pub(crate) async fn until_stored(
+        &self,
+        log: PartitionId,
+        end: Offset,
+        until: Instant,
+    ) -> Option<Offset> {
+        let topic = self.topics.any_by_id(log.topic)?;
         let is_stored = || {
             let local = topic.replica(log.index);
             local
@@ -143,7 +146,7 @@ impl Gossip {
             let grown = waiter.notified();
             let count = is_stored();
             if count.is_some() || self.node.is_closed() || timeout_at(until, grown).await.is_err() {
-                return Response::Taken(vec![count]);
+                return count;
             }
         }
     }

@@ -17,6 +17,7 @@ use model::{Mode, NodeId, Offset, TopicId};
 use tokio::time::{Instant, sleep};
 
 use super::Gossip;
+use crate::rpc;
 
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
 const CONCURRENT_CHECKS_MAX: usize = 16;
@@ -89,7 +90,7 @@ impl Gossip {
         let end = log.synced_end();
         for node in nodes {
             let until = Instant::now() + CONFIRM_TIMEOUT;
-            if self.remote.has(*node, log.id, end, until).await {
+            if rpc::await_offset(&self.remote, *node, log.id, end, until).await {
                 return true;
             }
         }

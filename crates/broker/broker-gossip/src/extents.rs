@@ -1,9 +1,10 @@
 //! Finds the offset ranges of a gossip topic's logs, from another node if this one does not store the topic.
 
 use broker_partitions::topic::GossipTopic;
-use broker_remote::message::origin::LogExtent;
+use broker_topics::log_extent::LogExtent;
 
 use super::Gossip;
+use crate::rpc;
 
 impl Gossip {
     pub fn local_logs(&self, topic: &GossipTopic) -> Vec<LogExtent> {
@@ -17,7 +18,7 @@ impl Gossip {
             return local;
         }
         for node in self.others_nearest_first(topic) {
-            if let Some(mut logs) = self.remote.logs(node, topic.id).await {
+            if let Some(mut logs) = rpc::logs(&self.remote, node, topic.id).await {
                 // This node may be ahead in its own origin log.
                 for own in local {
                     match logs.iter_mut().find(|log| log.index == own.index) {

@@ -15,6 +15,7 @@ mod extents;
 pub mod interest;
 mod internal;
 mod logs;
+pub mod rpc;
 mod sending;
 mod serving;
 pub(crate) mod signing;

@@ -11,6 +11,7 @@ use model::{NodeId, Offset, PartitionIndex};
 use tokio::time::{sleep, timeout};
 
 use super::Gossip;
+use crate::rpc;
 
 /// Timeout for other nodes to report their end offset of this node's origin log.
 const RECOVERY_TIMEOUT: Duration = Duration::from_millis(500);
@@ -82,9 +83,14 @@ impl Gossip {
         let index = log.id.index;
         let ask = async |node: NodeId| {
             let heads = vec![(index, log.synced_end())];
-            let request =
-                self.remote
-                    .exchange_heads(node, topic.id, topic.agreed().changed, heads, false);
+            let request = rpc::exchange_heads(
+                &self.remote,
+                node,
+                topic.id,
+                topic.agreed().changed,
+                heads,
+                false,
+            );
             let max_wait = RECOVERY_TIMEOUT + self.node.round_trip(node) * 2;
             let ahead = timeout(max_wait, request).await.ok()?.ok()?;
             let end = ahead.into_iter().find(|(ahead, _)| *ahead == index)?.1;

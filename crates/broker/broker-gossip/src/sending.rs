@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use broker_partitions::replica::{Replica, bytes_of};
 use broker_partitions::topic::GossipTopic;
-use broker_remote::Pushed;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use overlay::Peer;
 use overlay::spread::{Answer, Arrival, Heads, Input, Output, Part};
@@ -16,6 +15,7 @@ use wire::Batch;
 
 use super::Gossip;
 use super::logs::WRITE_POLL_INTERVAL;
+use crate::rpc::{self, PushedBatches};
 
 const MESSAGE_BYTES: usize = 4 << 20;
 /// Size limit for a log whose end offset on the receiver is uncertain, to limit duplicate traffic.
@@ -23,7 +23,7 @@ const UNCERTAIN_END_BYTES: usize = 64 << 10;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 enum PushPart {
-    Batches(Pushed),
+    Batches(PushedBatches),
     /// The message is full.
     Deferred,
     /// The log is missing or unreadable.
@@ -76,7 +76,7 @@ impl Gossip {
         let logs: Vec<PartitionId> = pushed.iter().map(|part| part.log).collect();
         let ends = match pushed.is_empty() {
             true => Ok(Vec::new()),
-            false => self.remote.push(node, revision, pushed).await,
+            false => rpc::push(&self.remote, node, revision, pushed).await,
         };
         let mut ends = match ends {
             Ok(ends) => {
@@ -140,11 +140,7 @@ impl Gossip {
         (heads, is_all): (Heads, bool),
     ) -> Vec<Input> {
         let revision = self.revision_of([topic].into_iter());
-        match self
-            .remote
-            .exchange_heads(node, topic, revision, heads, is_all)
-            .await
-        {
+        match rpc::exchange_heads(&self.remote, node, topic, revision, heads, is_all).await {
             Ok(heads) => vec![Input::AnnounceResponse {
                 by: peer,
                 topic,
@@ -183,10 +179,15 @@ impl Gossip {
 
     pub(crate) async fn pull(&self, node: NodeId, log: &Arc<Replica>) -> Result<(), String> {
         let revision = self.revision_of([log.id.topic].into_iter());
-        let part = self
-            .remote
-            .pull(node, revision, log.id, log.synced_end(), MESSAGE_BYTES)
-            .await?;
+        let part = rpc::pull(
+            &self.remote,
+            node,
+            revision,
+            log.id,
+            log.synced_end(),
+            MESSAGE_BYTES,
+        )
+        .await?;
         let batches = part.batches.map_err(|error| error.to_string())?;
         if !batches.is_empty() {
             log.marks.lock().source_node = Some(node);
@@ -283,7 +284,7 @@ fn share_of(part: &Part, left: usize) -> usize {
 }
 
 fn pushed(part: &Part, log: &Replica, batches: Vec<Batch>) -> PushPart {
-    PushPart::Batches(Pushed {
+    PushPart::Batches(PushedBatches {
         log: part.log,
         scope: u8::try_from(part.scope).unwrap_or(u8::MAX),
         start: log.start(),

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use broker_api::FetchedPartition;
 use broker_api::error::{FetchError, TopicRef};
+use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::lookup::read_failed;
-use broker_remote::{Pushed, ReservedResponse, Response};
 use model::limits::FETCH_BYTES_MAX;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use overlay::spread::{Arrival, Input};
@@ -14,9 +14,10 @@ use wire::{Batch, BatchHeader};
 
 use super::Gossip;
 use super::sending::Head;
+use crate::rpc::{PushedBatches, Response};
 
 impl Gossip {
-    pub async fn handle_push(&self, from: NodeId, parts: Vec<Pushed>) -> Response {
+    pub(crate) async fn handle_push(&self, from: NodeId, parts: Vec<PushedBatches>) -> Response {
         let mut ends = Vec::with_capacity(parts.len());
         for part in parts {
             let (id, scope) = (part.log, part.scope);
@@ -37,10 +38,10 @@ impl Gossip {
             };
             ends.push(end);
         }
-        Response::Taken(ends)
+        Response::EndOffsets(ends)
     }
 
-    async fn store_pushed_part(&self, part: Pushed) -> Result<Offset, String> {
+    async fn store_pushed_part(&self, part: PushedBatches) -> Result<Offset, String> {
         let topic = self.topics.gossip_by_id(part.log.topic);
         let topic = topic.ok_or_else(|| "there is no such topic".to_owned())?;
         let log = self.open_log(&topic, part.log.index).await;
@@ -129,7 +130,7 @@ impl Gossip {
         let _ = found.await;
     }
 
-    pub fn handle_heads(
+    pub(crate) fn handle_heads(
         &self,
         from: NodeId,
         topic: TopicId,
@@ -150,27 +151,25 @@ impl Gossip {
             }
             self.compare_heads(from.into(), &topic, heads, is_all)
         });
-        Response::Ahead(ahead.unwrap_or_default())
+        Response::NewerHeads(ahead.unwrap_or_default())
     }
 
-    pub async fn handle_pull(
+    pub(crate) async fn handle_pull(
         &self,
-        to: NodeId,
         id: PartitionId,
         from: Offset,
         max_bytes: u32,
-    ) -> ReservedResponse {
+        memory: &mut ResponseMemory,
+    ) -> Response {
         let topic = self.topics.any_by_id(id.topic);
         let log = topic.as_ref().and_then(|topic| topic.replica(id.index));
         let (Some(topic), Some(log)) = (topic, log) else {
             return Response::FetchFailed(FetchError::UnknownTopic(TopicRef::Partition(Box::new(
                 id,
-            ))))
-            .into();
+            ))));
         };
         let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
-        let mut answered = ReservedResponse::to(to);
-        answered.memory.take(&self.node.budget, max_bytes).await;
+        memory.take(&self.node.budget, max_bytes).await;
         let (start, end) = (log.start(), log.synced_end());
         let read = self.node.on_disk(move |store| {
             let from = from.max(start).min(end);
@@ -183,7 +182,6 @@ impl Gossip {
             end,
             batches: read.await.and_then(|read| read),
         };
-        answered.response = Response::Fetched(vec![part]);
-        answered
+        Response::Fetched(vec![part])
     }
 }

@@ -8,18 +8,19 @@ use broker_api::error::GroupError;
 use broker_api::{
     Commit, GroupDescription, GroupPoll, GroupPolled, MemberOptions, MultiGroupPoll, Start,
 };
-use broker_remote::GroupRequest;
-use broker_remote::message::groups::Visit;
 use futures_util::future::join_all;
 use model::limits::SESSION_TIMEOUT_MAX;
 use model::{Timestamp, TopicName};
 use parking_lot::Mutex;
 
 use super::Groups;
+use crate::message::ActivityReport;
+use crate::message::GroupRequest;
+use crate::rpc;
 
 #[derive(Debug, Default)]
 struct ConsumerState {
-    visit: Visit,
+    visit: ActivityReport,
     /// True if the last response contained records, which the next poll commits.
     has_records: bool,
     /// True if the consumer has asked to leave since its last poll began.
@@ -53,7 +54,7 @@ impl ConsumerActivity {
         }
     }
 
-    pub(crate) fn of(&self, group: &str) -> Vec<Visit> {
+    pub(crate) fn of(&self, group: &str) -> Vec<ActivityReport> {
         let groups = self.0.lock();
         let consumers = groups.get(group).into_iter().flatten();
         consumers.map(|(_, known)| known.visit.clone()).collect()
@@ -237,10 +238,12 @@ impl Groups {
     /// Adds each member's address and last request time. Queries all nodes, because a client may use any of them.
     async fn add_visits(&self, group: &mut GroupDescription) {
         let others = self.node.others();
-        let asked = others.iter().map(|id| self.remote.visits(*id, &group.name));
+        let asked = others
+            .iter()
+            .map(|id| rpc::activity(&self.remote, *id, &group.name));
         let mut reports = join_all(asked).await;
         reports.push(self.activity_of(&group.name));
-        let (mut newest, mut shared) = (BTreeMap::<String, Visit>::new(), BTreeSet::new());
+        let (mut newest, mut shared) = (BTreeMap::<String, ActivityReport>::new(), BTreeSet::new());
         for visits in &reports {
             // A node lists a consumer twice to report that two clients use its name.
             let mut named = BTreeSet::new();

@@ -7,12 +7,12 @@ use std::time::Duration;
 use broker_api::{GroupCommit, GroupReport};
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::lookup::timestamp_at;
-use broker_remote::message::survey::{SurveyRequest, SurveyResponse};
 use futures_util::future::join_all;
 use model::limits::BACKLOG_POSITIONS_MAX;
 use model::{NodeId, Offset, PartitionId, Timestamp};
 
 use super::Groups;
+use crate::message::survey::{SurveyRequest, SurveyResponse};
 
 /// The time after which a node stops reading, and leaves the remaining timestamps unknown.
 const READ_TIME_MAX: Duration = Duration::from_millis(200);

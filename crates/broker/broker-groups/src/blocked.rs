@@ -1,11 +1,11 @@
 //! Detects that a group cannot be changed until failed nodes return, so that requests can fail fast.
 
 use broker_api::error::{FetchError, GroupError, Outage};
-use broker_remote::GroupRequest;
 use model::{NodeId, PartitionIndex};
 
 use super::GROUPS;
 use super::Groups;
+use crate::message::GroupRequest;
 
 impl Groups {
     /// Rejects a reset or deletion that cannot be persisted while nodes are down. Polls and commits wait instead.

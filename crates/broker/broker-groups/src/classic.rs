@@ -12,9 +12,6 @@ use std::time::Duration;
 
 use broker_api::ClassicError;
 use broker_api::error::{GroupError, Outage};
-use broker_remote::GroupRequest;
-use broker_remote::message::GroupResponse;
-use broker_remote::message::classic::{ClassicRequest, ClassicResponse};
 use groups::consumer_protocol::{TopicPartitions, encode_assignment, encode_subscription};
 use groups::{
     Answer, Assignment, Description, Error, Fence, GroupName, InstanceId, Join, MemberSubscription,
@@ -27,6 +24,9 @@ use super::coordinator::Coordinator;
 use super::error::stopping;
 use super::member::new_name;
 use super::{FALLBACK_PARTITION, Groups};
+use crate::message::GroupRequest;
+use crate::message::GroupResponse;
+use crate::message::classic::{ClassicRequest, ClassicResponse};
 
 /// The time that a sync waits for other members to commit the records that they hold. It is below the usual session and
 /// request timeouts of clients. After it, the member joins again.

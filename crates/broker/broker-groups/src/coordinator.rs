@@ -10,7 +10,6 @@ use std::sync::Arc;
 use broker_api::error::QueueError;
 use broker_partitions::node::Node;
 use broker_partitions::topic::Topic;
-use broker_remote::GroupRequest;
 use groups::{Answer, CommitRequest, Input, Join, Output, Request, StateRecord, Ticket, Token};
 use model::limits::COMMIT_POSITIONS_IN_FLIGHT_MAX;
 use parking_lot::Mutex;
@@ -22,6 +21,7 @@ use super::handover::Ledgers;
 use super::log::{Log, PendingBatch, encode};
 use super::queues::QueueTable;
 use super::slot::ConsumerSlots;
+use crate::message::GroupRequest;
 
 /// The coordinator of the groups in one partition of `__groups`, while this node leads that partition.
 #[derive(Debug)]

@@ -7,12 +7,12 @@ mod tests;
 use std::collections::BTreeMap;
 
 use broker_api::GroupReport;
-use broker_remote::message::survey::{StalledPartition, SurveyRequest, SurveyResponse};
 use futures_util::future::join_all;
 use model::Mode;
 
 use self::rules::{Evidence, LaggingPartition};
 use super::Groups;
+use crate::message::survey::{StalledPartition, SurveyRequest, SurveyResponse};
 
 impl Groups {
     /// Adds timestamps and findings to reports whose lags are already measured. Only the partitions in a report are

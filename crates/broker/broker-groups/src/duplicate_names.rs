@@ -11,7 +11,6 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use broker_api::error::GroupError;
-use broker_remote::message::groups::Visit;
 use groups::{GroupName, InstanceId};
 use model::TopicName;
 use parking_lot::Mutex;
@@ -19,6 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Groups;
 use super::coordinator::Coordinator;
+use crate::message::ActivityReport;
 
 /// Two polls that overlap for this long come from different clients.
 const OVERLAP_DURATION: Duration = Duration::from_millis(1500);
@@ -192,16 +192,16 @@ impl Coordinator {
 
 impl Groups {
     /// Returns this node's activity records for a group's consumers. A duplicate name is encoded by listing it twice.
-    pub fn activity_of(&self, group: &str) -> Vec<Visit> {
+    pub(crate) fn activity_of(&self, group: &str) -> Vec<ActivityReport> {
         let mut visits = self.visits.of(group);
         let Ok(name) = group.parse() else {
             return visits;
         };
         let shared = self.coordinators.all().into_iter();
         for consumer in shared.flat_map(|groups| groups.duplicate_names.of(&name)) {
-            let visit = || Visit {
+            let visit = || ActivityReport {
                 consumer: consumer.as_str().to_owned(),
-                ..Visit::default()
+                ..ActivityReport::default()
             };
             visits.extend([visit(), visit()]);
         }

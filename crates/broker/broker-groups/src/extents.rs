@@ -6,14 +6,14 @@ use std::sync::Arc;
 use broker_api::Extent;
 use broker_partitions::partition::extent;
 use broker_partitions::topic::Topic;
-use broker_remote::message::origin::LogExtent;
-use broker_remote::message::survey::{SurveyRequest, SurveyResponse};
+use broker_topics::log_extent::LogExtent;
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use model::{NodeId, PartitionIndex, TopicId};
 
 use super::Groups;
 use super::survey::is_unsupported;
+use crate::message::survey::{SurveyRequest, SurveyResponse};
 
 const CONCURRENT_TOPICS_MAX: usize = 16;
 const TOPICS_PER_REQUEST_MAX: usize = 5_000;
@@ -104,7 +104,9 @@ impl Groups {
                 partitions.insert(*index, Err(why.clone()));
                 false
             });
-            let found = self.remote.extents(topic.id, missing).await.into_iter();
+            let found = broker_read::rpc::extents(&self.remote, topic.id, missing)
+                .await
+                .into_iter();
             partitions.extend(found.map(|(index, it)| (index, it.map(|it| contiguous(index, it)))));
         }
         TopicExtents { topic, partitions }

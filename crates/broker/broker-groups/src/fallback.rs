@@ -11,8 +11,6 @@ use std::time::Duration;
 use broker_api::environment::Cluster;
 use broker_api::error::{GroupError, Outage};
 use broker_coordinator::{Coordinator as _, LOCAL_PARTITION};
-use broker_remote::GroupRequest;
-use broker_remote::message::queues::QueueRequest;
 use catalog::PartitionState;
 use model::{NodeId, PartitionIndex, TopicName};
 use tokio::time::sleep;
@@ -24,9 +22,11 @@ use super::error::stopping;
 use super::log::{Loaders, Log};
 use super::member::name;
 use super::queues::is_fallback_lease;
+use crate::message::GroupRequest;
+use crate::message::queues::QueueRequest;
 
 /// The pseudo partition of `__groups` that addresses the fallback coordinator.
-pub const FALLBACK_PARTITION: PartitionIndex = LOCAL_PARTITION;
+pub(crate) const FALLBACK_PARTITION: PartitionIndex = LOCAL_PARTITION;
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use broker_api::error::Outage;
 use broker_api::{GroupDescription, GroupFilter, SilentCoordinator, name_matcher};
-use broker_remote::message::survey::{SurveyRequest, SurveyResponse};
 use broker_remote::{RpcError, unexpected_response};
 use futures_util::future::join_all;
 use model::NodeId;
@@ -12,6 +11,7 @@ use model::NodeId;
 use super::Groups;
 use super::lag::topics_of;
 use super::survey::is_unsupported;
+use crate::message::survey::{SurveyRequest, SurveyResponse};
 
 const NAMES_PER_REQUEST_MAX: usize = 5_000;
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker_api::{GroupCommit, GroupDescription};
 use broker_partitions::topic::Topic;
-use broker_remote::message::origin::LogExtent;
+use broker_topics::log_extent::LogExtent;
 use model::{Offset, PartitionIndex, TopicName};
 
 use super::Groups;

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_api::{GroupDescription, GroupList, SilentCoordinator};
-use broker_remote::message::{RequestKind, Response};
 use broker_remote::{no_leader, unexpected_response};
 use futures_util::future::join_all;
 use model::NodeId;
 
 use super::GROUPS;
 use super::Groups;
+use crate::rpc::{Request, Response};
 
 impl Groups {
     pub async fn all_groups(&self) -> GroupList {
@@ -61,7 +61,7 @@ impl Groups {
             let asked = self.remote.request(
                 node,
                 revision,
-                RequestKind::Groups { after },
+                Request::Groups { after },
                 self.remote.request_timeout(node),
             );
             let error = match asked.await {

@@ -13,8 +13,6 @@ use broker_api::{
     MemberOptions, MultiCommit, MultiCursor, MultiGroupPoll, MultiPolled, TopicSet, deadline,
 };
 use broker_partitions::topic::Topic;
-use broker_remote::GroupRequest;
-use broker_remote::message::multi_topic::{TopicsCommit, TopicsPoll, TopicsPolled, TopicsRead};
 use broker_topics::matching::{Matches, MayRead, check_followed};
 use model::limits::GROUP_TOPICS_PER_MEMBER_MAX;
 use model::{Offset, PartitionId, StartAt, TopicName};
@@ -26,6 +24,8 @@ use super::commit::{Positions, positions_of};
 use super::coordinator::Coordinator;
 use super::error::stopping;
 use super::member::new_name;
+use crate::message::GroupRequest;
+use crate::message::multi_topic::{TopicsCommit, TopicsPoll, TopicsPolled, TopicsRead};
 
 impl Groups {
     pub async fn poll_topics_for_client(

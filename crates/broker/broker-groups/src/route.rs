@@ -13,14 +13,15 @@ use broker_api::error::{FetchError, GroupError, Outage, QueueError};
 use broker_api::{GroupPoll, MemberOptions, Start, deadline};
 use broker_coordinator::Location;
 use broker_partitions::node::budget::ResponseMemory;
-use broker_remote::message::{GroupRequest, GroupResponse, PartitionEpoch, RequestKind, Response};
 use broker_remote::version::{VERSION_OF_KAFKA, VERSION_OF_QUEUES};
-use broker_remote::{RpcError, no_leader, unexpected_response};
+use broker_remote::{PartitionEpoch, RpcError, no_leader, unexpected_response};
 use model::{LeaderEpoch, NodeId, PartitionIndex};
 use tokio::time::{Instant, timeout};
 
 use super::coordinator::Coordinator;
 use super::{FALLBACK_PARTITION, GROUPS, Groups, legacy_log};
+use crate::message::{GroupRequest, GroupResponse};
+use crate::rpc::{Request, Response};
 
 /// Upper limit on the timeout of a request to a remote coordinator, not counting a poll's own wait.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(10);
@@ -387,13 +388,13 @@ impl Groups {
             ),
             _ => None,
         };
-        let message = RequestKind::Group {
+        let message = Request::Group {
             coordinator,
             request,
         };
         let mut answer = self.remote.request(node, revision, message, max_wait).await;
         if let (Err(RpcError::Unavailable(_)), Some(request)) = (&answer, older_request) {
-            let message = RequestKind::Group {
+            let message = Request::Group {
                 coordinator,
                 request,
             };

@@ -7,8 +7,6 @@ use std::time::Duration;
 use broker_api::error::Outage;
 use broker_api::{GroupDescription, name_matcher};
 use broker_partitions::topic::Topic;
-use broker_remote::message::survey::{StalledPartition, SurveyRequest, SurveyResponse};
-use broker_remote::message::{RequestKind, Response};
 use broker_remote::{RpcError, unexpected_response};
 use groups::GroupName;
 use model::limits::FETCH_BYTES_MAX;
@@ -17,6 +15,8 @@ use model::{NodeId, PartitionIndex, TopicName};
 use super::Groups;
 use super::admin::size_estimate;
 use super::lag::topics_of;
+use crate::message::survey::{StalledPartition, SurveyRequest, SurveyResponse};
+use crate::rpc::{Request, Response};
 
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 /// At most 2.5 MB of names.
@@ -36,7 +36,7 @@ impl Groups {
             return Ok(self.serve_survey(request).await);
         }
         self.remote.check_monitoring(node)?;
-        let (revision, request) = (self.node.catalog().revision(), RequestKind::Survey(request));
+        let (revision, request) = (self.node.catalog().revision(), Request::Survey(request));
         let timeout = SURVEY_TIMEOUT.min(self.remote.request_timeout(node));
         match self
             .remote
@@ -48,7 +48,7 @@ impl Groups {
         }
     }
 
-    pub async fn serve_survey(&self, request: SurveyRequest) -> SurveyResponse {
+    pub(crate) async fn serve_survey(&self, request: SurveyRequest) -> SurveyResponse {
         match request {
             SurveyRequest::GroupNames {
                 contains,

@@ -6,6 +6,8 @@
 mod listeners;
 mod messages;
 mod names;
+mod profile;
+pub mod rpc;
 mod sharing;
 
 use std::collections::BTreeMap;
@@ -14,7 +16,6 @@ use std::sync::Arc;
 use broker_api::error::{Corruption, Limit, OpenError, TopicError};
 use broker_partitions::node::Node;
 use broker_remote::Remote;
-pub use broker_remote::message::profile::Profile;
 use model::limits::TOPICS_AWAITED_MAX;
 use model::{NodeId, TopicName};
 use parking_lot::Mutex;
@@ -23,6 +24,7 @@ use tokio::sync::Notify;
 use self::listeners::Listeners;
 pub use self::messages::with_node_names;
 pub use self::names::{NodeNames, NodeSyntax};
+pub use self::profile::Profile;
 use self::sharing::Peer;
 
 #[derive(Debug)]

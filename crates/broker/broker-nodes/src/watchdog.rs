@@ -6,6 +6,7 @@
 pub mod clocks;
 mod disk_events;
 mod failures;
+pub mod rpc;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -123,7 +124,7 @@ impl Watchdog {
             .filter(|_| is_new && !self.node.cluster.is_down(node))
     }
 
-    pub fn on_health(&self, from: NodeId, health: NodeHealth) -> NodeHealth {
+    pub(crate) fn on_health(&self, from: NodeId, health: NodeHealth) -> NodeHealth {
         let mine = self.own_health();
         self.note_health(from, Some(health), mine);
         mine
@@ -138,12 +139,17 @@ impl Watchdog {
     }
 
     async fn report_health(&self, mine: NodeHealth) {
-        let reports = stream::iter(self.nodes_to_notify(mine)).map(async |node| {
-            match self.remote.exchange_health(node, mine).await {
+        let reports =
+            stream::iter(self.nodes_to_notify(mine)).map(async |node| match rpc::exchange_health(
+                &self.remote,
+                node,
+                mine,
+            )
+            .await
+            {
                 Ok(health) => self.note_health(node, health, mine),
-                Err(why) => tracing::debug!(%node, why, "could not send a health report"),
-            }
-        });
+                Err(why) => tracing::debug!(%node, %why, "could not send a health report"),
+            });
         reports
             .buffer_unordered(CONCURRENT_REPORTS_MAX)
             .collect::<()>()

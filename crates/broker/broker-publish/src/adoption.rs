@@ -9,6 +9,7 @@
 //! delete its messages.
 
 mod announce;
+pub mod rpc;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -167,7 +168,7 @@ impl Adoption {
         let catalog = self.node.catalog();
         let origin = catalog.nodes().find(|node| node.slot.0 == log.index.0);
         if let Some(origin) = origin.filter(|node| !node.awaits_disk) {
-            let request = self.remote.announce(origin.id, catalog.revision(), topic);
+            let request = rpc::announce(&self.remote, origin.id, catalog.revision(), topic);
             match request.await {
                 Err(_) | Ok(Some(Stage::Open)) => return Ok(false),
                 Ok(Some(Stage::Adopted | Stage::Merged)) => return Ok(true),

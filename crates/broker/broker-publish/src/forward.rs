@@ -6,13 +6,13 @@ use broker_partitions::partition::Partition;
 use broker_partitions::partition::senders::IdLease;
 use broker_partitions::replica::{AppendOutcome, deposed};
 use broker_partitions::topic::Topic;
-use broker_remote::is_idempotent;
 use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 use wire::Batch;
 
 use super::check::{AppendOptions, check_size};
 use super::{AcceptedBatch, PublishService};
+use crate::forwarder::is_idempotent;
 
 pub(super) struct ForwardedBatch<'a> {
     outcome: oneshot::Receiver<AppendOutcome>,
@@ -51,9 +51,13 @@ impl PublishService {
             _ if is_idempotent(&batch) => (batch, None),
             _ => partition.senders.attach(batch, || self.producer_ids.next()),
         };
-        let outcome = self
-            .remote
-            .append(id, batch.clone(), options.acks, memory, options.until);
+        let outcome = self.forwarder.append(
+            id,
+            batch.clone(),
+            options.acks,
+            Box::new(memory),
+            options.until,
+        );
         Ok(ForwardedBatch {
             outcome,
             original,
@@ -128,7 +132,7 @@ impl PublishService {
 
     /// Appends batches forwarded by another node, in order. Each succeeds or fails on its own, because they come from
     /// different publishers.
-    pub async fn append_forwarded(
+    pub(crate) async fn append_forwarded(
         &self,
         topic: &Topic,
         partition: &Partition,

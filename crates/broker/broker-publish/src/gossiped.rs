@@ -9,7 +9,7 @@ use broker_partitions::replica::{AppendOutcome, Replica};
 use broker_partitions::topic::GossipTopic;
 use broker_partitions::topic::duplicates::find;
 use broker_partitions::topic::gossiped::origin_of;
-use broker_remote::replication::CALL_TIMEOUT;
+use broker_remote::CALL_TIMEOUT;
 use broker_remote::version::VERSION_OF_DRAINING;
 use model::{LeaderEpoch, Mode, PartitionIndex, TopicId};
 use tokio::time::Instant;
@@ -17,6 +17,7 @@ use wire::{Batch, BatchHeader};
 
 use super::PublishService;
 use super::check::{CheckedPublish, Route};
+use crate::rpc;
 
 /// The time that a drained node appends locally after finding that all other nodes run an older release.
 const LOCAL_FALLBACK_PERIOD: Duration = Duration::from_secs(5);
@@ -150,7 +151,8 @@ impl PublishService {
                 .reserve_remote(node, batch.bytes().len())
                 .await?;
             let request_timeout = until.saturating_duration_since(Instant::now());
-            let taken = self.remote.append_via(
+            let taken = rpc::append_for_drained(
+                &self.remote,
                 node,
                 revision,
                 topic.id,
@@ -198,7 +200,7 @@ impl PublishService {
         )))
     }
 
-    pub async fn append_for_drained(
+    pub(crate) async fn append_for_drained(
         &self,
         topic: TopicId,
         batch: Batch,

@@ -11,11 +11,13 @@ pub mod chain;
 pub mod check;
 mod commit_checks;
 mod forward;
+mod forwarder;
 mod gossiped;
 mod ids;
 pub(crate) mod producer_ids;
 mod republish;
 mod retries;
+pub mod rpc;
 pub mod sources;
 mod successor;
 pub mod switching;
@@ -32,7 +34,7 @@ use broker_partitions::partition::Partition;
 use broker_partitions::replica::ids::marker::{is_marked, unmark};
 use broker_partitions::replica::{AppendOutcome, Replica, is_deposed};
 use broker_partitions::topic::Topic;
-use broker_remote::{Remote, too_late};
+use broker_remote::Remote;
 use broker_topics::Topics;
 use model::{PartitionId, PartitionIndex, TopicId, TopicName};
 use tokio::sync::{Notify, oneshot};
@@ -42,6 +44,7 @@ use wire::Batch;
 use self::batches::{PartitionBatch, build};
 use self::check::{AppendOptions, CheckedPublish, Route, check_flags, check_size};
 use self::forward::ForwardedBatch;
+use self::forwarder::{Forwarder, too_late};
 use self::gossiped::{drained, is_drained};
 use self::producer_ids::ProducerIds;
 use self::sources::Publishers;
@@ -52,6 +55,7 @@ const SERVING_INTERVAL: Duration = Duration::from_millis(2);
 pub struct PublishService {
     node: Arc<Node>,
     remote: Remote,
+    forwarder: Forwarder,
     topics: Arc<Topics>,
     gossip: Arc<Gossip>,
     pub(crate) producer_ids: ProducerIds,
@@ -73,6 +77,7 @@ impl PublishService {
         Arc::new(Self {
             producer_ids: ProducerIds::new(Arc::clone(&node.cluster), node.metadata.clone()),
             publishers: Publishers::default(),
+            forwarder: Forwarder::new(remote.clone(), node.counts.clone()),
             node,
             remote,
             topics,

@@ -21,6 +21,7 @@ use super::PublishService;
 use super::chain::place;
 use super::check::AppendOptions;
 use super::gossiped::is_drained;
+use crate::rpc;
 
 /// The time after a change in which retries are likely: three times the longest default delivery timeout of Kafka's clients.
 /// Afterwards an unavailable predecessor no longer blocks new producers.
@@ -155,9 +156,14 @@ impl PublishService {
             let budget = &self.node.budget;
             let _memory = budget.reserve_remote(node, batch.bytes().len()).await?;
             let (revision, append) = (catalog.revision(), (batch.clone(), Acks::Usual));
-            let asked = self
-                .remote
-                .append_via(node, revision, link.id, append, LOOKUP_TIMEOUT);
+            let asked = rpc::append_for_drained(
+                &self.remote,
+                node,
+                revision,
+                link.id,
+                append,
+                LOOKUP_TIMEOUT,
+            );
             if let Some(original) = found(asked.await)? {
                 return Ok(Some(original));
             }

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::PublishService;
+use crate::rpc;
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -148,13 +149,13 @@ impl PublishService {
         // Slow nodes are skipped, because a client is waiting.
         let asked = others
             .iter()
-            .map(|id| timeout(QUERY_TIMEOUT, self.remote.publishers(*id, topic)));
+            .map(|id| timeout(QUERY_TIMEOUT, rpc::publishers(&self.remote, *id, topic)));
         let elsewhere = join_all(asked).await.into_iter().flatten().flatten();
         merged(self.local_publishers(topic).into_iter().chain(elsewhere))
     }
 
     /// Returns the clients that published through this node to a topic or to its predecessors.
-    pub fn local_publishers(&self, topic: TopicId) -> Vec<Publisher> {
+    pub(crate) fn local_publishers(&self, topic: TopicId) -> Vec<Publisher> {
         let ids = self.node.catalog().before(topic).into_iter().chain([topic]);
         merged(ids.flat_map(|id| self.publishers.of(id, self.node.now())))
     }

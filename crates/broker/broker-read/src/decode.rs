@@ -8,7 +8,6 @@ use broker_api::{Delivered, Gap, GapReason, Order, Polled, truncated_copy};
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::partial::{CacheEntry, PartialBatch};
 use broker_partitions::replica::tail::DecodedBatch;
-use broker_remote::FetchSize;
 use model::limits::{FETCH_BYTES_MAX, POLL_RECORDS_MAX};
 use model::{Offset, PartitionIndex, Record, Timestamp};
 use wire::Compression;
@@ -17,6 +16,7 @@ use wire::cursor::Cursor;
 use super::output::{Output, Source};
 use super::scan::{Scan, Span};
 use super::{Read, by_time};
+use crate::FetchSize;
 
 const READ_BYTES_MIN: usize = 64 * 1024;
 /// The assumed record size, for converting a record limit into a read size.

@@ -13,6 +13,7 @@ use model::{Offset, PartitionIndex, TopicName};
 use wire::partition_for_key;
 
 use super::ReadService;
+use crate::rpc;
 
 const SEARCHED_AT_ONCE: usize = 4;
 
@@ -42,14 +43,14 @@ impl ReadService {
 
     async fn last_in(&self, topic: &Arc<Topic>) -> Result<Option<Delivered>, FetchError> {
         let (local, remote) = topic.indexes().partition(|index| topic.is_local(*index));
-        let remote = self.remote.last(topic.id, remote);
+        let remote = rpc::last(&self.remote, topic.id, remote);
         let (local, remote) = join(self.last_local(topic, local), remote).await;
         let found = newest(local?.into_iter().chain(remote?));
         Ok(found.inspect(|it| self.count_delivery((1, it.record.size()))))
     }
 
     /// Returns the newest record among partitions that this node leads.
-    pub async fn last_local(
+    pub(crate) async fn last_local(
         &self,
         topic: &Arc<Topic>,
         partitions: Vec<PartitionIndex>,
@@ -103,7 +104,7 @@ impl ReadService {
                 true => self.seek_local(topic, index, key, before).await?,
                 false => {
                     let partition = topic.partition_id(index);
-                    self.remote.seek(partition, key, before).await?
+                    rpc::search_key(&self.remote, partition, key, before).await?
                 }
             };
             match sought.before {
@@ -113,7 +114,7 @@ impl ReadService {
         }
     }
 
-    pub async fn seek_local(
+    pub(crate) async fn seek_local(
         &self,
         topic: &Arc<Topic>,
         index: PartitionIndex,

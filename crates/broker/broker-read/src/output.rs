@@ -10,10 +10,10 @@ use broker_api::error::FetchError;
 use broker_api::{FetchedPartition, GapReason};
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::tail::DecodedBatch;
-use broker_remote::FetchSize;
 use model::{Offset, PartitionIndex, Timestamp};
 
 use super::scan::{Scan, Span};
+use crate::FetchSize;
 
 /// The step after the scan, which either collects stored batches or decodes them.
 pub trait Output: Sized + Send + 'static {

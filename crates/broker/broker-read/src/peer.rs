@@ -12,7 +12,6 @@ use broker_api::error::FetchError;
 use broker_api::{FetchedPartition, Part, Share, deadline};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
-use broker_remote::FetchSize;
 use futures_util::FutureExt as _;
 use model::limits::PEER_FETCH_WAIT_MAX;
 use model::{Offset, PartitionIndex, Timestamp};
@@ -21,13 +20,14 @@ use wire::{Batch, BatchBuilder};
 use super::scan::resolved;
 use super::stored::BatchCollector;
 use super::{Purpose, Read, ReadService, Scan};
+use crate::FetchSize;
 
 /// Parts up to this size are never trimmed.
 const WHOLE_BYTES_MAX: usize = 64 * 1024;
 
 impl ReadService {
     /// Waits for the first batch. Ends early if this node no longer leads one of the partitions.
-    pub async fn read_for_peer(
+    pub(crate) async fn read_for_peer(
         &self,
         topic: Arc<Topic>,
         mut positions: Vec<(PartitionIndex, Offset)>,

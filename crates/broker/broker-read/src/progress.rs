@@ -9,12 +9,13 @@ use std::time::Duration;
 use broker_api::FetchedPartition;
 use broker_api::error::Outage;
 use broker_partitions::waiters::Waiter;
-use broker_remote::{Fetches, Remote};
+use broker_remote::Remote;
 use model::PartitionIndex;
 use tokio::time::{Instant, timeout_at};
 
 use super::output::Output;
 use super::scan::{Purpose, Scan};
+use crate::fetches::Fetches;
 
 /// The wait for the first responses of all leaders, if the deadline leaves time to receive them later.
 const FIRST_RESPONSE_WAIT: Duration = Duration::from_millis(200);

@@ -10,6 +10,7 @@ use model::{NodeId, TopicId};
 use tokio::time::Instant;
 
 use super::{Decoder, Read, ReadService};
+use crate::rpc;
 
 impl ReadService {
     /// Points a request at the start of a finished topic's successor.
@@ -61,7 +62,7 @@ impl ReadService {
             wait: read.deadline.saturating_duration_since(Instant::now()),
         };
         // Ignore a response from the topic's successor: the group must finish this topic first.
-        let polled = self.remote.poll(node, poll).await.transpose()?;
+        let polled = rpc::poll(&self.remote, node, poll).await.transpose()?;
         let Some(polled) = polled.filter(|polled| polled.cursor.topic() == scan.topic.id) else {
             return Ok(false);
         };
@@ -96,7 +97,7 @@ impl ReadService {
             max_records: request.max_records,
             wait: until.saturating_duration_since(Instant::now()),
         };
-        match self.remote.poll(node, poll).await {
+        match rpc::poll(&self.remote, node, poll).await {
             None => Ok(None),
             Some(Ok(polled)) => Ok(Some(self.with_unavailable_on(
                 node,

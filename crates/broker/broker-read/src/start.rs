@@ -18,6 +18,7 @@ use wire::cursor::Cursor;
 
 use super::scan::resolved;
 use super::{Output, Purpose, Read, ReadService, Scan};
+use crate::rpc;
 
 type Position = Result<Offset, FetchError>;
 
@@ -259,7 +260,7 @@ impl ReadService {
         };
         let (local, remote) = join(
             self.local_positions(topic, &local, start),
-            self.remote.resolve(topic.id, remote, remote_start),
+            rpc::resolve(&self.remote, topic.id, remote, remote_start),
         )
         .await;
         found.extend(local?);
@@ -267,7 +268,7 @@ impl ReadService {
         Ok(found)
     }
 
-    pub async fn local_positions(
+    pub(crate) async fn local_positions(
         &self,
         topic: &Arc<Topic>,
         partitions: &[PartitionIndex],

@@ -10,7 +10,6 @@ use broker_api::error::{FetchError, Outage};
 use broker_api::{Batches, FetchedPartition, Gap, GapReason, Part};
 use broker_partitions::replica::tail::DecodedBatch;
 use broker_partitions::topic::Topic;
-use broker_remote::FetchSize;
 use model::{Offset, PartitionIndex};
 use wire::Batch;
 use wire::cursor::Cursor;
@@ -18,6 +17,7 @@ use wire::cursor::Cursor;
 use super::Read;
 use super::output::{Output, Source};
 use super::scan::Span;
+use crate::FetchSize;
 
 #[derive(Debug, Default)]
 pub(super) struct BatchCollector {

@@ -1,15 +1,19 @@
 //! The encoding of messages between brokers: [`wire::codec`], with limits on strings and lists.
+//!
+//! A service encodes its own types. Rust's orphan rule leaves the types of lower crates, such as the API's, to this module.
 
 mod api_types;
+mod classic;
 mod compat;
 mod errors;
+mod queues;
 
 use wire::codec::Format;
 
 pub(super) use self::compat::parse_outage;
 
 #[derive(Debug)]
-pub(super) struct Rpc;
+pub struct Rpc;
 
 impl Format for Rpc {
     const NAME: &str = "the broker's protocol";
@@ -18,5 +22,5 @@ impl Format for Rpc {
     const LIST_MAX: usize = 1 << 20;
 }
 
-pub(super) type Reader<'a> = wire::codec::Reader<'a, Rpc>;
-pub(super) type Writer = wire::codec::Writer<Rpc>;
+pub type Reader<'a> = wire::codec::Reader<'a, Rpc>;
+pub type Writer = wire::codec::Writer<Rpc>;

@@ -17,8 +17,7 @@ use model::{NodeId, PartitionId, TopicId};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
-use super::message::{PartitionEpoch, RequestKind};
-use super::{Remote, RpcError};
+use super::{Destination, ErasedRequest, PartitionEpoch, Remote, RpcError};
 
 /// The polling interval for membership, which sends no notification.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -52,9 +51,15 @@ impl Remote {
     }
 
     /// Returns once a response from `to` is no longer worth waiting for.
-    pub(super) async fn until_failed_over(&self, to: NodeId, request: &RequestKind) -> RpcError {
+    pub(super) async fn until_failed_over(
+        &self,
+        to: NodeId,
+        request: &dyn ErasedRequest,
+    ) -> RpcError {
         // Appends and replication fetches watch their leader themselves.
-        if !request.is_repeatable() && !matches!(request, RequestKind::Group { .. }) {
+        if !request.is_repeatable()
+            && !matches!(request.destination(), Destination::Coordinator(..))
+        {
             return pending().await;
         }
         loop {
@@ -66,7 +71,7 @@ impl Remote {
         }
     }
 
-    async fn check_suspect(&self, to: NodeId, request: &RequestKind) -> Option<RpcError> {
+    async fn check_suspect(&self, to: NodeId, request: &dyn ErasedRequest) -> Option<RpcError> {
         let round_trip = round_trip(&*self.cluster, to);
         let Some((topic, partitions)) = self.leaderships(request) else {
             let ping = PING_TIMEOUT + round_trip * ROUND_TRIPS;
@@ -88,16 +93,17 @@ impl Remote {
     }
 
     /// Returns the partitions whose leader a request is meant for.
-    fn leaderships(&self, request: &RequestKind) -> Option<(TopicId, Vec<PartitionEpoch>)> {
-        let RequestKind::Group { coordinator, .. } = request else {
-            return request.partitions();
-        };
-        // Return `None` for a fallback coordinator, whose pseudo partition is not in `__groups`.
-        let catalog = self.cluster.catalog();
-        let partition = catalog
-            .topic_by_id(self.groups_topic)?
-            .partition(coordinator.index);
-        partition.map(|_| (self.groups_topic, vec![*coordinator]))
+    fn leaderships(&self, request: &dyn ErasedRequest) -> Option<(TopicId, Vec<PartitionEpoch>)> {
+        match request.destination() {
+            Destination::Node => None,
+            Destination::Leader(topic, partitions) => Some((topic, partitions)),
+            // The pseudo partition of a fallback coordinator is not in the catalog.
+            Destination::Coordinator(topic, led) => {
+                let (catalog, index) = (self.cluster.catalog(), led.index);
+                let state = catalog.partition(PartitionId { topic, index });
+                state.map(|_| (topic, vec![led]))
+            }
+        }
     }
 }
 

@@ -1,56 +1,43 @@
-//! The client side of calls to the brokers of other nodes.
+//! Calls between brokers: the envelope, routing to leaders, retries and failover.
 //!
-//! ```text
-//! append ─► queue of the partition ─► one call at a time, with all queued batches ─► outcomes
-//! read   ─► leaders from the catalog ─► one concurrent call per leader ─► parts
-//! group  ─► partition of `__groups` ─► its leader, the coordinator ─► response
-//! ```
+//! Each service defines its own messages in a module named `rpc`: it implements [`RpcRequest`] for its requests and
+//! [`RpcHandler`] for itself, and calls other nodes with [`Remote::request`]. Generic functions here only encode and
+//! decode. Their bodies work on bytes, and are compiled once.
 //!
 //! A node that is not the leader, or does not know it yet, rejects a request without side effects. The caller then
-//! refreshes its catalog and retries once. A request lost on a broken link is resent if it is idempotent ([`retry`]). A
+//! refreshes its catalog and retries once ([`leaders`]). A request lost on a broken link is resent if it is repeatable. A
 //! node that is known to be down is not called, and calls to a node that fails end early ([`failover`]).
 
-pub mod answer;
-mod append;
-mod codec;
+pub mod codec;
 mod failover;
-mod fetches;
-mod gather;
+pub mod handler;
+mod leaders;
 pub mod message;
 mod monitoring;
-mod profiles;
-pub mod replication;
-mod retry;
-mod spread;
-mod status;
-#[cfg(test)]
-mod tests;
 pub mod version;
-mod watch;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::environment::{CallError, Cluster};
-use broker_api::error::Outage;
+use broker_api::error::{FetchError, Outage};
 use broker_partitions::node::counts::Counts;
 use bytes::Bytes;
-use model::{NodeId, PartitionIndex, TopicId};
+use futures_util::future::BoxFuture;
+use model::NodeId;
 use tokio::time::{Instant, timeout};
+use wire::codec::{Coded, DecodeError};
 
-pub use self::answer::ReservedResponse;
-use self::append::AppendQueues;
-pub use self::append::{is_idempotent, too_late};
+use self::codec::Rpc;
 use self::failover::Suspects;
-pub use self::fetches::{FetchSize, Fetches};
-pub use self::message::{
-    ChangedReplica, FollowedReplica, FollowerLog, GroupRequest, Lane, NextStep, PartitionEpoch,
-    Pushed, ReplicaUpdate, Response, Session,
-};
-use self::message::{Request, RequestKind};
-pub use self::monitoring::{NodeReplicas, REPORT_TIMEOUT};
+pub use self::handler::{Reply, RpcHandler};
+pub use self::leaders::{LeaderResult, Leaders};
+pub use self::message::{Destination, PartitionEpoch, Rejection, RpcRequest};
+use self::message::{encode_request, response_body};
+pub use self::monitoring::REPORT_TIMEOUT;
 
+/// The timeout of a short call for replication or failover, in addition to its long-poll wait.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a request that is not a long poll.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -58,33 +45,11 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const FENCED_TIMEOUT: Duration = Duration::from_secs(1);
 const REROUTED_RETRIES_MAX: usize = 2;
 
-/// Decodes the bytes as a request and as a response, and encodes each again. For fuzzing: anything that decodes must
-/// round-trip exactly.
-#[doc(hidden)]
-pub fn reread(bytes: &Bytes) -> [Option<Bytes>; 2] {
-    let request = Request::decode(bytes.clone());
-    let response = Response::decode(bytes.clone());
-    let request = request.ok().map(|request| request.encode());
-    [request, response.ok().map(|response| response.encode())]
-}
-
 #[derive(Debug, Clone)]
 pub struct Remote {
-    pub(crate) cluster: Arc<dyn Cluster>,
-    queues: Arc<AppendQueues>,
+    pub cluster: Arc<dyn Cluster>,
     suspects: Arc<Suspects>,
     counts: Arc<Counts>,
-    /// The topic whose leaders coordinate the groups.
-    groups_topic: TopicId,
-}
-
-#[derive(Debug, Default)]
-struct Leaders {
-    /// The catalog revision that the grouping is based on.
-    revision: u64,
-    others: BTreeMap<NodeId, Vec<PartitionEpoch>>,
-    /// Partitions without a leader, or led by this node before it has opened them.
-    no_leader: Vec<PartitionIndex>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -97,7 +62,38 @@ pub enum RpcError {
     Unknown(Outage),
 }
 
+/// The view of an [`RpcRequest`] that the code without type parameters needs.
+trait ErasedRequest: Send + Sync {
+    fn encode(&self, revision: u64) -> Bytes;
+    fn is_repeatable(&self) -> bool;
+    fn destination(&self) -> Destination;
+    fn wait_mut(&mut self) -> Option<&mut Duration>;
+}
+
+impl<R: RpcRequest> ErasedRequest for R {
+    fn encode(&self, revision: u64) -> Bytes {
+        encode_request(revision, self)
+    }
+
+    fn is_repeatable(&self) -> bool {
+        RpcRequest::is_repeatable(self)
+    }
+
+    fn destination(&self) -> Destination {
+        RpcRequest::destination(self)
+    }
+
+    fn wait_mut(&mut self) -> Option<&mut Duration> {
+        RpcRequest::wait_mut(self)
+    }
+}
+
 impl RpcError {
+    /// Returns true if the node answered with a refusal, as it does for a request that its release does not know.
+    pub const fn is_refusal(&self) -> bool {
+        matches!(self, Self::Unavailable(Outage::Rejected(..)))
+    }
+
     pub fn into_text(self) -> String {
         self.into_cause().to_string()
     }
@@ -109,50 +105,19 @@ impl RpcError {
     }
 }
 
+impl From<RpcError> for FetchError {
+    fn from(error: RpcError) -> Self {
+        Self::LeaderUnavailable(error.into_cause())
+    }
+}
+
 impl Remote {
-    pub fn new(cluster: Arc<dyn Cluster>, counts: Arc<Counts>, groups_topic: TopicId) -> Self {
+    pub fn new(cluster: Arc<dyn Cluster>, counts: Arc<Counts>) -> Self {
         Self {
             cluster,
-            queues: Arc::default(),
             suspects: Arc::default(),
             counts,
-            groups_topic,
         }
-    }
-
-    fn leaders(&self, topic: TopicId, partitions: &[PartitionIndex]) -> Leaders {
-        let (catalog, me) = (self.cluster.catalog(), self.cluster.me());
-        let mut leaders = Leaders {
-            revision: catalog.revision(),
-            ..Leaders::default()
-        };
-        let topic = catalog.topic_by_id(topic);
-        for index in partitions {
-            let state = topic.and_then(|topic| topic.partition(*index));
-            match state.and_then(|state| Some((state.leader?, state.leader_epoch))) {
-                Some((leader, epoch)) if leader != me => {
-                    let led = PartitionEpoch {
-                        index: *index,
-                        epoch,
-                    };
-                    leaders.others.entry(leader).or_default().push(led);
-                }
-                _ => leaders.no_leader.push(*index),
-            }
-        }
-        leaders
-    }
-
-    fn leader(
-        &self,
-        topic: TopicId,
-        index: PartitionIndex,
-    ) -> Result<(NodeId, PartitionEpoch, u64), RpcError> {
-        let leaders = self.leaders(topic, &[index]);
-        let found = leaders.others.into_iter().next();
-        let found = found.and_then(|(node, led)| Some((node, led.first().copied()?)));
-        let (node, led) = found.ok_or_else(no_leader)?;
-        Ok((node, led, leaders.revision))
     }
 
     pub fn request_timeout(&self, node: NodeId) -> Duration {
@@ -162,87 +127,93 @@ impl Remote {
         }
     }
 
-    /// Sends a request, and converts the generic rejections into errors. Fails immediately if the node is known to be
-    /// down.
-    pub async fn request(
+    /// Sends a request, and converts a [`Rejection`] into an error. Fails immediately if the node is known to be down.
+    pub async fn request<R: RpcRequest>(
         &self,
         to: NodeId,
         revision: u64,
-        request: RequestKind,
+        mut request: R,
         request_timeout: Duration,
-    ) -> Result<Response, RpcError> {
-        match self
-            .request_raw(to, revision, request, request_timeout)
-            .await?
-        {
-            Response::NotLeader { leader, .. } => {
-                Err(RpcError::Moved(Outage::NotLeader { node: to, leader }))
-            }
-            Response::Behind { revision } => {
-                Err(RpcError::Moved(Outage::Behind { node: to, revision }))
-            }
-            Response::Refused(why) => {
-                let why = Box::new(codec::parse_outage(&why));
-                Err(RpcError::Unavailable(Outage::Rejected(to, why)))
-            }
-            answer => Ok(answer),
-        }
+    ) -> Result<R::Response, RpcError> {
+        let response = self.send(to, revision, &mut request, request_timeout);
+        decode(to, &response.await?)
     }
 
-    /// Sends a request, and returns the response as is, including rejections.
-    async fn request_raw(
+    /// Returns the bytes of a response that is not a rejection.
+    fn send<'a>(
+        &'a self,
+        to: NodeId,
+        revision: u64,
+        request: &'a mut dyn ErasedRequest,
+        request_timeout: Duration,
+    ) -> BoxFuture<'a, Result<Bytes, RpcError>> {
+        Box::pin(async move {
+            let response = self.call(to, revision, request, request_timeout).await?;
+            let rejection = Rejection::decode(&response).map_err(|it| invalid_response(to, it))?;
+            Err(match rejection {
+                None => return Ok(response),
+                Some(Rejection::NotLeader { leader, .. }) => {
+                    RpcError::Moved(Outage::NotLeader { node: to, leader })
+                }
+                Some(Rejection::Behind { revision }) => {
+                    RpcError::Moved(Outage::Behind { node: to, revision })
+                }
+                Some(Rejection::Refused(why)) => {
+                    let why = Box::new(codec::parse_outage(&why));
+                    RpcError::Unavailable(Outage::Rejected(to, why))
+                }
+            })
+        })
+    }
+
+    async fn call(
         &self,
         to: NodeId,
         revision: u64,
-        request: RequestKind,
-        request_timeout: Duration,
-    ) -> Result<Response, RpcError> {
+        request: &mut dyn ErasedRequest,
+        mut timeout: Duration,
+    ) -> Result<Bytes, RpcError> {
         if self.cluster.is_down(to) {
             return Err(RpcError::Unavailable(Outage::Down(to)));
         }
-        let (mut request, mut timeout) = (
-            Request {
-                revision,
-                kind: request,
-            },
-            request_timeout,
-        );
         let mut retries = 0..REROUTED_RETRIES_MAX;
         let called = loop {
             let sent = Instant::now();
             self.counts.calls.sent.add(1);
             let called = tokio::select! {
                 biased;
-                called = self.cluster.call(to, request.encode(), timeout) => Ok(called),
-                error = self.until_failed_over(to, &request.kind) => Err(error),
+                called = self.cluster.call(to, request.encode(revision), timeout) => Ok(called),
+                error = self.until_failed_over(to, request) => Err(error),
             };
             if !matches!(called, Ok(Ok(_))) {
                 self.counts.calls.failed.add(1);
             }
             match called? {
-                Err(CallError::Rerouted)
-                    if request.kind.is_repeatable() && retries.next().is_some() =>
-                {
-                    timeout = timeout.saturating_sub(request.kind.shorten_wait(sent.elapsed()));
+                Err(CallError::Rerouted) if request.is_repeatable() && retries.next().is_some() => {
+                    if let Some(wait) = request.wait_mut() {
+                        let waited = sent.elapsed().min(*wait);
+                        *wait -= waited;
+                        timeout = timeout.saturating_sub(waited);
+                    }
                 }
                 called => break called,
             }
         };
-        let answer = called.map_err(|error| {
+        called.map_err(|error| {
             let may_have_arrived = error.may_have_arrived();
             let why = Outage::Call(to, Box::new(error));
             match may_have_arrived {
                 true => RpcError::Unknown(why),
                 false => RpcError::Unavailable(why),
             }
-        })?;
-        Response::decode(answer)
-            .map_err(|error| RpcError::Unknown(Outage::InvalidResponse(to, Box::new(error))))
+        })
     }
 
     /// Brings the local catalog up to date, on a best-effort basis.
-    pub async fn refresh(&self) {
-        let _ = timeout(REFRESH_TIMEOUT, self.cluster.fresh()).await;
+    pub fn refresh(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            let _ = timeout(REFRESH_TIMEOUT, self.cluster.fresh()).await;
+        })
     }
 }
 
@@ -254,9 +225,16 @@ pub const fn unexpected_response(to: NodeId) -> RpcError {
     RpcError::Unknown(Outage::UnexpectedResponse(to))
 }
 
-fn unexpected(from: NodeId, answer: Result<Response, RpcError>) -> Outage {
-    answer
-        .err()
-        .unwrap_or_else(|| unexpected_response(from))
-        .into_cause()
+/// Returns the cause of a call that failed, or whose response is of the wrong kind.
+pub fn unexpected<T>(from: NodeId, response: Result<T, RpcError>) -> Outage {
+    response.map_or_else(RpcError::into_cause, |_| Outage::UnexpectedResponse(from))
+}
+
+fn decode<T: Coded<Rpc>>(from: NodeId, response: &Bytes) -> Result<T, RpcError> {
+    let decoded = response_body(response).and_then(codec::Reader::last);
+    decoded.map_err(|error| invalid_response(from, error))
+}
+
+fn invalid_response(from: NodeId, error: DecodeError) -> RpcError {
+    RpcError::Unknown(Outage::InvalidResponse(from, Box::new(error)))
 }

@@ -1,14 +1,15 @@
 //! The versions of commands and messages. A cluster uses a feature once all its nodes support its version.
 
-use std::time::Duration;
+use std::sync::Arc;
 
 use broker_api::error::{Outage, TopicError};
-use catalog::{Catalog, Command};
+use broker_partitions::node::budget::ResponseMemory;
+use catalog::{Catalog, Command, NEWEST_VERSION};
+use futures_util::future::BoxFuture;
 use model::NodeId;
 
-use super::message::{Lane, RequestKind, Response, Session};
-use super::replication::CALL_TIMEOUT;
-use super::{Remote, RpcError};
+use super::codec::Rpc;
+use super::{CALL_TIMEOUT, Rejection, Remote, Reply, RpcError, RpcHandler, RpcRequest};
 
 pub const VERSION_OF_REPLICATION: u8 = 1;
 /// Adds changing the replication factor.
@@ -28,7 +29,7 @@ pub const VERSION_OF_PROVISIONAL_TOPICS: u8 = 10;
 pub const VERSION_OF_GUARDS: u8 = 11;
 /// Adds the nodes of receipts, the statistics of a node and the progress of a topic. The cluster version is never
 /// raised for them: a caller checks each node that it calls.
-pub(super) const VERSION_OF_MONITORING: u8 = 12;
+pub const VERSION_OF_MONITORING: u8 = 12;
 /// Adds the Kafka door. The cluster version is raised only for its stored formats.
 pub const VERSION_OF_KAFKA: u8 = 13;
 /// Adds queues, message ids and scheduled messages.
@@ -36,14 +37,67 @@ pub const VERSION_OF_QUEUES: u8 = 14;
 
 pub const VERSION_OF_CLOCKS: u8 = 8;
 
-pub(super) const VERSION_OF_AGES: u8 = 8;
+pub const VERSION_OF_AGES: u8 = 8;
 
-pub(super) const VERSION_OF_PUBLISHERS: u8 = 8;
+pub const VERSION_OF_PUBLISHERS: u8 = 8;
 
-const NO_SESSION: Session = Session {
-    lane: Lane::Live,
-    number: 0,
-};
+/// An encoded replication fetch without replicas. Nodes of version 1 answer it, but do not know `CheckVersion`.
+pub const EMPTY_FOLLOW: (u8, [u8; 29]) = (9, [0; 29]);
+
+#[derive(Debug)]
+pub enum Request {
+    /// Checks that the receiver supports commands and messages of this version.
+    CheckVersion { version: u8 },
+}
+
+#[derive(Debug)]
+pub enum Response {
+    Done,
+}
+
+#[derive(Debug)]
+struct ReplicationProbe((u8, [u8; 29]));
+
+wire::coded! { Rpc:
+    enum Request { 14 => CheckVersion { version } }
+    enum Response { 15 => Done }
+    struct ReplicationProbe { 0 }
+}
+
+impl RpcRequest for Request {
+    type Response = Response;
+
+    fn is_repeatable(&self) -> bool {
+        true
+    }
+}
+
+impl RpcRequest for ReplicationProbe {
+    type Response = ();
+
+    fn is_repeatable(&self) -> bool {
+        false
+    }
+}
+
+impl RpcHandler for Remote {
+    type Request = Request;
+
+    fn handle<'a>(
+        self: &'a Arc<Self>,
+        _: NodeId,
+        request: Request,
+        _: &'a mut ResponseMemory,
+    ) -> Reply<'a, Request> {
+        let Request::CheckVersion { version } = request;
+        Box::pin(std::future::ready(match version <= NEWEST_VERSION {
+            true => Ok(Response::Done),
+            false => Err(Rejection::Refused(format!(
+                "it does not know version {version}"
+            ))),
+        }))
+    }
+}
 
 impl Remote {
     /// Raises the cluster version to `version` if it is lower. Call it before the first use of a feature. Older
@@ -58,16 +112,18 @@ impl Remote {
     }
 
     /// Checks all nodes, even if the version was raised before, and raises it.
-    pub async fn raise_version(&self, version: u8) -> Result<(), TopicError> {
-        let local = self.cluster.catalog();
-        self.check_nodes(&local, version).await?;
-        // The local catalog may lack the registration of a node that has joined or was rolled back.
-        let fresh = self.cluster.fresh().await.map_err(unavailable)?;
-        if fresh.revision() != local.revision() {
-            self.check_nodes(&fresh, version).await?;
-        }
-        let raised = self.cluster.propose(Command::RaiseVersion { version });
-        raised.await.map(drop).map_err(unavailable)
+    pub fn raise_version(&self, version: u8) -> BoxFuture<'_, Result<(), TopicError>> {
+        Box::pin(async move {
+            let local = self.cluster.catalog();
+            self.check_nodes(&local, version).await?;
+            // The local catalog may lack the registration of a node that has joined or was rolled back.
+            let fresh = self.cluster.fresh().await.map_err(unavailable)?;
+            if fresh.revision() != local.revision() {
+                self.check_nodes(&fresh, version).await?;
+            }
+            let raised = self.cluster.propose(Command::RaiseVersion { version });
+            raised.await.map(drop).map_err(unavailable)
+        })
     }
 
     /// Queries the nodes that have not announced `version`. Nodes that have announced it may be down.
@@ -82,22 +138,21 @@ impl Remote {
         Ok(())
     }
 
-    pub async fn understands(&self, node: NodeId, version: u8) -> Result<(), Outage> {
-        let request = match version <= VERSION_OF_REPLICATION {
-            // Nodes of version 1 do not know `Understands`.
-            true => RequestKind::Follow {
-                session: NO_SESSION,
-                copies: Vec::new(),
-                moved: Vec::new(),
-                max_bytes: 0,
-                wait: Duration::ZERO,
-            },
-            false => RequestKind::Understands { version },
-        };
-        match self.request_raw(node, 0, request, CALL_TIMEOUT).await {
-            Ok(Response::Refused(_)) => Err(Outage::UnknownVersion { node, version }),
-            answer => answer.map(drop).map_err(RpcError::into_cause),
-        }
+    /// Asks a node whether it supports `version`, and fails unless it confirms that.
+    pub fn understands(&self, node: NodeId, version: u8) -> BoxFuture<'_, Result<(), Outage>> {
+        Box::pin(async move {
+            let mut check = Request::CheckVersion { version };
+            let mut probe = ReplicationProbe(EMPTY_FOLLOW);
+            let response = match version <= VERSION_OF_REPLICATION {
+                true => self.send(node, 0, &mut probe, CALL_TIMEOUT),
+                false => self.send(node, 0, &mut check, CALL_TIMEOUT),
+            };
+            match response.await {
+                Ok(_) | Err(RpcError::Moved(_)) => Ok(()),
+                Err(error) if error.is_refusal() => Err(Outage::UnknownVersion { node, version }),
+                Err(error) => Err(error.into_cause()),
+            }
+        })
     }
 
     /// Returns true if a node announced `version` when it last registered. Makes no call.
@@ -110,11 +165,10 @@ impl Remote {
 
     /// Returns true if a node's release does not support this version, or `None` if the node does not respond.
     pub async fn is_older(&self, node: NodeId, version: u8) -> Option<bool> {
-        let request = RequestKind::Understands { version };
-        match self.request_raw(node, 0, request, CALL_TIMEOUT).await {
-            Ok(Response::Noted) => Some(false),
-            Ok(Response::Refused(_)) => Some(true),
-            _ => None,
+        match self.understands(node, version).await {
+            Ok(()) => Some(false),
+            Err(Outage::UnknownVersion { .. }) => Some(true),
+            Err(_) => None,
         }
     }
 }

@@ -16,10 +16,7 @@ use broker_partitions::replica::Replica;
 use broker_partitions::replica::ids::marker::is_marked;
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
-use broker_remote::{
-    ChangedReplica, FollowedReplica, FollowerLog, Lane, NextStep, PartitionEpoch, ReplicaUpdate,
-    Session,
-};
+use broker_remote::PartitionEpoch;
 use model::{LeaderEpoch, NodeId, Offset, PartitionId};
 use replica::Tip;
 use seglog::{Health, ReadError, StoreError};
@@ -28,6 +25,10 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Replication;
+use crate::message::{
+    ChangedReplica, FollowedReplica, FollowerLog, Lane, NextStep, ReplicaUpdate, Session,
+};
+use crate::rpc;
 
 const RESPONSE_BYTES: u32 = 4 << 20;
 const WAIT: Duration = Duration::from_millis(150);
@@ -248,9 +249,7 @@ impl Replication {
             };
             begins = false;
             let asked = Instant::now();
-            let answer = self
-                .remote
-                .follow(leader, session, listing, RESPONSE_BYTES, WAIT);
+            let answer = rpc::follow(&self.remote, leader, session, listing, RESPONSE_BYTES, WAIT);
             let Some(parts) = self.or_check_alive(leader, answer).await? else {
                 return Ok(());
             };
@@ -431,14 +430,14 @@ impl Replication {
                 }
                 Ok(copied)
             }
-            NextStep::Parts { end, epoch } => {
+            NextStep::Diverges { end, epoch } => {
                 tracing::info!(partition = %replica.id, %end, "the leader's log is shorter: records that were never committed are dropped");
                 self.node
                     .try_on_disk(move |store| replica.truncate_diverged(store, end, epoch))
                     .await?;
                 Ok(None)
             }
-            NextStep::Begins { at } => {
+            NextStep::Restart { at } => {
                 // Save the producer table before emptying the log, or a restart would assume that no producer wrote
                 // here.
                 let from_leader = self.fetch_producers(leader, epoch, &replica, at).await?;

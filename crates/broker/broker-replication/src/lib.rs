@@ -3,7 +3,9 @@
 
 mod follow;
 pub(crate) mod in_sync;
+pub mod message;
 pub(crate) mod repair;
+pub mod rpc;
 pub(crate) mod serve;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -10,8 +10,7 @@ use std::time::Duration;
 use broker_api::FetchedPartition;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::lookup::read_failed;
-use broker_remote::answer::{ReservedResponse, not_leader};
-use broker_remote::message::Response;
+use broker_remote::Rejection;
 use model::limits::FETCH_BYTES_MAX;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use seglog::ReadError;
@@ -19,6 +18,7 @@ use tokio::time::Instant;
 use wire::Batch;
 
 use super::Replication;
+use crate::rpc::{self, Response};
 
 /// The time after a failed repair during which the partition is not tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
@@ -107,7 +107,7 @@ impl Replication {
     ) -> Result<Vec<Batch>, String> {
         let mut why = String::new();
         for node in others {
-            match self.remote.batches(*node, id, wanted.clone()).await {
+            match rpc::committed_batches(&self.remote, *node, id, wanted.clone()).await {
                 Ok(batches) if begin_at(&batches, wanted.start) => return Ok(batches),
                 Ok(_) => why = format!("node {node} has other records there"),
                 Err(error) => why = error,
@@ -117,21 +117,20 @@ impl Replication {
     }
 
     /// Serves a repair request from the local replica, provided that the whole range is committed.
-    pub async fn serve_batches(
+    pub(crate) async fn serve_repair(
         &self,
-        asker: NodeId,
         topic: TopicId,
         index: PartitionIndex,
         wanted: Range<Offset>,
-    ) -> Result<ReservedResponse, Response> {
+        memory: &mut ResponseMemory,
+    ) -> Result<Response, Rejection> {
         let found = self.topics.any_by_id(topic);
         let found = found.and_then(|topic| Some((topic.in_sync_replica(index)?, topic)));
-        let (replica, topic) = found.ok_or_else(|| not_leader(&self.node, None))?;
+        let (replica, topic) = found.ok_or_else(|| Rejection::not_leader(&self.node, None))?;
         if wanted.end > replica.end() {
             let why = "some of it is not known to be committed here";
-            return Err(Response::Refused(why.to_owned()));
+            return Err(Rejection::refused(why));
         }
-        let mut memory = ResponseMemory::to(asker);
         memory
             .take(&self.node.budget, REPAIR_BYTES.min(FETCH_BYTES_MAX))
             .await;
@@ -148,9 +147,8 @@ impl Replication {
                 batches: batches.map_err(|error| read_failed(error, &topic, &replica)),
             }
         });
-        let part = read.await.map_err(Response::FetchFailed)?;
-        let response = Response::Fetched(vec![part]);
-        Ok(ReservedResponse { response, memory })
+        let parts = read.await.map(|part| vec![part]);
+        Ok(parts.map_or_else(Response::FetchFailed, Response::Fetched))
     }
 }
 

@@ -10,11 +10,7 @@ use std::time::Duration;
 use broker_api::deadline;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::replica::{Replica, bytes_of};
-use broker_remote::answer::{ReservedResponse, not_leader};
-use broker_remote::message::{
-    ChangedReplica, FollowedReplica, FollowerLog, Lane, NextStep, PartitionEpoch, ReplicaUpdate,
-    Response, Session,
-};
+use broker_remote::PartitionEpoch;
 use model::limits::{FETCH_BYTES_MAX, PEER_FETCH_WAIT_MAX};
 use model::{Instant, NodeId, Offset, TopicId};
 use parking_lot::Mutex;
@@ -23,6 +19,9 @@ use tokio::time::timeout_at;
 use wire::Batch;
 
 use super::Replication;
+use crate::message::{
+    ChangedReplica, FollowedReplica, FollowerLog, Lane, NextStep, ReplicaUpdate, Session,
+};
 
 /// The interval at which fetches refresh the follower's liveness for unchanged replicas.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
@@ -96,27 +95,28 @@ struct StoreRead {
 }
 
 impl Replication {
-    /// Serves a replication fetch. Responds once any replica has an update, or after `wait`.
-    pub async fn serve_follow(
+    /// Serves a replication fetch. Responds once any replica has an update, or after `wait`. Returns `None` if the
+    /// session is unknown.
+    pub(crate) async fn serve_follow(
         self: &Arc<Self>,
         from: NodeId,
         session: Session,
         (copies, moved): (Vec<FollowedReplica>, &[ChangedReplica]),
         max_bytes: u32,
         wait: Duration,
-    ) -> ReservedResponse {
-        let Some(follower) = self.followers.session(from, session, copies) else {
-            return Response::NoSession.into();
-        };
+        memory: &mut ResponseMemory,
+    ) -> Option<Vec<ReplicaUpdate>> {
+        let follower = self.followers.session(from, session, copies)?;
         let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
         // If the call is cancelled, the follower's process may have ended.
         let mut watch = DisconnectGuard {
             replication: self,
             follower: Some(from),
         };
-        let answer = self.until_update(&follower, moved, max_bytes, wait).await;
+        let updates = self.until_update(&follower, moved, max_bytes, wait, memory);
+        let updates = updates.await;
         watch.follower = None;
-        answer
+        Some(updates)
     }
 
     async fn until_update(
@@ -125,11 +125,11 @@ impl Replication {
         moved: &[ChangedReplica],
         max_bytes: usize,
         wait: Duration,
-    ) -> ReservedResponse {
+        memory: &mut ResponseMemory,
+    ) -> Vec<ReplicaUpdate> {
         let deadline = deadline(wait.min(PEER_FETCH_WAIT_MAX));
         let mut copies = follower.copies.lock().await;
         copies.acknowledge(follower.node, moved, self.node.now());
-        let mut memory = ResponseMemory::to(follower.node);
         let mut is_late = false;
         loop {
             // Created before the check, so that no notification is missed.
@@ -142,35 +142,17 @@ impl Replication {
                     .next_parts(&mut copies, follower.node, updates, max_bytes)
                     .await;
                 if !parts.is_empty() {
-                    let response = Response::ReplicaUpdate(parts);
-                    return ReservedResponse { response, memory };
+                    return parts;
                 }
             }
             if is_late || self.node.is_closed() {
-                let response = Response::ReplicaUpdate(copies.commits());
-                return ReservedResponse { response, memory };
+                return copies.commits();
             }
             is_late = timeout_at(deadline, notified).await.is_err();
         }
     }
 
-    pub fn serve_producers(&self, topic: TopicId, partition: PartitionEpoch) -> Response {
-        let Some(partition) = self.led_in(topic, partition) else {
-            return not_leader(&self.node, None);
-        };
-        let (table, up_to) = partition.producers_for_follower();
-        let table = table.into();
-        Response::Producers { table, up_to }
-    }
-
-    pub fn serve_id_window(&self, topic: TopicId, partition: PartitionEpoch) -> Response {
-        match self.led_in(topic, partition) {
-            Some(replica) => Response::IdWindow(replica.id_window_start()),
-            None => not_leader(&self.node, None),
-        }
-    }
-
-    fn led_in(&self, topic: TopicId, led: PartitionEpoch) -> Option<Arc<Replica>> {
+    pub(crate) fn led_in(&self, topic: TopicId, led: PartitionEpoch) -> Option<Arc<Replica>> {
         let topic = self.topics.any_by_id(topic)?;
         let partition = topic.partition(led.index)?;
         let me = self.node.id();

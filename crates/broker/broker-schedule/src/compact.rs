@@ -6,7 +6,6 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use broker_remote::message::scheduled::Position;
 use model::Offset;
 use tokio::time::sleep;
 
@@ -14,6 +13,7 @@ use super::entry::Entry;
 use super::index::Index;
 use super::log::decode;
 use super::shard::Shard;
+use crate::rpc::Position;
 
 /// The garbage that a log may hold beyond the size of its waiting messages.
 const SLACK_BYTES: u64 = 4 << 20;

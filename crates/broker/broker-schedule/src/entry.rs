@@ -5,10 +5,11 @@
 //! topic, gives the same state. Compaction relies on that.
 
 use broker_api::ScheduledMessage;
-use broker_remote::message::scheduled::{Position, Target};
 use bytes::Bytes;
 use model::{Header, Offset, PartitionIndex, Record, TopicId};
 use wire::codec::{DecodeError, Format, Reader, Writer};
+
+use crate::rpc::{Position, Target};
 
 const VERSION: u8 = 1;
 /// An upper bound on the bytes that a record and its batch add to an entry.

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
-use broker_remote::message::scheduled::{Position, Target};
 use model::{Offset, Timestamp, TopicId, TopicName};
 
 use super::entry::{Entry, MessageRef, Release};
+use crate::rpc::{Position, Target};
 
 #[derive(Debug, Default)]
 pub(super) struct Index {

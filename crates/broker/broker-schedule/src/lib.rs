@@ -17,6 +17,7 @@ mod placement;
 mod query;
 mod release;
 mod route;
+pub mod rpc;
 mod search;
 mod shard;
 mod time;
@@ -37,13 +38,13 @@ use broker_partitions::revision::RevisionWatcher;
 use broker_publish::PublishService;
 use broker_read::ReadService;
 use broker_remote::Remote;
-use broker_remote::message::scheduled::ScheduleLog;
 use broker_topics::Topics;
 use broker_topics::internal::SCHEDULED_ID;
 
 pub use self::log::LOCAL_LOG;
 use self::log::Log;
 use self::release::RoundMemory;
+use self::rpc::ScheduleLog;
 use self::shard::Shard;
 use self::time::ScheduleClock;
 

@@ -9,7 +9,6 @@ use broker_partitions::log_reader::batch_at;
 use broker_partitions::node::Node;
 use broker_partitions::replica::deposed;
 use broker_publish::PublishService;
-use broker_remote::message::scheduled::Position;
 use bytes::Bytes;
 use model::Record;
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
@@ -18,6 +17,7 @@ use wire::Batch;
 
 use super::Scheduler;
 use super::entry::{Entry, MessageRef, stored_size};
+use crate::rpc::Position;
 
 /// The id of the local log, which is the same in every data directory. It belongs to no topic.
 pub const LOCAL_LOG: PartitionId = PartitionId {

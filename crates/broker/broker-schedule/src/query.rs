@@ -6,9 +6,6 @@ use std::time::Duration;
 use broker_api::error::{ID_BYTES_MAX, PublishError, ScheduleError};
 use broker_api::{SCHEDULED_PAGE_MAX, ScheduledMessage, ScheduledPage};
 use broker_partitions::topic::Topic;
-use broker_remote::message::scheduled::{
-    Position, ScheduleLog, ScheduleOperation, ScheduleResponse, Target,
-};
 use broker_remote::version::VERSION_OF_QUEUES;
 use futures_util::{StreamExt as _, stream};
 use model::{Mode, NodeId, Timestamp, TopicName};
@@ -16,6 +13,7 @@ use model::{Mode, NodeId, Timestamp, TopicName};
 use super::SCHEDULED;
 use super::Scheduler;
 use super::route::{FAILOVER_TIMEOUT, of_empty_log};
+use crate::rpc::{Position, ScheduleLog, ScheduleOperation, ScheduleResponse, Target};
 
 const CONCURRENT_CALLS_MAX: usize = 8;
 /// The size after which a page ends early.

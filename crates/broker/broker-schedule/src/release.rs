@@ -14,7 +14,6 @@ use broker_api::error::{Outage, PublishError, ScheduleError, TopicError};
 use broker_api::{Acks, Publish, ScheduledMessage};
 use broker_partitions::metadata::provisional::Stage;
 use broker_partitions::topic::Topic;
-use broker_remote::message::scheduled::{Position, Target};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use model::{ErrorCode, PartitionIndex, TopicId};
@@ -28,6 +27,7 @@ use super::index::Index;
 use super::log::StoredMessage;
 use super::placement::by_partition;
 use super::shard::Shard;
+use crate::rpc::{Position, Target};
 
 const ROUND_MESSAGES: usize = 4096;
 const ROUND_BYTES: u64 = 1 << 20;

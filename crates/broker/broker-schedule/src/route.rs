@@ -5,12 +5,8 @@ use std::time::Duration;
 use broker_api::error::{Outage, PublishError, ScheduleError, TopicError};
 use broker_api::{SCHEDULED_PAGE_MAX, ScheduleReceipt, ScheduledMessage};
 use broker_partitions::topic::Topic;
-use broker_remote::message::scheduled::{
-    ScheduleLog, ScheduleOperation, ScheduleRequest, ScheduleResponse, Target,
-};
-use broker_remote::message::{RequestKind, Response};
+use broker_remote::RpcError;
 use broker_remote::version::VERSION_OF_QUEUES;
-use broker_remote::{RpcError, unexpected_response};
 use model::limits::GROUPS_LOG_SEGMENT_BYTES;
 use model::{NodeId, TopicId};
 use seglog::PartitionSettings;
@@ -18,6 +14,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::shard::COMMIT_TIMEOUT;
 use super::{LOCAL_LOG, SCHEDULED, Scheduler};
+use crate::rpc::{
+    Request, Response, ScheduleLog, ScheduleOperation, ScheduleRequest, ScheduleResponse, Target,
+};
 
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that a gossip publish waits for the cluster version to be raised.
@@ -133,10 +132,9 @@ impl Scheduler {
             true => self.remote.request_timeout(node),
             false => COMMIT_TIMEOUT,
         };
-        let request = RequestKind::Scheduled(request);
+        let request = Request::Scheduled(request);
         let error = match self.remote.request(node, revision, request, limit).await {
             Ok(Response::Scheduled(outcome)) => return outcome,
-            Ok(_) => unexpected_response(node),
             Err(error) => error,
         };
         Err(ScheduleError::Publish(match error {
@@ -146,7 +144,10 @@ impl Scheduler {
     }
 
     /// Handles a request for a log of this node.
-    pub async fn serve(&self, request: ScheduleRequest) -> Result<ScheduleResponse, ScheduleError> {
+    pub(crate) async fn serve(
+        &self,
+        request: ScheduleRequest,
+    ) -> Result<ScheduleResponse, ScheduleError> {
         let ScheduleRequest {
             log,
             target,

@@ -13,7 +13,6 @@ use broker_coordinator::{Coordinator, PendingAppend, Replayed};
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::deposed;
 use broker_partitions::revision::Revision;
-use broker_remote::message::scheduled::{Position, ScheduleResponse, Target};
 use model::{Offset, Record, Timestamp, TopicId};
 use parking_lot::Mutex;
 use seglog::ReadError;
@@ -24,6 +23,7 @@ use wire::BatchBuilder;
 use super::entry::{Entry, MessageRef, stored_size};
 use super::index::{Index, hash_of};
 use super::log::{Log, StoredMessage, decode};
+use crate::rpc::{Position, ScheduleResponse, Target};
 
 /// Batches are small, because reading one message reads its whole batch.
 const BATCH_BYTES: usize = 16 * 1024;

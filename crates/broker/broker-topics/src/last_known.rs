@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use broker_remote::message::origin::LogExtent;
 use model::{NodeId, Offset, PartitionIndex, Timestamp, TopicId};
 use parking_lot::Mutex;
+
+use crate::log_extent::LogExtent;
 
 /// The limit on the total [`ReplicaView::weight`]. One unit takes about 64 bytes.
 const WEIGHT_MAX: usize = 1 << 17;

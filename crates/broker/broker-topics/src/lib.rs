@@ -9,6 +9,8 @@ mod expected;
 mod id_windows;
 pub mod internal;
 pub mod last_known;
+mod leadership;
+pub mod log_extent;
 pub mod lookup;
 pub mod matching;
 pub mod placement;

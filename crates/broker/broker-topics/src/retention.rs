@@ -1,6 +1,7 @@
 //! Enforces retention by age and size, and compacts topics.
 
 pub(crate) mod compaction;
+pub mod rpc;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -143,10 +144,10 @@ impl Retention {
     async fn fetch_ages(&self, node: NodeId, logs: &[Arc<Replica>]) {
         for logs in logs.chunks(LOGS_PER_REQUEST_MAX) {
             let ids = logs.iter().map(|log| log.id).collect();
-            let ages = match self.remote.ages(node, ids).await {
+            let ages = match rpc::ages(&self.remote, node, ids).await {
                 Ok(ages) => ages,
                 Err(why) => {
-                    tracing::debug!(%node, why, "could not fetch the ages of replicated records");
+                    tracing::debug!(%node, %why, "could not fetch the ages of replicated records");
                     if self.node.catalog().node(node).is_some() {
                         for log in logs {
                             log.marks.lock().source_node.get_or_insert(node);
@@ -168,7 +169,7 @@ impl Retention {
     }
 
     /// Returns the end offset and age of each mark in these logs, for a node that replicates them.
-    pub fn ages_for_peer(&self, logs: &[PartitionId]) -> Vec<Vec<(Offset, Duration)>> {
+    pub(crate) fn ages_for_peer(&self, logs: &[PartitionId]) -> Vec<Vec<(Offset, Duration)>> {
         let lifetime = self.topics.ages.lifetime.lock();
         let now = lifetime.at(self.node.now());
         let ages = logs.iter().map(|&id| {

@@ -6,6 +6,7 @@ mod list;
 mod logs;
 pub(crate) mod nodes;
 mod progress;
+mod rpc;
 mod stats;
 mod switch_progress;
 
@@ -126,7 +127,7 @@ impl Admin {
             None => {
                 let topic = topic.id;
                 let partition = PartitionId { topic, index };
-                self.remote.delete_records(partition, before).await
+                rpc::delete_records(&self.remote, partition, before).await
             }
         };
         Ok(PartitionDescription {

@@ -29,11 +29,11 @@ pub use broker_partitions::standalone::StandaloneCluster;
 pub use broker_partitions::storage_identity::bind;
 pub use broker_partitions::stored::{StoredTopic, Unreadable, stored_topics};
 pub use broker_publish::check::check_records;
-#[doc(hidden)]
-pub use broker_remote::reread;
 pub use broker_schedule::entry::reread_scheduled;
 pub use catalog::{Encryption, NodeState};
 pub use client::*;
 pub use login::{Operation, Resource};
 pub use rpc::Rpc;
+#[cfg(any(test, feature = "testing"))]
+pub use rpc::reread::reread;
 pub use seglog::{DiskSpace, Health, Wait, Waits};

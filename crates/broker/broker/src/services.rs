@@ -25,7 +25,6 @@ use broker_replication::Replication;
 use broker_schedule::Scheduler;
 use broker_topics::Topics;
 use broker_topics::change_log::ChangeLog;
-use broker_topics::internal::GROUPS_ID;
 use broker_topics::retention::Retention;
 
 use crate::admin::Admin;
@@ -35,6 +34,7 @@ use crate::reconcile::Reconciler;
 #[derive(Debug)]
 pub(crate) struct Services {
     pub(crate) node: Arc<Node>,
+    pub(crate) remote: Arc<Remote>,
     pub(crate) access: Arc<Access>,
     pub(crate) directory: Arc<Directory>,
     pub(crate) topics: Arc<Topics>,
@@ -69,7 +69,7 @@ impl Services {
         for entry in restored.provisional {
             node.provisional.put(entry);
         }
-        let remote = Remote::new(node.cluster.clone(), node.counts.clone(), GROUPS_ID);
+        let remote = Remote::new(node.cluster.clone(), node.counts.clone());
         let access = Access::new(node.clone(), remote.clone());
         let directory = Directory::open(node.clone(), remote.clone()).await?;
         let topics = Topics::new(
@@ -145,13 +145,14 @@ impl Services {
             publish: publish.clone(),
             read: read.clone(),
             groups: groups.clone(),
-            remote,
+            remote: remote.clone(),
             connections: Default::default(),
             started: (node.clock.wall(), node.now()),
         });
         reconciler.open_topics().await?;
         let services = Arc::new(Self {
             node,
+            remote: Arc::new(remote),
             access,
             directory,
             topics,
@@ -178,7 +179,7 @@ impl Services {
     ) -> Tasks {
         let tasks = Tasks::default();
         tasks.spawn(self, Self::expire_regularly);
-        tasks.spawn(&Arc::new(self.admin.remote.clone()), Remote::watch_suspects);
+        tasks.spawn(&self.remote, Remote::watch_suspects);
         tasks.spawn(&ChangeLog::new(self.node.cluster.clone()), ChangeLog::run);
         tasks.spawn(&self.watchdog, Watchdog::watch_clocks);
         tasks.spawn(&self.topics, Topics::save_regularly);

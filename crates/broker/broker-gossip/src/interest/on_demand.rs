@@ -13,6 +13,7 @@ use overlay::spread::Input;
 use tokio::time::{Instant as Deadline, timeout, timeout_at};
 
 use crate::Gossip;
+use crate::rpc;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum time that the first read waits for the catch-up. Remaining records arrive in the background.
@@ -99,9 +100,8 @@ impl Gossip {
         let heads = topic.replicas().map(|log| (log.id.index, log.synced_end()));
         let (heads, revision): (Vec<_>, _) = (heads.collect(), topic.agreed().changed);
         let request = nodes.into_iter().take(CONCURRENT_REQUESTS_MAX).map(|node| {
-            let request = self
-                .remote
-                .exchange_heads(node, topic.id, revision, heads.clone(), true);
+            let request =
+                rpc::exchange_heads(&self.remote, node, topic.id, revision, heads.clone(), true);
             let max_wait = RESPONSE_TIMEOUT + self.node.round_trip(node) * 2;
             async move { Some((node, timeout(max_wait, request).await.ok()?.ok()?)) }
         });

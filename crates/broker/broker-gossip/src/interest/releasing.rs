@@ -10,6 +10,7 @@ use overlay::spread::Input;
 use tokio::time::Instant;
 
 use crate::Gossip;
+use crate::rpc;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -54,7 +55,7 @@ impl Gossip {
         );
         let asked = assigned.iter().flat_map(|node| {
             let logs = logs.iter();
-            logs.map(|log| self.remote.has(*node, log.id, log.synced_end(), until))
+            logs.map(|log| rpc::await_offset(&self.remote, *node, log.id, log.synced_end(), until))
         });
         let answers = join_all(asked).await;
         !answers.is_empty() && answers.into_iter().all(|has_it| has_it)

@@ -7,11 +7,13 @@ use std::collections::BTreeMap;
 
 use broker_api::error::{InvalidSetting, TopicError, TopicRef};
 use broker_nodes::directory::Profile;
+use broker_nodes::directory::rpc::supports_profiles;
 use broker_topics::internal::SUBSCRIPTIONS_ID;
 use model::{NodeId, TopicId, TopicName};
 
 use super::not_known_yet;
 use crate::Gossip;
+use crate::rpc;
 
 impl Gossip {
     /// Subscribes a node to topics, or unsubscribes it. Returns once the change is on disk.
@@ -62,7 +64,7 @@ impl Gossip {
     }
 
     /// Serves the request of an earlier release, which names a gossip topic by its id.
-    pub async fn subscribe_by_id(&self, id: TopicId, is_on: bool) -> Result<(), TopicError> {
+    pub(crate) async fn subscribe_by_id(&self, id: TopicId, is_on: bool) -> Result<(), TopicError> {
         let topic = self.topics.by_id(id);
         let topic = topic.ok_or(TopicError::Unknown(TopicRef::Id(id)))?;
         let topics = std::slice::from_ref(&topic.name);
@@ -194,7 +196,7 @@ impl Gossip {
         topics: &[TopicName],
         is_on: bool,
     ) -> Result<Vec<TopicName>, TopicError> {
-        let has_profiles = self.remote.supports_profiles(node).await;
+        let has_profiles = supports_profiles(&self.remote, node).await;
         if has_profiles.map_err(TopicError::Unavailable)? {
             self.change_remotely(node, node, topics, is_on).await?;
             return Ok(Vec::new());
@@ -205,9 +207,8 @@ impl Gossip {
                 undelivered.push(name.clone());
                 continue;
             };
-            let changed = self
-                .remote
-                .subscribe(node, topic.id, topic.agreed().changed, is_on);
+            let changed =
+                rpc::subscribe(&self.remote, node, topic.id, topic.agreed().changed, is_on);
             changed.await.map_err(TopicError::Unavailable)?;
         }
         Ok(undelivered)
@@ -220,10 +221,7 @@ impl Gossip {
         topics: &[TopicName],
         is_on: bool,
     ) -> Result<(), TopicError> {
-        let answer = self
-            .remote
-            .change_subscriptions(to, node, topics, is_on)
-            .await;
+        let answer = rpc::change_subscriptions(&self.remote, to, node, topics, is_on).await;
         let profile = answer.map_err(TopicError::Unavailable)?;
         let profile = profile.map_err(TopicError::TooMany)?;
         // Store the returned profile, so that local listings show the change at once. A failure is harmless.

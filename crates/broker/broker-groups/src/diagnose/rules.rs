@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use broker_api::{Finding, GroupCommit, GroupDescription, GroupMember};
-use broker_remote::message::survey::StalledPartition;
 use model::limits::GROUP_STALL_TIME;
 use model::{PartitionIndex, Timestamp, TopicName};
 
+use crate::message::survey::StalledPartition;
 use crate::queues;
 
 pub(super) struct Evidence<'a> {

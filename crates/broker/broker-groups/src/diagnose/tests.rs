@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use broker_api::{Finding, GroupCommit, GroupDescription, GroupMember, GroupReport};
-use broker_remote::message::survey::StalledPartition;
 use model::{Offset, PartitionIndex, Timestamp};
 
 use super::rules::{Evidence, LaggingPartition};
+use crate::message::survey::StalledPartition;
 
 /// A group whose members `a` and `b` are each 3 messages behind, in partitions 0 and 1 of topic `t`.
 struct Case {

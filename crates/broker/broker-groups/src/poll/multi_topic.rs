@@ -15,7 +15,6 @@ use broker_api::{Order, Origin, Polled, Share, deadline};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_read::multi_topic::{Backoff, Lane, Outages, Round};
 use broker_read::{Decoder, Purpose, Read, Scan};
-use broker_remote::message::multi_topic::{TopicsPoll, TopicsPolled, TopicsRead};
 use futures_util::future::ready;
 use groups::Delivery;
 use model::limits::FETCH_BYTES_MAX;
@@ -27,6 +26,7 @@ use super::{PREDECESSOR_WAIT_MAX, RECORD_OVERHEAD_BYTES, heartbeat_interval};
 use crate::Groups;
 use crate::coordinator::Coordinator;
 use crate::member::check_session_timeout;
+use crate::message::multi_topic::{TopicsPoll, TopicsPolled, TopicsRead};
 use crate::slot::{ConsumerSlot, Membership};
 
 /// The longest wait while the start of a topic is unknown. The next poll asks its leaders again.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_gossip::rpc::exchange_heads;
 use broker_partitions::topic::GossipTopic;
 use broker_read::{Decoder, Scan};
 use broker_topics::internal::PROGRESS_ID;
@@ -80,9 +81,14 @@ impl ProgressExchange {
     async fn pull_progress(&self, node: NodeId, topic: &GossipTopic) {
         let heads = topic.replicas().map(|log| (log.id.index, log.synced_end()));
         let revision = topic.agreed().changed;
-        let request = self
-            .remote
-            .exchange_heads(node, topic.id, revision, heads.collect(), true);
+        let request = exchange_heads(
+            &self.remote,
+            node,
+            topic.id,
+            revision,
+            heads.collect(),
+            true,
+        );
         let Ok(ahead) = request.await else {
             return;
         };

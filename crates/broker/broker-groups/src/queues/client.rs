@@ -7,9 +7,6 @@ use broker_api::free_oversized;
 use broker_api::{
     LeaseAnswer, LeaseResult, MessagePage, MessageQuery, QueueDescription, Redriven, Take, Taken,
 };
-use broker_remote::message::groups::wrong_response;
-use broker_remote::message::queues::{QueueRequest, QueueResponse, TakeId};
-use broker_remote::message::{GroupRequest, GroupResponse};
 use groups::{GroupName, InstanceId};
 use model::limits::{REASON_BYTES_MAX, TAKE_RECORDS_MAX};
 use queue::LeaseError;
@@ -18,6 +15,9 @@ use queue::{Verdict, check_delay, check_lease};
 use super::random;
 use crate::Groups;
 use crate::member::{name, new_name};
+use crate::message::queues::{QueueRequest, QueueResponse, TakeId};
+use crate::message::wrong_response;
+use crate::message::{GroupRequest, GroupResponse};
 
 /// The operations on queues, for clients of any node.
 #[derive(Debug)]

@@ -6,14 +6,14 @@ use broker_api::error::{GroupError, QueueError};
 use broker_api::{LeaseAnswer, deadline};
 use broker_coordinator::Coordinator as _;
 use broker_partitions::node::budget::ResponseMemory;
-use broker_remote::message::GroupResponse;
-use broker_remote::message::queues::{QueueRequest, QueueResponse};
 use model::limits::TAKE_RECORDS_MAX;
 
 use super::QueueHost;
 use super::QueueService;
 use crate::coordinator::Coordinator;
 use crate::member::name;
+use crate::message::GroupResponse;
+use crate::message::queues::{QueueRequest, QueueResponse};
 
 impl QueueService {
     /// Handles a request on this node, which is the queue's coordinator.

@@ -6,14 +6,14 @@ use std::time::Duration;
 use broker_api::error::GroupError;
 use broker_api::{Delivered, LeaseResult, LeasedRecord, Take, Taken};
 use broker_partitions::node::budget::ResponseMemory;
-use broker_remote::message::groups::wrong_response;
-use broker_remote::message::queues::TakeId;
 use queue::{Answer, Grant, Input, Lease, LeaseError, Request, Token, Verdict};
 use tokio::time::{Instant, timeout_at};
 
 use super::QueueHost;
 use super::host::{HostState, PendingReply, converted, stored_reply, undelivered};
 use super::records::Lookup;
+use crate::message::queues::TakeId;
+use crate::message::wrong_response;
 
 /// A take with a shorter wait lets the reader catch up first.
 const SHORT_WAIT: Duration = Duration::from_secs(1);

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::Directory;
+use super::rpc;
 
 /// Interval between checks for restarted nodes, and between retries of failed calls.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -36,7 +37,7 @@ impl Directory {
         self.listeners.own.send_replace(Some(addresses));
     }
 
-    pub fn own_listeners(&self) -> Option<Addresses> {
+    pub(crate) fn own_listeners(&self) -> Option<Addresses> {
         self.listeners.own.borrow().clone()
     }
 
@@ -83,7 +84,7 @@ impl Directory {
     }
 
     async fn fetch_listeners_of(&self, node: NodeId, incarnation: Incarnation) {
-        match self.remote.listeners(node).await {
+        match rpc::listeners(&self.remote, node).await {
             Ok(addresses) => {
                 let mut others = self.listeners.others.lock();
                 others.insert(node, (incarnation, addresses));

@@ -14,6 +14,7 @@ use model::{Incarnation, Instant, NodeId};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use super::rpc;
 use super::{Directory, Profile};
 
 /// Interval between checks for restarted nodes, and between retries of failed calls.
@@ -86,7 +87,7 @@ impl Directory {
         let _ = timeout(SHARE_TIMEOUT, shared).await;
     }
 
-    pub fn note_sender(&self, node: NodeId) {
+    pub(crate) fn note_sender(&self, node: NodeId) {
         if let Some(peer) = self.peers.lock().get_mut(&node) {
             peer.has_profiles = Some(true);
             peer.retry_at = None;
@@ -168,11 +169,11 @@ impl Directory {
     /// Sends the profiles. Returns false if the node's release does not support profiles.
     async fn send(&self, Delivery { to, profiles, .. }: &Delivery) -> Result<bool, Outage> {
         let is_known = self.peers.lock().get(to).and_then(|it| it.has_profiles);
-        if is_known != Some(true) && !self.remote.supports_profiles(*to).await? {
+        if is_known != Some(true) && !rpc::supports_profiles(&self.remote, *to).await? {
             return Ok(false);
         }
         let profiles = profiles.iter().map(|it| Profile::clone(it)).collect();
-        self.remote.send_profiles(*to, profiles).await?;
+        rpc::send_profiles(&self.remote, *to, profiles).await?;
         Ok(true)
     }
 }

@@ -18,6 +18,7 @@ use self::jumps::JumpFilter;
 pub(crate) use self::votes::TimeBounds;
 use self::votes::{ClockVotes, millis};
 use super::Watchdog;
+use super::rpc;
 
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
 /// The comparison interval during the first [`STARTUP_PERIOD`] after startup, until all live nodes have responded.
@@ -181,7 +182,7 @@ impl Watchdog {
             self.clocks.known.lock().supported.insert(node);
         }
         let asked = self.node.now();
-        let Some(time) = self.remote.time(node).await else {
+        let Some(time) = rpc::time(&self.remote, node).await else {
             return false;
         };
         let now = self.node.now();

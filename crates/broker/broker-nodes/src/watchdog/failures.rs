@@ -13,6 +13,7 @@ use model::{Incarnation, NodeId, PartitionId};
 use tokio::time::{sleep, timeout};
 
 use super::Watchdog;
+use super::rpc;
 
 /// The ping timeout on the node that first suspects a failure.
 const PING_TIMEOUT: Duration = Duration::from_millis(200);
@@ -41,12 +42,12 @@ impl Watchdog {
         tracing::debug!(%node, "detected a failed node");
         match self.controller_other_than(node) {
             Some(controller) if controller == me => self.fence(node, incarnation).await,
-            Some(controller) => self.remote.report_exit(controller, node, incarnation).await,
+            Some(controller) => rpc::report_exit(&self.remote, controller, node, incarnation).await,
             None => {
                 let others = catalog.nodes().filter(|other| !other.fenced);
                 let others = others.filter(|other| other.id != node && other.id != me);
                 let reports =
-                    others.map(|other| self.remote.report_exit(other.id, node, incarnation));
+                    others.map(|other| rpc::report_exit(&self.remote, other.id, node, incarnation));
                 join(self.elect_without(node, incarnation), join_all(reports)).await;
             }
         }
@@ -70,7 +71,7 @@ impl Watchdog {
     }
 
     /// Handles another node's failure report, after verifying the failure from this node.
-    pub async fn on_failure(&self, node: NodeId, incarnation: Incarnation) {
+    pub(crate) async fn on_failure(&self, node: NodeId, incarnation: Incarnation) {
         let catalog = self.node.catalog();
         let is_unfenced = catalog.node(node).is_some_and(|known| !known.fenced);
         if is_unfenced && self.has_failed(node, VERIFY_TIMEOUT).await {

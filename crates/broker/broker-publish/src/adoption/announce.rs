@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use model::{NodeId, TopicId, TopicName};
 use tokio::time::sleep;
 
+use super::rpc;
 use super::{Adoption, RETRY_INTERVAL};
 
 type Announcements = BTreeSet<(NodeId, TopicId)>;
@@ -32,7 +33,7 @@ impl Adoption {
     }
 
     /// Opens an announced topic unless its name is taken, and returns its stage on this node.
-    pub async fn on_announcement(
+    pub(crate) async fn on_announcement(
         &self,
         id: TopicId,
         name: &TopicName,
@@ -73,7 +74,7 @@ impl Adoption {
             .iter()
             .filter(|it| !announced.contains(&(node, it.id)))
         {
-            if self.remote.announce(node, 0, topic).await.is_err() {
+            if rpc::announce(&self.remote, node, 0, topic).await.is_err() {
                 break;
             }
             answered.insert((node, topic.id));

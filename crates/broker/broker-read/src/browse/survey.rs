@@ -11,6 +11,7 @@ use model::{Offset, PartitionIndex};
 
 use super::selected;
 use crate::ReadService;
+use crate::rpc;
 
 /// An origin log that has not reached this node is in neither list.
 #[derive(Debug, Default)]
@@ -61,7 +62,7 @@ impl ReadService {
             remote.remove(&away.partition);
         }
         let asked = remote.iter().copied().collect();
-        let mut extents = self.remote.extents(topic.id, asked).await;
+        let mut extents = rpc::extents(&self.remote, topic.id, asked).await;
         for index in remote {
             match extents.remove(&index) {
                 Some(Ok(extent)) => {

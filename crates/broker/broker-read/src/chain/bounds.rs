@@ -12,6 +12,7 @@ use futures_util::{StreamExt as _, stream};
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
 
 use crate::ReadService;
+use crate::rpc;
 use crate::stored::unanswered;
 
 /// The number of links for which a request calls other nodes at once.
@@ -92,7 +93,7 @@ impl ReadService {
 
     async fn remote_bounds(&self, topic: &Topic, partitions: BTreeSet<PartitionIndex>) -> Bounds {
         let partitions = Vec::from_iter(partitions);
-        let extents = self.remote.extents(topic.id, partitions.clone()).await;
+        let extents = rpc::extents(&self.remote, topic.id, partitions.clone()).await;
         let found = partitions.into_iter().map(|index| {
             let offsets = match extents.get(&index) {
                 Some(Ok(extent)) => Ok(extent.start..extent.end),

@@ -10,10 +10,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use broker_api::error::FetchError;
 use broker_api::{FetchedPartition, GapReason};
 use broker_partitions::replica::tail::DecodedBatch;
-use broker_remote::FetchSize;
 use model::{Offset, PartitionIndex};
 use wire::Batch;
 
+use crate::FetchSize;
 use crate::output::{Output, Source};
 use crate::scan::Span;
 

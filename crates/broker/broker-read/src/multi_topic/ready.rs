@@ -20,6 +20,7 @@ use wire::cursor::Cursor;
 
 use super::{Backoff, Outages};
 use crate::ReadService;
+use crate::rpc;
 
 /// The time after which a leader that has not sent its first response counts as unavailable.
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -87,7 +88,7 @@ impl ReadService {
         let watch = |node: NodeId, wait: Duration| {
             let cursors = remote.get(&node).into_iter().flatten();
             let cursors = cursors.map(|(_, cursor)| cursor.clone()).collect();
-            async move { (node, self.remote.watch(node, cursors, wait).await) }
+            async move { (node, rpc::watch(&self.remote, node, cursors, wait).await) }
         };
         // All leaders first respond without waiting, so that the fastest one does not fill every response.
         let mut silent: BTreeSet<NodeId> = remote.keys().copied().collect();
@@ -140,7 +141,7 @@ impl ReadService {
     }
 
     /// Serves another node's `Watch`: returns the topics that are ready, as soon as there are any.
-    pub async fn serve_watch(&self, cursors: Vec<Cursor>, wait: Duration) -> Vec<TopicId> {
+    pub(crate) async fn serve_watch(&self, cursors: Vec<Cursor>, wait: Duration) -> Vec<TopicId> {
         let topics: Vec<_> = cursors
             .iter()
             .map(|it| self.topics.by_id(it.topic()))

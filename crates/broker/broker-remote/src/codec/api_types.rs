@@ -2,20 +2,21 @@
 
 use std::time::Duration;
 
+use broker_api::environment::Liveness;
 use broker_api::{
-    Acks, Assignment, Commit, Condition, Delivered, Extent, FetchedPartition, Gap, GapReason,
-    GroupCommit, GroupDescription, GroupMember, GroupPoll, GroupPolled, GroupSubscribe,
-    MemberOptions, NodeHealth, Poll, Polled, Publisher, Start,
+    Acks, Assignment, Calls, Commit, Condition, Counters, Delivered, Extent, FetchedPartition, Gap,
+    GapReason, GroupCommit, GroupDescription, GroupMember, GroupPoll, GroupPolled, GroupSubscribe,
+    Lag, Link, MemberOptions, NodeHealth, NodeSet, NodeStats, Origin, Poll, Polled, Publisher,
+    Receipt, ScheduledMessage, Start, TopicRecords, TopicSet, Traffic,
 };
-use model::{Header, Offset, PartitionIndex, Record};
+use broker_partitions::metadata::provisional::Stage;
+use model::{Header, Mode, NodeId, Offset, PartitionIndex, Record};
 use seglog::DiskSpace;
 use wire::codec::{Coded, DecodeError};
 use wire::cursor::Cursor;
 use wire::{Batch, coded};
 
 use super::{Reader, Rpc, Writer};
-use crate::message::groups::Visit;
-use crate::message::receipt::PeerReceipt;
 
 coded! { Rpc:
     enum Acks {
@@ -48,12 +49,27 @@ coded! { Rpc:
     struct Assignment { generation, partitions }
     struct GroupPolled { polled, assignment }
     struct Publisher { client, agent, producer, silent, records }
-    struct Visit { consumer, client, heard, committed }
+    struct ScheduledMessage { id, deliver_at, partition, record }
     struct Header { name, value }
     struct Record { key, value, headers, timestamp }
-
-    // The number of copies is sent separately, in `Response::Published`.
-    struct PeerReceipt { offset, leader_epoch, timestamp, duplicate; copies: 1 }
+    struct TopicRecords { name, id, records, gaps }
+    struct Origin { revision, time }
+    enum Mode { 0 => Leader, 1 => Gossip }
+    struct Receipt {
+        mode, partition, offset, leader_epoch, copies, nodes, timestamp, duplicate
+        => |it| it.copies == it.nodes.copies()
+    }
+    struct NodeStats { id, uptime, connections, partitions_led, counters, links }
+    struct Link { node, liveness, round_trip, is_relayed }
+    enum Liveness { 0 => Alive, 1 => Suspect, 2 => Down }
+    struct Traffic { records, bytes }
+    struct Calls { sent, failed, answered }
+    struct Counters {
+        published, publishes_failed, delivered, polls_waiting, bytes_in_flight, commits, logins_failed, calls,
+        bytes_copied, bytes_copied_again
+    }
+    struct Lag { node, records, time }
+    enum Stage { 0 => Open, 1 => Adopted, 2 => Merged }
 
     // The node that serves the client fills in the skipped fields.
     struct Polled { records, gaps, cursor; unavailable: Vec::new() }
@@ -130,5 +146,36 @@ impl Coded<Rpc> for Cursor {
         let (topic, positions): (_, Vec<(PartitionIndex, Offset)>) = from.get()?;
         from.check(positions.is_sorted_by(|a, b| a.0 < b.0), "cursor")?;
         Ok(Self::new(topic, positions))
+    }
+}
+
+/// Encoded as the list of its texts.
+impl Coded<Rpc> for TopicSet {
+    fn write(&self, to: &mut Writer) {
+        to.put(&self.texts());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let texts: Vec<String> = from.get()?;
+        let set = Self::parse(texts.iter().map(String::as_str)).ok();
+        set.filter(|set| set.texts() == texts)
+            .ok_or_else(|| from.invalid("topic set"))
+    }
+}
+
+/// Encoded as a 16-bit count and the ids in ascending order.
+impl Coded<Rpc> for NodeSet {
+    fn write(&self, to: &mut Writer) {
+        to.put(&self.copies()).items(self.iter());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (count, mut previous) = (from.get::<u16>()?, None);
+        let ids = (0..count).map(|_| {
+            let id: NodeId = from.get()?;
+            from.check(previous.replace(id) < Some(id), "nodes")?;
+            Ok(id)
+        });
+        ids.collect()
     }
 }

@@ -70,16 +70,11 @@ mod tests {
     use model::NodeId;
 
     use super::*;
-    use crate::Response;
 
-    /// Returns an `AppendOutcome` response with one failed batch, laid out as the released nodes do.
+    /// Returns an error with these tags and this cause, laid out as the released nodes do.
     fn released(tags: &[u8], text: &str) -> Vec<u8> {
         let length = u32::try_from(text.len()).unwrap().to_be_bytes();
-        [&[1, 3, 0, 0, 0, 1, 1], tags, &length, text.as_bytes()].concat()
-    }
-
-    fn failed(error: PublishError) -> Response {
-        Response::AppendOutcome(vec![Err(error)])
+        [tags, &length, text.as_bytes()].concat()
     }
 
     #[test]
@@ -91,9 +86,9 @@ mod tests {
                 "this node is drained and takes nothing for gossiped topics",
             ),
         ] {
-            let response = failed(PublishError::LeaderUnavailable(cause));
-            assert_eq!(response.encode(), released(&[12], text));
-            assert_eq!(Response::decode(released(&[12], text).into()), Ok(response));
+            let error = PublishError::LeaderUnavailable(cause);
+            assert_eq!(Writer::encode(&error), released(&[12], text));
+            assert_eq!(Reader::new(&released(&[12], text)).last(), Ok(error));
         }
     }
 
@@ -119,11 +114,8 @@ mod tests {
         ];
         for (error, tags, text) in rows {
             let bytes = released(tags, text);
-            assert_eq!(failed(error.clone()).encode(), bytes, "{error}");
-            let Ok(Response::AppendOutcome(read)) = Response::decode(bytes.into()) else {
-                panic!("{error} was not decoded");
-            };
-            let read = read[0].as_ref().unwrap_err();
+            assert_eq!(Writer::encode(&error), bytes, "{error}");
+            let read: PublishError = Reader::new(&bytes).last().unwrap();
             assert_eq!(read.to_string(), error.to_string());
             assert_eq!(read.code(), error.code());
         }

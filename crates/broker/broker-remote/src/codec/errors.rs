@@ -1,6 +1,6 @@
 //! The encoding of errors, which preserves their code and message. [`compat`](super::compat) encodes their causes.
 
-use broker_api::error::{FetchError, GroupError, PublishError, TopicError};
+use broker_api::error::{FetchError, GroupError, PublishError, ScheduleError, TopicError};
 use wire::BatchError;
 use wire::batch::RecordFault;
 
@@ -72,6 +72,20 @@ wire::coded! { Rpc:
         10 => CoordinatorUnavailable(why),
         11 => Queue(error),
         130 => InTopic { topic, cause },
+    }
+    enum ScheduleError {
+        1 => Publish(error),
+        2 => TooFar,
+        3 => Copies,
+        4 => IdNotText,
+        5 => IdReused,
+        6 => Limit { messages, bytes },
+        7 => Unknown,
+        8 => Delivering,
+        9 => PageSize,
+        10 => InvalidPage,
+        11 => Seconds,
+        12 => CancellationUnconfirmed,
     }
     enum BatchError {
         1 => Truncated { needed, found },

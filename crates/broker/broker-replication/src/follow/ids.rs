@@ -6,6 +6,7 @@ use broker_partitions::replica::Replica;
 use model::{LeaderEpoch, NodeId};
 
 use crate::Replication;
+use crate::rpc;
 
 impl Replication {
     /// A follower that `catches_up` asks where the leader's window starts. It would otherwise take every old id in the
@@ -19,7 +20,7 @@ impl Replication {
         let noted = self.topics.note_ids(replica).await;
         noted.map_err(|error| error.to_string())?;
         if catches_up {
-            let start = self.remote.id_window_start(leader, replica.id, epoch);
+            let start = rpc::id_window_start(&self.remote, leader, replica.id, epoch);
             replica.skip_ids_before(start.await?);
         }
         Ok(())

@@ -9,6 +9,7 @@ use model::{LeaderEpoch, NodeId, Offset};
 use wire::Batch;
 
 use crate::Replication;
+use crate::rpc;
 
 impl Replication {
     /// Fetches the producer table if `batches` may not be enough to rebuild it.
@@ -40,7 +41,7 @@ impl Replication {
         replica: &Arc<Replica>,
         at: Offset,
     ) -> Result<Option<ProducerTable>, String> {
-        let from_leader = self.remote.producers(leader, replica.id, epoch).await?;
+        let from_leader = rpc::producers(&self.remote, leader, replica.id, epoch).await?;
         let Some((table, up_to)) = from_leader else {
             return Ok(None);
         };

@@ -97,7 +97,7 @@ impl Admin {
         let mut partitions: Vec<_> = topic.known_partitions().map(Partition::describe).collect();
         let elsewhere = partitions.iter().filter(|p| p.held.is_none());
         let elsewhere: Vec<PartitionIndex> = elsewhere.map(|p| p.index).collect();
-        let mut found = self.remote.extents(topic.id, elsewhere).await;
+        let mut found = broker_read::rpc::extents(&self.remote, topic.id, elsewhere).await;
         for partition in &mut partitions {
             match found.remove(&partition.index) {
                 Some(Ok(extent)) => partition.held = Some(extent),
@@ -142,7 +142,7 @@ impl Admin {
             replicated.partition(|index| topic.led(*index).is_some());
         let mut lags: BTreeMap<_, _> = self.local_lags(topic, local).into_iter().collect();
         if !elsewhere.is_empty() {
-            lags.extend(self.remote.lags(topic.id, elsewhere).await);
+            lags.extend(super::rpc::lags(&self.remote, topic.id, elsewhere).await);
         }
         let (catalog, wanted) = (self.node.catalog(), self.topics.target_replicas(topic.id));
         let names = self.directory.names();

@@ -11,15 +11,15 @@ use broker_api::error::{Outage, TopicError};
 use broker_api::{LogProgress, NodeProgress, ReplicaRole, TopicProgress};
 use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::{GossipTopic, Topic};
-use broker_remote::message::monitoring::FollowerEnd;
-use broker_remote::message::origin::LogExtent;
-use broker_remote::{NodeReplicas, REPORT_TIMEOUT};
+use broker_remote::REPORT_TIMEOUT;
 use broker_topics::last_known::ReplicaView;
+use broker_topics::log_extent::LogExtent;
 use futures_util::future::join_all;
 use model::{Mode, NodeId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 use tokio::time::timeout;
 
 use super::Admin;
+use super::rpc::{self, FollowerEnd, NodeReplicas};
 
 /// The timeout for writers that only the first round of responses revealed.
 const SECOND_ROUND_TIMEOUT: Duration = Duration::from_millis(200);
@@ -103,11 +103,7 @@ impl Admin {
         let (me, now, last_known) = (self.node.id(), self.node.time(), &self.topics.last_known);
         let asked = nodes.iter().map(async |node| match *node == me {
             true => Some(self.local_replicas(topic.id)),
-            false => {
-                self.remote
-                    .replicas(*node, (topic.id, topic.mode()), limit)
-                    .await
-            }
+            false => rpc::replicas(&self.remote, *node, (topic.id, topic.mode()), limit).await,
         });
         let responses = join_all(asked).await;
         for (node, response) in nodes.into_iter().zip(responses) {

@@ -20,7 +20,7 @@ pub(crate) struct ConnectionGauge(pub(crate) OnceLock<Box<dyn Fn() -> u64 + Send
 impl Admin {
     pub(crate) async fn cluster_stats(&self) -> ClusterStats {
         let others = self.node.others().into_iter();
-        let asked = others.map(async |node| (node, self.remote.stats(node).await));
+        let asked = others.map(async |node| (node, super::rpc::stats(&self.remote, node).await));
         let mut stats = ClusterStats::default();
         stats.nodes.push(self.local_stats());
         for (node, response) in join_all(asked).await {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use broker_api::{
     GroupCommit, GroupDescription, GroupFilter, GroupList, SwitchProgress, SwitchState,
 };
+use broker_nodes::watchdog::rpc::time;
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_remote::REPORT_TIMEOUT;
@@ -88,7 +89,7 @@ impl Admin {
         closing: &BTreeSet<NodeId>,
     ) -> (NodeId, SwitchState) {
         let responds = async || {
-            timeout(REPORT_TIMEOUT, self.remote.time(node))
+            timeout(REPORT_TIMEOUT, time(&self.remote, node))
                 .await
                 .is_ok_and(|it| it.is_some())
         };

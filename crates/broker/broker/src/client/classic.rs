@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use broker_api::error::GroupError;
 use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
+use broker_groups::message::classic::{ClassicRequest, ClassicResponse};
 use broker_groups::unexpected_answer;
-use broker_remote::message::classic::{ClassicRequest, ClassicResponse};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use groups::consumer_protocol::{

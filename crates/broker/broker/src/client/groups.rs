@@ -5,7 +5,7 @@ use broker_api::{
     Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupSubscribe, MemberOptions,
     Start,
 };
-use broker_remote::GroupRequest;
+use broker_groups::message::GroupRequest;
 use model::TopicName;
 
 use super::Operation::{Alter, Delete, Describe, Read};

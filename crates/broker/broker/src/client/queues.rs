@@ -6,8 +6,8 @@ use broker_api::{
     GroupDescription, LeaseAnswer, LeaseResult, MessagePage, MessageQuery, NewQueue, QueueSettings,
     QueueSettingsChange, Redriven, Take, Taken,
 };
-use broker_remote::GroupRequest;
-use broker_remote::message::queues::QueueRequest;
+use broker_groups::message::GroupRequest;
+use broker_groups::message::queues::QueueRequest;
 use model::TopicName;
 
 use super::Operation::{Alter, Describe, Read, Write};

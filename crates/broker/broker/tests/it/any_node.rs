@@ -209,5 +209,9 @@ async fn malformed_requests_are_rejected() {
             .await;
         assert_eq!(answer[..2], [1, 0], "refused: {bytes:?}");
     }
+    let unknown_tag = bytes::Bytes::from_static(b"\x01\0\0\0\0\0\0\0\0\xfe");
+    let answer = broker.rpc().answer(NodeId(1), unknown_tag).await;
+    let refusal = b"\x01\0\0\0\0\x2bRequestKind has no variant 254 (at byte 10)";
+    assert_eq!(answer, refusal[..]);
     send(&nodes[1].broker, &name, 0, "a").await;
 }

@@ -8,7 +8,7 @@ use broker_api::{
     TopicFilter, name_matcher,
 };
 use broker_groups::GroupIndex;
-use broker_remote::GroupRequest;
+use broker_groups::message::GroupRequest;
 use futures_util::future::BoxFuture;
 use model::TopicName;
 use model::limits::LIST_DIAGNOSED_GROUPS_MAX;

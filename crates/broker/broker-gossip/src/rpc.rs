@@ -1,0 +1,319 @@
+//! The messages that gossip origin logs between nodes, and change the subscriptions of nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{FetchError, Limit, Outage, TopicError};
+use broker_api::{FetchedPartition, deadline};
+use broker_nodes::directory::Profile;
+use broker_nodes::directory::rpc::PROFILE_TIMEOUT;
+use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::codec::Rpc;
+use broker_remote::message::{batches_size, fetched_size};
+use broker_remote::{
+    Rejection, Remote, Reply, RpcHandler, RpcRequest, unexpected, unexpected_response,
+};
+use broker_topics::log_extent::LogExtent;
+use futures_util::future::BoxFuture;
+use model::{NodeId, Offset, PartitionId, TopicId, TopicName};
+use overlay::spread::Heads;
+use tokio::time::Instant;
+use wire::Batch;
+
+use crate::Gossip;
+
+/// The timeout of calls that wait for the other node's disk.
+const PUSH_TIMEOUT: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+pub enum Request {
+    /// Pushes the next batches of origin logs.
+    Push {
+        parts: Vec<PushedBatches>,
+    },
+    /// Reports the caller's end offsets of a topic's origin logs: all of them if `is_all`, otherwise the changed ones.
+    AnnounceHeads {
+        topic: TopicId,
+        heads: Heads,
+        is_all: bool,
+    },
+    Pull {
+        log: PartitionId,
+        from: Offset,
+        max_bytes: u32,
+    },
+    /// Waits until the receiver has an origin log up to `end`.
+    AwaitOffset {
+        log: PartitionId,
+        end: Offset,
+        wait: Duration,
+    },
+    /// Subscribes the receiver to a gossip topic, or unsubscribes it.
+    Subscribe {
+        topic: TopicId,
+        is_on: bool,
+    },
+    Logs {
+        topic: TopicId,
+    },
+    /// Changes the receiver's own subscriptions, or those that it holds as pending for another `node`.
+    ChangeSubscriptions {
+        node: NodeId,
+        topics: Vec<TopicName>,
+        is_on: bool,
+    },
+}
+
+#[derive(Debug)]
+pub enum Response {
+    Fetched(Vec<FetchedPartition>),
+    FetchFailed(FetchError),
+    Done,
+    /// The durable end offset of each log; `None` for a log that the receiver did not accept.
+    EndOffsets(Vec<Option<Offset>>),
+    /// The origin logs in which the receiver is ahead, with their end offsets.
+    NewerHeads(Heads),
+    Logs(Vec<LogExtent>),
+    /// The receiver's profile after the change, or the limit that prevented it.
+    Profile(Result<Profile, Limit>),
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct PushedBatches {
+    pub log: PartitionId,
+    /// The hypercube level up to which the receiver forwards the batches.
+    pub scope: u8,
+    /// The sender's first retained offset.
+    pub start: Offset,
+    pub batches: Vec<Batch>,
+}
+
+wire::coded! { Rpc:
+    enum Request {
+        16 => Push { parts },
+        17 => AnnounceHeads { topic, heads, is_all },
+        18 => Pull { log, from, max_bytes },
+        19 => AwaitOffset { log, end, wait },
+        20 => Subscribe { topic, is_on },
+        21 => Logs { topic },
+        41 => ChangeSubscriptions { node, topics, is_on },
+    }
+    enum Response {
+        4 => Fetched(parts),
+        9 => FetchFailed(error),
+        15 => Done,
+        19 => EndOffsets(ends),
+        20 => NewerHeads(heads),
+        21 => Logs(logs),
+        41 => Profile(outcome),
+    }
+    struct PushedBatches { log, scope, start, batches }
+}
+
+impl RpcRequest for Request {
+    type Response = Response;
+
+    fn is_repeatable(&self) -> bool {
+        true
+    }
+
+    fn wait_mut(&mut self) -> Option<&mut Duration> {
+        match self {
+            Self::AwaitOffset { wait, .. } => Some(wait),
+            _ => None,
+        }
+    }
+
+    fn size_hint(&self) -> usize {
+        match self {
+            Self::Push { parts } => parts.iter().map(|it| 64 + batches_size(&it.batches)).sum(),
+            _ => 0,
+        }
+    }
+
+    fn response_size_hint(response: &Response) -> usize {
+        match response {
+            Response::Fetched(parts) => fetched_size(parts),
+            _ => 0,
+        }
+    }
+}
+
+impl RpcHandler for Gossip {
+    type Request = Request;
+
+    fn handle<'a>(
+        self: &'a Arc<Self>,
+        caller: NodeId,
+        request: Request,
+        memory: &'a mut ResponseMemory,
+    ) -> Reply<'a, Request> {
+        Box::pin(async move {
+            // Large futures are boxed, because every request would otherwise take the memory of the largest arm.
+            Ok(match request {
+                Request::Push { parts } => Box::pin(self.handle_push(caller, parts)).await,
+                Request::AnnounceHeads {
+                    topic,
+                    heads,
+                    is_all,
+                } => self.handle_heads(caller, topic, &heads, is_all),
+                Request::Pull {
+                    log,
+                    from,
+                    max_bytes,
+                } => Box::pin(self.handle_pull(log, from, max_bytes, memory)).await,
+                Request::AwaitOffset { log, end, wait } => {
+                    let end = self.until_stored(log, end, deadline(wait)).await;
+                    Response::EndOffsets(vec![end])
+                }
+                Request::Subscribe { topic, is_on } => {
+                    let changed = Box::pin(self.subscribe_by_id(topic, is_on)).await;
+                    changed.map_err(Rejection::refused)?;
+                    Response::Done
+                }
+                Request::Logs { topic } => {
+                    let topic = self.topics.gossip_by_id(topic);
+                    Response::Logs(topic.map(|it| self.local_logs(&it)).unwrap_or_default())
+                }
+                Request::ChangeSubscriptions {
+                    node,
+                    topics,
+                    is_on,
+                } => match Box::pin(self.change_subscriptions(node, &topics, is_on)).await {
+                    Ok(()) => Response::Profile(Ok(Profile::clone(&self.directory.own()))),
+                    Err(TopicError::TooMany(why)) => Response::Profile(Err(why)),
+                    Err(error) => return Err(Rejection::refused(error)),
+                },
+            })
+        })
+    }
+}
+
+/// Reports this node's end offsets, and returns the logs in which the receiver is ahead.
+pub fn exchange_heads(
+    remote: &Remote,
+    to: NodeId,
+    topic: TopicId,
+    revision: u64,
+    heads: Heads,
+    is_all: bool,
+) -> BoxFuture<'_, Result<Heads, Outage>> {
+    let request = Request::AnnounceHeads {
+        topic,
+        heads,
+        is_all,
+    };
+    Box::pin(async move {
+        match remote
+            .request(to, revision, request, RESPONSE_TIMEOUT)
+            .await
+        {
+            Ok(Response::NewerHeads(heads)) => Ok(heads),
+            other => Err(unexpected(to, other)),
+        }
+    })
+}
+
+/// Lists a node's origin logs of a topic. Returns `None` if the node does not respond.
+pub fn logs(
+    remote: &Remote,
+    node: NodeId,
+    topic: TopicId,
+) -> BoxFuture<'_, Option<Vec<LogExtent>>> {
+    let request = Request::Logs { topic };
+    Box::pin(async move {
+        match remote.request(node, 0, request, RESPONSE_TIMEOUT).await {
+            Ok(Response::Logs(logs)) => Some(logs),
+            _ => None,
+        }
+    })
+}
+
+pub(crate) async fn push(
+    remote: &Remote,
+    to: NodeId,
+    revision: u64,
+    parts: Vec<PushedBatches>,
+) -> Result<Vec<Option<Offset>>, String> {
+    let (count, request) = (parts.len(), Request::Push { parts });
+    match remote.request(to, revision, request, PUSH_TIMEOUT).await {
+        Ok(Response::EndOffsets(ends)) if ends.len() == count => Ok(ends),
+        other => Err(unexpected(to, other).to_string()),
+    }
+}
+
+pub(crate) async fn pull(
+    remote: &Remote,
+    to: NodeId,
+    revision: u64,
+    log: PartitionId,
+    from: Offset,
+    max_bytes: usize,
+) -> Result<FetchedPartition, String> {
+    let max_bytes = u32::try_from(max_bytes).unwrap_or(u32::MAX);
+    let request = Request::Pull {
+        log,
+        from,
+        max_bytes,
+    };
+    match remote.request(to, revision, request, PUSH_TIMEOUT).await {
+        Ok(Response::Fetched(parts)) => {
+            let part = parts.into_iter().next();
+            part.ok_or_else(|| unexpected_response(to).into_text())
+        }
+        Ok(Response::FetchFailed(error)) => Err(error.to_string()),
+        other => Err(unexpected(to, other).to_string()),
+    }
+}
+
+/// Returns true if `node` has a log up to `end` before the deadline.
+pub(crate) async fn await_offset(
+    remote: &Remote,
+    node: NodeId,
+    log: PartitionId,
+    end: Offset,
+    until: Instant,
+) -> bool {
+    let wait = until.saturating_duration_since(Instant::now());
+    let request = Request::AwaitOffset { log, end, wait };
+    match remote.request(node, 0, request, wait).await {
+        Ok(Response::EndOffsets(ends)) => ends.iter().flatten().any(|stored| *stored >= end),
+        _ => false,
+    }
+}
+
+pub(crate) async fn subscribe(
+    remote: &Remote,
+    node: NodeId,
+    topic: TopicId,
+    revision: u64,
+    is_on: bool,
+) -> Result<(), Outage> {
+    let request = Request::Subscribe { topic, is_on };
+    match remote.request(node, revision, request, PUSH_TIMEOUT).await {
+        Ok(Response::Done) => Ok(()),
+        other => Err(unexpected(node, other)),
+    }
+}
+
+/// Asks `to` to change the subscriptions of `node`, and returns the new profile of `to`.
+///
+/// The inner error means that `to` has reached its limit of subscriptions. The outer one is temporary.
+pub(crate) async fn change_subscriptions(
+    remote: &Remote,
+    to: NodeId,
+    node: NodeId,
+    topics: &[TopicName],
+    is_on: bool,
+) -> Result<Result<Profile, Limit>, Outage> {
+    let request = Request::ChangeSubscriptions {
+        node,
+        topics: topics.to_vec(),
+        is_on,
+    };
+    match remote.request(to, 0, request, PROFILE_TIMEOUT).await {
+        Ok(Response::Profile(outcome)) => Ok(outcome),
+        other => Err(unexpected(to, other)),
+    }
+}

@@ -1,0 +1,257 @@
+//! The messages between a group's coordinator and the nodes that its clients connect to.
+
+pub mod classic;
+pub mod multi_topic;
+pub mod queues;
+pub mod survey;
+
+use std::time::Duration;
+
+use broker_api::error::{GroupError, Outage};
+use broker_api::{
+    Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupSubscribe, MemberOptions,
+    Start,
+};
+use broker_remote::codec::Rpc;
+use model::limits::{POLL_TIMEOUT_MAX, SESSION_TIMEOUT_MAX};
+use model::{Timestamp, TopicName};
+use wire::cursor::Cursor;
+
+use self::classic::{ClassicRequest, ClassicResponse};
+use self::multi_topic::{TopicsCommit, TopicsPoll, TopicsPolled};
+use self::queues::{QueueRequest, QueueResponse};
+
+/// The recent activity of one consumer on one node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ActivityReport {
+    /// The member id of a classic member. Empty for commits to a group without members.
+    pub consumer: String,
+    pub client: Option<String>,
+    /// The time of the last request.
+    pub heard: Timestamp,
+    pub committed: Option<Timestamp>,
+}
+
+/// A group operation of the API, forwarded to the coordinator.
+#[derive(Debug, Clone, PartialEq)]
+pub enum GroupRequest {
+    Subscribe(GroupSubscribe),
+    Unsubscribe {
+        group: String,
+        consumer: String,
+    },
+    Poll(GroupPoll),
+    Commit(Commit),
+    Describe {
+        group: String,
+    },
+    Reset {
+        group: String,
+        topic: TopicName,
+        start: Start,
+    },
+    Delete {
+        group: String,
+    },
+    /// A poll that continues after this cursor instead of the group's commits, in the partitions that the member still
+    /// owns.
+    PollAfter(GroupPoll, Cursor),
+    /// A poll with options that the other two forms cannot carry. Supported from version 10 on.
+    PollWith(GroupPoll, MemberOptions),
+    /// Supported from version 14 on, like the next.
+    PollTopics(Box<TopicsPoll>),
+    CommitTopics(TopicsCommit),
+    /// Supported from version 13 on.
+    Classic(Box<ClassicRequest>),
+    /// Supported from version 14 on.
+    Queue(Box<QueueRequest>),
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum GroupResponse {
+    Done,
+    Assigned(Assignment),
+    Polled(GroupPolled),
+    TopicsPolled(Box<TopicsPolled>),
+    Described(GroupDescription),
+    Classic(Box<ClassicResponse>),
+    Queue(Box<QueueResponse>),
+}
+
+impl GroupRequest {
+    /// Returns the oldest form of a poll that carries these options.
+    pub fn poll(poll: GroupPoll, options: MemberOptions) -> Self {
+        match options {
+            MemberOptions {
+                after,
+                prefer: None,
+                never_commits: false,
+                max_uncommitted: None,
+            } => match after {
+                Some(after) => Self::PollAfter(poll, after),
+                None => Self::Poll(poll),
+            },
+            options => Self::PollWith(poll, options),
+        }
+    }
+
+    pub fn group(&self) -> &str {
+        match self {
+            Self::Subscribe(subscribe) => &subscribe.group,
+            Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) => &poll.group,
+            Self::Commit(commit) => &commit.group,
+            Self::PollTopics(poll) => &poll.group,
+            Self::CommitTopics(commit) => &commit.group,
+            Self::Classic(request) => request.group().as_str(),
+            Self::Queue(request) => request.group(),
+            Self::Unsubscribe { group, .. }
+            | Self::Describe { group }
+            | Self::Reset { group, .. }
+            | Self::Delete { group } => group,
+        }
+    }
+
+    pub fn may_create_group(&self) -> bool {
+        match self {
+            Self::Subscribe(_) | Self::Poll(_) | Self::PollAfter(..) | Self::PollWith(..) => true,
+            // Only a coordinator gives these requests their precise errors.
+            Self::Classic(_) => true,
+            Self::Queue(request) => {
+                matches!(**request, QueueRequest::Take(..) | QueueRequest::Create(_))
+            }
+            // A member's commit implies that the group exists.
+            Self::Commit(commit) => commit.consumer.is_none(),
+            Self::CommitTopics(commit) => commit.consumer.is_none(),
+            Self::PollTopics(_) => true,
+            _ => false,
+        }
+    }
+
+    /// Returns true if the request removes a member or group, so that "not found" on a retry means success.
+    pub const fn is_removal(&self) -> bool {
+        matches!(self, Self::Unsubscribe { .. } | Self::Delete { .. })
+    }
+
+    /// Returns the error for this request in a cluster that has no groups yet.
+    pub fn error_without_groups(&self) -> GroupError {
+        match self {
+            Self::Unsubscribe { consumer, .. } => GroupError::NotMember {
+                consumer: consumer.clone(),
+            },
+            Self::Commit(Commit { consumer, .. })
+            | Self::CommitTopics(TopicsCommit { consumer, .. })
+                if let Some(consumer) = consumer =>
+            {
+                GroupError::NotMember {
+                    consumer: consumer.clone(),
+                }
+            }
+            _ => GroupError::Unknown {
+                group: self.group().to_owned(),
+            },
+        }
+    }
+
+    /// Turns the request into its retry, after an attempt that took `waited`.
+    pub fn prepare_retry(&mut self, waited: Duration) {
+        match self {
+            Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) => {
+                poll.wait = poll.wait.saturating_sub(waited);
+            }
+            Self::PollTopics(poll) => poll.wait = poll.wait.saturating_sub(waited),
+            Self::Queue(request) => {
+                if let QueueRequest::Take(take, id) = &mut **request {
+                    take.wait = take.wait.saturating_sub(waited);
+                    id.retries += 1;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the time that the coordinator may legitimately hold the request.
+    pub fn wait(&self) -> Duration {
+        match self {
+            Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) => {
+                poll.wait.min(POLL_TIMEOUT_MAX)
+            }
+            Self::PollTopics(poll) => poll.wait.min(POLL_TIMEOUT_MAX),
+            // The other members have this long to rejoin.
+            Self::Subscribe(subscribe) => subscribe.session_timeout.min(SESSION_TIMEOUT_MAX),
+            Self::Classic(request) => request.wait(),
+            Self::Queue(request) if let QueueRequest::Take(take, _) = &**request => {
+                take.wait.min(POLL_TIMEOUT_MAX)
+            }
+            _ => Duration::ZERO,
+        }
+    }
+}
+
+impl GroupResponse {
+    pub fn done(self) -> Result<(), GroupError> {
+        match self {
+            Self::Done => Ok(()),
+            _ => Err(wrong_response()),
+        }
+    }
+
+    pub fn assigned(self) -> Result<Assignment, GroupError> {
+        match self {
+            Self::Assigned(assignment) => Ok(assignment),
+            _ => Err(wrong_response()),
+        }
+    }
+
+    pub fn polled(self) -> Result<GroupPolled, GroupError> {
+        match self {
+            Self::Polled(polled) => Ok(polled),
+            _ => Err(wrong_response()),
+        }
+    }
+
+    pub fn topics_polled(self) -> Result<TopicsPolled, GroupError> {
+        match self {
+            Self::TopicsPolled(polled) => Ok(*polled),
+            _ => Err(wrong_response()),
+        }
+    }
+
+    pub fn described(self) -> Result<GroupDescription, GroupError> {
+        match self {
+            Self::Described(description) => Ok(description),
+            _ => Err(wrong_response()),
+        }
+    }
+}
+
+pub const fn wrong_response() -> GroupError {
+    GroupError::CoordinatorUnavailable(Outage::UnexpectedGroupResponse)
+}
+
+wire::coded! { Rpc:
+    struct ActivityReport { consumer, client, heard, committed }
+    enum GroupRequest {
+        1 => Subscribe(subscribe),
+        2 => Unsubscribe { group, consumer },
+        3 => Poll(poll),
+        4 => Commit(commit),
+        5 => Describe { group },
+        6 => Reset { group, topic, start },
+        7 => Delete { group },
+        8 => PollAfter(poll, after),
+        9 => PollWith(poll, options),
+        130 => PollTopics(poll),
+        131 => CommitTopics(commit),
+        98 => Classic(request),
+        100 => Queue(request),
+    }
+    enum GroupResponse {
+        1 => Done,
+        2 => Assigned(assignment),
+        3 => Polled(polled),
+        130 => TopicsPolled(polled),
+        4 => Described(description),
+        98 => Classic(response),
+        100 => Queue(response),
+    }
+}

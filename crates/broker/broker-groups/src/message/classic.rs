@@ -1,0 +1,95 @@
+//! The requests of classic group members, as forwarded to the coordinator. Supported from version 13 on.
+
+use std::time::Duration;
+
+use broker_api::{CommittedOffset, OffsetError, PartitionMap, PartitionSet};
+use broker_remote::codec::Rpc;
+use groups::{Description, Error, Fence, GroupName, Join, Joined, Leave, Synced};
+use model::limits::REBALANCE_TIMEOUT_MAX;
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum ClassicRequest {
+    Join(Join),
+    Sync(groups::Sync),
+    Heartbeat {
+        group: GroupName,
+        fence: Fence,
+    },
+    Leave(Leave),
+    /// Commits offsets, and deletes the commits that are given as `None`.
+    Commit {
+        group: GroupName,
+        fence: Option<Fence>,
+        offsets: PartitionMap<Option<CommittedOffset>>,
+    },
+    /// Fetches the commits in these partitions, or in all.
+    FetchOffsets {
+        group: GroupName,
+        partitions: Option<PartitionSet>,
+    },
+    DeleteOffsets {
+        group: GroupName,
+        partitions: PartitionSet,
+    },
+    Describe(GroupName),
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum ClassicResponse {
+    Refused(Error),
+    Joined(Joined),
+    Synced(Synced),
+    Alive,
+    /// The error of each departure, in request order.
+    Left(Vec<Option<Error>>),
+    /// The partitions whose commit was not changed.
+    Failures(PartitionMap<OffsetError>),
+    Offsets(PartitionMap<CommittedOffset>),
+    Described(Description),
+}
+
+impl ClassicRequest {
+    pub const fn group(&self) -> &GroupName {
+        match self {
+            Self::Join(Join { group, .. })
+            | Self::Sync(groups::Sync { group, .. })
+            | Self::Leave(Leave { group, .. })
+            | Self::Heartbeat { group, .. }
+            | Self::Commit { group, .. }
+            | Self::FetchOffsets { group, .. }
+            | Self::DeleteOffsets { group, .. }
+            | Self::Describe(group) => group,
+        }
+    }
+
+    /// Returns the time that the coordinator may hold the request. A rebalance lasts as long as any member allows.
+    pub(crate) const fn wait(&self) -> Duration {
+        match self {
+            Self::Join(_) | Self::Sync(_) => REBALANCE_TIMEOUT_MAX,
+            _ => Duration::ZERO,
+        }
+    }
+}
+
+wire::coded! { Rpc:
+    enum ClassicRequest {
+        1 => Join(join),
+        2 => Sync(sync),
+        3 => Heartbeat { group, fence },
+        4 => Leave(leave),
+        5 => Commit { group, fence, offsets },
+        6 => FetchOffsets { group, partitions },
+        7 => DeleteOffsets { group, partitions },
+        8 => Describe(group),
+    }
+    enum ClassicResponse {
+        0 => Refused(error),
+        1 => Joined(joined),
+        2 => Synced(synced),
+        3 => Alive,
+        4 => Left(errors),
+        5 => Failures(failures),
+        6 => Offsets(offsets),
+        7 => Described(description),
+    }
+}

@@ -1,0 +1,68 @@
+//! The messages of group members that read several topics. Supported from version 14 on.
+
+use std::time::Duration;
+
+use broker_api::{Assignment, MemberOptions, Origin, Start, TopicRecords, TopicSet, Unavailable};
+use broker_remote::codec::Rpc;
+use model::TopicName;
+use wire::cursor::Cursor;
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct TopicsPoll {
+    pub group: String,
+    pub consumer: String,
+    pub set: TopicSet,
+    /// The named topics, and those that match a pattern and that the client may read. Sorted.
+    pub names: Vec<TopicName>,
+    /// The catalog revision at which `names` was determined.
+    pub revision: u64,
+    /// True if the poll follows [`TopicsPolled::Outdated`]. It then joins at any revision, and waits for no records.
+    pub is_repeated: bool,
+    /// The origin in the client's cursor.
+    pub origin: Option<Origin>,
+    pub done: Vec<Cursor>,
+    pub after: Vec<Cursor>,
+    pub start: Start,
+    /// The options for every topic. Their `after` is unused.
+    pub options: MemberOptions,
+    pub max_records: usize,
+    pub wait: Duration,
+    pub session_timeout: Duration,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct TopicsCommit {
+    pub group: String,
+    pub consumer: Option<String>,
+    pub cursors: Vec<Cursor>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum TopicsPolled {
+    /// The member must join, and its node must first match the topics again at this catalog revision. So all members
+    /// join with a new topic in the same rebalance.
+    Outdated(u64),
+    Read(TopicsRead),
+}
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct TopicsRead {
+    pub topics: Vec<TopicRecords>,
+    /// The member's position in each topic.
+    pub cursors: Vec<(TopicName, Cursor)>,
+    pub unavailable: Vec<(TopicName, Unavailable)>,
+    pub assignment: Assignment,
+    pub origin: Origin,
+    /// A catalog revision that has all topics of `cursors`.
+    pub revision: u64,
+}
+
+wire::coded! { Rpc:
+    struct TopicsPoll {
+        group, consumer, set, names, revision, is_repeated, origin, done, after, start, options, max_records, wait,
+        session_timeout,
+    }
+    struct TopicsCommit { group, consumer, cursors }
+    enum TopicsPolled { 0 => Outdated(revision), 1 => Read(read) }
+    struct TopicsRead { topics, cursors, unavailable, assignment, origin, revision }
+}

@@ -1,0 +1,81 @@
+//! Read-only queries about many groups or partitions in one call. A node of an earlier release refuses them.
+
+use std::time::Duration;
+
+use broker_api::GroupDescription;
+use broker_remote::codec::Rpc;
+use broker_topics::log_extent::LogExtent;
+use model::{Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum SurveyRequest {
+    /// Lists the names of the matching groups that the receiver coordinates, sorted, starting after `after`.
+    GroupNames {
+        contains: Option<String>,
+        topic: Option<TopicName>,
+        after: Option<String>,
+    },
+    /// Describes these groups in order, without lags. Skips those that the receiver does not coordinate.
+    Groups { names: Vec<String> },
+    /// Returns the offset ranges of the partitions that the receiver leads, and of the origin logs that it stores.
+    Extents { topics: Vec<TopicId> },
+    /// Returns the timestamp of the first record at or after each position.
+    Timestamps {
+        positions: Vec<(PartitionId, Offset)>,
+    },
+    /// Returns the stalled partitions of those of these groups that the receiver coordinates.
+    Stalls { groups: Vec<String> },
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum SurveyResponse {
+    GroupNames {
+        names: Vec<String>,
+        more: bool,
+        /// True if groups are missing because some of the receiver's coordinators have not started.
+        is_loading: bool,
+    },
+    Groups {
+        groups: Vec<GroupDescription>,
+        /// True if the response is full, so that the names after its last group were not handled.
+        more: bool,
+    },
+    /// One list per requested topic.
+    Extents(Vec<Vec<LogExtent>>),
+    /// One entry per requested position, until the receiver's time limit.
+    Timestamps(Vec<Option<Timestamp>>),
+    Stalls(Vec<StalledPartition>),
+}
+
+/// A partition in which a group has not committed a record that it received a while ago.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StalledPartition {
+    pub group: String,
+    pub topic: TopicName,
+    pub partition: PartitionIndex,
+    pub offset: Offset,
+    /// The consumer that last read the partition.
+    pub consumer: String,
+    /// The time since the record's first delivery.
+    pub age: Duration,
+    /// True if another member is waiting to take the partition over.
+    pub is_awaited: bool,
+}
+
+wire::coded! { Rpc:
+    struct StalledPartition { group, topic, partition, offset, consumer, age, is_awaited }
+    enum SurveyRequest {
+        1 => GroupNames { contains, topic, after },
+        2 => Groups { names },
+        3 => Extents { topics },
+        4 => Timestamps { positions },
+        5 => Stalls { groups },
+    }
+    enum SurveyResponse {
+        1 => GroupNames { names, more, is_loading },
+        2 => Groups { groups, more },
+        3 => Extents(extents),
+        4 => Timestamps(timestamps),
+        5 => Stalls(stalls),
+    }
+}

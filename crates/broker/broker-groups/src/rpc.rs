@@ -1,0 +1,131 @@
+//! The messages for coordinators of groups and queues. [`message`](crate::message) has their operations.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::GroupDescription;
+use broker_api::error::GroupError;
+use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::codec::Rpc;
+use broker_remote::{Destination, PartitionEpoch, Remote, Reply, RpcHandler, RpcRequest};
+use model::NodeId;
+use model::limits::FETCH_BYTES_MAX;
+
+use crate::message::survey::{SurveyRequest, SurveyResponse};
+use crate::message::{ActivityReport, GroupRequest, GroupResponse};
+use crate::{FALLBACK_PARTITION, GROUPS, Groups};
+
+/// A node that takes longer is skipped.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub enum Request {
+    /// A request to a group coordinator. `coordinator` is the group's partition of `__groups`.
+    Group {
+        coordinator: PartitionEpoch,
+        request: GroupRequest,
+    },
+    /// Lists the groups that the receiver coordinates, sorted by name, starting after `after`.
+    Groups {
+        after: Option<String>,
+    },
+    /// Lists the consumers of a group that have connected to the receiver.
+    Activity {
+        group: String,
+    },
+    Survey(SurveyRequest),
+}
+
+#[derive(Debug)]
+pub enum Response {
+    Group(Box<GroupResponse>),
+    GroupFailed(GroupError),
+    Groups {
+        groups: Vec<GroupDescription>,
+        more: bool,
+    },
+    Activity(Vec<ActivityReport>),
+    Survey(SurveyResponse),
+}
+
+wire::coded! { Rpc:
+    enum Request {
+        7 => Group { coordinator, request },
+        8 => Groups { after },
+        24 => Activity { group },
+        70 => Survey(request),
+    }
+    enum Response {
+        10 => Group(response),
+        11 => GroupFailed(error),
+        12 => Groups { groups, more },
+        24 => Activity(reports),
+        70 => Survey(response),
+    }
+}
+
+impl RpcRequest for Request {
+    type Response = Response;
+
+    /// The caller repeats a group's request itself, at the current coordinator.
+    fn is_repeatable(&self) -> bool {
+        !matches!(self, Self::Group { .. })
+    }
+
+    fn destination(&self) -> Destination {
+        match self {
+            Self::Group { coordinator, .. } => Destination::Coordinator(GROUPS.id, *coordinator),
+            _ => Destination::Node,
+        }
+    }
+}
+
+impl RpcHandler for Groups {
+    type Request = Request;
+
+    /// Boxes each arm by itself, because a waiting poll would otherwise take the memory of the largest.
+    fn handle<'a>(
+        self: &'a Arc<Self>,
+        _: NodeId,
+        request: Request,
+        memory: &'a mut ResponseMemory,
+    ) -> Reply<'a, Request> {
+        match request {
+            Request::Group {
+                coordinator,
+                request,
+            } => Box::pin(async move {
+                if coordinator.index != FALLBACK_PARTITION {
+                    GROUPS.check_leader(&self.node, coordinator)?;
+                }
+                let mut response = self.serve_group(coordinator.index, request, memory).await;
+                if let Ok(GroupResponse::Described(group)) = &mut response {
+                    Box::pin(self.add_lags(std::slice::from_mut(group))).await;
+                }
+                Ok(response.map_or_else(Response::GroupFailed, |it| Response::Group(Box::new(it))))
+            }),
+            Request::Groups { after } => Box::pin(async move {
+                let (mut groups, more) = self.local_groups(after.as_deref(), FETCH_BYTES_MAX).await;
+                self.add_lags(&mut groups).await;
+                Ok(Response::Groups { groups, more })
+            }),
+            Request::Activity { group } => {
+                Box::pin(async move { Ok(Response::Activity(self.activity_of(&group))) })
+            }
+            Request::Survey(request) => {
+                Box::pin(async move { Ok(Response::Survey(self.serve_survey(request).await)) })
+            }
+        }
+    }
+}
+
+/// Returns the consumers of a group that have connected to a node. Empty if the node does not respond or support the
+/// request.
+pub(crate) async fn activity(remote: &Remote, node: NodeId, group: &str) -> Vec<ActivityReport> {
+    let group = group.to_owned();
+    let request = Request::Activity { group };
+    match remote.request(node, 0, request, QUERY_TIMEOUT).await {
+        Ok(Response::Activity(reports)) => reports,
+        _ => Vec::new(),
+    }
+}

@@ -1,0 +1,105 @@
+//! The messages of the directory: profiles and advertised addresses.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::Outage;
+use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::codec::Rpc;
+use broker_remote::version::VERSION_OF_REPLICA_SETTINGS;
+use broker_remote::{Rejection, Remote, Reply, RpcHandler, RpcRequest, unexpected};
+use model::NodeId;
+
+use super::{Directory, Profile};
+
+const VERSION_OF_PROFILES: u8 = 10;
+/// Covers a round trip and a write to `hark.db`.
+pub const PROFILE_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+pub enum Request {
+    /// Stores node profiles, unless the receiver has newer ones.
+    Profiles { profiles: Vec<Profile> },
+    /// Returns the advertised addresses of the receiver's extra client ports.
+    Listeners,
+}
+
+#[derive(Debug)]
+pub enum Response {
+    Done,
+    Listeners(Vec<Option<String>>),
+}
+
+wire::coded! { Rpc:
+    enum Request { 40 => Profiles { profiles }, 110 => Listeners }
+    enum Response { 15 => Done, 110 => Listeners(addresses) }
+}
+
+impl RpcRequest for Request {
+    type Response = Response;
+
+    fn is_repeatable(&self) -> bool {
+        true
+    }
+}
+
+impl RpcHandler for Directory {
+    type Request = Request;
+
+    fn handle<'a>(
+        self: &'a Arc<Self>,
+        from: NodeId,
+        request: Request,
+        _: &'a mut ResponseMemory,
+    ) -> Reply<'a, Request> {
+        Box::pin(async move {
+            match request {
+                Request::Profiles { profiles } => {
+                    self.note_sender(from);
+                    self.receive(profiles).await.map_err(Rejection::refused)?;
+                    Ok(Response::Done)
+                }
+                Request::Listeners => match self.own_listeners() {
+                    Some(addresses) => Ok(Response::Listeners(addresses)),
+                    None => Err(Rejection::refused("its ports are not open yet")),
+                },
+            }
+        })
+    }
+}
+
+/// Returns true if a node's release supports profiles. Fails if the node does not respond.
+pub async fn supports_profiles(remote: &Remote, node: NodeId) -> Result<bool, Outage> {
+    match remote.is_older(node, VERSION_OF_PROFILES).await {
+        Some(false) => Ok(true),
+        // A node that is shutting down refuses every version, so check one that all releases accept.
+        Some(true) if remote.is_older(node, VERSION_OF_REPLICA_SETTINGS).await == Some(false) => {
+            Ok(false)
+        }
+        _ => Err(Outage::Silent(node)),
+    }
+}
+
+pub(super) async fn send_profiles(
+    remote: &Remote,
+    node: NodeId,
+    profiles: Vec<Profile>,
+) -> Result<(), Outage> {
+    let request = Request::Profiles { profiles };
+    match remote.request(node, 0, request, PROFILE_TIMEOUT).await {
+        Ok(Response::Done) => Ok(()),
+        other => Err(unexpected(node, other)),
+    }
+}
+
+/// Returns the advertised address of each extra client port of a node. The node must have announced the Kafka door.
+pub(super) async fn listeners(
+    remote: &Remote,
+    node: NodeId,
+) -> Result<Vec<Option<String>>, Outage> {
+    let request = Request::Listeners;
+    match remote.request(node, 0, request, PROFILE_TIMEOUT).await {
+        Ok(Response::Listeners(addresses)) => Ok(addresses),
+        other => Err(unexpected(node, other)),
+    }
+}

@@ -1,0 +1,104 @@
+//! The messages of the watchdog: health, clocks and failed nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::NodeHealth;
+use broker_api::error::Outage;
+use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::codec::Rpc;
+use broker_remote::{CALL_TIMEOUT, Remote, Reply, RpcHandler, RpcRequest, unexpected};
+use model::{Incarnation, NodeId, Timestamp};
+
+use super::Watchdog;
+
+/// A node that takes longer is skipped.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
+/// A slower response would be too imprecise to use.
+pub const TIME_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub enum Request {
+    /// Reports to the controller that a node's process has exited.
+    NodeExited {
+        node: NodeId,
+        incarnation: Incarnation,
+    },
+    Time,
+    Health(NodeHealth),
+}
+
+#[derive(Debug)]
+pub enum Response {
+    Done,
+    Time(Timestamp),
+    Health(NodeHealth),
+}
+
+wire::coded! { Rpc:
+    enum Request { 10 => NodeExited { node, incarnation }, 30 => Time, 33 => Health(health) }
+    enum Response { 15 => Done, 30 => Time(time), 33 => Health(health) }
+}
+
+impl RpcRequest for Request {
+    type Response = Response;
+
+    fn is_repeatable(&self) -> bool {
+        !matches!(self, Self::Time)
+    }
+}
+
+impl RpcHandler for Watchdog {
+    type Request = Request;
+
+    fn handle<'a>(
+        self: &'a Arc<Self>,
+        from: NodeId,
+        request: Request,
+        _: &'a mut ResponseMemory,
+    ) -> Reply<'a, Request> {
+        Box::pin(async move {
+            Ok(match request {
+                Request::NodeExited { node, incarnation } => {
+                    self.on_failure(node, incarnation).await;
+                    Response::Done
+                }
+                Request::Time => Response::Time(self.node.clock.wall()),
+                Request::Health(health) => Response::Health(self.on_health(from, health)),
+            })
+        })
+    }
+}
+
+pub async fn time(remote: &Remote, node: NodeId) -> Option<Timestamp> {
+    match remote.request(node, 0, Request::Time, TIME_TIMEOUT).await {
+        Ok(Response::Time(time)) => Some(time),
+        _ => None,
+    }
+}
+
+/// Exchanges health with a node. Returns `None` if its release does not support the request.
+pub(super) async fn exchange_health(
+    remote: &Remote,
+    node: NodeId,
+    health: NodeHealth,
+) -> Result<Option<NodeHealth>, Outage> {
+    let request = Request::Health(health);
+    match remote.request(node, 0, request, HEALTH_TIMEOUT).await {
+        Ok(Response::Health(health)) => Ok(Some(health)),
+        Err(error) if error.is_refusal() => Ok(None),
+        other => Err(unexpected(node, other)),
+    }
+}
+
+pub(super) async fn report_exit(
+    remote: &Remote,
+    to: NodeId,
+    node: NodeId,
+    incarnation: Incarnation,
+) {
+    let request = Request::NodeExited { node, incarnation };
+    // Revision 0 keeps the receiver from waiting for a catalog whose controller may be gone. The caller repeats the
+    // report until it has an effect.
+    let _ = remote.request(to, 0, request, CALL_TIMEOUT).await;
+}

@@ -1,0 +1,70 @@
+//! The messages that announce provisional topics.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_partitions::metadata::provisional::Stage;
+use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::codec::Rpc;
+use broker_remote::{Rejection, Remote, Reply, RpcError, RpcHandler, RpcRequest};
+use catalog::ProvisionalTopic;
+use model::{NodeId, TopicId, TopicName};
+
+use super::Adoption;
+
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+pub enum Request {
+    AnnounceTopic { topic: TopicId, name: TopicName },
+}
+
+#[derive(Debug)]
+pub enum Response {
+    /// The topic's stage on the receiver; `None` if the receiver never had it.
+    Stage(Option<Stage>),
+}
+
+wire::coded! { Rpc:
+    enum Request { 45 => AnnounceTopic { topic, name } }
+    enum Response { 45 => Stage(stage) }
+}
+
+impl RpcRequest for Request {
+    type Response = Response;
+
+    fn is_repeatable(&self) -> bool {
+        false
+    }
+}
+
+impl RpcHandler for Adoption {
+    type Request = Request;
+
+    fn handle<'a>(
+        self: &'a Arc<Self>,
+        _: NodeId,
+        request: Request,
+        _: &'a mut ResponseMemory,
+    ) -> Reply<'a, Request> {
+        Box::pin(async move {
+            let Request::AnnounceTopic { topic, name } = request;
+            let stage = self.on_announcement(topic, &name).await;
+            stage.map(Response::Stage).map_err(Rejection::refused)
+        })
+    }
+}
+
+pub(super) async fn announce(
+    remote: &Remote,
+    node: NodeId,
+    revision: u64,
+    topic: &ProvisionalTopic,
+) -> Result<Option<Stage>, RpcError> {
+    let (topic, name) = (topic.id, topic.name.clone());
+    let request = Request::AnnounceTopic { topic, name };
+    let Response::Stage(stage) = remote
+        .request(node, revision, request, ANNOUNCE_TIMEOUT)
+        .await?;
+    Ok(stage)
+}

@@ -1,0 +1,388 @@
+//! Forwards appends to remote leaders.
+//!
+//! Each partition has at most one call in flight, which carries the batches queued during the previous call. This
+//! preserves their order, and batches the calls.
+//!
+//! Every batch gets an outcome by its own deadline. A batch that expires in the queue was never sent, and is reported
+//! as not written. A batch that was sent and got no response has an unknown outcome.
+
+use std::any::Any;
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::Acks;
+use broker_api::error::{Outage, PublishError};
+use broker_partitions::node::counts::Counts;
+use broker_partitions::node::round_trip;
+use broker_partitions::replica::ids::marker::is_marked;
+use broker_partitions::replica::{AppendOutcome, is_deposed};
+use broker_remote::{PartitionEpoch, Remote, RpcError};
+use catalog::Catalog;
+use model::limits::PEER_APPEND_BYTES_MAX;
+use model::{NodeId, PartitionId};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use wire::Batch;
+
+use crate::rpc;
+
+/// A batch with less time left is not sent, because the response would come too late.
+const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+
+/// The time that a deposed leader still has to respond, in addition to one round trip.
+const DEPOSED_GRACE: Duration = Duration::from_millis(200);
+/// The shorter grace period for batches that can be retried safely with the next leader.
+const DEPOSED_GRACE_MIN: Duration = Duration::from_millis(10);
+
+/// The delay before retrying a leaderless partition, unless the catalog changes first.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// The queues of batches for remote leaders. Its tasks do not keep the node's store open.
+#[derive(Debug, Clone)]
+pub(crate) struct Forwarder {
+    remote: Remote,
+    counts: Arc<Counts>,
+    queues: Arc<AppendQueues>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct AppendTarget {
+    partition: PartitionId,
+    acks: Acks,
+}
+
+/// The queued batches of each partition. An entry exists exactly while a task drains it.
+#[derive(Debug, Default)]
+struct AppendQueues(Mutex<BTreeMap<PartitionId, VecDeque<QueuedBatch>>>);
+
+#[derive(Debug, Default)]
+struct AppendCall {
+    queued: Vec<QueuedBatch>,
+    acks: Acks,
+    /// The earliest deadline of the batches.
+    until: Option<Instant>,
+    /// Batches that expired in the queue.
+    late: Vec<QueuedBatch>,
+}
+
+struct QueuedBatch {
+    batch: Batch,
+    acks: Acks,
+    until: Instant,
+    answer: oneshot::Sender<AppendOutcome>,
+    /// Released once the outcome is known.
+    _budget: Box<dyn Any + Send>,
+}
+
+impl fmt::Debug for QueuedBatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Queued({} bytes)", self.batch.bytes().len())
+    }
+}
+
+impl Forwarder {
+    pub(crate) fn new(remote: Remote, counts: Arc<Counts>) -> Self {
+        Self {
+            remote,
+            counts,
+            queues: Arc::default(),
+        }
+    }
+
+    /// Queues a batch immediately, so the order of calls is the order in the log. Dropping the receiver does not cancel
+    /// the append. `budget` is dropped once the outcome is known.
+    pub(crate) fn append(
+        &self,
+        to: PartitionId,
+        batch: Batch,
+        acks: Acks,
+        budget: Box<dyn Any + Send>,
+        until: Instant,
+    ) -> oneshot::Receiver<AppendOutcome> {
+        let (answer, receiver) = oneshot::channel();
+        let queued = QueuedBatch {
+            batch,
+            acks,
+            until,
+            answer,
+            _budget: budget,
+        };
+        if self.queues.push(to, queued) {
+            let this = self.clone();
+            tokio::spawn(async move { this.drain_queue(to).await });
+        }
+        receiver
+    }
+
+    async fn drain_queue(&self, to: PartitionId) {
+        while let Some(run) = self.queues.next_run(to) {
+            for late in run.late {
+                self.complete(late, Err(too_late()));
+            }
+            let Some(until) = run.until else { continue };
+            let batches = run.queued.iter().map(|queued| queued.batch.clone());
+            let to = AppendTarget {
+                partition: to,
+                acks: run.acks,
+            };
+            let outcomes = self.deliver(to, batches.collect(), until).await;
+            for (queued, outcome) in run.queued.into_iter().zip(outcomes) {
+                self.complete(queued, outcome);
+            }
+        }
+    }
+
+    fn complete(&self, queued: QueuedBatch, outcome: AppendOutcome) {
+        self.count(&outcome);
+        let _ = queued.answer.send(outcome);
+    }
+
+    /// Counts failures to reach the leader. The leader counts its own rejections.
+    fn count(&self, outcome: &AppendOutcome) {
+        let error = outcome.as_ref().err();
+        if let Some(PublishError::LeaderUnavailable(_) | PublishError::OutcomeUnknown(_)) = error {
+            self.counts.publishes_failed.add(1);
+        }
+    }
+
+    /// Returns one outcome per batch. Batches rejected during a leadership transfer are retried with the next leader.
+    async fn deliver(
+        &self,
+        to: AppendTarget,
+        batches: Vec<Batch>,
+        until: Instant,
+    ) -> Vec<AppendOutcome> {
+        let mut outcomes = self.deliver_once(to, batches.clone(), until).await;
+        loop {
+            let pairs = batches.iter().zip(&outcomes);
+            let again: Vec<Batch> = pairs
+                .filter(|(_, outcome)| was_deposed(outcome))
+                .map(|(batch, _)| batch.clone())
+                .collect();
+            let is_late = Instant::now() + CALL_TIMEOUT_MIN >= until;
+            if again.is_empty() || is_late || !self.has_next_leader(to.partition) {
+                return outcomes;
+            }
+            self.wait_for_catalog_change().await;
+            let mut next = self.deliver_once(to, again, until).await.into_iter();
+            for outcome in outcomes.iter_mut().filter(|outcome| was_deposed(outcome)) {
+                if let Some(next) = next.next() {
+                    *outcome = next;
+                }
+            }
+        }
+    }
+
+    async fn deliver_once(
+        &self,
+        to: AppendTarget,
+        batches: Vec<Batch>,
+        until: Instant,
+    ) -> Vec<AppendOutcome> {
+        let count = batches.len();
+        let mut outcomes = match self.call_leader(to, &batches, until).await {
+            Ok(outcomes) => outcomes,
+            Err(RpcError::Moved(why) | RpcError::Unavailable(why)) => {
+                return vec![Err(PublishError::LeaderUnavailable(why)); count];
+            }
+            Err(RpcError::Unknown(why)) => vec![Err(PublishError::OutcomeUnknown(why)); count],
+        };
+        self.resolve_unknown(to, &batches, &mut outcomes, until)
+            .await;
+        outcomes
+    }
+
+    /// Retries batches of unknown outcome if they have a producer id or a message id, which lets the leader deduplicate
+    /// them. The outcome of other batches stays unknown.
+    async fn resolve_unknown(
+        &self,
+        to: AppendTarget,
+        batches: &[Batch],
+        outcomes: &mut [AppendOutcome],
+        until: Instant,
+    ) {
+        let is_unknown =
+            |outcome: &AppendOutcome| matches!(outcome, Err(PublishError::OutcomeUnknown(_)));
+        let pairs = batches.iter().zip(outcomes);
+        let (again, unknown): (Vec<Batch>, Vec<&mut AppendOutcome>) = pairs
+            .filter(|(batch, outcome)| is_idempotent(batch) && is_unknown(outcome))
+            .map(|(batch, outcome)| (batch.clone(), outcome))
+            .unzip();
+        if again.is_empty() {
+            return;
+        }
+        // Only success settles the outcome, because the first attempt may have succeeded. Even a rejection proves
+        // nothing: the leader remembers only a producer's last few batches.
+        let found = self.retry_idempotent(to, &again, until).await;
+        for (outcome, found) in unknown.into_iter().zip(found) {
+            if found.is_ok() {
+                *outcome = found;
+            }
+        }
+    }
+
+    /// Calls the leader, and follows leader changes. For a replicated partition, waits for a failover, which is safe
+    /// because nothing was written yet.
+    async fn call_leader(
+        &self,
+        to: AppendTarget,
+        batches: &[Batch],
+        until: Instant,
+    ) -> Result<Vec<AppendOutcome>, RpcError> {
+        let mut answer = self.call_append(to, batches.to_vec(), until).await;
+        if let Err(RpcError::Moved(_)) = answer {
+            self.refresh_until(until).await;
+            answer = self.call_append(to, batches.to_vec(), until).await;
+        }
+        while let Err(RpcError::Moved(_) | RpcError::Unavailable(_)) = &answer
+            && self.has_next_leader(to.partition)
+            && Instant::now() + CALL_TIMEOUT_MIN < until
+        {
+            self.wait_for_catalog_change().await;
+            answer = self.call_append(to, batches.to_vec(), until).await;
+        }
+        answer
+    }
+
+    async fn wait_for_catalog_change(&self) {
+        let mut changes = self.remote.cluster.changes();
+        changes.mark_unchanged();
+        let _ = timeout(RETRY_DELAY, changes.changed()).await;
+    }
+
+    /// Returns true if another remote node may become the leader soon. If this node becomes the leader, the caller
+    /// appends the batch itself.
+    fn has_next_leader(&self, partition: PartitionId) -> bool {
+        let catalog = self.remote.cluster.catalog();
+        let state = catalog.partition(partition);
+        let may_move = state
+            .is_some_and(|it| it.replicas.len() > 1 && it.leader != Some(self.remote.cluster.me()));
+        // A failover needs a majority.
+        may_move && self.remote.cluster.has_majority()
+    }
+
+    /// Resends idempotent batches to learn their outcome, waiting for a failover if one is possible. Returns an empty
+    /// list if no leader responded.
+    async fn retry_idempotent(
+        &self,
+        to: AppendTarget,
+        batches: &[Batch],
+        until: Instant,
+    ) -> Vec<AppendOutcome> {
+        loop {
+            self.refresh_until(until).await;
+            let outcomes = self.call_leader(to, batches, until).await;
+            let is_late = Instant::now() + CALL_TIMEOUT_MIN >= until;
+            match outcomes {
+                Ok(outcomes) if !outcomes.iter().any(was_deposed) => return outcomes,
+                _ if is_late || !self.has_next_leader(to.partition) => return Vec::new(),
+                _ => self.wait_for_catalog_change().await,
+            }
+        }
+    }
+
+    async fn call_append(
+        &self,
+        to: AppendTarget,
+        batches: Vec<Batch>,
+        until: Instant,
+    ) -> Result<Vec<AppendOutcome>, RpcError> {
+        let PartitionId { topic, index } = to.partition;
+        let (leader, partition, revision) = self.remote.leader(topic, index)?;
+        let limit = until.saturating_duration_since(Instant::now());
+        if limit.is_zero() {
+            return Err(RpcError::Unavailable(Outage::DeadlinePassed));
+        }
+        let grace = match batches.iter().all(is_idempotent) {
+            true => DEPOSED_GRACE_MIN,
+            false => DEPOSED_GRACE,
+        };
+        let (place, append) = ((topic, partition), (batches, to.acks));
+        let outcomes = rpc::append(&self.remote, leader, revision, place, append, limit);
+        self.unless_deposed(to.partition, (leader, partition), grace, outcomes)
+            .await
+    }
+
+    /// Waits for a leader's response, but only for a grace period once the leader epoch has changed. A deposed leader
+    /// may never respond.
+    async fn unless_deposed(
+        &self,
+        id: PartitionId,
+        (leader, led): (NodeId, PartitionEpoch),
+        grace: Duration,
+        answer: impl Future<Output = Result<Vec<AppendOutcome>, RpcError>>,
+    ) -> Result<Vec<AppendOutcome>, RpcError> {
+        let deposed = async {
+            let mut changes = self.remote.cluster.changes();
+            let is_it = |catalog: &Arc<Catalog>| {
+                let state = catalog.partition(id);
+                state.is_none_or(|state| state.leader_epoch != led.epoch)
+            };
+            let _ = changes.wait_for(is_it).await;
+            sleep(grace + round_trip(&*self.remote.cluster, leader)).await;
+        };
+        tokio::select! {
+            biased;
+            answer = answer => answer,
+            () = deposed => Err(RpcError::Unknown(Outage::OldLeaderSilent)),
+        }
+    }
+
+    async fn refresh_until(&self, until: Instant) {
+        let _ = timeout_at(until, self.remote.refresh()).await;
+    }
+}
+
+impl AppendQueues {
+    /// Queues a batch. Returns true if the caller must spawn a task to drain the queue.
+    fn push(&self, to: PartitionId, queued: QueuedBatch) -> bool {
+        let mut queues = self.0.lock();
+        let is_new = !queues.contains_key(&to);
+        queues.entry(to).or_default().push_back(queued);
+        is_new
+    }
+
+    /// Dequeues the batches for the next call. Removes the queue and returns `None` if it is empty.
+    fn next_run(&self, of: PartitionId) -> Option<AppendCall> {
+        let mut queues = self.0.lock();
+        let queue = queues.get_mut(&of)?;
+        if queue.is_empty() {
+            queues.remove(&of);
+            return None;
+        }
+        let too_late = Instant::now() + CALL_TIMEOUT_MIN;
+        let mut bytes = 0;
+        let mut run = AppendCall::default();
+        while let Some(next) = queue.pop_front() {
+            if next.until < too_late {
+                run.late.push(next);
+                continue;
+            }
+            bytes += next.batch.bytes().len();
+            let is_full = bytes > PEER_APPEND_BYTES_MAX || next.acks != run.acks;
+            if is_full && !run.queued.is_empty() {
+                queue.push_front(next);
+                break;
+            }
+            run.acks = next.acks;
+            run.until = Some(run.until.map_or(next.until, |until| until.min(next.until)));
+            run.queued.push(next);
+        }
+        Some(run)
+    }
+}
+
+pub(crate) fn is_idempotent(batch: &Batch) -> bool {
+    batch.header().producer.is_some() || is_marked(batch)
+}
+
+fn was_deposed(outcome: &AppendOutcome) -> bool {
+    outcome.as_ref().is_err_and(is_deposed)
+}
+
+pub(crate) const fn too_late() -> PublishError {
+    PublishError::LeaderUnavailable(Outage::QueueTimeout)
+}

@@ -1,0 +1,102 @@
+//! Sends each request in the form that the receiver's release supports.
+
+use std::time::Duration;
+
+use broker_api::error::{Outage, PublishError};
+use broker_api::{Acks, Publisher};
+use broker_partitions::replica::AppendOutcome;
+use broker_remote::version::{VERSION_OF_MONITORING, VERSION_OF_PUBLISHERS};
+use broker_remote::{PartitionEpoch, Remote, RpcError, unexpected_response};
+use model::{Mode, NodeId, TopicId};
+use wire::Batch;
+
+use super::{Request, Response};
+
+/// A node that takes longer is skipped.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Appends batches to a partition of `leader`, and returns one outcome per batch.
+pub(crate) async fn append(
+    remote: &Remote,
+    leader: NodeId,
+    revision: u64,
+    (topic, partition): (TopicId, PartitionEpoch),
+    (batches, acks): (Vec<Batch>, Acks),
+    limit: Duration,
+) -> Result<Vec<AppendOutcome>, RpcError> {
+    let count = batches.len();
+    let request = match acks {
+        _ if remote.has_announced(leader, VERSION_OF_MONITORING) => Request::Append {
+            topic,
+            partition,
+            batches,
+            acks,
+        },
+        // Nodes of cluster version 0 know only `LegacyAppend`.
+        Acks::None | Acks::Leader if remote.cluster.catalog().version() > 0 => {
+            Request::LegacyAppendLeaderAck {
+                topic,
+                partition,
+                batches,
+            }
+        }
+        _ => Request::LegacyAppend {
+            topic,
+            partition,
+            batches,
+        },
+    };
+    let (outcomes, copies) = match remote.request(leader, revision, request, limit).await? {
+        Response::Receipts(outcomes) if outcomes.len() == count => return Ok(outcomes),
+        Response::LegacyReceipts(outcomes) if outcomes.len() == count => (outcomes, vec![1; count]),
+        Response::LegacyReceiptsWithCopies { outcomes, copies } if outcomes.len() == count => {
+            (outcomes, copies)
+        }
+        _ => return Err(unexpected_response(leader)),
+    };
+    let outcomes = outcomes.into_iter().zip(copies);
+    let receipts =
+        outcomes.map(|(it, copies)| Ok(it?.receipt(Mode::Leader, partition.index, copies)));
+    Ok(receipts.collect())
+}
+
+/// Appends a batch to the origin log of `node`, on behalf of this drained node.
+pub(crate) async fn append_for_drained(
+    remote: &Remote,
+    node: NodeId,
+    revision: u64,
+    topic: TopicId,
+    (batch, acks): (Batch, Acks),
+    limit: Duration,
+) -> AppendOutcome {
+    let request = match remote.has_announced(node, VERSION_OF_MONITORING) {
+        true => Request::AppendForDrained { topic, batch, acks },
+        false => Request::LegacyAppendForDrained { topic, batch, acks },
+    };
+    match remote.request(node, revision, request, limit).await {
+        Ok(Response::Receipt(outcome)) => outcome,
+        Ok(Response::LegacyReceiptForDrained { outcome, copies }) => {
+            outcome.map(|(log, it)| it.receipt(Mode::Gossip, log, copies))
+        }
+        Ok(_) => Err(PublishError::OutcomeUnknown(Outage::UnexpectedResponse(
+            node,
+        ))),
+        Err(RpcError::Unknown(why)) => Err(PublishError::OutcomeUnknown(why)),
+        Err(error) => Err(PublishError::LeaderUnavailable(error.into_cause())),
+    }
+}
+
+/// Returns a topic's recent publishers on a node. Empty if the node does not respond or support the request.
+pub(crate) async fn publishers(remote: &Remote, node: NodeId, topic: TopicId) -> Vec<Publisher> {
+    let request = Request::Publishers { topic };
+    if remote
+        .understands(node, VERSION_OF_PUBLISHERS)
+        .await
+        .is_ok()
+        && let Ok(Response::Publishers(publishers)) =
+            remote.request(node, 0, request, QUERY_TIMEOUT).await
+    {
+        return publishers;
+    }
+    Vec::new()
+}

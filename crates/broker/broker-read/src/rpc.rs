@@ -1,0 +1,266 @@
+//! The messages that read from other nodes.
+
+mod calls;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::FetchError;
+use broker_api::{Delivered, Extent, FetchedPartition, Poll, Polled, ReadRequest, Start};
+use broker_partitions::node::budget::ResponseMemory;
+use broker_partitions::partition::extent;
+use broker_remote::codec::Rpc;
+use broker_remote::message::fetched_size;
+use broker_remote::{Destination, PartitionEpoch, Rejection, Reply, RpcHandler, RpcRequest};
+use bytes::Bytes;
+use model::{NodeId, Offset, PartitionIndex, TopicId};
+use wire::cursor::Cursor;
+
+pub use self::calls::{DESCRIBE_TIMEOUT, extents};
+pub(crate) use self::calls::{last, poll, resolve, search_key, watch};
+use crate::{FetchSize, ReadService};
+
+#[derive(Debug)]
+pub enum Request {
+    /// Long-polls for batches at these positions, for at most `wait`. A position before the log start reads from the
+    /// start. Offset 2⁶³ − 1 means the current end, and 2⁶³ − 2 the log start. With `max_records`, large batches are
+    /// trimmed to that many records per partition.
+    Fetch {
+        topic: TopicId,
+        positions: Vec<(PartitionEpoch, Offset)>,
+        max_bytes: u32,
+        max_records: Option<u32>,
+        wait: Duration,
+    },
+    /// Resolves a start position, which must not be a cursor, to offsets.
+    Resolve {
+        topic: TopicId,
+        partitions: Vec<PartitionEpoch>,
+        start: Start,
+    },
+    Extents {
+        topic: TopicId,
+        partitions: Vec<PartitionEpoch>,
+    },
+    Last {
+        topic: TopicId,
+        partitions: Vec<PartitionEpoch>,
+    },
+    /// Reads records from the receiver's replicas.
+    Poll(Poll),
+    /// Runs one round of the backward search for a key, starting before `before`.
+    SearchKey {
+        topic: TopicId,
+        partition: PartitionEpoch,
+        key: Bytes,
+        before: Offset,
+    },
+    /// Waits up to `wait` for records after any of these positions. Supported from version 14 on.
+    Watch {
+        cursors: Vec<Cursor>,
+        wait: Duration,
+    },
+}
+
+#[derive(Debug)]
+pub enum Response {
+    /// One part per requested position, in order.
+    Fetched(Vec<FetchedPartition>),
+    Resolved(Vec<(PartitionIndex, Result<Offset, FetchError>)>),
+    Extents(Vec<(PartitionIndex, Extent)>),
+    /// `None` if there is no matching record.
+    Last(Option<Delivered>),
+    FetchFailed(FetchError),
+    Polled(Polled),
+    /// The key was not found in this round. The next round searches before this offset.
+    SearchBefore(Offset),
+    /// The watched topics that have records, or that the node no longer leads.
+    ReadyTopics(Vec<TopicId>),
+}
+
+wire::coded! { Rpc:
+    enum Request {
+        2 => Fetch { topic, positions, max_bytes, max_records, wait },
+        3 => Resolve { topic, partitions, start },
+        4 => Extents { topic, partitions },
+        5 => Last { topic, partitions },
+        13 => Poll(poll),
+        22 => SearchKey { topic, partition, key, before },
+        130 => Watch { cursors, wait },
+    }
+    enum Response {
+        4 => Fetched(parts),
+        5 => Resolved(positions),
+        6 => Extents(extents),
+        7 => Last(last),
+        9 => FetchFailed(error),
+        18 => Polled(polled),
+        22 => SearchBefore(before),
+        130 => ReadyTopics(topics),
+    }
+}
+
+impl RpcRequest for Request {
+    type Response = Response;
+
+    fn is_repeatable(&self) -> bool {
+        true
+    }
+
+    fn destination(&self) -> Destination {
+        match self {
+            Self::Fetch {
+                topic, positions, ..
+            } => Destination::Leader(*topic, positions.iter().map(|(led, _)| *led).collect()),
+            Self::Resolve {
+                topic, partitions, ..
+            }
+            | Self::Extents { topic, partitions }
+            | Self::Last { topic, partitions } => Destination::Leader(*topic, partitions.clone()),
+            Self::SearchKey {
+                topic, partition, ..
+            } => Destination::Leader(*topic, vec![*partition]),
+            Self::Poll(_) | Self::Watch { .. } => Destination::Node,
+        }
+    }
+
+    fn wait_mut(&mut self) -> Option<&mut Duration> {
+        match self {
+            Self::Fetch { wait, .. } | Self::Watch { wait, .. } | Self::Poll(Poll { wait, .. }) => {
+                Some(wait)
+            }
+            _ => None,
+        }
+    }
+
+    fn response_size_hint(response: &Response) -> usize {
+        match response {
+            Response::Fetched(parts) => fetched_size(parts),
+            _ => 0,
+        }
+    }
+}
+
+impl RpcHandler for ReadService {
+    type Request = Request;
+
+    /// Boxes each arm by itself, because a waiting fetch would otherwise take the memory of the largest.
+    fn handle<'a>(
+        self: &'a Arc<Self>,
+        _: NodeId,
+        request: Request,
+        memory: &'a mut ResponseMemory,
+    ) -> Reply<'a, Request> {
+        match request {
+            Request::Fetch {
+                topic,
+                positions,
+                max_bytes,
+                max_records,
+                wait,
+            } => {
+                let size = FetchSize {
+                    max_bytes: max_bytes as usize,
+                    max_records: max_records.map(|count| count as usize),
+                };
+                Box::pin(self.serve_fetch(topic, positions, size, wait, memory))
+            }
+            Request::Resolve {
+                topic,
+                partitions,
+                start,
+            } => Box::pin(self.serve_resolve(topic, partitions, start)),
+            Request::Extents { topic, partitions } => Box::pin(async move {
+                let topic = self.topics.led_topic(topic, &partitions)?;
+                let replicas = partitions.iter().filter_map(|it| topic.led(it.index));
+                Ok(Response::Extents(
+                    replicas.map(|it| (it.id.index, extent(&it))).collect(),
+                ))
+            }),
+            Request::Last { topic, partitions } => Box::pin(async move {
+                let topic = self.topics.led_topic(topic, &partitions)?;
+                let last = self.last_local(&topic, PartitionEpoch::indexes(&partitions));
+                Ok(last
+                    .await
+                    .map_or_else(Response::FetchFailed, Response::Last))
+            }),
+            Request::Poll(poll) => Box::pin(async move {
+                let request = ReadRequest {
+                    copy: Some(self.node.id()),
+                    ..poll.into()
+                };
+                let polled = self.poll(request).await;
+                Ok(polled.map_or_else(Response::FetchFailed, Response::Polled))
+            }),
+            Request::SearchKey {
+                topic,
+                partition,
+                key,
+                before,
+            } => Box::pin(self.serve_search(topic, partition, key, before)),
+            Request::Watch { cursors, wait } => {
+                Box::pin(
+                    async move { Ok(Response::ReadyTopics(self.serve_watch(cursors, wait).await)) },
+                )
+            }
+        }
+    }
+}
+
+impl ReadService {
+    async fn serve_fetch(
+        self: &Arc<Self>,
+        topic: TopicId,
+        positions: Vec<(PartitionEpoch, Offset)>,
+        size: FetchSize,
+        wait: Duration,
+        memory: &mut ResponseMemory,
+    ) -> Result<Response, Rejection> {
+        let led: Vec<PartitionEpoch> = positions.iter().map(|(led, _)| *led).collect();
+        let led_topic = || self.topics.led_topic(topic, &led);
+        let positions = positions.into_iter().map(|(led, at)| (led.index, at));
+        let parts = self.read_for_peer(led_topic()?, positions.collect(), size, wait, memory);
+        let parts = match parts.await {
+            Ok(parts) => parts,
+            Err(error) => return Ok(Response::FetchFailed(error)),
+        };
+        if self.node.is_closed() {
+            // Fail during shutdown: after an empty response, the caller would fetch again in a tight loop.
+            return Err(Rejection::stopping());
+        }
+        // Leadership may have moved during the wait.
+        led_topic()?;
+        Ok(Response::Fetched(parts))
+    }
+
+    async fn serve_resolve(
+        &self,
+        topic: TopicId,
+        led: Vec<PartitionEpoch>,
+        start: Start,
+    ) -> Result<Response, Rejection> {
+        let topic = self.topics.led_topic(topic, &led)?;
+        if matches!(start, Start::Cursor(_)) {
+            return Err(Rejection::refused("a cursor says itself where it stands"));
+        }
+        let indexes = PartitionEpoch::indexes(&led);
+        let resolved = self.local_positions(&topic, &indexes, &start).await;
+        Ok(resolved.map_or_else(Response::FetchFailed, Response::Resolved))
+    }
+
+    async fn serve_search(
+        &self,
+        topic: TopicId,
+        led: PartitionEpoch,
+        key: Bytes,
+        before: Offset,
+    ) -> Result<Response, Rejection> {
+        let topic = self.topics.led_topic(topic, &[led])?;
+        let result = self.seek_local(&topic, led.index, &key, before).await;
+        Ok(match result.map(|it| (it.found, it.before)) {
+            Ok((None, Some(before))) => Response::SearchBefore(before),
+            Ok((found, _)) => Response::Last(found),
+            Err(error) => Response::FetchFailed(error),
+        })
+    }
+}

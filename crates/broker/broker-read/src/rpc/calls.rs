@@ -1,0 +1,156 @@
+//! The calls of a read, other than its [fetches](crate::fetches).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use broker_api::error::{FetchError, Outage};
+use broker_api::{Delivered, Extent, Poll, Polled, Start};
+use broker_partitions::topic::lookup::SearchResult;
+use broker_remote::version::VERSION_OF_QUEUES;
+use broker_remote::{Remote, RpcError, unexpected};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use model::limits::{PEER_FETCH_WAIT_MAX, POLL_TIMEOUT_MAX};
+use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
+use wire::cursor::Cursor;
+
+use super::{Request, Response};
+
+/// The timeout of requests that only describe a topic, where a partial result is acceptable.
+pub const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Returns the log bounds of each partition, or the reason why its leader did not report them.
+pub fn extents(
+    remote: &Remote,
+    topic: TopicId,
+    partitions: Vec<PartitionIndex>,
+) -> BoxFuture<'_, BTreeMap<PartitionIndex, Result<Extent, String>>> {
+    let request = move |partitions| Request::Extents { topic, partitions };
+    let read = |response| match response {
+        Response::Extents(extents) => Some(extents),
+        _ => None,
+    };
+    Box::pin(async move {
+        let results =
+            remote.request_leaders(topic, partitions, Some(DESCRIBE_TIMEOUT), request, read);
+        let mut all = BTreeMap::new();
+        for (asked, result) in results.await {
+            match result.map_err(RpcError::into_text) {
+                Ok(extents) => all.extend(extents.into_iter().map(|(index, it)| (index, Ok(it)))),
+                Err(why) => all.extend(asked.into_iter().map(|index| (index, Err(why.clone())))),
+            }
+        }
+        all
+    })
+}
+
+/// Resolves a start position, which must not be a cursor, to an offset in each partition.
+pub(crate) fn resolve<'a>(
+    remote: &'a Remote,
+    topic: TopicId,
+    partitions: Vec<PartitionIndex>,
+    start: &'a Start,
+) -> BoxFuture<'a, BTreeMap<PartitionIndex, Result<Offset, FetchError>>> {
+    let request = move |partitions| Request::Resolve {
+        topic,
+        partitions,
+        start: start.clone(),
+    };
+    let read = |response| match response {
+        Response::Resolved(positions) => Some(Ok(positions)),
+        Response::FetchFailed(error) => Some(Err(error)),
+        _ => None,
+    };
+    Box::pin(async move {
+        let results = remote.request_leaders(topic, partitions, None, request, read);
+        let mut all = BTreeMap::new();
+        for (asked, result) in results.await {
+            match result.unwrap_or_else(|error| Err(error.into())) {
+                Ok(positions) => all.extend(positions),
+                Err(why) => all.extend(asked.into_iter().map(|index| (index, Err(why.clone())))),
+            }
+        }
+        all
+    })
+}
+
+/// Returns the last record of each leader of these partitions.
+pub(crate) async fn last(
+    remote: &Remote,
+    topic: TopicId,
+    partitions: Vec<PartitionIndex>,
+) -> Result<Vec<Delivered>, FetchError> {
+    let request = |partitions| Request::Last { topic, partitions };
+    let read = |response| match response {
+        Response::Last(last) => Some(Ok(last)),
+        Response::FetchFailed(error) => Some(Err(error)),
+        _ => None,
+    };
+    let results = remote.request_leaders(topic, partitions, None, request, read);
+    let mut all = Vec::new();
+    for (_, result) in results.await {
+        all.extend(result??);
+    }
+    Ok(all)
+}
+
+pub(crate) async fn search_key(
+    remote: &Remote,
+    of: PartitionId,
+    key: &Bytes,
+    before: Offset,
+) -> Result<SearchResult, FetchError> {
+    let request = |partition| Request::SearchKey {
+        topic: of.topic,
+        partition,
+        key: key.clone(),
+        before,
+    };
+    let read = |response| match response {
+        Response::Last(found) => Some(Ok((found, None))),
+        Response::SearchBefore(before) => Some(Ok((None, Some(before)))),
+        Response::FetchFailed(error) => Some(Err(error)),
+        _ => None,
+    };
+    let (found, before) = remote.request_leader(of, request, read).await??;
+    Ok(SearchResult { found, before })
+}
+
+/// Forwards a poll to a node that reads its own replicas. Returns `None` if the node does not respond.
+pub(crate) async fn poll(
+    remote: &Remote,
+    node: NodeId,
+    poll: Poll,
+) -> Option<Result<Polled, FetchError>> {
+    let limit = poll.wait.min(POLL_TIMEOUT_MAX) + remote.request_timeout(node);
+    let (revision, request) = (remote.cluster.catalog().revision(), Request::Poll(poll));
+    match remote.request(node, revision, request, limit).await {
+        Ok(Response::Polled(polled)) => Some(Ok(polled)),
+        Ok(Response::FetchFailed(error)) => Some(Err(error)),
+        _ => None,
+    }
+}
+
+/// Waits up to `wait` for records after any of `cursors`, and returns the topics that have some. For a node of an
+/// earlier release it returns all topics, so that the caller polls them.
+pub(crate) async fn watch(
+    remote: &Remote,
+    leader: NodeId,
+    cursors: Vec<Cursor>,
+    wait: Duration,
+) -> Result<Vec<TopicId>, Outage> {
+    if remote.cluster.is_down(leader) {
+        return Err(Outage::Down(leader));
+    }
+    if !remote.has_announced(leader, VERSION_OF_QUEUES) {
+        return Ok(cursors.iter().map(Cursor::topic).collect());
+    }
+    let revision = remote.cluster.catalog().revision();
+    let wait = wait.min(PEER_FETCH_WAIT_MAX);
+    let limit = wait + remote.request_timeout(leader);
+    let request = Request::Watch { cursors, wait };
+    match remote.request(leader, revision, request, limit).await {
+        Ok(Response::ReadyTopics(topics)) => Ok(topics),
+        other => Err(unexpected(leader, other)),
+    }
+}

@@ -1,0 +1,145 @@
+//! The encoding of the types in the requests of classic group members.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use broker_api::{CommittedOffset, OffsetError, PartitionMap};
+use groups::{
+    Assignment, CandidateMember, Departure, Description, Error, Fence, GroupName, InstanceId, Join,
+    Joined, Leave, MemberDescription, MemberId, MemberSubscription, NameError, StateName, Synced,
+};
+use model::{PartitionId, PartitionIndex, TopicName};
+use wire::codec::{Coded, DecodeError};
+
+use super::{Reader, Rpc, Writer};
+
+wire::coded! { Rpc:
+    struct Join {
+        group, member, instance, client, host, session_timeout, rebalance_timeout, subscription, member_id_required,
+    }
+    struct groups::Sync { group, fence, protocol, assignments }
+    struct Fence { member, instance, generation }
+    struct Leave { group, members }
+    struct Departure { member, instance }
+    struct CommittedOffset { offset, leader_epoch, metadata }
+    struct Joined { member, generation, protocol_type, protocol, leader, members, skip_assignment; partitions: None }
+    struct CandidateMember { member, instance, metadata }
+    struct Synced { protocol_type, protocol, assignment }
+    enum Assignment { 0 => None, 1 => Opaque(bytes), 2 => Partitions(partitions) }
+    struct Description { group, state, generation, protocol_type, protocol, leader, members, commits }
+    struct MemberDescription { member, instance, client, host, metadata, assignment; topics: BTreeSet::new() }
+    enum StateName { 0 => Empty, 1 => PreparingRebalance, 2 => CompletingRebalance, 3 => Stable }
+    enum OffsetError { 1 => Denied, 2 => UnknownPartition, 3 => Subscribed, 4 => Refused(error) }
+    enum NameError { 1 => Empty, 2 => TooLong }
+    enum Error {
+        1 => InvalidName(why),
+        2 => UnknownMember,
+        3 => IllegalGeneration,
+        4 => RebalanceInProgress,
+        5 => FencedInstance,
+        6 => InconsistentProtocol,
+        7 => InvalidSessionTimeout,
+        8 => GroupFull,
+        9 => TooManyGroups,
+        10 => TooLarge,
+        11 => MemberIdRequired(member),
+        12 => GroupNotEmpty,
+        13 => GroupNotFound,
+        14 => NotOwner,
+        15 => MetadataTooLarge,
+        16 => TooManyCommits,
+        17 => NotPersisted,
+    }
+}
+
+macro_rules! name {
+    ($($name:ty),+) => { $(
+        impl Coded<Rpc> for $name {
+            fn write(&self, to: &mut Writer) {
+                to.sized(self.as_str().as_bytes());
+            }
+
+            fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+                from.name()
+            }
+        }
+    )+ };
+}
+name!(GroupName, InstanceId, MemberId);
+
+impl Coded<Rpc> for Arc<[PartitionId]> {
+    fn write(&self, to: &mut Writer) {
+        to.list(self.iter());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        from.get::<Vec<_>>().map(Self::from)
+    }
+}
+
+/// Takes no bytes, so it must not be the whole item of a list.
+impl Coded<Rpc> for () {
+    fn write(&self, _: &mut Writer) {}
+
+    fn read(_: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(())
+    }
+}
+
+/// Encoded as a sorted list of topics, each with a sorted list of partitions and their values.
+impl<T: Coded<Rpc>> Coded<Rpc> for PartitionMap<T> {
+    fn write(&self, to: &mut Writer) {
+        to.count(self.0.len());
+        for (topic, partitions) in &self.0 {
+            to.put(topic).count(partitions.len());
+            for (index, value) in partitions {
+                to.put(index).put(value);
+            }
+        }
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let topics: Vec<(TopicName, Vec<(PartitionIndex, T)>)> = from.get()?;
+        from.check(topics.is_sorted_by(|a, b| a.0 < b.0), "list of topics")?;
+        let mut all = BTreeMap::new();
+        for (topic, rows) in topics {
+            from.check(rows.is_sorted_by(|a, b| a.0 < b.0), "list of partitions")?;
+            let mut partitions = BTreeMap::new();
+            partitions.extend(rows);
+            all.insert(topic, partitions);
+        }
+        Ok(Self(all))
+    }
+}
+
+/// Reads a set of topics. Unlike the general decoder of sets, accepts only the order in which it is written.
+fn topic_set(from: &mut Reader<'_>) -> Result<BTreeSet<TopicName>, DecodeError> {
+    let topics: Vec<TopicName> = from.get()?;
+    from.check(topics.is_sorted_by(|a, b| a < b), "set of topics")?;
+    Ok(topics.into_iter().collect())
+}
+
+impl Coded<Rpc> for MemberSubscription {
+    fn write(&self, to: &mut Writer) {
+        match self {
+            Self::ByClient {
+                protocol_type,
+                protocols,
+                topics,
+            } => to.u8(1).put(protocol_type).put(protocols).put(topics),
+            Self::ByServer { topics } => to.u8(2).put(topics),
+        };
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        match from.u8()? {
+            1 => Ok(Self::ByClient {
+                protocol_type: from.get()?,
+                protocols: from.get()?,
+                topics: topic_set(from)?,
+            }),
+            2 => topic_set(from).map(|topics| Self::ByServer { topics }),
+            tag => Err(from.unknown("MemberSubscription", tag)),
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! The server side of a service, and the memory reserved for its responses until they are sent.
+//!
+//! Large responses reserve memory before their data is read. A response that holds a reservation waits only for the
+//! peer to receive it, so reservations cannot deadlock.
+
+use std::sync::Arc;
+
+use broker_partitions::node::budget::{Budget, PeerPermit, ResponseMemory};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use model::NodeId;
+use model::limits::{PEER_ANSWER_BYTES_FREE, PEER_ANSWER_BYTES_MAX};
+
+use super::message::{Rejection, RpcRequest};
+
+/// A service that answers requests of other nodes.
+pub trait RpcHandler: Send + Sync {
+    type Request: RpcRequest;
+
+    /// Handles a request of the node `from`. A handler reserves `memory` before it reads the data of a large response.
+    fn handle<'a>(
+        self: &'a Arc<Self>,
+        from: NodeId,
+        request: Self::Request,
+        memory: &'a mut ResponseMemory,
+    ) -> Reply<'a, Self::Request>;
+}
+
+/// The pending response to a request of type `R`.
+pub type Reply<'a, R> = BoxFuture<'a, Result<<R as RpcRequest>::Response, Rejection>>;
+
+/// Ties a large response to its memory, and waits for that if it is not reserved yet. See also
+/// [`RpcRequest::covers_response`].
+pub async fn reserve(
+    bytes: Bytes,
+    to: NodeId,
+    memory: ResponseMemory,
+    is_covered: bool,
+    budget: &Budget,
+) -> Bytes {
+    let size = bytes.len();
+    if size > PEER_ANSWER_BYTES_MAX {
+        tracing::warn!(%to, size, "a response to another node is too large to send");
+        return Rejection::Refused(format!("an answer of {size} bytes is too large")).encode();
+    }
+    if size <= PEER_ANSWER_BYTES_FREE || is_covered {
+        return bytes;
+    }
+    let memory = match memory.into_taken() {
+        Some(memory) => Some(memory),
+        None => budget.reserve_response(to, size).await,
+    };
+    let Some(mut memory) = memory else {
+        return bytes;
+    };
+    memory.shrink_to(size);
+    Bytes::from_owner(ReservedBytes {
+        bytes,
+        _permit: memory,
+    })
+}
+
+struct ReservedBytes {
+    bytes: Bytes,
+    _permit: PeerPermit,
+}
+
+impl AsRef<[u8]> for ReservedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}

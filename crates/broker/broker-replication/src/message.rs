@@ -1,0 +1,122 @@
+//! The parts of replication fetches and their responses.
+//!
+//! As in Kafka's incremental fetch sessions, a follower lists all its replicas when a session starts, and afterwards
+//! only the changed ones.
+
+use broker_partitions::replica::bytes_of;
+use broker_remote::PartitionEpoch;
+use broker_remote::codec::Rpc;
+use model::{LeaderEpoch, Offset, PartitionId, TopicId};
+use replica::{LogMatch, Tip};
+use wire::Batch;
+
+/// A sequence of incremental fetches. The leader keeps the latest session per follower and lane.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Session {
+    pub lane: Lane,
+    /// A random id.
+    pub number: u64,
+}
+
+/// A class of replicas with its own session, so that lagging replicas do not delay in-sync ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lane {
+    Live,
+    /// Replicas outside the ISR.
+    CatchUp,
+}
+
+/// A follower's replica of one partition, with its durable state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FollowedReplica {
+    pub topic: TopicId,
+    pub partition: PartitionEpoch,
+    pub extent: FollowerLog,
+}
+
+impl FollowedReplica {
+    pub const fn id(&self) -> PartitionId {
+        PartitionId {
+            topic: self.topic,
+            index: self.partition.index,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FollowerLog {
+    pub start: Offset,
+    /// One past its last record.
+    pub end: Offset,
+    pub last_epoch: Option<LeaderEpoch>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ChangedReplica {
+    /// The replica's index in the session's initial list.
+    pub place: u32,
+    pub extent: FollowerLog,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct ReplicaUpdate {
+    pub place: u32,
+    /// The leader's first retained offset.
+    pub start: Offset,
+    /// The leader's high watermark.
+    pub committed: Offset,
+    pub next: NextStep,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum NextStep {
+    Batches(Vec<Batch>),
+    /// The logs diverge at or before `end`, where the leader's preceding record has this epoch.
+    Diverges {
+        end: Offset,
+        epoch: LeaderEpoch,
+    },
+    /// The leader retains nothing that the follower has, so the follower restarts its log at `at`.
+    Restart {
+        at: Offset,
+    },
+}
+
+impl FollowerLog {
+    pub const fn tip(&self) -> Tip {
+        Tip {
+            end: self.end,
+            epoch: self.last_epoch,
+        }
+    }
+}
+
+impl ReplicaUpdate {
+    pub fn bytes(&self) -> usize {
+        match &self.next {
+            NextStep::Batches(batches) => bytes_of(batches),
+            _ => 0,
+        }
+    }
+}
+
+impl NextStep {
+    /// Returns the instruction for a follower whose log does not match the leader's.
+    pub const fn of(joint: LogMatch) -> Option<Self> {
+        match joint {
+            LogMatch::Matches => None,
+            LogMatch::Diverges { end, epoch } => Some(Self::Diverges { end, epoch }),
+            LogMatch::Restart(at) => Some(Self::Restart { at }),
+        }
+    }
+}
+
+wire::coded! { Rpc:
+    struct Session { lane, number }
+    enum Lane { 0 => Live, 1 => CatchUp }
+    struct FollowedReplica { topic, partition, extent }
+    struct FollowerLog { start, end, last_epoch }
+    struct ChangedReplica { place, extent }
+    struct ReplicaUpdate { place, start, committed, next }
+    enum NextStep { 0 => Batches(batches), 1 => Diverges { end, epoch }, 2 => Restart { at } }
+}

@@ -1,0 +1,261 @@
+//! The messages between followers and leaders: replication fetches, producer state and repairs.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::FetchedPartition;
+use broker_api::error::FetchError;
+use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::codec::Rpc;
+use broker_remote::message::{batches_size, fetched_size};
+use broker_remote::version::VERSION_OF_QUEUES;
+use broker_remote::{
+    CALL_TIMEOUT, PartitionEpoch, Rejection, Remote, Reply, RpcHandler, RpcRequest, unexpected,
+};
+use bytes::Bytes;
+use model::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, TopicId};
+use wire::Batch;
+
+use crate::Replication;
+use crate::message::{ChangedReplica, FollowedReplica, NextStep, ReplicaUpdate, Session};
+
+#[derive(Debug)]
+pub enum Request {
+    /// A replication fetch, which long-polls for at most `wait`.
+    Follow {
+        session: Session,
+        /// All replicas of the session in its first request, and empty afterwards.
+        replicas: Vec<FollowedReplica>,
+        changed: Vec<ChangedReplica>,
+        max_bytes: u32,
+        wait: Duration,
+    },
+    /// Fetches `from..to` from the receiver's replica, to repair damaged records. The whole range must be committed.
+    Repair {
+        topic: TopicId,
+        partition: PartitionIndex,
+        from: Offset,
+        to: Offset,
+    },
+    /// Returns a partition's producer table, for a follower that cannot rebuild it because records were deleted or
+    /// compacted.
+    Producers {
+        topic: TopicId,
+        partition: PartitionEpoch,
+    },
+    /// Returns the start of a partition's window of message ids, for a follower that catches up.
+    IdWindow {
+        topic: TopicId,
+        partition: PartitionEpoch,
+    },
+}
+
+#[derive(Debug)]
+pub enum Response {
+    Fetched(Vec<FetchedPartition>),
+    FetchFailed(FetchError),
+    /// One part for each replica of the session that has an update.
+    Updates(Vec<ReplicaUpdate>),
+    /// The session is unknown, so the follower must start a new one.
+    UnknownSession,
+    /// A producer table, encoded as in `hark.db`, and the offset that it covers.
+    Producers {
+        table: Bytes,
+        up_to: Offset,
+    },
+    /// The offset before which all message ids have expired.
+    IdWindow(Offset),
+}
+
+wire::coded! { Rpc:
+    enum Request {
+        9 => Follow { session, replicas, changed, max_bytes, wait },
+        15 => Repair { topic, partition, from, to },
+        23 => Producers { topic, partition },
+        135 => IdWindow { topic, partition },
+    }
+    enum Response {
+        4 => Fetched(parts),
+        9 => FetchFailed(error),
+        14 => Updates(updates),
+        16 => UnknownSession,
+        23 => Producers { table, up_to },
+        135 => IdWindow(start),
+    }
+}
+
+impl RpcRequest for Request {
+    type Response = Response;
+
+    /// A follower repeats its fetch itself, in a new session.
+    fn is_repeatable(&self) -> bool {
+        !matches!(self, Self::Follow { .. })
+    }
+
+    /// Followers are served during shutdown, so that accepted batches can still be committed.
+    fn is_served_during_shutdown(&self) -> bool {
+        !matches!(self, Self::Repair { .. })
+    }
+
+    fn response_size_hint(response: &Response) -> usize {
+        let size = |update: &ReplicaUpdate| match &update.next {
+            NextStep::Batches(batches) => 40 + batches_size(batches),
+            _ => 40,
+        };
+        match response {
+            Response::Fetched(parts) => fetched_size(parts),
+            Response::Updates(updates) => updates.iter().map(size).sum(),
+            _ => 0,
+        }
+    }
+}
+
+impl RpcHandler for Replication {
+    type Request = Request;
+
+    fn handle<'a>(
+        self: &'a Arc<Self>,
+        caller: NodeId,
+        request: Request,
+        memory: &'a mut ResponseMemory,
+    ) -> Reply<'a, Request> {
+        Box::pin(async move {
+            let led = |topic, partition| {
+                let replica = self.led_in(topic, partition);
+                replica.ok_or_else(|| Rejection::not_leader(&self.node, None))
+            };
+            Ok(match request {
+                Request::Follow {
+                    session,
+                    replicas,
+                    changed,
+                    max_bytes,
+                    wait,
+                } => {
+                    let listing = (replicas, changed.as_slice());
+                    let updates =
+                        self.serve_follow(caller, session, listing, max_bytes, wait, memory);
+                    updates
+                        .await
+                        .map_or(Response::UnknownSession, Response::Updates)
+                }
+                Request::Repair {
+                    topic,
+                    partition,
+                    from,
+                    to,
+                } => {
+                    self.serve_repair(topic, partition, from..to, memory)
+                        .await?
+                }
+                Request::Producers { topic, partition } => {
+                    let (table, up_to) = led(topic, partition)?.producers_for_follower();
+                    let table = table.into();
+                    Response::Producers { table, up_to }
+                }
+                Request::IdWindow { topic, partition } => {
+                    Response::IdWindow(led(topic, partition)?.id_window_start())
+                }
+            })
+        })
+    }
+}
+
+/// Sends a replication fetch. Returns `None` if the leader does not know the session.
+pub(crate) async fn follow(
+    remote: &Remote,
+    leader: NodeId,
+    session: Session,
+    (replicas, changed): (Vec<FollowedReplica>, Vec<ChangedReplica>),
+    max_bytes: u32,
+    wait: Duration,
+) -> Result<Option<Vec<ReplicaUpdate>>, String> {
+    let (revision, limit) = (remote.cluster.catalog().revision(), wait + CALL_TIMEOUT);
+    let request = Request::Follow {
+        session,
+        replicas,
+        changed,
+        max_bytes,
+        wait,
+    };
+    match remote.request(leader, revision, request, limit).await {
+        Ok(Response::Updates(updates)) => Ok(Some(updates)),
+        Ok(Response::UnknownSession) => Ok(None),
+        other => Err(unexpected(leader, other).to_string()),
+    }
+}
+
+/// Returns the leader's encoded producer table and the offset that it covers. Returns `None` if the leader refuses the
+/// request, as older releases do.
+pub(crate) async fn producers(
+    remote: &Remote,
+    leader: NodeId,
+    PartitionId { topic, index }: PartitionId,
+    epoch: LeaderEpoch,
+) -> Result<Option<(Bytes, Offset)>, String> {
+    let partition = PartitionEpoch { index, epoch };
+    let request = Request::Producers { topic, partition };
+    match remote.request(leader, 0, request, CALL_TIMEOUT).await {
+        Ok(Response::Producers { table, up_to }) => Ok(Some((table, up_to))),
+        Err(error) if error.is_refusal() => Ok(None),
+        other => Err(unexpected(leader, other).to_string()),
+    }
+}
+
+/// Returns the offset before which the leader's message ids have expired.
+pub(crate) async fn id_window_start(
+    remote: &Remote,
+    leader: NodeId,
+    PartitionId { topic, index }: PartitionId,
+    epoch: LeaderEpoch,
+) -> Result<Offset, String> {
+    if remote.cluster.catalog().version() < VERSION_OF_QUEUES {
+        return Ok(Offset::ZERO);
+    }
+    let partition = PartitionEpoch { index, epoch };
+    let request = Request::IdWindow { topic, partition };
+    match remote.request(leader, 0, request, CALL_TIMEOUT).await {
+        Ok(Response::IdWindow(start)) => Ok(start),
+        other => Err(unexpected(leader, other).to_string()),
+    }
+}
+
+/// Fetches committed batches from another node's replica, as many as fit in one response.
+pub(crate) async fn committed_batches(
+    remote: &Remote,
+    node: NodeId,
+    of: PartitionId,
+    wanted: Range<Offset>,
+) -> Result<Vec<Batch>, String> {
+    let request = Request::Repair {
+        topic: of.topic,
+        partition: of.index,
+        from: wanted.start,
+        to: wanted.end,
+    };
+    let limit = remote.request_timeout(node);
+    match remote.request(node, 0, request, limit).await {
+        Ok(Response::Fetched(parts)) => {
+            let batches = parts.into_iter().next().map(|part| part.batches);
+            batches
+                .unwrap_or(Ok(Vec::new()))
+                .map_err(|error| error.to_string())
+        }
+        other => Err(unexpected(node, other).to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_remote::codec::{Reader, Writer};
+    use broker_remote::version::EMPTY_FOLLOW;
+
+    use super::*;
+
+    #[test]
+    fn the_version_probe_is_a_fetch_without_replicas() {
+        let probe = Reader::new(&Writer::encode(&EMPTY_FOLLOW)).last();
+        assert!(matches!(probe, Ok(Request::Follow { replicas, .. }) if replicas.is_empty()));
+    }
+}

@@ -1,0 +1,150 @@
+//! Requests to the node that holds a log of scheduled messages.
+
+use std::sync::Arc;
+
+use broker_api::ScheduledMessage;
+use broker_api::error::ScheduleError;
+use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::codec::Rpc;
+use broker_remote::{Reply, RpcHandler, RpcRequest};
+use model::{NodeId, PartitionIndex, Timestamp, TopicId, TopicName};
+
+use crate::Scheduler;
+
+#[derive(Debug)]
+pub enum Request {
+    Scheduled(ScheduleRequest),
+}
+
+#[derive(Debug)]
+pub enum Response {
+    Scheduled(Result<ScheduleResponse, ScheduleError>),
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct ScheduleRequest {
+    pub log: ScheduleLog,
+    pub target: Target,
+    pub operation: ScheduleOperation,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ScheduleLog {
+    /// The node's own log, which has no replicas.
+    Local,
+    /// A partition of `__scheduled`.
+    Replicated(PartitionIndex),
+}
+
+/// The topic that a scheduled message is for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Target {
+    /// The id of the topic's chain, which survives changes of mode and partition count, but not a deletion.
+    pub id: TopicId,
+    pub name: TopicName,
+}
+
+/// A message's place in the delivery order of its log.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    pub deliver_at: Timestamp,
+    /// Counts the log's messages in order of arrival.
+    pub sequence: u64,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum ScheduleOperation {
+    Add {
+        messages: Vec<ScheduledMessage>,
+        /// True if another log has accepted the messages already, so that they must not be refused.
+        is_transfer: bool,
+    },
+    List {
+        from: Position,
+        max: u32,
+    },
+    Cancel {
+        id: String,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum ScheduleResponse {
+    Added {
+        /// For each message, the time of the waiting message that it repeats, if any.
+        originals: Vec<Option<Timestamp>>,
+        copies: u16,
+    },
+    Listed {
+        /// The messages with their sequence numbers.
+        messages: Vec<(u64, ScheduledMessage)>,
+        total: u64,
+        has_more: bool,
+    },
+    Cancelled,
+}
+
+impl ScheduleOperation {
+    /// Returns true if the operation may be sent again after an unknown outcome. A repeated cancellation would report
+    /// its own success as an unknown message.
+    pub const fn is_repeatable(&self) -> bool {
+        !matches!(self, Self::Cancel { .. })
+    }
+
+    /// Returns the approximate size of the messages that the operation carries.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Add { messages, .. } => messages.iter().map(ScheduledMessage::size).sum(),
+            Self::List { .. } | Self::Cancel { .. } => 0,
+        }
+    }
+}
+
+wire::coded! { Rpc:
+    enum Request { 120 => Scheduled(request) }
+    enum Response { 120 => Scheduled(outcome) }
+    struct ScheduleRequest { log, target, operation }
+    enum ScheduleLog { 0 => Local, 1 => Replicated(index) }
+    struct Target { id, name }
+    struct Position { deliver_at, sequence }
+    enum ScheduleOperation {
+        1 => Add { messages, is_transfer },
+        2 => List { from, max },
+        3 => Cancel { id },
+    }
+    enum ScheduleResponse {
+        1 => Added { originals, copies },
+        2 => Listed { messages, total, has_more },
+        3 => Cancelled,
+    }
+}
+
+impl RpcRequest for Request {
+    type Response = Response;
+
+    fn is_repeatable(&self) -> bool {
+        let Self::Scheduled(request) = self;
+        request.operation.is_repeatable()
+    }
+
+    fn size_hint(&self) -> usize {
+        let Self::Scheduled(request) = self;
+        256 + request.operation.bytes()
+    }
+}
+
+impl RpcHandler for Scheduler {
+    type Request = Request;
+
+    fn handle<'a>(
+        self: &'a Arc<Self>,
+        _: NodeId,
+        request: Request,
+        _: &'a mut ResponseMemory,
+    ) -> Reply<'a, Request> {
+        Box::pin(async move {
+            let Request::Scheduled(request) = request;
+            Ok(Response::Scheduled(self.serve(request).await))
+        })
+    }
+}

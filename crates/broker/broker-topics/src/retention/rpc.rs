@@ -1,0 +1,66 @@
+//! The messages of retention: the ages of replicated records.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::Outage;
+use broker_nodes::watchdog::rpc::TIME_TIMEOUT;
+use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::codec::Rpc;
+use broker_remote::version::VERSION_OF_AGES;
+use broker_remote::{Remote, Reply, RpcError, RpcHandler, RpcRequest};
+use model::{NodeId, Offset, PartitionId};
+
+use super::Retention;
+
+#[derive(Debug)]
+pub enum Request {
+    /// Returns the ages of the records in the receiver's replicas of these logs.
+    Ages { logs: Vec<PartitionId> },
+}
+
+#[derive(Debug)]
+pub enum Response {
+    /// For each log, pairs of an offset and the minimum age of all records before it.
+    Ages(Vec<Vec<(Offset, Duration)>>),
+}
+
+wire::coded! { Rpc:
+    enum Request { 31 => Ages { logs } }
+    enum Response { 31 => Ages(ages) }
+}
+
+impl RpcRequest for Request {
+    type Response = Response;
+
+    fn is_repeatable(&self) -> bool {
+        true
+    }
+}
+
+impl RpcHandler for Retention {
+    type Request = Request;
+
+    fn handle<'a>(
+        self: &'a Arc<Self>,
+        _: NodeId,
+        request: Request,
+        _: &'a mut ResponseMemory,
+    ) -> Reply<'a, Request> {
+        Box::pin(async move {
+            let Request::Ages { logs } = request;
+            Ok(Response::Ages(self.ages_for_peer(&logs)))
+        })
+    }
+}
+
+pub(super) async fn ages(
+    remote: &Remote,
+    node: NodeId,
+    logs: Vec<PartitionId>,
+) -> Result<Vec<Vec<(Offset, Duration)>>, Outage> {
+    remote.understands(node, VERSION_OF_AGES).await?;
+    let response = remote.request(node, 0, Request::Ages { logs }, TIME_TIMEOUT);
+    let Response::Ages(ages) = response.await.map_err(RpcError::into_cause)?;
+    Ok(ages)
+}

@@ -1,0 +1,195 @@
+//! The messages of administration: statistics, the progress of replicas, and the deletion of records.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{FetchError, Outage};
+use broker_api::{Extent, Lag, NodeStats};
+use broker_partitions::node::budget::ResponseMemory;
+use broker_read::rpc::DESCRIBE_TIMEOUT;
+use broker_remote::codec::Rpc;
+use broker_remote::{
+    Destination, PartitionEpoch, REPORT_TIMEOUT, Rejection, Remote, Reply, RpcHandler, RpcRequest,
+    unexpected,
+};
+use broker_topics::log_extent::LogExtent;
+use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, TopicId};
+use tokio::time::timeout;
+
+use super::Admin;
+
+#[derive(Debug)]
+pub(crate) enum Request {
+    DeleteRecords {
+        topic: TopicId,
+        partition: PartitionEpoch,
+        before: Offset,
+    },
+    Lags {
+        topic: TopicId,
+        partitions: Vec<PartitionEpoch>,
+    },
+    Stats,
+    /// Lists the receiver's replicas of a leader-mode topic, and the followers of those that it leads.
+    Replicas {
+        topic: TopicId,
+    },
+}
+
+#[derive(Debug)]
+pub(crate) enum Response {
+    /// The partition's bounds after the deletion.
+    Deleted(Extent),
+    FetchFailed(FetchError),
+    Lags(Vec<(PartitionIndex, Vec<Lag>)>),
+    Stats(Box<NodeStats>),
+    Replicas(Vec<LogExtent>, Vec<FollowerEnd>),
+}
+
+/// A follower's end offset, as last reported to its leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct FollowerEnd {
+    pub(crate) partition: PartitionIndex,
+    pub(crate) node: NodeId,
+    pub(crate) end: Offset,
+    /// The time since the report.
+    pub(crate) age: Duration,
+}
+
+/// One node's replicas of a topic, and the followers of those that it leads.
+pub(crate) type NodeReplicas = (Vec<LogExtent>, Vec<FollowerEnd>);
+
+wire::coded! { Rpc:
+    enum Request {
+        6 => DeleteRecords { topic, partition, before },
+        12 => Lags { topic, partitions },
+        82 => Stats,
+        83 => Replicas { topic },
+    }
+    enum Response {
+        8 => Deleted(left),
+        9 => FetchFailed(error),
+        17 => Lags(lags),
+        82 => Stats(stats),
+        83 => Replicas(logs, followers),
+    }
+    struct FollowerEnd { partition, node, end, age }
+}
+
+impl RpcRequest for Request {
+    type Response = Response;
+
+    fn is_repeatable(&self) -> bool {
+        true
+    }
+
+    fn destination(&self) -> Destination {
+        match self {
+            Self::DeleteRecords {
+                topic, partition, ..
+            } => Destination::Leader(*topic, vec![*partition]),
+            Self::Lags { topic, partitions } => Destination::Leader(*topic, partitions.clone()),
+            Self::Stats | Self::Replicas { .. } => Destination::Node,
+        }
+    }
+}
+
+impl RpcHandler for Admin {
+    type Request = Request;
+
+    fn handle<'a>(
+        self: &'a Arc<Self>,
+        _: NodeId,
+        request: Request,
+        _: &'a mut ResponseMemory,
+    ) -> Reply<'a, Request> {
+        Box::pin(async move {
+            Ok(match request {
+                Request::DeleteRecords {
+                    topic,
+                    partition,
+                    before,
+                } => {
+                    let topic = self.topics.led_topic(topic, &[partition])?;
+                    let led = topic.led(partition.index);
+                    let led = led.ok_or_else(|| Rejection::not_leader(&self.node, None))?;
+                    let deleted = self.delete_local_records(&topic, led, before).await;
+                    deleted.map_or_else(Response::FetchFailed, Response::Deleted)
+                }
+                Request::Lags { topic, partitions } => {
+                    let topic = self.topics.led_topic(topic, &partitions)?;
+                    Response::Lags(self.local_lags(&topic, PartitionEpoch::indexes(&partitions)))
+                }
+                Request::Stats => Response::Stats(Box::new(self.local_stats())),
+                Request::Replicas { topic } => {
+                    let (logs, followers) = self.local_replicas(topic);
+                    Response::Replicas(logs, followers)
+                }
+            })
+        })
+    }
+}
+
+pub(super) async fn delete_records(
+    remote: &Remote,
+    of: PartitionId,
+    before: Offset,
+) -> Result<Extent, FetchError> {
+    let request = |partition| Request::DeleteRecords {
+        topic: of.topic,
+        partition,
+        before,
+    };
+    let read = |response| match response {
+        Response::Deleted(left) => Some(Ok(left)),
+        Response::FetchFailed(error) => Some(Err(error)),
+        _ => None,
+    };
+    remote.request_leader(of, request, read).await?
+}
+
+/// Returns the lags of the followers of those partitions whose leaders respond.
+pub(super) async fn lags(
+    remote: &Remote,
+    topic: TopicId,
+    partitions: Vec<PartitionIndex>,
+) -> BTreeMap<PartitionIndex, Vec<Lag>> {
+    let request = |partitions| Request::Lags { topic, partitions };
+    let read = |response| match response {
+        Response::Lags(lags) => Some(lags),
+        _ => None,
+    };
+    let results = remote.request_leaders(topic, partitions, Some(DESCRIBE_TIMEOUT), request, read);
+    let lags = results.await.into_iter().filter_map(|(_, it)| it.ok());
+    lags.flatten().collect()
+}
+
+pub(super) async fn stats(remote: &Remote, node: NodeId) -> Result<NodeStats, Outage> {
+    match remote
+        .request_report(node, Request::Stats, REPORT_TIMEOUT)
+        .await
+    {
+        Ok(Response::Stats(stats)) if stats.id == node => Ok(*stats),
+        other => Err(unexpected(node, other)),
+    }
+}
+
+/// Returns a node's replicas of a topic, or `None` if it does not respond within `limit`.
+pub(super) async fn replicas(
+    remote: &Remote,
+    node: NodeId,
+    (topic, mode): (TopicId, Mode),
+    limit: Duration,
+) -> Option<NodeReplicas> {
+    if mode == Mode::Gossip {
+        // Earlier releases support this request too.
+        let logs = broker_gossip::rpc::logs(remote, node, topic);
+        return Some((timeout(limit, logs).await.ok()??, Vec::new()));
+    }
+    let request = Request::Replicas { topic };
+    match remote.request_report(node, request, limit).await {
+        Ok(Response::Replicas(logs, followers)) => Some((logs, followers)),
+        _ => None,
+    }
+}
