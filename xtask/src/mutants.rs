@@ -8,6 +8,7 @@ mod gossip;
 mod new_topics;
 mod plant;
 mod queues;
+mod rare_faults;
 mod replicas;
 mod scheduled;
 mod seeds;
@@ -25,7 +26,7 @@ use anyhow::{Result, bail, ensure};
 use crate::say;
 
 /// The simulator's scenarios, and the mutants that each must find.
-const SCENARIOS: [(&str, &[Mutant]); 8] = [
+const SCENARIOS: [(&str, &[Mutant]); 9] = [
     ("quick", storage::MUTANTS),
     ("quick-cluster", cluster::MUTANTS),
     ("replicas", replicas::MUTANTS),
@@ -34,6 +35,7 @@ const SCENARIOS: [(&str, &[Mutant]); 8] = [
     ("access", access::MUTANTS),
     ("queues", queues::MUTANTS),
     ("scheduled", scheduled::MUTANTS),
+    ("rare-faults", rare_faults::MUTANTS),
 ];
 /// The processor time of a run. A mutant that hangs the simulator counts as not caught.
 const CPU_SECONDS_MAX: u32 = 600;

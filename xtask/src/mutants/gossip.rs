@@ -3,7 +3,6 @@
 use super::Mutant;
 
 const LOGS: &str = "broker/broker-gossip/src/logs.rs";
-const ORIGIN: &str = "broker/broker-partitions/src/replica/origin.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -24,19 +23,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "epoch-begins-within-the-last-one",
-        file: ORIGIN,
+        file: "broker/broker-partitions/src/replica/origin.rs",
         find: "OriginEpoch::after(previous_end.max(elsewhere), now)",
         replace: "OriginEpoch::after(Offset::ZERO, now)",
         caught_by: &["G1", "G4", "G5", "G7"],
         why: "the clock is assumed to have advanced since the last boot",
-    },
-    Mutant {
-        name: "new-epoch-fits-whatever-is-missing",
-        file: ORIGIN,
-        find: "start.previous_end <= end",
-        replace: "(start.previous_end <= end || true)",
-        caught_by: &["G4", "G7"],
-        why: "a new epoch skips offsets anyway, so a gap looks harmless",
     },
     Mutant {
         name: "two-nodes-write-one-log",
@@ -71,18 +62,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
         why: "the response was lost, but the message was written",
     },
     Mutant {
-        name: "cut-off-start-takes-nothing",
-        file: "broker/broker-publish/src/lib.rs",
-        find: "true => self.node.registration.check_not_replaced()?,",
-        replace: "true => self.node.registration.check()?,",
-        caught_by: &["G5"],
-        why: "a quorum is required where none is needed",
-    },
-    Mutant {
         name: "start-of-an-epoch-moves-readers-to-the-end",
         file: "broker/broker-read/src/scan.rs",
-        find: "_ if header.is_control => true,",
-        replace: "_ if header.is_control => { self.next = self.end; true }",
+        find: "_ if !Visibility::Published.includes(&header) => true,",
+        replace: "_ if !Visibility::Published.includes(&header) => { self.next = self.end; true }",
         caught_by: &["G7"],
         why: "a log without readable records is skipped",
     },

@@ -1,16 +1,14 @@
 //! Shortcuts for the mutants that take long to find.
 
 /// Mutants, and the simulator arguments that caught them last. If those no longer do, for example because a change has
-/// shifted the schedule, the full search runs and prints the new ones.
+/// shifted the schedule, the full search runs and prints the new ones. A mutant that it may miss needs a script in
+/// the simulator's `rare_faults` instead.
 #[rustfmt::skip]
 pub(super) const KNOWN: &[(&str, &str)] = &[
     ("ack-after-a-failed-sync", "chaos --seed 8 --seeds 1"),
     ("failed-sync-tried-again", "chaos --seed 8 --seeds 1"),
     ("readable-before-sync", "chaos --seed 1 --seeds 1"),
-    ("failed-run-sync-falls-back", "chaos --seed 253 --seeds 1"),
-    ("served-from-the-page-cache", "chaos --seed 2844 --seeds 1"),
     ("damage-cut-as-a-torn-tail", "flip --seed 1 --steps 150 --per-page 4"),
-    ("written-before-the-first-checkpoint", "chaos --seed 1003915 --seeds 1"),
     ("failed-segment-sync-tried-again", "chaos --seed 5 --seeds 1"),
     ("failed-segment-write-passed-over", "chaos --seed 16 --seeds 1"),
     ("refusal-lets-a-later-one-through", "chaos --seed 1 --seeds 1"),
@@ -34,11 +32,9 @@ pub(super) const KNOWN: &[(&str, &str)] = &[
     ("next-leader-still-resigns", "replicas --seed 3 --seeds 1"),
     ("producers-remembered-after-a-cut", "replicas --seed 2 --seeds 1"),
     ("publisher-refused-by-a-replaced-leader", "replicas --seed 3 --seeds 1"),
-    ("new-epoch-fits-whatever-is-missing", "gossip --seed 202 --seeds 1"),
     ("what-the-tree-missed-is-not-asked-for", "gossip --seed 4 --seeds 1"),
     ("late-write-is-acknowledged", "replicas --seed 18 --seeds 1"),
     ("group-commits-are-on-one-disk", "replicas --seed 12 --seeds 1"),
-    ("cut-off-start-takes-nothing", "gossip --seed 25 --seeds 1"),
     ("a-guard-leaves-out-the-rules", "access --seed 4 --seeds 1"),
     ("last-attempt-drops-the-message", "queues --seed 6 --seeds 1"),
 ];

@@ -6,7 +6,6 @@ const COMMIT: &str = "storage/seglog/src/log/commit.rs";
 const JOURNAL: &str = "storage/seglog/src/log/journal.rs";
 const MAKING: &str = "storage/seglog/src/log/journal/making.rs";
 const CHECKPOINT: &str = "storage/seglog/src/log/checkpoint.rs";
-const CONTROL: &str = "storage/seglog/src/log/control.rs";
 const RECOVER: &str = "storage/seglog/src/log/recover.rs";
 const TAIL: &str = "storage/seglog/src/log/recover/tail.rs";
 const FLUSH: &str = "storage/seglog/src/log/flush.rs";
@@ -68,14 +67,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         replace: "std::io::Result::Ok(());",
         caught_by: &["S1", "S2", "S3"],
         why: "the journal's sync seems to cover the whole group",
-    },
-    Mutant {
-        name: "failed-run-sync-falls-back",
-        file: IN_PLACE,
-        find: "Failure::fatal(\"cannot sync a segment\", error)",
-        replace: "{ let _ = error; Failure::Full }",
-        caught_by: &["S1", "S2", "S3", "S4"],
-        why: "the journal can still take the run",
     },
     Mutant {
         name: "run-in-an-unlisted-segment",
@@ -205,24 +196,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         replace: "self.covered.store(tail.next_sequence + 1, Ordering::Release);",
         caught_by: &["S2", "S3"],
         why: "recovery relies on data that it only read, and the journal is then overwritten",
-    },
-    Mutant {
-        name: "served-from-the-page-cache",
-        file: RECOVER,
-        find: "match tail.rewrite_last_group(&*self.disk) { \
-               Err(StoreError::Full) => { self.release_reserve()",
-        replace: "match Ok::<(), StoreError>(()) { \
-                  Err(StoreError::Full) => { self.release_reserve()",
-        caught_by: &["S2", "S3"],
-        why: "after a failed sync, reads return data that the disk does not hold",
-    },
-    Mutant {
-        name: "written-before-the-first-checkpoint",
-        file: CONTROL,
-        find: "Err(AppendError::Full) if self.has_begun() => {}",
-        replace: "Err(AppendError::Full) => {}",
-        caught_by: &["S2", "S3"],
-        why: "the group number that a boot skips looks like a lost group until a checkpoint covers it",
     },
     Mutant {
         name: "checkpoint-covers-too-much",

@@ -22,6 +22,7 @@ pub mod epochs;
 pub mod flip;
 mod history;
 mod plan;
+pub mod rare_faults;
 
 pub use check::Violation;
 pub use driver::trace;

@@ -9,10 +9,10 @@ use std::time::Duration;
 use sim::cluster::replicas::{self, access, gossip, new_topics, queues, scheduled};
 use sim::cluster::{pure, whole};
 use sim::crash::CrashRun;
-use sim::{Violation, chaos, crash, epochs, flip};
+use sim::{Violation, chaos, crash, epochs, flip, rare_faults};
 
 const USAGE: &str =
-    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|new-topics|access|queues|scheduled|epochs] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
+    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|new-topics|access|queues|scheduled|epochs|rare-faults] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
 
 crash   cut the power at every disk operation of a trace, in four ways
 flip    flip bits in every file
@@ -36,6 +36,8 @@ queues  brokers with a work queue, COUNT seeds from N on
 scheduled
         brokers with delayed messages and one wrong clock, COUNT seeds from N on
 epochs  origin log offsets after crashes and lost disks, COUNT schedules from N on
+rare-faults
+        scripted faults of disks and gossip topics, on COUNT seeds from N on
 --op N  cuts the power at that operation only, and shows what led to a violation
 --per-page N  flips that many random bits in each 4 KiB
 --trace prints the trace of the seed and does nothing else";
@@ -80,6 +82,7 @@ fn main() -> ExitCode {
         "queues" => every_queue(&args),
         "scheduled" => every_schedule(&args),
         "epochs" => every_epoch(&args),
+        "rare-faults" => run_seeds(&args, "rare-faults", rare_faults::run).map(drop),
         _ => every_crash(&args)
             .and_then(|()| every_flip(&args))
             .and_then(|()| every_chaos(&args)),
@@ -107,7 +110,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Args> {
         match word.as_str() {
             "crash" | "flip" | "chaos" | "all" | "quick" | "pure" | "cluster" | "scripts"
             | "quick-cluster" | "replicas" | "quick-replicas" | "gossip" | "new-topics"
-            | "access" | "queues" | "scheduled" | "epochs" => {
+            | "access" | "queues" | "scheduled" | "epochs" | "rare-faults" => {
                 args.what = word;
             }
             "--seed" => args.seed = words.next()?.parse().ok()?,

@@ -63,6 +63,13 @@ fn fixed_seeds_survive_mixed_faults() {
 }
 
 #[test]
+fn scripted_rare_faults_are_survived() {
+    for seed in 1..=5 {
+        sim::rare_faults::run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+    }
+}
+
+#[test]
 fn fresh_seeds_survive_mixed_faults() {
     let first = fresh_seed();
     for seed in first..first + 40 {

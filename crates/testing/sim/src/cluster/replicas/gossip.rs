@@ -3,6 +3,7 @@
 
 mod clients;
 mod converge;
+mod restart;
 
 use std::time::Duration;
 
@@ -31,12 +32,14 @@ pub fn trace(seed: u64) -> String {
     format_trace(simulate(seed, true, Scenario::Gossip, live))
 }
 
+pub(crate) fn restart_with_unsent_batch(seed: u64) -> Result<(), Violation> {
+    simulate(seed, false, Scenario::Gossip, restart::live)
+        .0
+        .map(drop)
+}
+
 async fn live(world: &World) -> Result<(), Violation> {
-    drop(tokio::spawn(world.clone().run_controller()));
-    let machines = world.lock().machines.len();
-    (0..machines).for_each(|machine| world.start(machine));
-    let topic = world.create_gossip_topic().await?;
-    world.subscribe_all_nodes(&topic).await?;
+    let topic = world.start_gossip_cluster().await?;
     let readers: Vec<_> = (0..3)
         .map(|_| tokio::spawn(world.clone().follow(topic.clone())))
         .collect();
@@ -58,7 +61,11 @@ async fn live(world: &World) -> Result<(), Violation> {
 }
 
 impl World {
-    async fn create_gossip_topic(&self) -> Result<Topic, Violation> {
+    /// Starts all nodes, and creates a gossip topic that each of them stores.
+    async fn start_gossip_cluster(&self) -> Result<Topic, Violation> {
+        drop(tokio::spawn(self.clone().run_controller()));
+        let machines = self.lock().machines.len();
+        (0..machines).for_each(|machine| self.start(machine));
         let name = "t".parse();
         let new = NewTopic {
             mode: Mode::Gossip,
@@ -70,6 +77,7 @@ impl World {
         };
         let topic = self.make(new).await?;
         self.lock().witness.origins.watch(topic.id);
+        self.subscribe_all_nodes(&topic).await?;
         Ok(topic)
     }
 

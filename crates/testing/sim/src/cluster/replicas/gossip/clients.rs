@@ -64,7 +64,7 @@ impl World {
     }
 
     /// Makes one attempt. Returns whether the batch was acknowledged.
-    async fn publish_at(
+    pub(super) async fn publish_at(
         &self,
         topic: &Topic,
         machine: Machine,

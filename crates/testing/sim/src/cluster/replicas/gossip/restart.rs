@@ -1,0 +1,54 @@
+//! A script: a node pushes the start of a new epoch to nodes that lack the end of its previous one.
+
+use std::time::Duration;
+
+use super::super::super::links::{Machine, NetworkFault};
+use super::super::check::G5;
+use super::super::publishers::Topic;
+use super::super::world::World;
+use super::SETTLE_TIME;
+use crate::check::Violation;
+
+const ORIGIN: Machine = 0;
+const ATTEMPTS: usize = 200;
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(super) async fn live(world: &World) -> Result<(), Violation> {
+    let topic = world.start_gossip_cluster().await?;
+    publish(world, &topic).await?;
+    world.converge().await?;
+
+    world.lock().links.isolate(ORIGIN);
+    publish(world, &topic).await?;
+    world.lock().kill(ORIGIN, None);
+
+    // A node does not push what it finds on its disk, and the others cannot pull from a node that hears nothing.
+    world.lock().links.heal();
+    world.lock().links.set(&NetworkFault::Deaf(ORIGIN));
+    world.start(ORIGIN);
+    publish(world, &topic).await?;
+    world.pass(SETTLE_TIME).await?;
+
+    world.heal();
+    world.converge().await?;
+    world.read_everywhere(&topic).await
+}
+
+async fn publish(world: &World, topic: &Topic) -> Result<(), Violation> {
+    let mut refusing = None;
+    for _ in 0..ATTEMPTS {
+        let number = world.lock().history.next_batch();
+        let batch = world.batch(None, number, 1);
+        if world
+            .publish_at(topic, ORIGIN, (number, &batch), &mut refusing)
+            .await
+        {
+            return Ok(());
+        }
+        world.pass(RETRY_INTERVAL).await?;
+    }
+    Err(Violation::new(
+        G5,
+        format!("node {ORIGIN} accepts no batch"),
+    ))
+}

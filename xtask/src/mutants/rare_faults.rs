@@ -1,0 +1,48 @@
+//! Mutants that random schedules seldom expose. A script provokes each of them.
+
+use super::Mutant;
+
+pub(super) const MUTANTS: &[Mutant] = &[
+    Mutant {
+        name: "served-from-the-page-cache",
+        file: "storage/seglog/src/log/recover.rs",
+        find: "match tail.rewrite_last_group(&*self.disk) { \
+               Err(StoreError::Full) => { self.release_reserve()",
+        replace: "match Ok::<(), StoreError>(()) { \
+                  Err(StoreError::Full) => { self.release_reserve()",
+        caught_by: &["S2", "S3"],
+        why: "after a failed sync, reads return data that the disk does not hold",
+    },
+    Mutant {
+        name: "failed-run-sync-falls-back",
+        file: "storage/seglog/src/log/in_place.rs",
+        find: "Failure::fatal(\"cannot sync a segment\", error)",
+        replace: "{ let _ = error; Failure::Full }",
+        caught_by: &["S1", "S2", "S3", "S4"],
+        why: "the journal can still take the run",
+    },
+    Mutant {
+        name: "written-before-the-first-checkpoint",
+        file: "storage/seglog/src/log/control.rs",
+        find: "Err(AppendError::Full) if self.has_begun() => {}",
+        replace: "Err(AppendError::Full) => {}",
+        caught_by: &["S2", "S3"],
+        why: "the group number that a boot skips looks like a lost group until a checkpoint covers it",
+    },
+    Mutant {
+        name: "new-epoch-fits-whatever-is-missing",
+        file: "broker/broker-partitions/src/replica/origin.rs",
+        find: "start.previous_end <= end",
+        replace: "(start.previous_end <= end || true)",
+        caught_by: &["G4", "G7"],
+        why: "a new epoch skips offsets anyway, so a gap looks harmless",
+    },
+    Mutant {
+        name: "cut-off-start-takes-nothing",
+        file: "broker/broker-publish/src/lib.rs",
+        find: "true => self.node.registration.check_not_replaced()?,",
+        replace: "true => self.node.registration.check()?,",
+        caught_by: &["G5"],
+        why: "a quorum is required where none is needed",
+    },
+];
