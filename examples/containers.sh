@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
 # The four nodes of compose.yaml, A to D, used with curl. They run in containers if a Docker engine runs, and otherwise, or
 # with --processes, as processes. The first build of the image takes several minutes.
-IN_CONTAINERS=false
+IN_CONTAINERS=false IMAGE=${HARK_IMAGE:-} COMPOSE=(docker compose)
+# Debian 12 has Compose only as a separate program.
+docker compose version >/dev/null 2>&1 || COMPOSE=(docker-compose)
 case $* in
 --processes) ;;
-"") if { docker compose version && docker info; } >/dev/null 2>&1; then IN_CONTAINERS=true; fi ;;
+"") if { "${COMPOSE[@]}" version && docker info; } >/dev/null 2>&1; then IN_CONTAINERS=true; fi ;;
 *) echo "usage: $0 [--processes]" >&2 && exit 2 ;;
 esac
 # shellcheck source=examples/common.sh
@@ -15,13 +17,13 @@ NAMES=(A B C D) A=${HTTP[0]} B=${HTTP[1]} C=${HTTP[2]} D=${HTTP[3]}
 
 if $IN_CONTAINERS; then
     # Without these variables, the ports are 8000 to 8003.
-    export COMPOSE_FILE=$ROOT/compose.yaml COMPOSE_PROJECT_NAME=hark-example-$$
+    export COMPOSE_FILE=$ROOT/compose.yaml COMPOSE_PROJECT_NAME=hark-example-$$ HARK_IMAGE=$IMAGE
     export HARK_PORT_A=${A#*:} HARK_PORT_B=${B#*:} HARK_PORT_C=${C#*:} HARK_PORT_D=${D#*:}
-    ON_EXIT="docker compose down --volumes --timeout 1"
-    HARK_ON_B=(docker compose exec -T b hark)
-    up() { show docker compose up --build --detach && docker compose up --build --detach; }
-    kill_a() { run docker compose kill a; }
-    start_a() { run docker compose start a; }
+    ON_EXIT="${COMPOSE[*]} down --volumes --timeout 1"
+    HARK_ON_B=("${COMPOSE[@]}" exec -T b hark)
+    up() { show "${COMPOSE[@]}" up --build --detach && "${COMPOSE[@]}" up --build --detach; }
+    kill_a() { run "${COMPOSE[@]}" kill a; }
+    start_a() { run "${COMPOSE[@]}" start a; }
 else
     # NUMBER
     node() {

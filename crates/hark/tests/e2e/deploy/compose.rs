@@ -1,4 +1,4 @@
-//! `Dockerfile` and `compose.yaml`.
+//! `Dockerfile`, `compose.yaml` and `examples/containers.sh`.
 
 use std::collections::BTreeSet;
 
@@ -36,15 +36,37 @@ fn four_containers_lose_nothing_whatever_happens_to_them() {
     a_variable_selects_gossip(&shell);
 }
 
-fn up() -> Option<Shell> {
+#[test]
+fn the_example_runs_in_containers_and_removes_them() {
+    let Some(shell) = with_builder("example") else {
+        return;
+    };
+    let printed = shell.ok("\"$ROOT\"/examples/containers.sh");
+    for text in ["compose kill a\n", "chat: [D]\n", "\n== Done: "] {
+        assert!(printed.contains(text), "{text}:\n{printed}");
+    }
+    assert_eq!(shell.ok("docker ps -aq --filter ancestor=$HARK_IMAGE"), "");
+}
+
+/// Returns a shell in which Compose builds the image `$HARK_IMAGE` from the program under test.
+fn with_builder(test: &str) -> Option<Shell> {
     let probe = "docker compose version || docker-compose version";
-    let mut shell = docker::shell("compose")?.probed("Docker Compose", probe)?;
+    let mut shell = docker::shell(test)?.probed("Docker Compose", probe)?;
     test_support::has_programs(&["curl", "strip"]).then_some(())?;
     let name = shell.ok("echo $NAME");
     shell.set("PROGRAM", HARK);
     shell.set("RUST_IMAGE", format!("{name}-rust"));
     shell.set("HARK_IMAGE", &name);
-    shell.set("COMPOSE_PROJECT_NAME", &name);
+    shell.at_end(
+        "docker rmi $HARK_IMAGE || true; docker image prune --force --filter label=$NAME; docker rmi $RUST_IMAGE",
+    );
+    shell.ok(BUILDER);
+    Some(shell)
+}
+
+fn up() -> Option<Shell> {
+    let mut shell = with_builder("compose")?;
+    shell.set("COMPOSE_PROJECT_NAME", shell.ok("echo $NAME"));
     shell.set("COMPOSE_FILE", shell.ok("echo \"$ROOT\"/compose.yaml"));
     for node in NODES {
         let port = crate::fixtures::free_port().unwrap();
@@ -52,11 +74,7 @@ fn up() -> Option<Shell> {
     }
     shell.set("HARK_SERVER", shell.ok("echo localhost:$HARK_PORT_A"));
     shell.write("compose", COMPOSE);
-    shell.at_end(
-        "docker rm -f $NAME-{1..5} || true; ./compose down --volumes --timeout 1; docker rmi $HARK_IMAGE; \
-         docker image prune --force --filter label=$NAME; docker rmi $RUST_IMAGE",
-    );
-    shell.ok(BUILDER);
+    shell.at_end("docker rm -f $NAME-{1..5} || true; ./compose down --volumes --timeout 1");
     shell.ok(
         r#"chmod +x compose; default=$(sed -n 's/^ARG RUST_IMAGE=//p' "$ROOT"/Dockerfile)
         env -u RUST_IMAGE ./compose config | grep -F "RUST_IMAGE: $default""#,
