@@ -1,8 +1,12 @@
 //! Development tasks: `cargo xtask TASK`.
 
 mod ci;
+mod containers;
 mod kafka;
 mod mutants;
+mod processes;
+mod supervisor;
+mod test;
 mod tidy;
 
 use std::path::{Path, PathBuf};
@@ -13,7 +17,12 @@ use anyhow::{Context, Result, bail};
 const HELP: &str = "\
 cargo xtask TASK
 
-  test [ARGS…]    run all tests, with cargo-nextest if it is installed
+  test [FILTER…]  run the tests whose names contain a filter, or all
+    -p CRATE, --lib, --test NAME, --bin NAME
+                  only these test programs
+    --stall [--seed N]
+                  stop and continue the tests' processes at seeded moments
+  containers      run the tests that need Docker; as root, it starts an engine if none runs
   ci              check formatting, tidy and lints, also of bench/ and fuzz/
   tidy            check the layers, links between docs, file sizes and forgotten files
   mutants [NAME…] plant bugs in a copy of the code; the simulator must find each
@@ -36,7 +45,8 @@ fn main() -> ExitCode {
 
 fn run(task: &str, rest: &[String]) -> Result<()> {
     match task {
-        "test" => test(&root(), rest),
+        "test" => test::run(&root(), rest),
+        "containers" => containers::run(&root(), rest),
         "ci" => ci::run(&root()),
         "kafka" => kafka::run(&root(), rest),
         "mutants" => mutants::run(&root(), rest),
@@ -44,16 +54,6 @@ fn run(task: &str, rest: &[String]) -> Result<()> {
         "sim" => cargo(&root(), &["run", "--quiet", "--package", "sim", "--"], rest),
         _ => bail!("no such task\n\n{HELP}"),
     }
-}
-
-/// Runs all tests. Nextest is faster because it overlaps tests that wait, but it does not run doc tests.
-fn test(root: &Path, args: &[String]) -> Result<()> {
-    let nextest = cargo_command().args(["nextest", "--version"]).output()?;
-    if !nextest.status.success() {
-        return cargo(root, &["test", "--workspace", "--no-fail-fast"], args);
-    }
-    cargo(root, &["nextest", "run", "--workspace"], args)?;
-    cargo(root, &["test", "--workspace", "--doc"], args)
 }
 
 fn root() -> PathBuf {

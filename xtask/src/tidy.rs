@@ -73,6 +73,7 @@ fn shown(root: &Path, path: &Path) -> String {
 mod tests {
     #[test]
     fn the_workspace_is_tidy() {
+        let _exclusive = crate::supervisor::exclusive();
         super::run(&crate::root()).unwrap();
     }
 }

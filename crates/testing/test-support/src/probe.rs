@@ -108,14 +108,20 @@ mod tests {
         if env::var_os(CHILD).is_some() {
             return assert!(!has_programs(&["sh", "no-such-program"]));
         }
+        let log = tempfile::NamedTempFile::new().unwrap();
         for (ci, passes) in [("", true), ("true", false)] {
             let mut again = Command::new(env::current_exe().unwrap());
             again.args(["--nocapture", "a_missing_program_is_skipped_except_in_ci"]);
             again.env(CHILD, "1").env("CI", ci);
+            again.env(skip::SKIP_LOG, log.path());
             let output = again.env_remove("HARK_TEST_ALL").output().unwrap();
             let printed = String::from_utf8_lossy(&output.stderr);
             assert!(printed.contains("needs no-such-program\n"), "{printed}");
             assert_eq!(output.status.success(), passes, "{printed}");
         }
+        assert_eq!(
+            fs::read_to_string(log).unwrap(),
+            "test-support probe::tests::a_missing_program_is_skipped_except_in_ci\tno-such-program\n"
+        );
     }
 }

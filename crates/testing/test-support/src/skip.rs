@@ -1,7 +1,11 @@
 //! Skips tests that need a program or a privilege that the machine lacks.
 
 use std::env;
+use std::fs::File;
 use std::io::{self, Write as _};
+
+/// Names the file in which `cargo xtask test` collects the skipped tests.
+pub(crate) const SKIP_LOG: &str = "TEST_SKIP_LOG";
 
 /// Reports that the current test is skipped because the machine lacks `requirement`.
 ///
@@ -34,4 +38,14 @@ fn report(requirement: &str) {
     // Unlike `eprintln!`, this bypasses the test harness's output capture.
     let line = format!("skipped: this test needs {requirement}\n");
     let _ = io::stderr().write_all(line.as_bytes());
+    if let Some(path) = env::var_os(SKIP_LOG) {
+        let package = env::var("CARGO_PKG_NAME").unwrap_or_default();
+        // The test harness names each thread after its test.
+        let thread = std::thread::current();
+        let test = thread.name().unwrap_or_default();
+        let line = format!("{package} {test}\t{}\n", requirement.replace('\n', " "));
+        let log = File::options().create(true).append(true).open(path);
+        let written = log.and_then(|mut log| log.write_all(line.as_bytes()));
+        assert!(written.is_ok(), "cannot record the skip: {written:?}");
+    }
 }

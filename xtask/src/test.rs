@@ -1,0 +1,87 @@
+//! `cargo xtask test`: builds and runs the tests, and prints their totals.
+
+mod config;
+mod filter;
+mod nextest;
+mod options;
+mod programs;
+mod queue;
+mod runner;
+mod stall;
+mod totals;
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+
+use self::config::Config;
+use self::options::Options;
+use self::programs::Program;
+use self::runner::Runner;
+use self::stall::Stalls;
+use self::totals::Totals;
+use crate::processes::processor_time;
+use crate::supervisor::Supervisor;
+use crate::{cargo_command, say};
+
+/// Names the file to which `test_support::skip` appends a line for each skipped test.
+const SKIP_LOG: &str = "TEST_SKIP_LOG";
+
+pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
+    let options = Options::parse(args)?;
+    let programs = programs::build(root, &options)?;
+    let scratch = tempfile::tempdir()?;
+    let skip_log = scratch.path().join("skipped");
+    let (started, used_by_build) = (Instant::now(), processor_time());
+
+    let supervisor = Supervisor::new()?;
+    // Stalls need our own runner, which stands still together with the tests.
+    let mut totals = if options.stall_seed.is_none() && nextest::is_installed() {
+        nextest::run(&supervisor, root, &options, &skip_log)?
+    } else {
+        let config = Config::read(root)?;
+        let tests = programs::list(&programs, &options.filters)?;
+        let stalls = options.stall_seed.map(Stalls::new);
+        Runner::new(&supervisor, &config, &skip_log).run(tests, stalls)?
+    };
+    if options.targets.is_empty() && programs.iter().any(Program::is_library) {
+        let output = scratch.path().join("doc-tests");
+        totals.add(run_doc_tests(&supervisor, root, &options, &output)?);
+    }
+    drop(supervisor);
+
+    let skipped = fs::read_to_string(skip_log).unwrap_or_default();
+    let used = processor_time().saturating_sub(used_by_build);
+    say(&totals.report(&skipped, started.elapsed(), used));
+    let again = options
+        .stall_seed
+        .map(|seed| format!(" with --stall --seed {seed}"));
+    ensure!(totals.failed == 0, "failed{}", again.unwrap_or_default());
+    ensure!(totals.passed > 0, "no test matches");
+    Ok(())
+}
+
+fn run_doc_tests(
+    supervisor: &Supervisor,
+    root: &Path,
+    options: &Options,
+    output: &Path,
+) -> Result<Totals> {
+    say("Running doc tests");
+    let file = File::create(output)?;
+    let mut cargo = cargo_command();
+    cargo.args(["test", "--doc", "--quiet", "--no-fail-fast"]);
+    cargo
+        .args(&options.packages)
+        .arg("--")
+        .args(&options.filters);
+    let succeeded = supervisor.run(cargo.current_dir(root).stdout(file))?;
+    let printed = fs::read_to_string(output)?;
+    if !succeeded {
+        say(&printed);
+    }
+    let results = printed.lines().filter(|it| it.starts_with("test result:"));
+    Ok(Totals::parse(&String::from_iter(results), succeeded))
+}

@@ -1,0 +1,185 @@
+//! Runs tests side by side without cargo-nextest. Each runs once, in a process of its own.
+
+use std::fs::File;
+use std::io::{self, Seek as _};
+use std::path::Path;
+use std::time::Instant;
+
+use anyhow::Result;
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::SKIP_LOG;
+use super::config::{Config, Settings};
+use super::programs::Test;
+use super::queue::Queue;
+use super::stall::Stalls;
+use super::totals::Totals;
+use crate::processes::descendants;
+use crate::say;
+use crate::supervisor::Supervisor;
+
+pub(super) struct Runner<'a> {
+    supervisor: &'a Supervisor,
+    config: &'a Config,
+    skip_log: &'a Path,
+    running: Vec<RunningTest<'a>>,
+}
+
+struct RunningTest<'a> {
+    test: Test<'a>,
+    settings: Settings,
+    pid: Pid,
+    started: Instant,
+    /// A file, because a process that the test leaves behind would keep a pipe open.
+    output: File,
+}
+
+impl<'a> Runner<'a> {
+    pub(super) fn new(supervisor: &'a Supervisor, config: &'a Config, skip_log: &'a Path) -> Self {
+        Self {
+            supervisor,
+            config,
+            skip_log,
+            running: Vec::new(),
+        }
+    }
+
+    pub(super) fn run(
+        mut self,
+        tests: Vec<Test<'a>>,
+        mut stalls: Option<Stalls>,
+    ) -> Result<Totals> {
+        let count = tests.len();
+        let mut queue = Queue::new(self.config, tests)?;
+        // `.ci/run` waits for this line, which nextest prints too.
+        say(&format!("Starting {count} tests"));
+        let mut failures = Vec::new();
+        for number in 1..=count {
+            while let Some((test, settings)) = queue.pop(&self.running_settings()) {
+                self.start(test, settings)?;
+            }
+            let (mut ended, passed) = self.wait(&mut stalls)?;
+            let verdict = match passed {
+                true => "PASS",
+                false if ended.is_overdue() => "TIMEOUT",
+                false => "FAIL",
+            };
+            let (seconds, test) = (ended.started.elapsed().as_secs_f64(), &ended.test);
+            say(&format!(
+                "{verdict:>8} [{seconds:8.3}s] ({number}/{count}) {test}"
+            ));
+            if !passed {
+                failures.push(format!("{verdict:>8} {test}"));
+                ended.output.rewind()?;
+                io::copy(&mut ended.output, &mut io::stderr())?;
+            }
+        }
+        if !failures.is_empty() {
+            say(&format!("\nFailed:\n{}", failures.join("\n")));
+        }
+        Ok(Totals {
+            passed: count - failures.len(),
+            failed: failures.len(),
+        })
+    }
+
+    fn running_settings(&self) -> Vec<&Settings> {
+        self.running.iter().map(|it| &it.settings).collect()
+    }
+
+    fn start(&mut self, test: Test<'a>, settings: Settings) -> Result<()> {
+        let output = tempfile::tempfile()?;
+        let mut command = test.program.command();
+        command.args(["--exact", &test.name, "--nocapture"]);
+        command.env(SKIP_LOG, self.skip_log);
+        command
+            .stdout(output.try_clone()?)
+            .stderr(output.try_clone()?);
+        self.running.push(RunningTest {
+            pid: self.supervisor.spawn(&mut command)?,
+            started: Instant::now(),
+            test,
+            settings,
+            output,
+        });
+        Ok(())
+    }
+
+    /// Waits until a test ends, and returns it and whether it passed.
+    fn wait(&mut self, stalls: &mut Option<Stalls>) -> Result<(RunningTest<'a>, bool)> {
+        loop {
+            if let Some(stalls) = stalls {
+                stalls.stall_if_due();
+            }
+            for overdue in self.running.iter().filter(|it| it.is_overdue()) {
+                for process in descendants(overdue.pid) {
+                    process.signal(Signal::KILL);
+                }
+                kill_process(overdue.pid, Signal::KILL).ok();
+            }
+            if let Some((pid, passed)) = self.supervisor.poll()?
+                && let Some(index) = self.running.iter().position(|it| it.pid == pid)
+            {
+                return Ok((self.running.remove(index), passed));
+            }
+        }
+    }
+}
+
+impl RunningTest<'_> {
+    fn is_overdue(&self) -> bool {
+        self.started.elapsed() > self.settings.timeout
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::super::programs::{self, Program};
+    use super::*;
+
+    const CONFIG: &str = r#"
+        [profile.default]
+        test-threads = 2
+        overrides = [{ filter = "test(hangs)", slow-timeout = { period = "1s", terminate-after = 1 } }]"#;
+
+    /// A test program whose first two tests pass only if they run at the same time.
+    const PROGRAM: &str = r#"#!/bin/sh
+        case $* in
+        --list*) printf '%s: test\n' writes reads fails hangs ;;
+        *writes*) echo >pipe ;;
+        *reads*) cat pipe ;;
+        *hangs*) sleep 600 ;;
+        *) echo "$2" >>"$TEST_SKIP_LOG"; exit 101 ;;
+        esac"#;
+
+    #[test]
+    fn tests_run_side_by_side_once_and_within_their_timeout() {
+        let _exclusive = crate::supervisor::exclusive();
+        let supervisor = Supervisor::new().unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let at = |name| directory.path().join(name);
+        fs::write(at("program"), PROGRAM).unwrap();
+        fs::set_permissions(at("program"), fs::Permissions::from_mode(0o755)).unwrap();
+        let mut mkfifo = std::process::Command::new("mkfifo");
+        assert!(supervisor.run(mkfifo.arg(at("pipe"))).unwrap());
+        let programs = [Program {
+            path: at("program"),
+            directory: directory.path().into(),
+            ..Program::default()
+        }];
+        let (config, log) = (Config::parse(CONFIG).unwrap(), at("log"));
+        let tests = programs::list(&programs, &[]).unwrap();
+        let totals = Runner::new(&supervisor, &config, &log).run(tests, None);
+        assert_eq!(
+            totals.unwrap(),
+            Totals {
+                passed: 2,
+                failed: 2
+            }
+        );
+        assert_eq!(fs::read_to_string(log).unwrap(), "fails\n");
+    }
+}
