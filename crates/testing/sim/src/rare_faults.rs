@@ -2,54 +2,83 @@
 
 use simdisk::{Crash, OpKind};
 
-use crate::Violation;
+use crate::check::{Violation, ensure};
 use crate::cluster::replicas::gossip;
 use crate::driver::Driver;
 use crate::plan::{LONG_SLOT, Step};
+
+/// The disk decides at random what a failed sync loses, so each storage script is repeated.
+const ROUNDS: u64 = 32;
+/// The rounds differ in the number of earlier commits, and so in the position in the journal.
+const COMMITS_MAX: u64 = 4;
+/// Marks a failure of the script itself.
+const HARNESS: &str = "X1";
 
 type Script = fn(&mut Driver) -> Result<(), Violation>;
 
 const STORAGE: [(&str, Script); 3] = [
     ("failed journal sync", restart_after_a_failed_journal_sync),
     ("failed segment sync", fail_the_sync_of_a_write_in_place),
-    ("start on a full disk", create_before_the_first_checkpoint),
+    ("start on a full disk", drop_before_the_first_checkpoint),
 ];
 
 pub fn run(seed: u64) -> Result<(), Violation> {
     for (name, script) in STORAGE {
-        run_storage(seed, script).map_err(|violation| violation.at(name))?;
+        for round in 0..ROUNDS {
+            let result = run_storage(seed, round, script);
+            result.map_err(|violation| violation.at(format!("{name}, round {round}")))?;
+        }
     }
     gossip::restart_with_unsent_batch(seed)
 }
 
-/// Runs a script on a store with one record, then cuts the power and checks the recovery.
-fn run_storage(seed: u64, script: Script) -> Result<(), Violation> {
-    let mut driver = Driver::new(seed)?;
+/// Runs a script after some commits, then cuts the power and checks the recovery.
+fn run_storage(seed: u64, round: u64, script: Script) -> Result<(), Violation> {
+    let mut driver = Driver::new(seed ^ (round << 32))?;
     driver.step(Step::Create { slot: LONG_SLOT })?;
-    driver.check_takes_appends()?;
+    make_journal_file(&mut driver)?;
+    for _ in 0..=round % COMMITS_MAX {
+        commit(&mut driver, 20)?;
+        make_journal_file(&mut driver)?;
+    }
     script(&mut driver)?;
     driver.crash_to(driver.disk.crash(Crash::LoseAll, seed))
 }
 
 /// The restarted store reads a record from the page cache that the disk does not hold.
 fn restart_after_a_failed_journal_sync(driver: &mut Driver) -> Result<(), Violation> {
-    driver.disk.fail(OpKind::Sync, "journal", 0);
-    commit(driver, 20)?;
+    commit_with_failed_sync(driver, "journal", 20)?;
     // Without space, no checkpoint makes the record durable in its segment.
     driver.disk.set_capacity(Some(0));
     driver.restart()
 }
 
 fn fail_the_sync_of_a_write_in_place(driver: &mut Driver) -> Result<(), Violation> {
-    driver.disk.fail(OpKind::Sync, ".segment", 0);
-    commit(driver, 1_000)
+    // Only a segment that a checkpoint has covered since the first large append is written in place.
+    commit(driver, 1_000)?;
+    driver.check_takes_appends()?;
+    commit_with_failed_sync(driver, ".segment", 1_000)
 }
 
-fn create_before_the_first_checkpoint(driver: &mut Driver) -> Result<(), Violation> {
-    driver.close();
+/// If the last group ends with its journal file, the restarted store cannot resume after it.
+fn drop_before_the_first_checkpoint(driver: &mut Driver) -> Result<(), Violation> {
+    // A file is filled to its end only while the next one is missing.
+    (0..LONG_SLOT).try_for_each(|slot| driver.step(Step::Create { slot }))?;
     driver.disk.set_capacity(Some(0));
-    driver.open()?;
-    driver.step(Step::Create { slot: 0 })
+    driver.restart()?;
+    driver.step(Step::Drop { slot: 0 })?;
+    driver.disk.set_capacity(None);
+    make_journal_file(driver)?;
+    driver.step(Step::Commit)?;
+    driver.step(Step::IdleMark)
+}
+
+fn commit_with_failed_sync(driver: &mut Driver, file: &str, bytes: usize) -> Result<(), Violation> {
+    driver.disk.fail(OpKind::Sync, file, 0);
+    commit(driver, bytes)?;
+    ensure(!driver.disk.has_faults(), HARNESS, || {
+        format!("the commit has synced no {file} file")
+    })
 }
 
 fn commit(driver: &mut Driver, value_bytes: usize) -> Result<(), Violation> {
@@ -59,4 +88,9 @@ fn commit(driver: &mut Driver, value_bytes: usize) -> Result<(), Violation> {
         value_bytes,
     })?;
     driver.step(Step::Commit)
+}
+
+/// Preallocates the next journal file, without which commits wait.
+fn make_journal_file(driver: &mut Driver) -> Result<(), Violation> {
+    (0..8).try_for_each(|_| driver.step(Step::MakeJournal))
 }
