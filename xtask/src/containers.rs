@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File};
+use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -153,6 +154,8 @@ impl<'a> Engine<'a> {
 
 impl Drop for Engine<'_> {
     fn drop(&mut self) {
+        // Unlike `say`, this cannot panic if Ctrl-C has ended the reader of our output.
+        io::stderr().write_all(b"Stopping dockerd\n").ok();
         self.supervisor.terminate(self.pid, ENGINE_TIMEOUT);
     }
 }
