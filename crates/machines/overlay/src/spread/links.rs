@@ -33,7 +33,10 @@ pub(super) struct Link {
     suspect_until: Option<Instant>,
     /// The earliest time to probe a suspect again, if its subcube has no other member to use.
     next_probe: Option<Instant>,
+    /// The number of timeouts since the peer last responded.
     silences: u32,
+    /// The number of pushes that have failed since the peer last stored one. An answered probe does not reset it.
+    pub(super) failed_pushes: u32,
     heard: Option<Instant>,
     /// The send time of an unanswered probe.
     probed: Option<Instant>,
@@ -58,10 +61,15 @@ impl Link {
 
     pub(super) fn suspect(&mut self, now: Instant, timings: &Timings) {
         self.suspect_until = Some(now.after(timings.suspicion));
-        let pause = match self.silences {
+        let after_silences = match self.silences {
             0 => Duration::ZERO,
             more => timings.ack_timeout * (1 << more.min(DOUBLINGS_MAX)),
         };
+        let after_pushes = match self.failed_pushes.saturating_sub(1) {
+            0 => Duration::ZERO,
+            more => timings.suspicion / (1 << DOUBLINGS_MAX.saturating_sub(more)),
+        };
+        let pause = after_silences.max(after_pushes);
         self.next_probe = Some(now.after(pause.min(timings.suspicion)));
         self.silences += 1;
         self.probed = None;

@@ -159,9 +159,13 @@ impl Spread {
                 }
             }
         }
-        if is_stuck && let Some(link) = self.links.get_mut(&by) {
+        let link = self.links.entry(by).or_default();
+        if is_stuck {
             // The peer responds but stores nothing, for example because its disk is full.
+            link.failed_pushes += 1;
             link.suspect(now, &self.timings);
+        } else {
+            link.failed_pushes = 0;
         }
         for (task, _) in sending.tasks {
             self.assign(now, task);
@@ -171,6 +175,7 @@ impl Spread {
 
     pub(super) fn silent(&mut self, now: Instant, peer: Peer) {
         let link = self.links.entry(peer).or_default();
+        link.failed_pushes += u32::from(link.sending.is_some());
         link.suspect(now, &self.timings);
         let sending = link
             .sending

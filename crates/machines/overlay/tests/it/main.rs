@@ -6,6 +6,7 @@
     reason = "a test fails by panicking"
 )]
 
+mod backoff;
 mod clusters;
 mod cube;
 mod least;

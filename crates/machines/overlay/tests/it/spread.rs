@@ -10,7 +10,7 @@ use overlay::swarm::{Options, Swarm};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-fn options(nodes: u32, seed: u64) -> Options {
+pub(crate) fn options(nodes: u32, seed: u64) -> Options {
     Options {
         nodes,
         seed,

@@ -1,0 +1,63 @@
+//! Pushes to a peer that answers probes, but stores nothing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
+use overlay::Peer;
+use overlay::spread::{Answer, Arrival, Input, Output, Spread};
+
+const PEER: Peer = Peer(1);
+const LOG: PartitionId = PartitionId {
+    topic: TopicId::from_bytes([1; 16]),
+    index: PartitionIndex(0),
+};
+
+/// Runs the machine until its next push, and returns the time that this took.
+fn until_push(spread: &mut Spread, now: &mut Instant) -> Duration {
+    let started = *now;
+    loop {
+        match spread.poll() {
+            Some(Output::Push { .. }) => return now.since(started),
+            Some(Output::Probe(peer)) => spread.handle(*now, Input::Heard(peer)),
+            Some(_) => {}
+            None => {
+                assert!(now.since(started) < Duration::from_secs(60), "no push");
+                *now = spread.deadline().unwrap().max(*now);
+                spread.handle(*now, Input::Tick);
+            }
+        }
+    }
+}
+
+fn acknowledge(end: u64) -> Input {
+    let answers = vec![Answer::Has(Offset::new(end).unwrap())];
+    Input::Acknowledged { by: PEER, answers }
+}
+
+#[test]
+fn failed_pushes_back_off_until_one_is_stored() {
+    // The connection breaks, or the peer's log does not grow.
+    let failures: [fn(u64) -> Input; 2] = [|_| Input::Silent(PEER), acknowledge];
+    for failure in failures {
+        let timings = crate::spread::options(2, 0).timings;
+        let (mut spread, mut now) = (Spread::new(Peer(0), timings), Instant::ZERO);
+        let (topic, members) = (LOG.topic, Arc::new([Peer(0), PEER].into_iter().collect()));
+        spread.handle(now, Input::Members { topic, members });
+        for stored in 0..2 {
+            let written = Input::Stored {
+                log: LOG,
+                end: Offset::new(stored + 1).unwrap(),
+                arrival: Arrival::Written,
+            };
+            spread.handle(now, written);
+            assert_eq!(until_push(&mut spread, &mut now), Duration::ZERO);
+            for sixteenths in [0, 1, 2, 4, 8, 16, 16, 16] {
+                spread.handle(now, failure(stored));
+                let pause = until_push(&mut spread, &mut now);
+                assert_eq!(pause, timings.suspicion * sixteenths / 16);
+            }
+            spread.handle(now, acknowledge(stored + 1));
+        }
+    }
+}
