@@ -148,7 +148,7 @@ mod tests {
         assert_eq!((pool.bytes(), pool.holders(), pool.keepers()), (0, 0, 0));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn no_holder_is_evicted_during_its_tenure() {
         let pool = Pool::new(KEPT);
         let hour = Duration::from_secs(3600);
@@ -160,5 +160,8 @@ mod tests {
         let memory = pool.take(KEPT).await;
         let third = pool.keep(3, memory, hour);
         assert_eq!(left(&third), Some(3));
+        tokio::time::advance(hour).await;
+        let fourth = pool.keep_now(4, KEPT, hour);
+        assert_eq!([&third, &fourth].map(left), [None, Some(4)]);
     }
 }

@@ -4,14 +4,14 @@
 //! reclaims memory from responses.
 
 use std::sync::OnceLock;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::Plan;
 use crate::pool::{Hold, Pool, PoolRegistry};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// The maximum wait for memory. A reader then exceeds the pool's limit instead of stalling.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// The attempts in five seconds. A reader then exceeds the pool's limit instead of stalling.
+const ATTEMPTS_MAX: u32 = 2_500;
 
 static POOL: OnceLock<Pool> = OnceLock::new();
 static RESPONSE_POOLS: PoolRegistry = PoolRegistry::new();
@@ -29,17 +29,16 @@ pub(crate) fn begin(plan: &Plan, answers: &Pool) {
 
 /// Reserves `bytes` for a decompressed batch. Blocks the thread for up to five seconds, then exceeds the limit.
 pub fn hold_expanded(bytes: usize) -> Hold {
-    let (pool, begun) = (expanded(), Instant::now());
-    loop {
-        if let Some(hold) = pool.take_now(bytes) {
+    let pool = expanded();
+    let reclaim = || {
+        RESPONSE_POOLS.all().iter().for_each(Pool::take_back_oldest);
+        pool.take_now(bytes)
+    };
+    for _ in 0..ATTEMPTS_MAX {
+        if let Some(hold) = pool.take_now(bytes).or_else(reclaim) {
             return hold;
         }
-        if begun.elapsed() > TIMEOUT {
-            return pool.take_anyway(bytes);
-        }
-        RESPONSE_POOLS.all().iter().for_each(Pool::take_back_oldest);
-        if pool.bytes() + bytes > pool.bytes_max() {
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        std::thread::sleep(POLL_INTERVAL);
     }
+    pool.take_anyway(bytes)
 }

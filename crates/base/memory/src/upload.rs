@@ -132,7 +132,7 @@ mod tests {
     const PART: usize = 100_000;
     const TIMEOUT: Duration = Duration::from_secs(20);
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn only_as_many_uploads_as_needed_are_evicted_oldest_first() {
         let pool = Pool::new(3 * PART);
         let mut uploads = [(); 3].map(|()| pool.upload(Duration::ZERO));
@@ -151,7 +151,7 @@ mod tests {
         assert_eq!((pool.bytes(), pool.holders()), (0, 0));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn an_upload_never_evicts_itself() {
         let pool = Pool::new(3 * PART);
         let others = pool.take_now(PART).unwrap();
