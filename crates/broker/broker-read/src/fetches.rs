@@ -21,6 +21,8 @@ use tokio::time::{Instant, sleep};
 use crate::rpc::{Request, Response};
 
 const PAUSE: Duration = Duration::from_millis(500);
+/// The pause after an empty response for a superseded topic, at whose end a leader does not wait.
+const SUPERSEDED_PAUSE: Duration = Duration::from_millis(20);
 /// The time that fetches may keep failing before the reader gets an error.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The minimum byte limit per leader, regardless of the number of leaders.
@@ -38,6 +40,7 @@ pub(crate) struct Fetches {
     in_flight: FuturesUnordered<BoxFuture<'static, (Vec<PartitionIndex>, FetchResult)>>,
     /// Partitions whose last fetch failed, with the cause.
     pub(crate) failed: BTreeMap<PartitionIndex, Outage>,
+    was_empty: bool,
     some_failed_since: Option<Instant>,
     all_failed_since: Option<Instant>,
 }
@@ -86,6 +89,7 @@ impl Fetches {
             partitions,
             in_flight: FuturesUnordered::new(),
             failed: BTreeMap::new(),
+            was_empty: false,
             some_failed_since: None,
             all_failed_since: None,
         }
@@ -147,7 +151,10 @@ impl Fetches {
         let all_failed = self.failed.len() == self.partitions.len();
         self.some_failed_since = since(!self.failed.is_empty(), self.some_failed_since);
         self.all_failed_since = since(all_failed, self.all_failed_since);
-        answer.unwrap_or_default()
+        let parts = answer.unwrap_or_default();
+        let is_empty = |part: &FetchedPartition| part.batches.as_ref().is_ok_and(Vec::is_empty);
+        self.was_empty = parts.iter().all(is_empty);
+        parts
     }
 
     pub(crate) fn time_out(&mut self) {
@@ -181,9 +188,14 @@ impl Fetches {
         fetch: impl Future<Output = FetchResult> + Send + 'static,
     ) {
         let has_failed = partitions.iter().any(|it| self.failed.contains_key(it));
+        let pause = match has_failed {
+            true => PAUSE,
+            false if self.was_empty && self.topic.is_superseded() => SUPERSEDED_PAUSE,
+            false => Duration::ZERO,
+        };
         let fetch = Box::pin(fetch);
         self.in_flight.push(Box::pin(async move {
-            sleep(if has_failed { PAUSE } else { Duration::ZERO }).await;
+            sleep(pause).await;
             (partitions, fetch.await)
         }));
     }

@@ -159,9 +159,14 @@ impl Topics {
     /// Returns a topic's successor. Waits if a remote leader has reported the change before this node learned of it.
     pub async fn successor_of(&self, topic: &Topic) -> Result<Arc<Topic>, PublishError> {
         let until = Instant::now() + SUCCESSOR_TIMEOUT;
+        let mut has_refreshed = false;
         loop {
             if self.is_merged(topic.id).await {
-                return Ok(self.topic_to_publish(&topic.name, Permit::Node).await?);
+                // The name leads to the provisional topic until this node has applied the merge.
+                let target = self.topic_to_publish(&topic.name, Permit::Node).await?;
+                if target.id != topic.id {
+                    return Ok(target);
+                }
             }
             let next = self.succession(topic).map(|after| after.next);
             if let Some(next) = next.and_then(|next| self.by_id(next)) {
@@ -170,7 +175,7 @@ impl Topics {
             if Instant::now() >= until || self.node.is_closed() {
                 return Err(TopicError::Unavailable(Outage::SuccessorUnknown).into());
             }
-            if self.refresh().await.is_err() {
+            if self.refresh().await.is_err() || std::mem::replace(&mut has_refreshed, true) {
                 sleep(POLL_INTERVAL).await;
             }
         }
