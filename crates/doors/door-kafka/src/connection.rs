@@ -27,8 +27,8 @@ struct InFlight<T> {
     turn: OwnedSemaphorePermit,
 }
 
-pub(crate) async fn serve(service: Arc<KafkaService>, mut stream: Stream, connection: Connection) {
-    let Ok(local) = stream.tcp().local_addr() else {
+pub(crate) async fn serve(service: Arc<KafkaService>, stream: Stream, connection: Connection) {
+    let Some(local) = stream.local_address() else {
         return;
     };
     let own_host = &service.kafka.own_host;

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use listener::Stream;
 use socket2::{SockRef, TcpKeepalive};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
 use crate::connection::{Connection, Phase};
@@ -61,7 +62,7 @@ impl HalfClosed {
         loop {
             ready!(probe.timer.as_mut().poll(cx));
             // The only possible socket error at this point is a reset.
-            if let Ok(Some(error)) | Err(error) = stream.tcp().take_error() {
+            if let Some(Ok(Some(error)) | Err(error)) = stream.tcp().map(TcpStream::take_error) {
                 return Poll::Ready(error);
             }
             if matches!(connection.phase(), Phase::Serving | Phase::Waiting)
@@ -80,8 +81,11 @@ impl HalfClosed {
 /// Sends a probe that a connected client ignores.
 fn send_probe(cx: &mut Context<'_>, stream: &mut Stream, is_http_10: bool) -> io::Result<()> {
     if is_http_10 {
-        let keepalive = TcpKeepalive::new().with_time(KEEPALIVE);
-        return SockRef::from(stream.tcp()).set_tcp_keepalive(&keepalive.with_interval(KEEPALIVE));
+        let keepalive = TcpKeepalive::new()
+            .with_time(KEEPALIVE)
+            .with_interval(KEEPALIVE);
+        let enable = |tcp| SockRef::from(tcp).set_tcp_keepalive(&keepalive);
+        return stream.tcp().map_or(Ok(()), enable);
     }
     match stream.poll_write_untimed(cx, INTERIM)? {
         Poll::Ready(written) if written < INTERIM.len() => Err(io::ErrorKind::WriteZero.into()),

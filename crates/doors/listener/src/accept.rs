@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::Either;
 use model::limits::HTTP_CONNECTIONS_RESERVED;
 use system::panics::contain;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -73,13 +73,32 @@ impl Listener {
             }
             match port.accept().await {
                 Ok((tcp, client)) => {
-                    if let Err((tcp, why)) = self.admit(tcp, client, Arc::clone(&service)) {
+                    let admitted = self.admit(Transport::Plain(tcp), client, Arc::clone(&service));
+                    if let Err((Transport::Plain(tcp), why)) = admitted {
                         refuser.refuse(tcp, &*service, why).await;
                     }
                 }
                 Err(error) => recover(&error, port, &*service, &mut spare, &mut refuser).await,
             }
         }
+    }
+
+    /// Opens a connection in memory, as if a client on this machine had connected to `address` without TLS. Paused time
+    /// would advance while bytes are in a socket, but does not while they are in this pipe.
+    #[cfg(feature = "testing")]
+    pub fn connect_in_memory(
+        &self,
+        address: SocketAddr,
+        service: Arc<impl Service>,
+    ) -> tokio::io::DuplexStream {
+        /// About the buffers of a socket.
+        const PIPE_BYTES: usize = 256 * 1024;
+        let (client_end, own_end) = tokio::io::duplex(PIPE_BYTES);
+        let pipe = Box::new((tokio::io::BufReader::new(own_end), address));
+        let client = (std::net::Ipv4Addr::LOCALHOST, u16::MAX).into();
+        // Without even an extra slot, the pipe closes.
+        drop(self.admit(Transport::Memory(pipe), client, service));
+        client_end
     }
 
     /// Signals shutdown to all connections, and waits up to the drain timeout for them to end.
@@ -138,10 +157,10 @@ impl Listener {
     /// Starts the task of a connection. Returns the socket if not even an extra slot is free.
     fn admit(
         &self,
-        tcp: TcpStream,
+        transport: Transport,
         client: SocketAddr,
         service: Arc<impl Service>,
-    ) -> Result<(), (TcpStream, LimitError)> {
+    ) -> Result<(), (Transport, LimitError)> {
         let full = LimitError::Connections(self.limits().connections_max);
         if let Ok(slot) = Arc::clone(&self.0.slots).try_acquire_owned() {
             let lifetime = service.lifetime_max();
@@ -149,7 +168,7 @@ impl Listener {
             let opening =
                 Box::pin(
                     self.clone()
-                        .open(tcp, client, slot, self.limits().header_timeout),
+                        .open(transport, client, slot, self.limits().header_timeout),
                 );
             let served = async move {
                 let Some((stream, connection)) = opening.await else {
@@ -163,14 +182,14 @@ impl Listener {
             }
         } else if let Ok(slot) = Arc::clone(&self.0.reserve).try_acquire_owned() {
             let time = OVER_LIMIT_HANDSHAKE_TIMEOUT.min(self.limits().header_timeout);
-            let opening = self.clone().open(tcp, client, slot, time);
+            let opening = self.clone().open(transport, client, slot, time);
             tokio::spawn(contain(async move {
                 if let Some((stream, connection)) = opening.await {
                     service.refuse(stream, connection, full).await;
                 }
             }));
         } else {
-            return Err((tcp, full));
+            return Err((transport, full));
         }
         Ok(())
     }
@@ -178,20 +197,22 @@ impl Listener {
     /// Performs the TLS handshake, if the client starts one. Returns `None` if it fails or times out, or the listener closes.
     async fn open(
         self,
-        tcp: TcpStream,
+        transport: Transport,
         client: SocketAddr,
         slot: OwnedSemaphorePermit,
         handshake_timeout: Duration,
     ) -> Option<(Stream, Connection)> {
-        // A failure only delays small responses.
-        let _ = tcp.set_nodelay(true);
-        let transport = match self.tls() {
-            None => Transport::Plain(tcp),
-            Some(tls) => tokio::select! {
+        if let Some(tcp) = transport.tcp() {
+            // A failure only delays small responses.
+            let _ = tcp.set_nodelay(true);
+        }
+        let transport = match (transport, self.tls()) {
+            (Transport::Plain(tcp), Some(tls)) => tokio::select! {
                 biased;
                 accepted = Box::pin(timeout(handshake_timeout, Transport::accept(tcp, tls, &self))) => accepted.ok()?.ok()?,
                 () = self.closing() => return None,
             },
+            (transport, _) => transport,
         };
         let connection = Connection {
             listener: self.clone(),

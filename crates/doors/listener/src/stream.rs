@@ -5,6 +5,7 @@
 
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -15,7 +16,7 @@ use tokio::io::{AsyncBufRead as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, Re
 use tokio::net::TcpStream;
 use tokio::time::Sleep;
 
-use crate::transport::Transport;
+use crate::transport::{Io, Transport};
 use crate::{Listener, Timer};
 
 /// Limits on the time and the bytes that a closing connection discards. Many clients read an error response only after
@@ -40,10 +41,12 @@ struct Linger {
 }
 
 impl Stream {
-    pub(crate) fn new(mut transport: Transport, listener: Listener) -> Self {
+    pub(crate) fn new(transport: Transport, listener: Listener) -> Self {
         // Otherwise the kernel buffers megabytes for a slow client. Bytes in flight do not count towards this limit.
         let unsent = u32::try_from(listener.limits().memory.unsent).unwrap_or(u32::MAX);
-        system::os::NATIVE.limit_unsent(transport.tcp().as_fd(), unsent);
+        if let Some(tcp) = transport.tcp() {
+            system::os::NATIVE.limit_unsent(tcp.as_fd(), unsent);
+        }
         Self {
             transport,
             listener,
@@ -52,17 +55,23 @@ impl Stream {
         }
     }
 
-    /// Returns the underlying socket, for socket options and pending errors.
-    pub fn tcp(&mut self) -> &TcpStream {
+    /// Returns the underlying socket, for socket options and pending errors. A connection in memory has none.
+    pub fn tcp(&self) -> Option<&TcpStream> {
         self.transport.tcp()
+    }
+
+    /// Returns the address to which the client connected, or `None` if the connection has failed.
+    pub fn local_address(&self) -> Option<SocketAddr> {
+        #[cfg(feature = "testing")]
+        if let Transport::Memory(pipe) = &self.transport {
+            return Some(pipe.1);
+        }
+        self.tcp()?.local_addr().ok()
     }
 
     /// Returns the host name that the client sent in its TLS handshake (SNI).
     pub fn server_name(&self) -> Option<&str> {
-        match &self.transport {
-            Transport::Plain(_) => None,
-            Transport::Tls(stream) => stream.get_ref().1.server_name(),
-        }
+        self.transport.tls()?.server_name()
     }
 
     pub const fn is_write_blocked(&self) -> bool {
@@ -105,6 +114,11 @@ impl Stream {
                 let unread = Pin::new(&mut **stream).poll_fill_buf(cx);
                 unread.map_ok(|unread| unread.first().copied())
             }
+            #[cfg(feature = "testing")]
+            Transport::Memory(pipe) => {
+                let unread = Pin::new(&mut pipe.0).poll_fill_buf(cx);
+                unread.map_ok(|unread| unread.first().copied())
+            }
         }
     }
 
@@ -123,11 +137,8 @@ impl Stream {
         }
         let stalled = ready!(self.write_timer.poll(cx));
         self.write_timer.stop();
-        let client = self
-            .tcp()
-            .peer_addr()
-            .map(|it| it.to_string())
-            .unwrap_or_default();
+        let client = self.tcp().and_then(|tcp| tcp.peer_addr().ok());
+        let client = client.map(|it| it.to_string()).unwrap_or_default();
         tracing::info!(%client, seconds = time.as_secs(), "disconnecting a client that stopped reading its response");
         self.listener.count_cut_off();
         Poll::Ready(stalled.map(|()| T::default()))
@@ -182,14 +193,14 @@ impl AsyncWrite for Stream {
             ready!(this.with_timeout(cx, closed))?;
         }
         let linger = this.linger.get_or_insert_with(|| Box::new(Linger::new()));
-        linger.poll(cx, this.transport.tcp()).map(Ok)
+        linger.poll(cx, this.transport.raw_io()).map(Ok)
     }
 }
 
 /// Performs a lingering close on a connection that has no [`Stream`].
 pub(crate) async fn linger(mut tcp: TcpStream) {
     let (_, mut linger) = (tcp.shutdown().await, Linger::new());
-    poll_fn(|cx| linger.poll(cx, &mut tcp)).await;
+    poll_fn(|cx| linger.poll(cx, Pin::new(&mut tcp))).await;
 }
 
 impl Linger {
@@ -201,11 +212,11 @@ impl Linger {
     }
 
     /// Reads and discards input until it ends, fails, or exceeds the linger limits.
-    fn poll(&mut self, cx: &mut Context<'_>, tcp: &mut TcpStream) -> Poll<()> {
+    fn poll(&mut self, cx: &mut Context<'_>, mut input: Pin<&mut dyn Io>) -> Poll<()> {
         let mut scratch = [0_u8; LINGER_READ_BYTES];
         while self.bytes < LINGER_BYTES_MAX && self.timer.as_mut().poll(cx).is_pending() {
             let mut buf = ReadBuf::new(&mut scratch);
-            match ready!(Pin::new(&mut *tcp).poll_read(cx, &mut buf)) {
+            match ready!(input.as_mut().poll_read(cx, &mut buf)) {
                 Ok(()) if !buf.filled().is_empty() => self.bytes += buf.filled().len(),
                 _ => break,
             }

@@ -1,4 +1,4 @@
-//! The transport of a connection: plain TCP or TLS.
+//! The transport of a connection: plain TCP, TLS, or a pipe in memory for tests.
 
 use std::io;
 use std::pin::Pin;
@@ -39,6 +39,14 @@ impl Tls {
 pub(crate) enum Transport {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
+    /// A pipe, buffered so that it can be peeked, and the address that counts as its local one.
+    #[cfg(feature = "testing")]
+    Memory(
+        Box<(
+            tokio::io::BufReader<tokio::io::DuplexStream>,
+            std::net::SocketAddr,
+        )>,
+    ),
 }
 
 pub(crate) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -71,28 +79,42 @@ impl Transport {
     }
 
     pub(crate) fn certificate(&self) -> Option<Subject> {
-        match self {
-            Self::Plain(_) => None,
-            Self::Tls(stream) => Subject::of_chain(stream.get_ref().1.peer_certificates()?),
-        }
+        Subject::of_chain(self.tls()?.peer_certificates()?)
+    }
+
+    pub(crate) fn tls(&self) -> Option<&rustls::ServerConnection> {
+        let Self::Tls(stream) = self else { return None };
+        Some(stream.get_ref().1)
     }
 
     pub(crate) fn io(&mut self) -> Pin<&mut dyn Io> {
         match self {
             Self::Plain(tcp) => Pin::new(tcp),
             Self::Tls(stream) => Pin::new(&mut **stream),
+            #[cfg(feature = "testing")]
+            Self::Memory(pipe) => Pin::new(&mut pipe.0),
         }
     }
 
-    pub(crate) fn tcp(&mut self) -> &mut TcpStream {
+    /// Returns the stream below TLS.
+    pub(crate) fn raw_io(&mut self) -> Pin<&mut dyn Io> {
         match self {
-            Self::Plain(tcp) => tcp,
-            Self::Tls(stream) => stream.get_mut().0,
+            Self::Tls(stream) => Pin::new(stream.get_mut().0),
+            other => other.io(),
+        }
+    }
+
+    pub(crate) fn tcp(&self) -> Option<&TcpStream> {
+        match self {
+            Self::Plain(tcp) => Some(tcp),
+            Self::Tls(stream) => Some(stream.get_ref().0),
+            #[cfg(feature = "testing")]
+            Self::Memory(_) => None,
         }
     }
 
     pub(crate) fn has_unsent(&self) -> bool {
-        matches!(self, Self::Tls(stream) if stream.get_ref().1.wants_write())
+        self.tls().is_some_and(|tls| tls.wants_write())
     }
 }
 
