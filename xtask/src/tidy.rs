@@ -1,6 +1,7 @@
 //! Checks that the compiler cannot do: layers, links between docs, forgotten files, file sizes, debug output in log
-//! lines, and the programs that tests start.
+//! lines, and the programs and clocks that tests use.
 
+mod clocks;
 mod docs;
 mod layers;
 mod logs;
@@ -24,6 +25,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     found.extend(sources::check(root)?);
     found.extend(logs::check(root)?);
     found.extend(probes::check(root)?);
+    found.extend(clocks::check(root)?);
     for line in &found {
         say(line);
     }

@@ -39,14 +39,14 @@ const CONFINED: &[(&str, &str)] = &[
     ("hyper", "listener-http door-http door-grpc"),
     ("h2", "listener-http"),
     ("rusqlite", "statedb seglog control broker-partitions"),
-    ("seglog", "broker* node serve sim"),
+    ("seglog", "broker* node serve sim test-broker"),
     // Only `broker` checks rights, so nothing else may reach its services.
     ("broker-*", "broker*"),
     ("xaes-256-gcm", "seglog"),
     ("aes-gcm hpke", "envelope"),
     ("zstd snap lz4_flex flate2", "compress"),
     ("anyhow", "xtask"),
-    ("sim simdisk test-support", "sim"),
+    ("sim simdisk test-broker test-support", "sim"),
 ];
 
 /// Libraries, and the layers that must not depend on them directly.

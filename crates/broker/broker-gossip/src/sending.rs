@@ -332,7 +332,7 @@ mod tests {
         (part, Some(Arc::new(log)))
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_busy_log_leaves_room_for_others() {
         let backlogs = [500, 2, 400, 1];
         let logs = (0..).zip(backlogs);

@@ -214,7 +214,7 @@ mod tests {
     }
 
     /// A publish passes through several tasks, and queues behind the woken readers at each step.
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn other_tasks_run_while_a_thousand_readers_are_woken() {
         let waiters = Arc::new(Waiters::new(Handle::current(), Arc::default()));
         let (count, mut followers) = (Arc::new(AtomicUsize::new(0)), JoinSet::new());

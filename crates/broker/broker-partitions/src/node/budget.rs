@@ -177,7 +177,7 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn one_peer_cannot_exhaust_the_budget() {
         let budget = Budget::new(&Plan::default());
         let first = budget
@@ -207,7 +207,7 @@ mod tests {
         assert!(waiting.now_or_never().is_some());
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn shrinking_releases_the_surplus() {
         let budget = Budget::new(&Plan::default());
         let mut memory = budget.reserve_remote(NodeId(1), 1000).await.unwrap();

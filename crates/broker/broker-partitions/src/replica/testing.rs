@@ -1,12 +1,24 @@
 //! A replica without a store, for tests.
 
-use broker_api::environment::SystemClock;
 use tokio::runtime::Handle;
 
 use super::ids::{IdPool, IdTable};
 use super::partial::PartialBatchCache;
 use super::tail::TailCache;
 use super::*;
+
+#[derive(Debug)]
+struct StoppedClock;
+
+impl model::Clock for StoppedClock {
+    fn now(&self) -> Instant {
+        Instant::ZERO
+    }
+
+    fn wall(&self) -> model::Timestamp {
+        model::Timestamp::default()
+    }
+}
 
 /// Returns a replica on node 0 whose log ends at `end`.
 pub fn replica(id: PartitionId, mode: Mode, end: Offset) -> Replica {
@@ -17,7 +29,7 @@ pub fn replica(id: PartitionId, mode: Mode, end: Offset) -> Replica {
         },
         bytes: 0,
         producers: None,
-        ids: IdTable::new(IdPool::new(Arc::new(SystemClock::new()), 0)),
+        ids: IdTable::new(IdPool::new(Arc::new(StoppedClock), 0)),
         id_window_start: None,
         skipped: Default::default(),
         marks: Default::default(),

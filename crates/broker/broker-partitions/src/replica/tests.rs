@@ -5,7 +5,7 @@ use model::{PartitionIndex, TopicId};
 use super::testing::replica;
 use super::*;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_resignation_ends_with_its_leader_epoch() {
     // Columns: the leader and its epoch at the resignation, the epoch in which node 0 leads later, whether it serves.
     let cases = [((0, 1), 1, false), ((0, 1), 3, true), ((1, 2), 3, true)];

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use broker_api::environment::{OsEntropy, SystemClock};
+use broker_api::environment::OsEntropy;
 use broker_api::error::GroupError;
 use broker_api::{BrokerOptions, GroupPoll, GroupPolled, GroupSubscribe, NewTopic, Start};
 use broker_groups::message::{GroupRequest, GroupResponse};
@@ -14,32 +14,23 @@ use broker_partitions::tasks::Tasks;
 use groups::{Join, MemberSubscription, Request};
 use model::limits::GROUPS_PARTITIONS;
 use model::{TopicId, TopicName};
-use seglog::{LogOptions, LogStore, RealDisk};
 use tempfile::TempDir;
+use test_broker::{TestClock, data_dir, eventually, open_log, options};
 use tokio::runtime::Handle;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use wire::cursor::Cursor;
 
 use super::Services;
 
 async fn broker(initial_rebalance_delay: Duration) -> (Arc<Services>, Tasks, TempDir) {
-    let dir = tempfile::tempdir().unwrap();
-    let disk = Arc::new(RealDisk::open(dir.path()).unwrap());
-    let options = LogOptions {
-        reserve_bytes: 0,
-        ..LogOptions::default()
-    };
-    let store = Arc::new(LogStore::open(disk, options, None).unwrap());
-    let long = Duration::from_secs(3600);
+    let dir = data_dir();
+    let store = open_log(dir.path());
     let options = BrokerOptions {
         auto_create_topics: false,
-        default_copies: 1,
-        preferred_leader_delay: Duration::from_secs(3600),
-        retention_interval: long,
         initial_rebalance_delay,
-        ..BrokerOptions::default()
+        ..options()
     };
-    let (clock, entropy) = (Arc::new(SystemClock::new()), Arc::new(OsEntropy));
+    let (clock, entropy) = (TestClock::running(), Arc::new(OsEntropy));
     let standalone = StandaloneCluster::open(dir.path(), clock.clone(), entropy.clone()).await;
     let environment = Environment {
         store,
@@ -90,7 +81,7 @@ async fn poll_locally(services: &Services, poll: GroupPoll) -> Result<GroupPolle
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_failed_join_leaves_no_slot() {
     let (services, _tasks, _dir) = broker(Duration::ZERO).await;
     let unknown = poll_locally(&services, poll("unknown", "g")).await;
@@ -124,7 +115,7 @@ async fn a_failed_join_leaves_no_slot() {
     assert_eq!(services.groups.count_slots(), 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cancelled_polls_share_one_join_task() {
     let (services, _tasks, _dir) = broker(Duration::from_secs(20)).await;
     let before = Handle::current().metrics().num_alive_tasks();
@@ -136,7 +127,7 @@ async fn cancelled_polls_share_one_join_task() {
 }
 
 /// A waiting poll notices a rebalance before its next heartbeat, even if a wakeup for records comes at the same time.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_rebalance_wakeup_is_not_lost_among_record_wakeups() {
     let (services, _tasks, _dir) = broker(Duration::ZERO).await;
     let read = services.topics.topic(&topic("t")).unwrap();
@@ -147,11 +138,10 @@ async fn a_rebalance_wakeup_is_not_lost_among_record_wakeups() {
             let (services, poll) = (Arc::clone(&services), poll("t", &group));
             tokio::spawn(async move { poll_locally(&services, GroupPoll { wait, ..poll }).await })
         };
-        let begun = Instant::now();
-        while services.node.counters().polls_waiting == 0 {
-            assert!(begun.elapsed() < wait, "the poll never waits");
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        eventually("the poll waits", || {
+            services.node.counters().polls_waiting > 0
+        })
+        .await;
         // Let the poll go to sleep. The code below does not yield to it until both notifications are sent.
         tokio::time::sleep(Duration::from_millis(20)).await;
         let started = Instant::now();
@@ -166,8 +156,7 @@ async fn a_rebalance_wakeup_is_not_lost_among_record_wakeups() {
             .map(|(_, p)| p.len())
             .sum();
         assert_eq!(held, 1, "the second member has joined");
-        let waited = started.elapsed();
-        assert!(waited < Duration::from_secs(1), "round {round}: {waited:?}");
+        assert_eq!(started.elapsed(), Duration::ZERO, "round {round}");
     }
 }
 

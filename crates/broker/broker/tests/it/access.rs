@@ -9,9 +9,9 @@ use broker::{
 };
 use login::{AclEntry, Effect, Proof, Token, parse_operation, parse_pattern};
 use model::{ErrorCode, Mode, NodeId, Offset, PartitionIndex, Record, TopicName};
+use test_broker::options;
 
 use crate::cluster::{ClusterNode, Hub};
-use crate::node::options;
 
 const STALE: NodeId = NodeId(1);
 const CHANGES: usize = 19;
@@ -123,7 +123,7 @@ async fn cluster(has_guards: bool) -> (Arc<Hub>, Vec<ClusterNode>) {
     (hub, nodes)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_stale_node_rejects_every_change_after_a_right_is_revoked() {
     for has_guards in [true, false] {
         let (hub, nodes) = cluster(has_guards).await;
@@ -157,7 +157,7 @@ async fn a_stale_node_rejects_every_change_after_a_right_is_revoked() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_way_to_lose_a_right_stops_a_change_through_a_stale_node() {
     for ending in ["deleted", "revoked", "demoted", "first user"] {
         let (hub, nodes) = cluster(true).await;
@@ -185,7 +185,7 @@ async fn every_way_to_lose_a_right_stops_a_change_through_a_stale_node() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_harmless_change_of_the_account_does_not_fail_a_request() {
     let (hub, nodes) = cluster(true).await;
     let client = ann(&nodes[0].broker, &nodes[1].broker, &[]).await;
@@ -199,7 +199,7 @@ async fn a_harmless_change_of_the_account_does_not_fail_a_request() {
     assert_eq!(change(&client, 0).await, None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cluster_without_logins_can_still_roll_back() {
     let (hub, nodes) = cluster(true).await;
     let client = nodes[1].broker.client(LoginOptions::default());
@@ -207,7 +207,7 @@ async fn a_cluster_without_logins_can_still_roll_back() {
     assert!(hub.catalog().version() <= 9);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn records_are_not_deleted_on_a_right_that_no_majority_confirms() {
     let (hub, nodes) = cluster(true).await;
     let client = ann(&nodes[0].broker, &nodes[1].broker, &[]).await;
@@ -219,7 +219,7 @@ async fn records_are_not_deleted_on_a_right_that_no_majority_confirms() {
     assert!(refusal.unwrap_err().to_string().contains("cannot confirm"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_denial_of_create_stops_publishes_from_creating_topics() {
     for (mode, denial) in [
         (Mode::Leader, "deny ann create topic n*"),
@@ -250,7 +250,7 @@ async fn a_denial_of_create_stops_publishes_from_creating_topics() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_shared_consumer_name_and_a_foreign_cursor_reveal_no_hidden_topic() {
     let (_hub, nodes) = Hub::of(1).await;
     let owner = &nodes[0].broker;

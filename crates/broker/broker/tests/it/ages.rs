@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use broker::{Acks, BrokerOptions, Publish, Start, TopicSettings};
 use model::{Record, Timestamp, TopicName};
+use test_broker::{eventually, options};
 
-use crate::node::{Engine, Node, eventually, on_both_engines, options, record, texts};
+use crate::node::{Engine, Node, on_both_engines, record, texts};
 
 on_both_engines!(
     the_clocks_of_publishers_delete_nothing,

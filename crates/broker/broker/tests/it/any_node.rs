@@ -14,12 +14,13 @@ use std::time::Duration;
 
 use broker::{Acks, Broker, Delivered, Poll, Polled, Publish, Receipt, Start};
 use model::{NodeId, PartitionIndex, Record, TopicName};
+use test_broker::eventually;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use wire::BatchBuilder;
 
 use crate::cluster::{ClusterNode, Hub};
-use crate::node::{AppendAcked, eventually, poll, record, texts, time, topic};
+use crate::node::{AppendAcked, poll, record, texts, time, topic};
 use crate::reconcile::new_topic;
 
 const LONG: Duration = Duration::from_secs(20);
@@ -96,7 +97,7 @@ async fn read_in_turn(nodes: &[ClusterNode], name: &TopicName, max: usize) -> Ve
     all
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn records_are_published_and_read_through_any_node() {
     let (_hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 6).await;
@@ -124,7 +125,7 @@ async fn records_are_published_and_read_through_any_node() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn records_of_a_key_keep_their_order_through_all_nodes() {
     let (_hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 6).await;
@@ -161,7 +162,7 @@ async fn records_of_a_key_keep_their_order_through_all_nodes() {
 }
 
 /// Concurrent appends reach a remote leader in the order in which they were started.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn appends_to_another_node_keep_their_order() {
     let (hub, nodes) = Hub::of(2).await;
     let name = spread(&nodes, "t", 2).await;
@@ -191,7 +192,7 @@ async fn polled(node: &ClusterNode, poll: Poll) -> Polled {
         .unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn malformed_requests_are_rejected() {
     let (_hub, nodes) = Hub::of(2).await;
     let name = spread(&nodes, "t", 2).await;

@@ -3,7 +3,7 @@
 mod follow;
 mod model_test;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{Acks, Broker, Browse, Browsed, Delivered, GapReason, Publish, ReadMode, Search};
 use broker::{SearchFields, Share};
@@ -14,7 +14,6 @@ use crate::any_node::{led_by, send, spread};
 use crate::cluster::Hub;
 use crate::gossip::cluster_with;
 use crate::node::{Engine, Node, error_code, gap, offset, record, texts, time, topic};
-use crate::progress::until;
 
 pub(crate) fn first_page(topic: &TopicName, kind: BrowseKind, max_records: usize) -> Browse {
     let from = match kind {
@@ -67,7 +66,7 @@ fn at(cursor: &BrowseCursor, request: &Browse) -> Browse {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_page_starts_at_a_time_or_an_offset() {
     use BrowseKind::{Newest, Oldest};
     let node = Node::new(Engine::Log).await;
@@ -95,7 +94,7 @@ async fn a_page_starts_at_a_time_or_an_offset() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn paging_continues_while_records_are_deleted() {
     let node = Node::new(Engine::Log).await;
     let (name, broker) = (node.topic("t", 1).await, &node.broker);
@@ -126,7 +125,7 @@ async fn paging_continues_while_records_are_deleted() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn large_records_after_small_ones_are_paged_within_the_byte_limit() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
@@ -146,7 +145,7 @@ async fn large_records_after_small_ones_are_paged_within_the_byte_limit() {
     assert!(offsets.eq((0..106).rev()));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_search_is_bounded_and_continues_with_the_next_page() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
@@ -174,7 +173,7 @@ async fn a_search_is_bounded_and_continues_with_the_next_page() {
     assert_eq!(pages.iter().map(|page| page.scanned).sum::<u64>(), 71);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn unavailable_partitions_keep_their_place() {
     let (hub, nodes) = Hub::of(3).await;
     let (name, broker) = (spread(&nodes, "t", 3).await, &nodes[0].broker);
@@ -208,7 +207,7 @@ async fn unavailable_partitions_keep_their_place() {
     assert_eq!(shown(&followed), ["new"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_later_page_reads_only_the_partitions_near_its_records() {
     let (hub, nodes) = Hub::of(3).await;
     let (name, broker) = (spread(&nodes, "t", 300).await, &nodes[0].broker);
@@ -220,9 +219,8 @@ async fn a_later_page_reads_only_the_partitions_near_its_records() {
     let publish = Publish::new(&name, all.collect());
     broker.publish(publish, Acks::Usual).await.unwrap();
     let request = first_page(&name, BrowseKind::Newest, 5);
-    // The first page reads every partition, and is cut short if that takes too long.
-    let browse = async || broker.browse(request.clone()).await.unwrap();
-    let first = until(browse, |it| it.records.len() == 5).await;
+    let first = broker.browse(request.clone()).await.unwrap();
+    assert_eq!(first.records.len(), 5);
     let before = hub.calls();
     let second = broker
         .browse(at(&first.next.unwrap(), &request))
@@ -233,7 +231,7 @@ async fn a_later_page_reads_only_the_partitions_near_its_records() {
     assert!(times.eq((890..895).rev().map(|it| Some(time(it)))));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_passive_read_does_not_subscribe_the_node() {
     let (_hub, nodes, name) = cluster_with(3, 1).await;
     let stores = |broker: &&Broker| broker.can_read_passively(&name).unwrap();
@@ -250,29 +248,23 @@ async fn a_passive_read_does_not_subscribe_the_node() {
         (page.is_stored, page.records.len(), stores(&other)),
         (false, 0, false)
     );
-    // The first subscribing read waits for the records only briefly.
-    let browse = async || other.browse(request.clone()).await.unwrap();
-    let page = until(browse, |it| !it.records.is_empty()).await;
-    assert_eq!(shown(&page), ["m"]);
+    assert_eq!(shown(&other.browse(request).await.unwrap()), ["m"]);
     assert!(stores(&other));
 
     let missing = first_page(&topic("missing"), BrowseKind::Newest, 9);
     assert_eq!(error_code!(other.browse(missing)), "unknown_topic");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_first_read_on_a_node_has_the_acknowledged_records() {
-    // The shortest timeout of the catch-up, after which a partial page is correct.
-    const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
     let (_hub, nodes, name) = cluster_with(4, 1).await;
     let brokers = nodes.iter().map(|node| &node.broker);
     let (assigned, others): (Vec<_>, Vec<_>) =
         brokers.partition(|it| it.can_read_passively(&name).unwrap());
     for (broker, count) in others.into_iter().zip(1_usize..) {
         crate::gossip::send(assigned[0], &name, &["m".into()]).await;
-        let (request, started) = (first_page(&name, BrowseKind::Newest, 9), Instant::now());
+        let request = first_page(&name, BrowseKind::Newest, 9);
         let page = broker.browse(request).await.unwrap();
-        let has_timed_out = started.elapsed() >= RESPONSE_TIMEOUT;
-        assert!(page.records.len() == count || has_timed_out, "{page:?}");
+        assert_eq!(page.records.len(), count, "{page:?}");
     }
 }

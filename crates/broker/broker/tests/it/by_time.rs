@@ -1,6 +1,6 @@
 //! Reading in timestamp order across partitions and nodes.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use broker::{Acks, Broker, NewTopic, Publish, Start};
 use model::{PartitionIndex, Timestamp, TopicName};
@@ -24,13 +24,12 @@ async fn read_by_time(broker: &Broker, name: &TopicName, count: usize) -> Vec<St
     read
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_reply_sorts_after_its_cause_despite_clock_skew() {
     let (_hub, nodes, name) = cluster_with(3, 3).await;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let mut ahead = record("0");
     // Simulate a node whose clock is ahead.
-    ahead.timestamp = Timestamp::from_millis(now.as_millis() as i64 + 700);
+    ahead.timestamp = Some(nodes[2].broker.now().after(Duration::from_millis(700)));
     let first = Publish::new(&name, vec![ahead]);
     nodes[2].broker.publish(first, Acks::Usual).await.unwrap();
     let mut expected = vec!["0".to_owned()];
@@ -46,7 +45,7 @@ async fn a_reply_sorts_after_its_cause_despite_clock_skew() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn partitions_of_several_leaders_are_merged() {
     let (_hub, nodes) = Hub::of(3).await;
     let name = topic("t");

@@ -42,7 +42,7 @@ async fn append(client: &Client, partition: u32, batch: Batch) -> Result<Receipt
     Ok(appended.await?.unwrap())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_is_cut_off_writes_every_gossip_partition_to_its_own_log() {
     let (hub, nodes, name) = cluster_with(3, 3).await;
     let broker = &nodes[1].broker;
@@ -101,19 +101,19 @@ async fn retries_are_stored_once(first: Mode, changes: &[(Mode, Option<u32>)]) {
     assert_eq!((again.offset, again.duplicate), (original.offset, true));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_retry_across_a_change_of_partitions_is_stored_once() {
     let sizes = [2, 5].map(|partitions| (Mode::Leader, Some(partitions)));
     retries_are_stored_once(Mode::Leader, &sizes).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_retry_across_a_change_of_mode_is_stored_once() {
     let modes = [(Mode::Gossip, None), (Mode::Leader, Some(1))];
     retries_are_stored_once(Mode::Leader, &modes).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn only_the_leader_has_no_remote_route() {
     let ((_hub, nodes, grant), name) = (cluster(Mode::Leader, 1).await, topic("news"));
     let partition = PartitionIndex(0);
@@ -128,7 +128,7 @@ async fn only_the_leader_has_no_remote_route() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_batch_does_not_keep_its_request_alive() {
     let (_hub, nodes, grant) = cluster(Mode::Leader, 3).await;
     for (node, sequence) in nodes.iter().zip(0..) {
@@ -142,7 +142,7 @@ async fn a_batch_does_not_keep_its_request_alive() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_user_who_may_write_any_topic_gets_a_producer_id() {
     let denied = Some(ErrorCode::NotAuthorized);
     for (rule, of_id, of_append) in [

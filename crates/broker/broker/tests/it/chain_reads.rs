@@ -4,18 +4,18 @@ mod gossiped;
 mod limits;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{
     Broker, ChainPart, ChainPosition, ChainRead, FetchError, NewTopic, OffsetQuery, Share, TopicKey,
 };
 use model::limits::TAIL_CACHE_BYTES_PER_PARTITION_MAX;
 use model::{ErrorCode, Mode, NodeId, Offset, PartitionId, PartitionIndex, Record, TopicName};
+use test_broker::Retry;
 use wire::BatchBuilder;
 
 use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::node::{AppendAcked as _, offset, record, time, topic, until_waiting};
-use crate::progress::until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -81,19 +81,9 @@ fn request(positions: &[(u32, Offset)], wait: Duration) -> ChainRead {
     }
 }
 
-/// Returns false for the error that a slow or moving leader causes, on which clients retry.
-fn is_served<T>(result: &Result<T, FetchError>) -> bool {
-    !matches!(result, Err(FetchError::LeaderUnavailable(_)))
-}
-
-async fn read_parts(broker: &Broker, request: &ChainRead) -> Vec<Result<ChainPart, FetchError>> {
-    let read = async || broker.read_chains(request).await;
-    until(read, |parts| parts.iter().all(is_served)).await
-}
-
 async fn read(broker: &Broker, partition: u32, at: Offset) -> Result<ChainPart, FetchError> {
     let request = request(&[(partition, at)], Duration::ZERO);
-    read_parts(broker, &request).await.remove(0)
+    broker.read_chains(&request).await.remove(0)
 }
 
 fn texts(part: &ChainPart) -> Vec<String> {
@@ -108,8 +98,7 @@ fn texts(part: &ChainPart) -> Vec<String> {
 
 async fn find(broker: &Broker, partition: u32, query: OffsetQuery) -> Option<Offset> {
     let queries = vec![(name(), vec![(PartitionIndex(partition), query)])];
-    let find = async || broker.find_offsets(queries.clone()).await.remove(0);
-    let found = until(find, is_served).await.unwrap();
+    let found = broker.find_offsets(queries).await.remove(0).unwrap();
     found.map(|it| it.offset)
 }
 
@@ -120,23 +109,23 @@ async fn drain(
     mut at: Offset,
     count: usize,
 ) -> (Vec<String>, Offset) {
-    let (mut all, started) = (Vec::new(), Instant::now());
+    let (mut all, retry) = (Vec::new(), Retry::start());
     loop {
-        assert!(started.elapsed() < TIMEOUT, "{all:?} up to {at}");
         let request = request(&[(partition, at)], Duration::from_millis(10));
-        let part = match broker.read_chains(&request).await.remove(0) {
-            Err(FetchError::LeaderUnavailable(_)) => continue,
-            part => part.unwrap(),
-        };
-        all.extend(texts(&part));
-        at = part.next;
-        if all.len() >= count && at == part.end {
-            return (all, at);
+        let part = broker.read_chains(&request).await.remove(0);
+        if !matches!(part, Err(FetchError::LeaderUnavailable(_))) {
+            let part = part.unwrap();
+            all.extend(texts(&part));
+            at = part.next;
+            if all.len() >= count && at == part.end {
+                return (all, at);
+            }
         }
+        retry.pause(&(&all, at)).await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_reader_crosses_every_kind_of_change_through_any_node() {
     let (hub, nodes) = cluster(3, 4, 1).await;
     let broker = |at: usize| &nodes[at].broker;
@@ -180,7 +169,7 @@ async fn a_reader_crosses_every_kind_of_change_through_any_node() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_emptied_predecessor_resets_only_readers_that_missed_records() {
     let (hub, nodes) = cluster(2, 1, 1).await;
     append(&nodes[0].broker, 0, "a", 1).await;
@@ -206,7 +195,7 @@ async fn an_emptied_predecessor_resets_only_readers_that_missed_records() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_waiting_read_gets_records_from_another_leader() {
     let (hub, nodes) = cluster(2, 1, 1).await;
     let leader = led(&hub, 0).1;
@@ -221,7 +210,7 @@ async fn a_waiting_read_gets_records_from_another_leader() {
     assert_eq!((texts(&part), part.end), (vec!["a".to_owned()], offset(1)));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_deposed_leader_never_calls_a_valid_offset_out_of_range() {
     let (hub, nodes) = cluster(3, 1, 3).await;
     append(&nodes[0].broker, 0, "a", 1).await;
@@ -238,7 +227,7 @@ async fn a_deposed_leader_never_calls_a_valid_offset_out_of_range() {
     assert_eq!(drain(&old.broker, 0, end, 0).await, (Vec::new(), end));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn only_partitions_of_other_nodes_are_routed_elsewhere() {
     let (hub, nodes) = cluster(2, 2, 1).await;
     let (key, all) = (TopicKey::Name(name()), [0, 1, 2].map(PartitionIndex));
@@ -248,7 +237,7 @@ async fn only_partitions_of_other_nodes_are_routed_elsewhere() {
     assert_eq!(routes, [(elsewhere, Some(NodeId(1)))]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn damaged_records_are_skipped() {
     let (hub, nodes) = cluster(2, 1, 1).await;
     let long = "x".repeat(TAIL_CACHE_BYTES_PER_PARTITION_MAX / 3);
@@ -256,7 +245,7 @@ async fn damaged_records_are_skipped() {
         append(&nodes[0].broker, 0, text, 1).await;
     }
     let (id, leader) = led(&hub, 0);
-    nodes[leader].store.damage(id, 1);
+    nodes[leader].store.engine().damage(id, 1);
     for ClusterNode { broker, .. } in &nodes {
         let (mut texts, _) = drain(broker, 0, Offset::ZERO, 6).await;
         texts.retain(|text| text.len() == 1);

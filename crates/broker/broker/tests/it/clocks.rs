@@ -6,9 +6,10 @@ use std::time::Duration;
 use broker::{Acks, Broker, BrokerOptions, Caller, NewTopic, Publish, TopicSettings};
 use model::{NodeId, TopicName};
 use tempfile::TempDir;
+use test_broker::{data_dir, eventually, options};
 
 use crate::cluster::Hub;
-use crate::node::{Engine, eventually, open_store, options, record, topic};
+use crate::node::{Engine, open_store, record, topic};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -54,11 +55,11 @@ fn count(broker: &Broker, name: &TopicName) -> Option<u64> {
     led.map(|it| it.records()).sum()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_wrong_clock_is_named_and_deletes_nothing() {
     let hub = Hub::new(1);
     (0..3).for_each(|id| hub.register(NodeId(id)));
-    let dirs: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+    let dirs: Vec<TempDir> = (0..3).map(|_| data_dir()).collect();
     hub.set_clock(NodeId(2), HOUR);
     let first = open(&hub, 0, &dirs[0]).await;
     let mut node = open(&hub, 1, &dirs[1]).await;
@@ -96,7 +97,7 @@ async fn a_wrong_clock_is_named_and_deletes_nothing() {
     node.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn publishers_are_known_to_all_nodes() {
     let (_hub, nodes) = Hub::of(2).await;
     let name = published(&nodes[0].broker, "t", HOUR).await;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::environment::{CallError, Clock, Cluster, OsEntropy, ProposeError, SystemClock};
+use broker::environment::{CallError, Clock, Cluster, OsEntropy, ProposeError};
 use broker::{Broker, BrokerOptions};
 use bytes::Bytes;
 use catalog::{Addresses, Catalog, Claim, Command, Outcome, Registration};
@@ -17,12 +17,12 @@ use model::{
 use parking_lot::Mutex;
 use seglog::Store;
 use tempfile::TempDir;
+use test_broker::{TestClock, data_dir, eventually, options, until};
 use tokio::sync::{Notify, watch};
 
 use self::member::Member;
 use crate::memory::MemoryStore;
-use crate::node::{copy_as_crashed, eventually, options, topic};
-use crate::progress::until;
+use crate::node::{copy_as_crashed, topic};
 
 /// Responses up to this size are never queued.
 const SMALL_BYTES: usize = 64 * 1024;
@@ -32,28 +32,30 @@ const SMALL_BYTES: usize = 64 * 1024;
 pub(crate) struct Hub {
     state: Mutex<State>,
     gone: Notify,
+    /// The true time, and the amount by which each node's wall clock is ahead of it.
+    clock: Arc<TestClock>,
     clocks: Mutex<BTreeMap<NodeId, Duration>>,
 }
 
 #[derive(Debug)]
 struct HubClock {
-    real: SystemClock,
+    monotonic: Arc<TestClock>,
     me: NodeId,
     hub: Arc<Hub>,
 }
 
 impl Clock for HubClock {
     fn now(&self) -> Instant {
-        self.real.now()
+        self.monotonic.now()
     }
 
     fn wall(&self) -> Timestamp {
         let ahead = self.hub.clocks.lock().get(&self.me).copied();
-        self.real.wall().after(ahead.unwrap_or_default())
+        self.hub.clock.wall().after(ahead.unwrap_or_default())
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct State {
     catalog: Arc<Catalog>,
     controller: Option<NodeId>,
@@ -99,7 +101,7 @@ impl ClusterNode {
     }
 }
 
-/// Waits until the nodes have applied the current catalog. Requests wait only briefly for that, and then fail.
+/// Waits until the nodes have applied the current catalog.
 pub(crate) async fn until_applied(nodes: &[ClusterNode]) {
     let absent = topic("absent");
     for node in nodes {
@@ -118,25 +120,10 @@ impl Hub {
             state: Mutex::new(State {
                 catalog: Arc::new(catalog),
                 controller: Some(NodeId(0)),
-                views: BTreeMap::new(),
-                brokers: BTreeMap::new(),
-                cut: BTreeSet::new(),
-                half: BTreeSet::new(),
-                mute: BTreeSet::new(),
-                stale: BTreeSet::new(),
-                lost_answers: BTreeMap::new(),
-                rerouted_answers: BTreeMap::new(),
-                paused: BTreeSet::new(),
-                minority: BTreeSet::new(),
-                unregistered: BTreeSet::new(),
-                congested: BTreeSet::new(),
-                queued: Vec::new(),
-                queued_bytes_max: 0,
-                answer_bytes: 0,
-                calls: 0,
-                withholds_producer_ids: false,
+                ..State::default()
             }),
             gone: Notify::new(),
+            clock: TestClock::running(),
             clocks: Mutex::default(),
         })
     }
@@ -210,7 +197,7 @@ impl Hub {
     }
 
     pub(crate) async fn start(self: &Arc<Self>, id: NodeId, options: BrokerOptions) -> ClusterNode {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = data_dir();
         self.start_on(id, dir, MemoryStore::new(), options)
             .await
             .unwrap()
@@ -256,7 +243,7 @@ impl Hub {
         options: BrokerOptions,
     ) -> Result<Broker, broker::OpenError> {
         let clock = Arc::new(HubClock {
-            real: SystemClock::new(),
+            monotonic: TestClock::running(),
             me: id,
             hub: Arc::clone(self),
         });

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{
     Acks, BrokerOptions, Delivered, Poll, Publish, PublishError, Start, TopicChanges, TopicSettings,
@@ -12,15 +12,15 @@ use model::limits::SEGMENT_BYTES_MIN;
 use model::{PartitionIndex, ProducerEpoch, Record, Sequence, TopicName};
 use seglog::{LogOptions, LogStore};
 use simdisk::SimDisk;
+use test_broker::{FaultyStore, Retry, options, until};
 use wire::batch::Producer;
 use wire::cursor::BrowseKind;
 use wire::{Batch, BatchBuilder};
 
 use crate::browse::{first_page, pages, records};
 use crate::growth::definition;
-use crate::node::{AppendAcked, Engine, Node, on_both_engines, options, poll, record, time};
+use crate::node::{AppendAcked, Engine, Node, on_both_engines, poll, record, time};
 
-const TIMEOUT: Duration = Duration::from_secs(30);
 const KEYS: u32 = 40;
 
 on_both_engines!(
@@ -92,15 +92,11 @@ fn number_of(record: &Delivered) -> u32 {
 
 /// Waits until the log has shrunk to about one record per key plus the active segment.
 async fn until_small(node: &Node, name: &TopicName) -> Vec<Delivered> {
-    let started = Instant::now();
-    loop {
-        let all = read(node, name).await;
-        if all.len() < 6 * KEYS as usize {
-            return all;
-        }
-        assert!(started.elapsed() < TIMEOUT, "{} records", all.len());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until(
+        async || read(node, name).await,
+        |all| all.len() < 6 * KEYS as usize,
+    )
+    .await
 }
 
 fn check(all: &[Delivered], count: u32) {
@@ -182,19 +178,11 @@ async fn tombstones_expire(engine: Engine) {
         let found = all.into_iter().filter(|it| it.record.key.as_deref() == key);
         found.map(|it| it.record.value).collect::<Vec<_>>()
     };
-    let started = Instant::now();
-    while found(Some("gone")).await != [None] {
-        assert!(started.elapsed() < TIMEOUT);
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until(async || found(Some("gone")).await, |it| *it == [None]).await;
     // The tombstone is kept for a week.
     node.clock.pass(Duration::from_secs(8 * 24 * 3600));
     write(&node, &name, 2_000..6_000).await;
-    let started = Instant::now();
-    while !found(Some("gone")).await.is_empty() {
-        assert!(started.elapsed() < TIMEOUT);
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until(async || found(Some("gone")).await, Vec::is_empty).await;
     assert_eq!(
         found(None).await,
         [Some(Bytes::from_static(b"without a key"))]
@@ -268,11 +256,7 @@ async fn producer_state_survives_compaction_and_a_restart(engine: Engine) {
     }
     // Supersede all records of the idle producer.
     write(&node, &name, 0..2_000).await;
-    let started = Instant::now();
-    while read(&node, &name).await.len() > 6 * KEYS as usize {
-        assert!(started.elapsed() < TIMEOUT);
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until_small(&node, &name).await;
     let node = node.reopen_with(engine, frequent_retention()).await;
     assert!(append(&node, 9).await.unwrap().duplicate);
     assert!(append(&node, 11).await.is_err());
@@ -307,7 +291,7 @@ async fn compaction_drops_expired_records_among_newer_ones(engine: Engine) {
     until_small(&node, &name).await;
     node.clock.pass(Duration::from_millis(6 * hour));
     write(&node, &name, 0..2_000).await;
-    let started = Instant::now();
+    let retry = Retry::start();
     loop {
         let all = read(&node, &name).await;
         let has = |key: &[u8]| all.iter().any(|it| it.record.key.as_deref() == Some(key));
@@ -315,13 +299,12 @@ async fn compaction_drops_expired_records_among_newer_ones(engine: Engine) {
         if !has(b"old") {
             break;
         }
-        assert!(started.elapsed() < TIMEOUT, "it is still there");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        retry.pause(&"it is still there").await;
     }
 }
 
 /// The topic's only segment fills the disk before it reaches the size at which it rolls.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_full_disk_gets_room_from_compaction() {
     let disk = SimDisk::new(1);
     let options = LogOptions {
@@ -331,7 +314,7 @@ async fn a_full_disk_gets_room_from_compaction() {
         ..LogOptions::default()
     };
     let store = LogStore::open(Arc::new(disk.another_process()), options, None).unwrap();
-    let node = Node::on(Arc::new(store), frequent_retention()).await;
+    let node = Node::on(FaultyStore::wrap(store), frequent_retention()).await;
     let name = node.topic("t", 1).await;
     node.broker.set_compaction(&name, true).await.unwrap();
     disk.set_capacity(Some(8 << 20));
@@ -343,11 +326,10 @@ async fn a_full_disk_gets_room_from_compaction() {
         published.map(drop)
     };
     while publish().await.is_ok() {}
-    let started = Instant::now();
+    let retry = Retry::start();
     while let Err(error) = publish().await {
         assert!(matches!(error, PublishError::Full), "{error}");
-        assert!(started.elapsed() < TIMEOUT, "there is still no room");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        retry.pause(&"there is still no room").await;
     }
     let all = read(&node, &name).await;
     assert!(all.len() < count as usize, "{} records", all.len());

@@ -1,11 +1,12 @@
 //! A batch that two nodes accept at the same time is delivered once, to plain consumers and to groups.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::GroupPoll;
 use futures_util::future::join;
 use model::PartitionIndex;
+use test_broker::Retry;
 
 use crate::gossip::{Reader, cluster_with};
 use crate::groups::group_poll;
@@ -14,7 +15,7 @@ use crate::node::{AppendAcked, texts};
 
 const COUNT: i32 = 100;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_batch_accepted_by_two_nodes_at_once_is_read_once() {
     let (_hub, nodes, name) = cluster_with(3, 3).await;
     let grant = nodes[0].broker.new_producer_for(&name).await.unwrap().grant;
@@ -40,9 +41,9 @@ async fn a_batch_accepted_by_two_nodes_at_once_is_read_once() {
         max_records: 10,
         ..group_poll(&name, consumer)
     });
-    let started = Instant::now();
+    let retry = Retry::start();
     while read.len() < expected.len() {
-        assert!(started.elapsed() < Duration::from_secs(30), "{read:?}");
+        retry.pause(&read).await;
         for (member, node) in members.iter_mut().zip(&nodes) {
             let polled = node.broker.group_poll(member.clone(), None).await.unwrap();
             for text in texts(&polled.polled.records) {

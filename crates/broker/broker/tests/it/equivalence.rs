@@ -130,7 +130,7 @@ proptest! {
 
     #[test]
     fn three_nodes_answer_like_one(steps in steps()) {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let runtime = crate::node::paused_runtime().build().unwrap();
         runtime.block_on(async {
             let (mut one, mut three) = (World::of(1).await, World::of(3).await);
             for (number, (request, node)) in steps.iter().enumerate() {

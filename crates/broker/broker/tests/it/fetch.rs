@@ -1,18 +1,16 @@
 //! Fetching whole batches.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{
     Batches, Broker, FetchError, GapReason, Order, Part, Poll, Positions, ReadRequest, Share, Start,
 };
 use model::{NodeId, PartitionId, PartitionIndex, TopicName};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::memory::MemoryStore;
-use crate::node::{
-    Engine, Node, gap, long_poll, offset, on_both_engines, poll, topic, until_waiting,
-};
+use crate::node::{Engine, Node, gap, offset, on_both_engines, poll, topic, until_waiting};
 
 on_both_engines!(
     whole_batches,
@@ -92,7 +90,6 @@ async fn a_fetch_waits_for_enough_bytes(engine: Engine) {
         let (node, name) = (Arc::clone(&node), name.clone());
         let fetch = ReadRequest {
             min_bytes: 250,
-            wait: Duration::from_secs(20),
             ..fetch(&name, &[(0, 0)])
         };
         tokio::spawn(async move { node.broker.fetch(fetch).await.unwrap() })
@@ -146,7 +143,7 @@ async fn errors_are_returned_at_once(engine: Engine) {
         ..patient
     };
     assert!(node.broker.fetch(nothing).await.unwrap().is_empty());
-    assert!(started.elapsed() < Duration::from_secs(5));
+    assert_eq!(started.elapsed(), Duration::ZERO);
 }
 
 async fn the_first_batch_comes_whole(engine: Engine) {
@@ -171,7 +168,7 @@ async fn the_first_batch_comes_whole(engine: Engine) {
 }
 
 /// A response that has reached `max_bytes` returns at once, even below `min_bytes`.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_response_does_not_wait() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
@@ -187,11 +184,11 @@ async fn a_full_response_does_not_wait() {
     };
     let rows = node.broker.fetch(fetch).await.unwrap();
     assert_eq!(bases(&rows[0]), [0]);
-    assert!(started.elapsed() < Duration::from_secs(30));
+    assert_eq!(started.elapsed(), Duration::ZERO);
 }
 
 /// A partition that exceeds the byte limit does not keep out the next one, and the fetch does not wait.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_partition_leaves_the_rest_to_the_next() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 2).await;
@@ -208,10 +205,10 @@ async fn a_full_partition_leaves_the_rest_to_the_next() {
     };
     let rows = node.broker.fetch(fetch).await.unwrap();
     assert_eq!((bases(&rows[0]), bases(&rows[1])), (vec![0], vec![0]));
-    assert!(started.elapsed() < Duration::from_secs(30));
+    assert_eq!(started.elapsed(), Duration::ZERO);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn damage_is_an_error_of_its_partition() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
@@ -220,7 +217,7 @@ async fn damage_is_an_error_of_its_partition() {
         node.send_to(&name, partition, &["a"]).await.unwrap();
     }
     let (topic, index) = (node.broker.topic(&name).unwrap().id, PartitionIndex(0));
-    store.damage(PartitionId { topic, index }, 0);
+    store.engine().damage(PartitionId { topic, index }, 0);
     let rows = node
         .broker
         .fetch(fetch(&name, &[(0, 0), (1, 0)]))
@@ -265,7 +262,7 @@ async fn a_cursor_continues_a_batch_read(engine: Engine) {
     let inside = ask(Start::Offset(offset(1))).await.unwrap();
     assert_eq!(shown(&inside), [(0, 1, vec![0, 3])], "a batch comes whole");
 
-    let late = node.broker.batches(long_poll(&name, Start::Latest));
+    let late = node.broker.batches(poll(&name, Start::Latest));
     let (late, ()) = tokio::join!(late, async {
         until_waiting(&node.broker, 1).await;
         node.send(&name, &["e"]).await;
@@ -284,7 +281,7 @@ async fn a_cursor_continues_a_batch_read(engine: Engine) {
     assert_eq!((shown(&rest), rest.gaps.len()), (vec![(0, 5, vec![5])], 0));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_read_waits_for_several_topics() {
     let node = Node::new(Engine::Log).await;
     let (idle, busy) = (node.topic("idle", 1).await, node.topic("busy", 1).await);
@@ -303,7 +300,7 @@ async fn one_read_waits_for_several_topics() {
     assert_eq!(node.broker.monitor().counters().polls_waiting, 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn several_topics_share_the_byte_limit() {
     let node = Node::new(Engine::Log).await;
     let mut requests = Vec::new();

@@ -2,18 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{Acks, Broker, Delivered, NewTopic, Publish, Receipt, Start};
 use model::{Mode, NodeId, PartitionIndex, Sequence, Timestamp, TopicName};
 use seglog::AppendError;
+use test_broker::options;
+use tokio::time::Instant;
 use wire::BatchBuilder;
 use wire::batch::Producer;
 use wire::cursor::Cursor;
 
 use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::groups::{group_poll, poll_until};
-use crate::node::{AppendAcked, options, poll, record, texts, topic};
+use crate::node::{AppendAcked, poll, record, texts, topic};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -103,7 +105,7 @@ pub(crate) fn numbered_texts(node: usize, range: std::ops::Range<usize>) -> Vec<
 }
 
 /// A full disk cannot start a new epoch. Other nodes must not wait for offsets that were never written.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_origin_log_recovers_from_a_full_disk() {
     let (_hub, nodes, name) = cluster(2).await;
     nodes[1].store.fail_with(Some(AppendError::Full));
@@ -124,7 +126,7 @@ async fn an_origin_log_recovers_from_a_full_disk() {
     assert_eq!(reader.all(), texts);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn all_nodes_write_and_all_readers_have_everything_once() {
     let (_hub, nodes, name) = cluster(5).await;
     let mut expected = vec![Vec::new(); nodes.len()];
@@ -148,7 +150,7 @@ async fn all_nodes_write_and_all_readers_have_everything_once() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn both_sides_of_a_partition_accept_records_and_converge() {
     let (hub, nodes, name) = cluster(5).await;
     let mut expected = vec![Vec::new(); nodes.len()];
@@ -179,7 +181,7 @@ async fn both_sides_of_a_partition_accept_records_and_converge() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn acks_choose_the_number_of_disks() {
     let (_hub, nodes, name) = cluster(4).await;
     let send = async |acks| {
@@ -208,7 +210,7 @@ async fn acks_choose_the_number_of_disks() {
     assert_eq!(refused.code().as_str(), "invalid_setting", "{refused}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_group_shares_the_logs_and_its_lag_counts_messages() {
     let (_hub, nodes, name) = cluster(3).await;
     for (id, node) in nodes.iter().enumerate() {
@@ -242,7 +244,7 @@ async fn a_group_shares_the_logs_and_its_lag_counts_messages() {
 }
 
 /// "Latest" is fixed at the first read, also for nodes that have not published anything yet.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn latest_includes_the_first_messages_of_new_origins() {
     let (hub, mut nodes, name) = cluster(3).await;
     // Any node may become the coordinator, and resolves "latest" from its own replica.
@@ -294,7 +296,7 @@ async fn latest_includes_the_first_messages_of_new_origins() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn offsets_grow_across_isolated_restarts() {
     let (hub, mut nodes, name) = cluster(3).await;
     let mut expected = vec![Vec::new(); 3];
@@ -322,7 +324,7 @@ async fn offsets_grow_across_isolated_restarts() {
     reader.check(&expected);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_batch_resent_across_a_partition_is_read_once() {
     let (hub, nodes, name) = cluster(3).await;
     let grant = nodes[0].broker.new_producer().await.unwrap();

@@ -12,16 +12,18 @@ mod slow;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{Broker, Commit, GroupError, GroupPoll, GroupPolled, GroupSubscribe, Start};
 use futures_util::FutureExt as _;
 use model::TopicName;
+use test_broker::{Retry, eventually};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use wire::cursor::Cursor;
 
 use crate::memory::MemoryStore;
-use crate::node::{Engine, Node, eventually, offset, on_both_engines, texts, until_waiting};
+use crate::node::{Engine, Node, offset, on_both_engines, texts, until_waiting};
 
 on_both_engines!(
     one_member_reads_and_commits,
@@ -47,19 +49,7 @@ pub(crate) fn group_poll(topic: &TopicName, consumer: &str) -> GroupPoll {
     }
 }
 
-/// Polls until the member has joined. A single poll returns nothing if the disk is slow to store the join.
 async fn poll(node: &Node, poll: GroupPoll) -> GroupPolled {
-    let started = Instant::now();
-    loop {
-        let polled = poll_once(node, poll.clone()).await;
-        if polled.assignment.generation > 0 {
-            return polled;
-        }
-        assert!(started.elapsed() < Duration::from_secs(20), "{polled:?}");
-    }
-}
-
-async fn poll_once(node: &Node, poll: GroupPoll) -> GroupPolled {
     node.broker.group_poll(poll, None).await.unwrap()
 }
 
@@ -91,15 +81,13 @@ pub(crate) async fn poll_until(
     polling: GroupPoll,
     partitions: usize,
 ) -> GroupPolled {
-    let started = Instant::now();
+    let retry = Retry::start();
     loop {
         let polled = broker.group_poll(polling.clone(), None).await.unwrap();
         if mine(&polled).len() == partitions {
             return polled;
         }
-        let waited = started.elapsed();
-        assert!(waited < Duration::from_secs(20), "{:?}", polled.assignment);
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        retry.pause(&polled.assignment).await;
     }
 }
 
@@ -264,7 +252,7 @@ async fn a_member_takes_over_from_one_that_is_silent(engine: Engine) {
         done: Some(zombie),
         ..short_session("one")
     };
-    assert_eq!(poll_once(&node, late).await.polled.records, []);
+    assert_eq!(poll(&node, late).await.polled.records, []);
     let commits = node.broker.group("g").await.unwrap().commits;
     assert!(
         commits.iter().all(|commit| commit.lag == Some(0)),
@@ -332,7 +320,7 @@ async fn latest_means_the_latest_of_the_first_poll(engine: Engine) {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_new_topic_reaches_members_that_wait() {
     let node = Arc::new(Node::new(Engine::Log).await);
     let name = node.topic("t", 1).await;
@@ -357,7 +345,7 @@ async fn a_new_topic_reaches_members_that_wait() {
 }
 
 /// A poll with an older `done` cursor arrives while a newer commit is still in flight.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_poll_that_is_overtaken_does_not_move_a_commit_back() {
     for is_overtaken_by_a_poll in [false, true] {
         let store = MemoryStore::new();

@@ -1,18 +1,19 @@
 //! The groups log is rewritten, so that overwritten commits do not accumulate.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{Commit, GroupCommit};
 use model::limits::{COMMIT_POSITIONS_IN_FLIGHT_MAX, GROUPS_PARTITIONS};
 use model::{PartitionId, PartitionIndex, TopicId, TopicName};
 use seglog::Store;
+use test_broker::eventually;
 use tokio::time::timeout;
 use wire::cursor::Cursor;
 
 use crate::groups::commit;
 use crate::memory::MemoryStore;
-use crate::node::{Engine, Node, eventually, offset, topic};
+use crate::node::{Engine, Node, offset, topic};
 
 /// Enough partitions for one commit to take almost a megabyte.
 const PARTITIONS: u32 = 10_000;
@@ -51,7 +52,7 @@ async fn assert_last_round(node: &Node) {
     assert!(commits.iter().all(is_last));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn overwritten_commits_are_deleted() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
@@ -65,7 +66,7 @@ async fn overwritten_commits_are_deleted() {
     assert_last_round(&node).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_log_that_was_rewritten_is_read_back() {
     let node = Node::new(Engine::Log).await;
     node.topic("t", PARTITIONS).await;
@@ -75,7 +76,7 @@ async fn a_log_that_was_rewritten_is_read_back() {
 }
 
 /// Cancelled commits must not exhaust the memory of a node whose disk hangs.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn commits_in_flight_are_bounded() {
     let store = MemoryStore::new();
     let node = Arc::new(Node::on_memory(&store).await);
@@ -106,7 +107,7 @@ async fn commits_in_flight_are_bounded() {
 }
 
 /// Concurrent large commits trigger a rewrite, and a restart restores the last commit.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_log_of_groups_does_not_grow_without_limit() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
@@ -114,7 +115,6 @@ async fn the_log_of_groups_does_not_grow_without_limit() {
     let name = node.topic("t", partitions).await;
     let id = node.broker.topic(&name).unwrap().id;
     let log = log_of_groups();
-    let started = Instant::now();
     let mut round = 0;
     let is_whole = || store.bounds(log).ok().is_none_or(|it| it.start.get() == 0);
     while is_whole() {
@@ -129,10 +129,7 @@ async fn the_log_of_groups_does_not_grow_without_limit() {
             commit(&node, None, cursor(2 * round + 1)),
         );
         one.and(two).unwrap();
-        assert!(
-            started.elapsed() < Duration::from_secs(60),
-            "it grows indefinitely"
-        );
+        assert!(round < 1_000, "it grows indefinitely");
     }
     let store: Arc<dyn Store> = store;
     let node = node.reopen_on(store).await.unwrap();

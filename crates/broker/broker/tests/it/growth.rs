@@ -8,14 +8,14 @@ use broker::{
 };
 use model::{NodeId, PartitionId, PartitionIndex, TopicName};
 use seglog::Store as _;
+use test_broker::{eventually, options};
 use tokio::time::timeout;
 
 use crate::any_node::send;
-use crate::cluster::{Hub, until_applied};
+use crate::cluster::Hub;
 use crate::groups::{group_poll, poll_until};
 use crate::node::{
-    Engine, Node, after, eventually, offset, on_both_engines, options, poll, texts, topic,
-    until_waiting,
+    Engine, Node, after, offset, on_both_engines, poll, texts, topic, until_waiting,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -83,7 +83,7 @@ async fn a_group_that_began_at_the_end_reads_added_partitions_from_their_start(e
     assert_eq!(texts(&polled.polled.records), ["new"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn partitions_start_on_the_nodes_that_a_client_assigns() {
     let (_hub, nodes) = Hub::of(3).await;
     let assignment = [[2, 0], [0, 1], [1, 2]].map(|nodes| nodes.map(NodeId).to_vec());
@@ -102,7 +102,7 @@ async fn partitions_start_on_the_nodes_that_a_client_assigns() {
     assert_eq!(replicas, assignment);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn added_partitions_are_replicated_and_served_by_every_node() {
     let (hub, nodes) = Hub::of(3).await;
     let new = TopicDefinition {
@@ -117,7 +117,6 @@ async fn added_partitions_are_replicated_and_served_by_every_node() {
         .id
         .unwrap();
     grow(broker, &name, 4).await;
-    until_applied(&nodes).await;
     for index in 1..4 {
         assert_eq!(send(broker, &name, index, "new").await.offset, offset(0));
         let partition = PartitionId {
@@ -151,7 +150,7 @@ async fn added_partitions_are_replicated_and_served_by_every_node() {
         .unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn only_new_formats_need_all_nodes_to_be_upgraded() {
     let hub = Hub::new(1);
     hub.register(NodeId(0));
@@ -201,7 +200,7 @@ async fn only_new_formats_need_all_nodes_to_be_upgraded() {
     assert_eq!(hub.catalog().version(), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_topic_is_compacted_from_its_first_revision() {
     let (hub, nodes) = Hub::of(1).await;
     let configuration = TopicConfiguration {

@@ -9,11 +9,10 @@ use wire::batch::Producer;
 use wire::{Batch, BatchBuilder};
 
 use broker::ProducerGrant;
+use test_broker::eventually;
 
 use crate::memory::MemoryStore;
-use crate::node::{
-    AppendAcked, Engine, Node, error_code, eventually, on_both_engines, record, texts, time,
-};
+use crate::node::{AppendAcked, Engine, Node, error_code, on_both_engines, record, texts, time};
 
 on_both_engines!(
     a_retry_has_the_offset_of_the_original,
@@ -112,7 +111,7 @@ async fn a_retry_is_recognised_after_a_restart(engine: Engine) {
 }
 
 /// After a crash, the producer state is rebuilt from the snapshot taken before its first batch, and from the log.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_retry_is_recognised_after_a_crash() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
@@ -174,7 +173,7 @@ async fn grants_are_never_repeated(engine: Engine) {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_retry_of_a_batch_in_flight_shares_its_outcome() {
     for fails in [false, true] {
         let store = MemoryStore::new();

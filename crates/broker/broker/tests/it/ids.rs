@@ -9,14 +9,12 @@ use broker::{
 use futures_util::future::join3;
 use model::{Header, Mode, NodeId, PartitionId, PartitionIndex, Record, TopicName};
 use seglog::{AppendError, Reader as _, Store as _};
+use test_broker::{eventually, options};
 
 use crate::cluster::{Hub, until_applied};
 use crate::gossip::{Reader, cluster_with};
 use crate::memory::MemoryStore;
-use crate::node::{
-    AppendAcked, Engine, Node, eventually, offset, on_both_engines, options, record, texts, time,
-    topic,
-};
+use crate::node::{AppendAcked, Engine, Node, offset, on_both_engines, record, texts, time, topic};
 
 on_both_engines!(ids_survive_a_restart);
 
@@ -41,7 +39,7 @@ pub(crate) fn place(receipt: Result<Receipt, PublishError>) -> (u64, bool) {
     (receipt.offset.get(), receipt.duplicate)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_repeat_gets_the_first_receipt_whatever_the_clocks_say() {
     let node = Node::on_memory(&MemoryStore::new()).await;
     let name = node.topic("t", 8).await;
@@ -70,7 +68,7 @@ async fn a_repeat_gets_the_first_receipt_whatever_the_clocks_say() {
     assert_eq!(place(later), (1, false));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_publish_may_mix_repeats_reused_ids_and_plain_records() {
     let node = Node::on_memory(&MemoryStore::new()).await;
     let name = node.topic("t", 1).await;
@@ -106,7 +104,7 @@ async fn one_publish_may_mix_repeats_reused_ids_and_plain_records() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_invalid_id_is_refused() {
     let node = Node::on_memory(&MemoryStore::new()).await;
     let name = node.topic("t", 1).await;
@@ -131,7 +129,7 @@ async fn an_invalid_id_is_refused() {
     assert!(node.read_all(&name).await.is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn concurrent_repeats_share_the_outcome_and_a_failed_write_frees_the_id() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
@@ -171,7 +169,7 @@ async fn ids_survive_a_restart(engine: Engine) {
     assert_eq!(other, Err(PublishError::IdReused));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_table_refuses_new_ids_and_forgets_none() {
     let mut small = options();
     small.memory.limit.bytes = 32 << 10;
@@ -189,7 +187,7 @@ async fn a_full_table_refuses_new_ids_and_forgets_none() {
     assert!(!place(send(&node.broker, &name, with_id("199", "v")).await).1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn raw_batches_are_never_deduplicated_by_id() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
@@ -207,7 +205,7 @@ async fn raw_batches_are_never_deduplicated_by_id() {
     assert_eq!(place(published), (2, false));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn repeats_are_recognised_after_changes_of_partitions_and_mode() {
     let (hub, nodes) = Hub::without_balancer(2).await;
     let (name, broker) = (topic("t"), &nodes[0].broker);
@@ -241,7 +239,7 @@ async fn repeats_are_recognised_after_changes_of_partitions_and_mode() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn in_a_gossip_topic_the_accepting_node_knows_the_id_without_a_majority() {
     let (hub, nodes, name) = cluster_with(2, 2).await;
     hub.move_to_minority(NodeId(1));
@@ -252,7 +250,7 @@ async fn in_a_gossip_topic_the_accepting_node_knows_the_id_without_a_majority() 
     Reader::default().read_all(&nodes[0].broker, &name, 1).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_of_an_older_release_blocks_ids() {
     let hub = Hub::new(1);
     hub.register(NodeId(0));

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use broker::StandaloneCluster;
-use broker::environment::{OsEntropy, SystemClock};
+use broker::environment::OsEntropy;
 use model::NodeId;
 use tempfile::TempDir;
+use test_broker::{TestClock, data_dir, options};
 
 use crate::cluster::Hub;
-use crate::node::{Engine, Node, open_store, options, texts, topic};
+use crate::node::{Engine, Node, open_store, texts, topic};
 use crate::reconcile::{new_topic, read_all};
 
 /// Returns the directory of a standalone node that has these topics, one record each, and has allocated a producer id.
@@ -30,12 +31,12 @@ fn forget_cluster(dir: &TempDir) {
     assert_eq!(changed.unwrap(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn standalone_topics_are_imported() {
     assert_imported(&standalone_dir(&["a", "b"]).await).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn topics_of_a_release_without_clusters_are_imported() {
     let dir = standalone_dir(&["a", "b"]).await;
     forget_cluster(&dir);
@@ -70,7 +71,7 @@ async fn assert_imported(dir: &TempDir) {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_topic_whose_name_is_taken_in_the_cluster_is_kept() {
     let dir = standalone_dir(&["a", "b"]).await;
     let hub = Hub::new(1);
@@ -96,9 +97,9 @@ async fn a_topic_whose_name_is_taken_in_the_cluster_is_kept() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn topics_of_another_cluster_are_not_imported() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = data_dir();
     for (cluster, expected) in [(1, 1), (2, 0), (1, 0)] {
         let hub = Hub::new(cluster);
         hub.register(NodeId(0));
@@ -114,7 +115,7 @@ async fn topics_of_another_cluster_are_not_imported() {
 }
 
 /// A standalone node rebuilds a lost catalog file from `hark.db`.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lost_standalone_catalog_is_rebuilt() {
     let dir = standalone_dir(&["a"]).await;
     std::fs::remove_file(dir.path().join("alone.catalog")).unwrap();
@@ -122,11 +123,11 @@ async fn a_lost_standalone_catalog_is_rebuilt() {
     assert_eq!(texts(&read_all(&broker, "a").await), ["a"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_damaged_standalone_catalog_is_refused() {
     let dir = standalone_dir(&["a"]).await;
     std::fs::write(dir.path().join("alone.catalog"), b"no catalog").unwrap();
-    let clock = Arc::new(SystemClock::new());
+    let clock = TestClock::running();
     let opened = StandaloneCluster::open(dir.path(), clock, Arc::new(OsEntropy)).await;
     let refused = opened.unwrap_err().to_string();
     assert!(refused.starts_with("alone.catalog: "), "{refused}");

@@ -1,27 +1,15 @@
 //! A gossip topic is stored by its assigned replicas and by subscribed nodes.
 
 use std::slice::from_ref;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{Acks, Broker, Publish, ReadMode, ReadRequest, Start, TopicSubscribers};
 use model::{NodeId, TopicName};
+use test_broker::eventually;
 
 use crate::fetch::from_replica;
 use crate::gossip::{Reader, cluster_with, numbered_texts, send};
 use crate::node::{poll, record, topic};
-
-const TIMEOUT: Duration = Duration::from_secs(20);
-
-async fn until<T>(what: &str, mut find: impl AsyncFnMut() -> Option<T>) -> T {
-    let started = Instant::now();
-    loop {
-        if let Some(found) = find().await {
-            return found;
-        }
-        assert!(started.elapsed() < TIMEOUT, "{what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
 
 fn of(broker: &Broker, name: &TopicName) -> TopicSubscribers {
     let mut all = broker.subscribers();
@@ -33,7 +21,7 @@ fn logs(broker: &Broker, name: &TopicName) -> usize {
     broker.topic(name).unwrap().partitions.len()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
     let (_hub, nodes, name) = cluster_with(6, 3).await;
     let homes = of(&nodes[0].broker, &name).homes;
@@ -68,25 +56,19 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
         .await;
     assert_eq!(subscribed, Ok(NodeId(other)));
     for node in &nodes {
-        until("all know of it", async || {
-            (of(&node.broker, &name).nodes == [NodeId(other)]).then_some(())
+        eventually("all know of it", || {
+            of(&node.broker, &name).nodes == [NodeId(other)]
         })
         .await;
     }
     assert_eq!(local.monitor().status().subscriptions, from_ref(&name));
-    until("the log is replicated", async || {
-        (logs(local, &name) == 1).then_some(())
-    })
-    .await;
+    eventually("the log is replicated", || logs(local, &name) == 1).await;
 
     let ended = there
         .subscribe_node(from_ref(&name), Some(NodeId(other)), false)
         .await;
     assert_eq!(ended, Ok(NodeId(other)));
-    until("the log is dropped", async || {
-        (logs(local, &name) == 0).then_some(())
-    })
-    .await;
+    eventually("the log is dropped", || logs(local, &name) == 0).await;
     assert_eq!(of(local, &name).nodes, []);
     // The assigned replicas still store the topic, so any node can read it.
     let described = local.topic_detailed(&name).await.unwrap();
@@ -96,7 +78,7 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
     reader.check(&[texts]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_first_read_on_a_node_finds_everything() {
     let (_hub, nodes, name) = cluster_with(6, 3).await;
     for (id, node) in nodes.iter().enumerate() {
@@ -125,7 +107,7 @@ async fn the_first_read_on_a_node_finds_everything() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_is_cut_off_subscribes_and_gets_everything_later() {
     let (hub, nodes, name) = cluster_with(6, 3).await;
     let homes = of(&nodes[0].broker, &name).homes;
@@ -144,16 +126,13 @@ async fn a_node_that_is_cut_off_subscribes_and_gets_everything_later() {
         .unwrap();
     send(local, &name, &numbered_texts(1, 0..5)).await;
     hub.part([]);
-    until("it has both logs", async || {
-        (logs(local, &name) == 2).then_some(())
-    })
-    .await;
+    eventually("it has both logs", || logs(local, &name) == 2).await;
     let mut reader = Reader::default();
     reader.read_all(local, &name, 10).await;
     reader.check(&[numbered_texts(0, 0..5), numbered_texts(1, 0..5)]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn invalid_subscriptions_are_refused() {
     let (_hub, nodes, name) = cluster_with(2, 2).await;
     let broker = &nodes[0].broker;

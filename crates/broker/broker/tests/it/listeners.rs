@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use model::NodeId;
+use test_broker::{eventually, options};
 
 use crate::cluster::{ClusterNode, Hub};
-use crate::node::{eventually, options};
 
 fn address(text: &str) -> Option<String> {
     (!text.is_empty()).then(|| text.to_owned())
@@ -25,7 +25,7 @@ async fn until_known(node: &ClusterNode, index: usize, addresses: &[&str]) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn listeners_are_matched_by_position() {
     let (hub, nodes) = Hub::of(3).await;
     let version = hub.catalog().version();
@@ -37,7 +37,7 @@ async fn listeners_are_matched_by_position() {
     assert_eq!(hub.catalog().version(), version);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_of_an_older_release_is_not_asked() {
     let (hub, mut nodes) = Hub::of(1).await;
     hub.register_older(NodeId(2));

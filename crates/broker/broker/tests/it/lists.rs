@@ -1,15 +1,15 @@
 //! Pages of topics and groups in a cluster.
 
 use broker::{
-    Client, Commit, GroupFilter, GroupPage, GroupReport, LoginOptions, NameFilter, NewTopic, Start,
-    TopicFilter, TopicHealth,
+    Client, Commit, GroupFilter, LoginOptions, NameFilter, NewTopic, Start, TopicFilter,
+    TopicHealth,
 };
 use model::NodeId;
+use test_broker::eventually;
 
 use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::gossip::{numbered_texts, send};
-use crate::node::{eventually, poll, topic};
-use crate::progress::until;
+use crate::node::{poll, topic};
 
 /// More than are measured with a request per topic.
 const COUNT: usize = 24;
@@ -31,8 +31,7 @@ async fn populate(nodes: &[ClusterNode]) -> Client {
     until_applied(nodes).await;
     for (n, name) in names.iter().enumerate() {
         send(broker, name, &numbered_texts(0, 0..1)).await;
-        let read = async || broker.poll(poll(name, Start::Earliest)).await.unwrap();
-        let polled = until(read, |it| !it.records.is_empty()).await;
+        let polled = broker.poll(poll(name, Start::Earliest)).await.unwrap();
         let commit = Commit {
             group: format!("g{n:02}"),
             consumer: None,
@@ -52,22 +51,14 @@ fn first(max: usize) -> GroupFilter {
     filter
 }
 
-/// Returns a page for which every coordinator and leader has responded in time.
-async fn complete_page(client: &Client, filter: &GroupFilter) -> GroupPage {
-    let is_measured = |it: &GroupReport| it.group.lag() == Some(0) || it.oldest_unread().is_some();
-    let is_complete =
-        |it: &GroupPage| it.silent.is_empty() && it.page.entries.iter().all(is_measured);
-    until(async || client.group_page(filter).await, is_complete).await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn pages_cover_the_groups_of_all_coordinators() {
     let (_hub, nodes) = Hub::of(3).await;
     let client = populate(&nodes).await;
     let (mut filter, mut seen) = (first(5), Vec::new());
     loop {
-        let list = complete_page(&client, &filter).await;
-        assert_eq!(list.page.total, COUNT);
+        let list = client.group_page(&filter).await;
+        assert_eq!((list.page.total, list.silent), (COUNT, vec![]));
         for report in list.page.entries {
             let has_lag = report.group.lag() > Some(0);
             assert_eq!(report.oldest_unread().is_some(), has_lag, "{report:?}");
@@ -95,13 +86,13 @@ async fn pages_cover_the_groups_of_all_coordinators() {
         (by_text, &["g10", "g11"], 10),
     ];
     for (filter, names, total) in cases {
-        let page = complete_page(&client, &filter).await.page;
+        let page = client.group_page(&filter).await.page;
         let found = Vec::from_iter(page.entries.iter().map(|it| it.group.name.as_str()));
         assert_eq!((&found[..], page.total), (names, total), "{filter:?}");
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn pages_report_what_an_unreachable_node_holds() {
     const DOWN: NodeId = NodeId(2);
     let (hub, nodes) = Hub::of(3).await;
@@ -114,9 +105,7 @@ async fn pages_report_what_an_unreachable_node_holds() {
     assert_eq!(client.topic_page(&degraded).await.total, 0);
 
     hub.cut(DOWN, true);
-    let all = first(100);
-    let list = async || client.group_page(&all).await;
-    let groups = until(list, |it| it.silent.len() <= 1).await;
+    let groups = client.group_page(&first(100)).await;
     let silent = Vec::from_iter(groups.silent.iter().map(|it| it.node));
     assert_eq!(silent, [Some(DOWN)]);
     assert!((1..COUNT).contains(&groups.page.total));
@@ -131,12 +120,9 @@ async fn pages_report_what_an_unreachable_node_holds() {
     hub.fence(DOWN, true);
     let unavailable = || nodes[0].broker.monitor().status().partitions.unavailable;
     eventually("the node is down", || unavailable() > 1).await;
-    let without_leader = async || {
-        let mut topics = client.topics_detailed().await;
-        topics.retain(|topic| topic.partitions[0].held.is_none());
-        topics
-    };
-    let lost = until(without_leader, |it| it.len() == unavailable()).await;
+    let mut lost = client.topics_detailed().await;
+    lost.retain(|topic| topic.partitions[0].held.is_none());
+    assert_eq!(lost.len(), unavailable());
     degraded.names.max = Some(1);
     let page = client.topic_page(&degraded).await;
     assert_eq!(page.total, lost.len());

@@ -1,4 +1,5 @@
-//! Integration tests of the broker, on the real stores and on an in-memory store with injectable faults.
+//! Integration tests of the broker, on the real stores and on an in-memory store. They run on [paused
+//! time](test_broker), except for `chaos` and `threads`.
 
 #![expect(
     clippy::unwrap_used,
@@ -31,6 +32,7 @@ mod importing;
 mod interest;
 mod listeners;
 mod lists;
+mod load;
 mod memory;
 mod multi_topic;
 mod names;
@@ -53,6 +55,7 @@ mod stats;
 mod storage_identity;
 mod subscriptions;
 mod switching;
+mod threads;
 mod topics;
 mod totals;
 mod versions;

@@ -87,7 +87,7 @@ async fn put(broker: &Broker, name: &str, text: &str) {
     broker.publish(publish, broker::Acks::Usual).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn old_topics_begin_at_the_start_and_later_ones_at_their_first_record() {
     let (_hub, nodes) = Hub::without_balancer(3).await;
     let (broker, topics) = (&nodes[0].broker, "orders.*,audit");
@@ -119,7 +119,7 @@ async fn old_topics_begin_at_the_start_and_later_ones_at_their_first_record() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn topics_are_followed_when_recreated_repartitioned_and_switched() {
     let (hub, nodes) = Hub::without_balancer(2).await;
     let (broker, name) = (&nodes[0].broker, topic("t.a"));
@@ -147,7 +147,7 @@ async fn topics_are_followed_when_recreated_repartitioned_and_switched() {
     assert_eq!(all.cursor.entries(), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_lagging_node_repeats_nothing() {
     let (hub, nodes) = Hub::without_balancer(2).await;
     let broker = &nodes[0].broker;
@@ -173,7 +173,7 @@ async fn a_lagging_node_repeats_nothing() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn patterns_follow_the_rights() {
     let (_hub, nodes) = Hub::without_balancer(1).await;
     let owner = &nodes[0].broker;
@@ -214,7 +214,7 @@ async fn patterns_follow_the_rights() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn limits_hold_for_the_response_and_no_topic_starves() {
     let node = Node::new(Engine::Log).await;
     let (busy, quiet) = (node.topic("a", 1).await, node.topic("b", 1).await);
@@ -250,7 +250,7 @@ async fn limits_hold_for_the_response_and_no_topic_starves() {
     assert_eq!(seen.len(), 2, "{seen:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_unavailable_leader_blocks_no_other_partition() {
     let (hub, nodes) = Hub::without_balancer(3).await;
     let (broker, gone) = (&nodes[0].broker, NodeId(2));
@@ -283,7 +283,7 @@ async fn an_unavailable_leader_blocks_no_other_partition() {
     assert_eq!(read(broker, "t.*", &mut cursor, 1).await, ["t.a:late"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_thousand_topics_share_a_cursor_that_fits_into_a_request_head() {
     let (_hub, nodes) = Hub::without_balancer(1).await;
     let node = &nodes[0];
@@ -308,7 +308,7 @@ async fn a_thousand_topics_share_a_cursor_that_fits_into_a_request_head() {
     assert_eq!(member.partitions(), 1_000);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn polls_of_one_record_starve_no_topic() {
     for size in 1..=3 {
         let (_hub, nodes) = Hub::without_balancer(size).await;

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use broker::NodeSyntax::{Lenient, Strict};
 use broker::{BrokerOptions, NodeSyntax};
 use model::NodeId;
+use test_broker::{data_dir, eventually, options};
 
 use crate::cluster::{ClusterNode, Hub};
 use crate::memory::MemoryStore;
-use crate::node::{eventually, options, topic};
+use crate::node::topic;
 
 fn named(name: &str) -> BrokerOptions {
     BrokerOptions {
@@ -39,7 +40,7 @@ async fn until_known(node: &ClusterNode, names: &[&str]) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn ids_and_names_resolve_to_one_node_or_fail() {
     let (_hub, nodes) =
         cluster(&["A", "twin", "twin", "011", "100", "0", "42", "a", "Web", ""]).await;
@@ -77,7 +78,7 @@ async fn ids_and_names_resolve_to_one_node_or_fail() {
     assert_eq!(shown, ["A", "011", "100", "42", "a", "Web"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn names_of_nodes_that_are_down_are_stored_and_relayed() {
     let (hub, mut nodes) = cluster(&["A", "B", "C"]).await;
     hub.forget(NodeId(2));
@@ -100,7 +101,7 @@ async fn names_of_nodes_that_are_down_are_stored_and_relayed() {
     assert!(new.broker.resolve_node("B", Lenient).is_err());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_with_a_new_disk_recovers_its_subscriptions_under_its_new_name() {
     let (hub, mut nodes) = cluster(&["A", "B"]).await;
     let topics = [topic("news")];
@@ -114,7 +115,7 @@ async fn a_node_with_a_new_disk_recovers_its_subscriptions_under_its_new_name() 
     hub.forget(NodeId(0));
     nodes.pop();
     let (dir, store) = nodes.pop().unwrap().crash();
-    let empty = tempfile::tempdir().unwrap();
+    let empty = data_dir();
     let replaced = hub
         .start_on(NodeId(1), empty, MemoryStore::new(), named("C"))
         .await

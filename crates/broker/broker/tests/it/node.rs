@@ -2,21 +2,26 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use broker::environment::{Clock, OsEntropy, SystemClock};
 use broker::{
     Acks, Broker, BrokerOptions, Delivered, FetchError, Gap, GapReason, NewTopic, Poll, Polled,
-    Publish, PublishError, Receipt, StandaloneCluster, Start, TopicSettings,
+    Publish, PublishError, Receipt, Start, TopicSettings,
 };
 use bytes::Bytes;
-use model::{Instant, Offset, PartitionIndex, Record, Timestamp, TopicName};
-use seglog::{LogOptions, LogStore, RealDisk, SqliteOptions, SqliteStore, Store};
+use model::{Offset, PartitionIndex, Record, Timestamp, TopicName};
+use seglog::{RealDisk, SqliteOptions, SqliteStore, Store};
 use tempfile::TempDir;
+use test_broker::{
+    FaultyStore, TestClock, data_dir, eventually, open_log, open_standalone, options,
+};
+use tokio::runtime::Builder;
 use wire::cursor::Cursor;
 
 use crate::memory::MemoryStore;
+
+/// The wall time of a standalone node, until a test changes it.
+const START_MILLIS: u64 = 1_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Engine {
@@ -28,13 +33,13 @@ pub(crate) enum Engine {
 macro_rules! on_both_engines {
     ($($name:ident),* $(,)?) => {
         mod log {
-            $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            $(#[tokio::test(start_paused = true)]
             async fn $name() {
                 super::$name(crate::node::Engine::Log).await;
             })*
         }
         mod sqlite {
-            $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            $(#[tokio::test(start_paused = true)]
             async fn $name() {
                 super::$name(crate::node::Engine::Sqlite).await;
             })*
@@ -51,55 +56,15 @@ macro_rules! error_code {
 }
 pub(crate) use error_code;
 
-pub(crate) fn options() -> BrokerOptions {
-    BrokerOptions {
-        default_copies: 1,
-        preferred_leader_delay: Duration::from_secs(3600),
-        retention_interval: Duration::from_secs(3600),
-        initial_rebalance_delay: Duration::ZERO,
-        // So that a stalled thread does not make a poll omit some partitions.
-        slow_leader_wait: Duration::from_secs(2),
-        ..BrokerOptions::default()
-    }
+fn clock() -> Arc<TestClock> {
+    TestClock::with_wall_stopped_at(START_MILLIS)
 }
 
-#[derive(Debug)]
-pub(crate) struct TestClock {
-    real: SystemClock,
-    wall: AtomicU64,
-    passed: AtomicU64,
-}
-
-impl TestClock {
-    fn new() -> Arc<Self> {
-        Arc::new(Self {
-            real: SystemClock::new(),
-            wall: AtomicU64::new(1_000_000),
-            passed: AtomicU64::new(0),
-        })
-    }
-
-    /// Sets the wall clock without advancing the monotonic clock.
-    pub(crate) fn set(&self, millis: u64) {
-        self.wall.store(millis, Ordering::SeqCst);
-    }
-
-    pub(crate) fn pass(&self, time: Duration) {
-        let millis = time.as_millis() as u64;
-        self.passed.fetch_add(millis, Ordering::SeqCst);
-        self.wall.fetch_add(millis, Ordering::SeqCst);
-    }
-}
-
-impl Clock for TestClock {
-    fn now(&self) -> Instant {
-        let passed = self.passed.load(Ordering::SeqCst);
-        self.real.now().after(Duration::from_millis(passed))
-    }
-
-    fn wall(&self) -> Timestamp {
-        time(self.wall.load(Ordering::SeqCst))
-    }
+/// Returns a builder for the runtime of `#[tokio::test(start_paused = true)]`.
+pub(crate) fn paused_runtime() -> Builder {
+    let mut builder = Builder::new_current_thread();
+    builder.enable_time().start_paused(true);
+    builder
 }
 
 pub(crate) struct Node {
@@ -114,18 +79,17 @@ impl Node {
     }
 
     pub(crate) async fn with(engine: Engine, options: BrokerOptions) -> Self {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = data_dir();
         let store = open_store(engine, &dir);
-        Self::start(dir, store, options).await
+        Self::start(dir, store, options, clock()).await
     }
 
     pub(crate) async fn on_memory(store: &Arc<MemoryStore>) -> Self {
-        let store: Arc<dyn Store> = store.clone();
-        Self::start(tempfile::tempdir().unwrap(), store, options()).await
+        Self::on(store.clone(), options()).await
     }
 
     pub(crate) async fn on(store: Arc<dyn Store>, options: BrokerOptions) -> Self {
-        Self::start(tempfile::tempdir().unwrap(), store, options).await
+        Self::start(data_dir(), store, options, clock()).await
     }
 
     pub(crate) async fn reopen(self, engine: Engine) -> Self {
@@ -133,18 +97,13 @@ impl Node {
     }
 
     pub(crate) async fn reopen_with(self, engine: Engine, options: BrokerOptions) -> Self {
-        self.broker.close().await;
-        drop(self.broker);
-        let store = open_store(engine, &self.dir);
-        Self::start(self.dir, store, options).await
+        self.reopen_at(engine, options, START_MILLIS).await
     }
 
     pub(crate) async fn reopen_at(self, engine: Engine, options: BrokerOptions, wall: u64) -> Self {
         let dir = self.close().await;
-        let (store, clock) = (open_store(engine, &dir), TestClock::new());
-        clock.set(wall);
-        let broker = open(&dir, store, options, &clock).await.unwrap();
-        Self { broker, clock, dir }
+        let store = open_store(engine, &dir);
+        Self::start(dir, store, options, TestClock::with_wall_stopped_at(wall)).await
     }
 
     pub(crate) async fn close(self) -> TempDir {
@@ -154,13 +113,13 @@ impl Node {
 
     pub(crate) async fn open(engine: Engine, dir: &TempDir) -> Result<Broker, broker::OpenError> {
         let store = open_store(engine, dir);
-        open(dir, store, options(), &TestClock::new()).await
+        open_standalone(dir.path(), store, options(), clock()).await
     }
 
     /// Simulates a crash, and restarts the node on `store`, which may lack the old partitions.
     pub(crate) async fn reopen_on(self, store: Arc<dyn Store>) -> Result<Self, broker::OpenError> {
         let dir = copy_as_crashed(&self.dir);
-        let broker = open(&dir, store, options(), &self.clock).await?;
+        let broker = open_standalone(dir.path(), store, options(), self.clock.clone()).await?;
         Ok(Self {
             broker,
             dir,
@@ -168,9 +127,14 @@ impl Node {
         })
     }
 
-    async fn start(dir: TempDir, store: Arc<dyn Store>, options: BrokerOptions) -> Self {
-        let clock = TestClock::new();
-        let broker = open(&dir, store, options, &clock).await.unwrap();
+    async fn start(
+        dir: TempDir,
+        store: Arc<dyn Store>,
+        options: BrokerOptions,
+        clock: Arc<TestClock>,
+    ) -> Self {
+        let opened = open_standalone(dir.path(), store, options, clock.clone());
+        let broker = opened.await.unwrap();
         Self { broker, clock, dir }
     }
 
@@ -211,7 +175,7 @@ impl Node {
     }
 
     pub(crate) async fn poll(&self, topic: &TopicName, start: Start) -> Result<Polled, FetchError> {
-        self.broker.poll(long_poll(topic, start)).await
+        self.broker.poll(poll(topic, start)).await
     }
 
     pub(crate) async fn peek(&self, topic: &TopicName, start: Start) -> Result<Polled, FetchError> {
@@ -260,7 +224,7 @@ impl AppendAcked for Broker {
 /// Copies a directory's files as a crash would leave them. A copy is needed because the unclosed broker, which runs in
 /// this process, still holds `hark.db` open.
 pub(crate) fn copy_as_crashed(dir: &TempDir) -> TempDir {
-    let copy = tempfile::tempdir().unwrap();
+    let copy = data_dir();
     for entry in std::fs::read_dir(dir.path()).unwrap() {
         let entry = entry.unwrap();
         if entry.file_type().unwrap().is_file() {
@@ -270,36 +234,16 @@ pub(crate) fn copy_as_crashed(dir: &TempDir) -> TempDir {
     copy
 }
 
-async fn open(
-    dir: &TempDir,
-    store: Arc<dyn Store>,
-    options: BrokerOptions,
-    clock: &Arc<TestClock>,
-) -> Result<Broker, broker::OpenError> {
-    let (clock, entropy): (Arc<dyn Clock>, _) = (clock.clone(), Arc::new(OsEntropy));
-    let alone = StandaloneCluster::open(dir.path(), clock.clone(), entropy.clone()).await?;
-    Broker::open(dir.path(), store, alone, options, clock, entropy).await
-}
-
 pub(crate) fn open_store(engine: Engine, dir: &TempDir) -> Arc<dyn Store> {
-    let disk = Arc::new(RealDisk::open(dir.path()).unwrap());
-    match engine {
-        Engine::Log => {
-            let options = LogOptions {
-                journal_file_bytes: 4 << 20,
-                reserve_bytes: 0,
-                ..LogOptions::default()
-            };
-            Arc::new(LogStore::open(disk, options, None).unwrap())
-        }
-        Engine::Sqlite => {
-            let options = SqliteOptions {
-                reserve_bytes: 0,
-                ..SqliteOptions::default()
-            };
-            Arc::new(SqliteStore::open(disk, dir.path(), options, None).unwrap())
-        }
+    if engine == Engine::Log {
+        return open_log(dir.path());
     }
+    let options = SqliteOptions {
+        reserve_bytes: 0,
+        ..SqliteOptions::default()
+    };
+    let disk = Arc::new(RealDisk::open(dir.path()).unwrap());
+    FaultyStore::wrap(SqliteStore::open(disk, dir.path(), options, None).unwrap())
 }
 
 pub(crate) fn poll(topic: &TopicName, start: Start) -> Poll {
@@ -309,14 +253,6 @@ pub(crate) fn poll(topic: &TopicName, start: Start) -> Poll {
         start,
         max_records: 500,
         wait: Duration::from_secs(2),
-    }
-}
-
-/// Returns a poll that keeps waiting while the test writes to a slow disk.
-pub(crate) fn long_poll(topic: &TopicName, start: Start) -> Poll {
-    Poll {
-        wait: Duration::from_secs(20),
-        ..poll(topic, start)
     }
 }
 
@@ -359,15 +295,6 @@ pub(crate) fn texts(records: &[Delivered]) -> Vec<String> {
 
 pub(crate) fn at(cursor: &Cursor, partition: u32) -> Option<u64> {
     cursor.position(PartitionIndex(partition)).map(Offset::get)
-}
-
-/// Polls `condition` until it holds, and fails the test after thirty seconds.
-pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let started = std::time::Instant::now();
-    while !condition() {
-        assert!(started.elapsed() < Duration::from_secs(30), "{what}");
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
 }
 
 pub(crate) async fn until_waiting(broker: &Broker, count: u64) {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use broker::{Acks, FetchError, Poll, Start};
 use bytes::Bytes;
 use model::{PartitionIndex, Record};
+use test_broker::options;
 use wire::{BatchBuilder, Compression};
 
 use crate::memory::MemoryStore;
@@ -171,7 +172,7 @@ async fn a_reader_continues_in_a_recreated_topic(engine: Engine) {
 async fn an_unknown_topic_is_refused_without_auto_creation(engine: Engine) {
     let options = broker::BrokerOptions {
         auto_create_topics: false,
-        ..crate::node::options()
+        ..options()
     };
     let node = Arc::new(Node::with(engine, options).await);
     let name = node.topic("t", 1).await;
@@ -301,7 +302,7 @@ async fn the_last_record_of_a_key(engine: Engine) {
     assert_eq!(last("a").await, None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn compressed_batches_are_read_like_others() {
     let node = Arc::new(Node::new(Engine::Log).await);
     let name = node.topic("t", 1).await;
@@ -331,7 +332,7 @@ async fn compressed_batches_are_read_like_others() {
 }
 
 /// A small response must not pin the memory of a large batch.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_small_response_does_not_pin_a_large_batch() {
     // This store shares its buffers with readers, which makes pinning observable.
     let store = MemoryStore::new();

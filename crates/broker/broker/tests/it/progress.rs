@@ -1,39 +1,20 @@
 //! The progress of a topic's replicas, and of a change of its mode.
 
-use std::fmt::Debug;
-use std::time::{Duration, Instant};
-
 use broker::{Acks, Broker, Commit, NewTopic, Publish, ReplicaRole, SwitchState, TopicProgress};
 use model::{Mode, NodeId, TopicName};
+use test_broker::until;
 
-use crate::cluster::{Hub, until_applied};
+use crate::cluster::Hub;
 use crate::gossip::{Reader, cluster_with, numbered_texts, send};
 use crate::groups::group_poll;
 use crate::node::{record, topic};
-
-/// Calls `get` until its result satisfies `holds`.
-pub(crate) async fn until<T: Debug>(get: impl AsyncFn() -> T, holds: impl Fn(&T) -> bool) -> T {
-    let started = Instant::now();
-    loop {
-        let value = get().await;
-        if holds(&value) {
-            return value;
-        }
-        assert!(started.elapsed() < Duration::from_secs(30), "{value:#?}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
 
 async fn progress_until(
     broker: &Broker,
     name: &TopicName,
     holds: impl Fn(&TopicProgress) -> bool,
 ) -> TopicProgress {
-    // A node that is still applying a change of the topic fails the request.
-    let get = async || broker.topic_progress(name).await;
-    until(get, |it| it.as_ref().is_ok_and(&holds))
-        .await
-        .unwrap()
+    until(async || broker.topic_progress(name).await.unwrap(), holds).await
 }
 
 /// Returns each node's reachability, and the records that it lacks in all logs.
@@ -53,7 +34,7 @@ fn records(progress: &TopicProgress) -> Vec<u64> {
     progress.logs.iter().map(|log| log.records).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_far_side_of_a_partition_falls_behind_and_converges() {
     let (hub, nodes, name) = cluster_with(3, 3).await;
     send(&nodes[0].broker, &name, &numbered_texts(0, 0..2)).await;
@@ -63,6 +44,7 @@ async fn the_far_side_of_a_partition_falls_behind_and_converges() {
 
     hub.part([NodeId(2)]);
     hub.move_to_minority(NodeId(2));
+    tokio::time::sleep(std::time::Duration::from_millis(1)).await;
     for round in 1..=2 {
         for (id, node) in nodes.iter().enumerate() {
             send(&node.broker, &name, &numbered_texts(id, 0..3)).await;
@@ -84,7 +66,7 @@ async fn the_far_side_of_a_partition_falls_behind_and_converges() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn gossip_provides_the_last_ends_without_an_earlier_report() {
     let (hub, nodes, name) = cluster_with(2, 2).await;
     // The second push is sent only after the first was acknowledged.
@@ -101,7 +83,7 @@ async fn gossip_provides_the_last_ends_without_an_earlier_report() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn roles_are_reported_without_subscribing() {
     let (_hub, nodes, name) = cluster_with(4, 1).await;
     let assigned = nodes[0].broker.topic_progress(&name).await.unwrap().nodes[0].node;
@@ -134,7 +116,7 @@ async fn roles_are_reported_without_subscribing() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_remembers_a_follower_that_has_left_the_isr() {
     let (hub, nodes) = Hub::of(3).await;
     let name = topic("t");
@@ -144,7 +126,6 @@ async fn a_leader_remembers_a_follower_that_has_left_the_isr() {
         ..NewTopic::named(name.clone())
     };
     let created = nodes[0].broker.create_topic(new).await.unwrap();
-    until_applied(&nodes).await;
     let leader = usize::from(created.partitions[0].leader.unwrap().0);
     let (lost, other) = ((leader + 1) % 3, &nodes[(leader + 2) % 3].broker);
     send(other, &name, &numbered_texts(0, 0..2)).await;
@@ -153,21 +134,18 @@ async fn a_leader_remembers_a_follower_that_has_left_the_isr() {
     send(other, &name, &numbered_texts(0, 2..7)).await;
     let mut expected = [(true, Some(0)); 3];
     expected[lost] = (false, Some(5));
-    let is_expected = |it: &TopicProgress| lacking(it) == expected && records(it) == [7];
-    let progress = progress_until(other, &name, is_expected).await;
+    let progress = other.topic_progress(&name).await.unwrap();
+    assert_eq!(
+        (lacking(&progress), records(&progress)),
+        (expected.to_vec(), vec![7])
+    );
     assert!(progress.nodes[lost].heard.is_some() && progress.switch.is_none());
     hub.cut(nodes[lost].id, false);
     hub.fence(nodes[lost].id, false);
     progress_until(other, &name, TopicProgress::is_converged).await;
 }
 
-/// Returns true if all coordinators and leaders have responded in time.
-fn has_measured_groups(progress: &TopicProgress) -> bool {
-    let switch = progress.switch.as_ref();
-    switch.is_some_and(|it| it.has_all_groups && it.groups.iter().all(|(_, left)| left.is_some()))
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_switch_is_done_when_its_groups_have_committed_the_earlier_records() {
     for (from, to) in [(Mode::Leader, Mode::Gossip), (Mode::Gossip, Mode::Leader)] {
         let (_hub, nodes) = Hub::of(3).await;
@@ -177,7 +155,6 @@ async fn a_switch_is_done_when_its_groups_have_committed_the_earlier_records() {
             ..NewTopic::named(name.clone())
         };
         broker.create_topic(new).await.unwrap();
-        until_applied(&nodes).await;
         send(broker, &name, &numbered_texts(0, 0..5)).await;
         let consume = async |max_records| {
             let poll = broker::GroupPoll {
@@ -205,7 +182,9 @@ async fn a_switch_is_done_when_its_groups_have_committed_the_earlier_records() {
         );
         send(broker, &name, &numbered_texts(0, 5..9)).await;
 
-        let switch = progress_until(&nodes[1].broker, &name, has_measured_groups)
+        let has_groups =
+            |it: &TopicProgress| it.switch.as_ref().is_some_and(|it| it.has_all_groups);
+        let switch = progress_until(&nodes[1].broker, &name, has_groups)
             .await
             .switch
             .unwrap();
@@ -221,7 +200,7 @@ async fn a_switch_is_done_when_its_groups_have_committed_the_earlier_records() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_switch_waits_for_an_unreachable_origin() {
     let (hub, nodes, name) = cluster_with(3, 2).await;
     let broker = &nodes[0].broker;
@@ -229,12 +208,7 @@ async fn a_switch_waits_for_an_unreachable_origin() {
     hub.cut(NodeId(2), true);
     hub.fence(NodeId(2), true);
     broker.switch_mode(&name, Mode::Leader, None).await.unwrap();
-    let is_settled = |it: &TopicProgress| {
-        let live = &it.switch.as_ref().unwrap().nodes[..2];
-        live.iter().all(|(_, it)| *it == SwitchState::Switched)
-    };
-    let progress = progress_until(broker, &name, is_settled).await;
-    let switch = progress.switch.unwrap();
+    let switch = broker.topic_progress(&name).await.unwrap().switch.unwrap();
     let states = Vec::from_iter(switch.nodes.iter().map(|(_, state)| *state));
     assert_eq!(
         states,

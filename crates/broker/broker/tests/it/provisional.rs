@@ -1,19 +1,21 @@
 //! Provisional topics, which a first publish creates on a node without a majority.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{Acks, Broker, BrokerOptions, GroupPoll, NewTopic, Publish, Start, TopicSettings};
 use catalog::Command;
 use model::{Mode, NodeId, PartitionIndex, Sequence, TopicId, TopicName};
 use seglog::Store as _;
+use test_broker::{eventually, options};
+use tokio::time::Instant;
 use wire::BatchBuilder;
 use wire::batch::Producer;
 use wire::cursor::Cursor;
 
 use crate::cluster::{ClusterNode, Hub};
 use crate::groups::group_poll;
-use crate::node::{eventually, options, poll, record, texts, time, topic};
+use crate::node::{poll, record, texts, time, topic};
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
@@ -112,7 +114,7 @@ impl Split {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn both_sides_create_one_topic_and_cursors_stay_valid() {
     let split = Split::new().await;
     let early = split.read(4, Start::Latest, 1);
@@ -124,7 +126,7 @@ async fn both_sides_create_one_topic_and_cursors_stay_valid() {
     split.assert_everywhere(&["a", "b"]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_provisional_topic_survives_a_crash_and_is_adopted() {
     let mut split = Split::new().await;
     split.hub.cut(NodeId(4), true);
@@ -140,7 +142,7 @@ async fn a_provisional_topic_survives_a_crash_and_is_adopted() {
     split.assert_everywhere(&["a", "b"]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn messages_are_merged_into_the_topic_that_took_the_name() {
     for mode in [Mode::Leader, Mode::Gossip] {
         let split = Split::new().await;
@@ -163,7 +165,7 @@ async fn messages_are_merged_into_the_topic_that_took_the_name() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_producer_and_a_group_continue_in_order_across_the_merge() {
     let split = Split::new().await;
     let producer = split.broker(3).new_producer_for(&split.name).await.unwrap();
@@ -209,7 +211,7 @@ async fn a_producer_and_a_group_continue_in_order_across_the_merge() {
     assert_eq!(consume_until("50").await, expected);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_deletion_on_the_other_side_loses_no_message() {
     let split = Split::new().await;
     split.send(3, "a").await;
@@ -221,7 +223,7 @@ async fn a_deletion_on_the_other_side_loses_no_message() {
     split.assert_everywhere(&["a"]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_replica_is_merged_when_its_origin_was_removed() {
     let mut split = Split::new().await;
     split.send(4, "a").await;
@@ -239,7 +241,7 @@ async fn a_replica_is_merged_when_its_origin_was_removed() {
     split.assert_everywhere(&["a"]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn merged_batches_fit_the_size_limit_of_the_target() {
     let split = Split::new().await;
     let expected: Vec<_> = (0..100).map(|number| format!("{number:0100}")).collect();

@@ -9,11 +9,12 @@ use broker::{Acks, BrokerOptions, Publish, PublishError, TopicSettings};
 use bytes::Bytes;
 use model::limits::BATCH_BYTES_MAX;
 use model::{PartitionIndex, Record};
+use test_broker::options;
 use wire::{Batch, BatchBuilder};
 
 use crate::fetch::{ReadOne as _, fetch};
 use crate::node::{
-    AppendAcked, Engine, Node, error_code, on_both_engines, options, record, texts, time, topic,
+    AppendAcked, Engine, Node, error_code, on_both_engines, record, texts, time, topic,
 };
 
 on_both_engines!(

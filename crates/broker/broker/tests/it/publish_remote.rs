@@ -8,12 +8,13 @@ use broker::{Acks, Broker, Publish, PublishError, Receipt, Start};
 use futures_util::future::join_all;
 use model::limits::{APPEND_BYTES_IN_FLIGHT_MAX, PEER_APPEND_BYTES_PER_NODE_MAX};
 use model::{LeaderEpoch, Mode, NodeId, PartitionIndex, Record, TopicName};
+use test_broker::{eventually, options};
 use tokio::time::{Instant, sleep, timeout};
 use wire::BatchBuilder;
 
 use crate::cluster::{ClusterNode, Hub};
 use crate::idempotence::batch;
-use crate::node::{AppendAcked, eventually, options, poll, record, texts, time, topic};
+use crate::node::{AppendAcked, poll, record, texts, time, topic};
 use crate::reconcile::new_topic;
 
 /// Two nodes and a topic, with a partition that node 1 leads.
@@ -73,7 +74,7 @@ impl Pair {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn receipts_say_where_the_records_are() {
     let pair = Pair::new().await;
     pair.send(&["a"]).await.unwrap();
@@ -95,7 +96,7 @@ async fn receipts_say_where_the_records_are() {
     assert_eq!(refused.code().as_str(), "message_too_large");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn batches_keep_the_order_in_which_they_were_given() {
     let pair = Pair::new().await;
     pair.there().store.hold();
@@ -130,7 +131,7 @@ async fn batches_keep_the_order_in_which_they_were_given() {
     eventually("all memory is released", || in_flight() == 0).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unreachable_leader_is_a_retriable_error() {
     let pair = Pair::new().await;
     pair.hub.cut(NodeId(1), true);
@@ -143,10 +144,9 @@ async fn an_unreachable_leader_is_a_retriable_error() {
 }
 
 /// Publishes queued for a hung leader time out as fast as a single one, and report whether they were sent.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn publishes_to_a_hung_leader_time_out() {
     let pair = Pair::new().await;
-    tokio::time::pause();
     pair.hub.mute(NodeId(1));
     let send = async |after_ms, text| {
         sleep(Duration::from_millis(after_ms)).await;
@@ -178,7 +178,7 @@ async fn publishes_to_a_hung_leader_time_out() {
     eventually("all memory is released", || in_flight() == 0).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_fenced_leader_is_not_called() {
     let pair = Pair::new().await;
     pair.hub.fence(NodeId(1), true);
@@ -192,7 +192,7 @@ async fn a_fenced_leader_is_not_called() {
     assert_eq!(pair.written().await, ["b"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lost_response_means_an_unknown_outcome() {
     let hub = Hub::new(1);
     hub.withhold_producer_ids();
@@ -204,7 +204,7 @@ async fn a_lost_response_means_an_unknown_outcome() {
 }
 
 /// Once the forwarding node has producer ids, it retries, and the leader deduplicates the retry.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lost_response_is_retried_with_a_producer_id() {
     let pair = Pair::new().await;
     pair.local().new_producer().await.unwrap();
@@ -218,7 +218,7 @@ async fn a_lost_response_is_retried_with_a_producer_id() {
     assert_eq!(pair.written().await, ["a", "b", "c"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_idempotent_batch_is_sent_again_and_written_once() {
     let pair = Pair::new().await;
     let grant = pair.local().new_producer().await.unwrap();
@@ -243,7 +243,7 @@ async fn an_idempotent_batch_is_sent_again_and_written_once() {
 }
 
 /// More batches may be in flight than the leader remembers per producer.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn batches_with_a_lost_response_are_never_reported_as_refused() {
     let pair = Pair::new().await;
     let grant = pair.local().new_producer().await.unwrap();
@@ -288,7 +288,7 @@ async fn batches_with_a_lost_response_are_never_reported_as_refused() {
 }
 
 /// Batches queued for a hung leader must not use up the memory budget of local partitions.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_hung_leader_leaves_memory_for_local_partitions() {
     let pair = Pair::new().await;
     pair.hub.mute(NodeId(1));
@@ -316,7 +316,7 @@ async fn a_hung_leader_leaves_memory_for_local_partitions() {
     published.unwrap().unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_publish_that_is_partly_written_says_how_much() {
     let pair = Pair::new().await;
     // Keys spread the records over the partitions of both nodes.
@@ -348,7 +348,7 @@ async fn a_publish_that_is_partly_written_says_how_much() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_topic_deleted_through_another_node_rejects_publishes() {
     let pair = Pair::new().await;
     pair.hub.set_stale(NodeId(0), true);

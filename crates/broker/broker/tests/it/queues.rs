@@ -14,12 +14,10 @@ use broker::{
 use model::limits::GROUPS_PARTITIONS;
 use model::{Mode, PartitionId, PartitionIndex, Record, TopicId};
 use seglog::{AppendError, Store as _};
+use test_broker::{options, until};
 
 use crate::memory::MemoryStore;
-use crate::node::{
-    Engine, Node, error_code, gap, offset, on_both_engines, options, record, texts, topic,
-};
-use crate::progress::until;
+use crate::node::{Engine, Node, error_code, gap, offset, on_both_engines, record, texts, topic};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const NACK: Verdict = Verdict::Nack {
@@ -144,7 +142,7 @@ async fn leases_attempts_and_acks_survive_a_restart(engine: Engine) {
     take(&node.broker, ["a2"]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn keys_stay_in_order_across_changes_of_partitions_and_mode() {
     let node = Node::new(Engine::Log).await;
     let (broker, name) = (&node.broker, node.topic("t", 1).await);
@@ -172,7 +170,7 @@ async fn keys_stay_in_order_across_changes_of_partitions_and_mode() {
     take(&node.broker, ["a3"]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn deleted_records_are_reported_once_and_free_their_keys() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
@@ -195,7 +193,7 @@ async fn deleted_records_are_reported_once_and_free_their_keys() {
     until_queue(&node.broker, |it| it.totals.lost == 2).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_recreated_topic_is_read_from_its_start() {
     let node = Node::new(Engine::Log).await;
     send(&node.broker, &["a1", "a2"]).await;
@@ -207,7 +205,7 @@ async fn a_recreated_topic_is_read_from_its_start() {
     take(&node.broker, []).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_purged_or_deleted_queue_refuses_its_old_leases() {
     let node = Node::new(Engine::Log).await;
     let (broker, name) = (&node.broker, topic("t"));
@@ -235,7 +233,7 @@ async fn a_purged_or_deleted_queue_refuses_its_old_leases() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_full_disk_confirms_nothing_and_uses_no_attempt() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
@@ -258,7 +256,7 @@ async fn a_full_disk_confirms_nothing_and_uses_no_attempt() {
     assert_eq!(b1.attempt, 1);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_rewrite_of_the_groups_log_keeps_the_queue() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
@@ -301,7 +299,7 @@ async fn a_rewrite_of_the_groups_log_keeps_the_queue() {
     ack(&node.broker, &a1).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_busy_key_fills_the_queue_only_up_to_the_nodes_memory() {
     let mut options = options();
     options.memory.queues = 0;

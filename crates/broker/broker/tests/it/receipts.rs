@@ -2,13 +2,13 @@
 
 use broker::{Acks, NewTopic, NodeChange, NodeState, Publish, Receipt};
 use model::{Mode, NodeId, PartitionId, PartitionIndex, Sequence, TopicName};
+use test_broker::{options, until};
 use wire::BatchBuilder;
 use wire::batch::Producer;
 
-use crate::cluster::{ClusterNode, Hub, until_applied};
+use crate::cluster::{ClusterNode, Hub};
 use crate::gossip::cluster_with;
-use crate::node::{options, record, time, topic};
-use crate::progress::until;
+use crate::node::{record, time, topic};
 
 async fn publish(node: &ClusterNode, name: &TopicName, acks: Acks) -> Receipt {
     let publish = Publish::new(name, vec![record("a"), record("b")]);
@@ -52,7 +52,7 @@ async fn retried(first: &ClusterNode, second: &ClusterNode, name: &TopicName) ->
     receipt
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_names_its_replicas_through_every_node() {
     let (_hub, nodes) = Hub::of(3).await;
     let name = topic("t");
@@ -62,7 +62,6 @@ async fn a_leader_names_its_replicas_through_every_node() {
         ..NewTopic::named(name.clone())
     };
     let created = nodes[0].broker.create_topic(new).await.unwrap();
-    until_applied(&nodes).await;
     let leader = created.partitions[0].leader.unwrap();
     for node in &nodes {
         for (acks, expected) in [(Acks::All, vec![0, 1, 2]), (Acks::Leader, vec![leader.0])] {
@@ -74,7 +73,7 @@ async fn a_leader_names_its_replicas_through_every_node() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_gossip_receipt_names_the_nodes_that_confirmed() {
     let (_hub, nodes, name) = cluster_with(4, 4).await;
     for (acks, copies) in [(Acks::Usual, 1), (Acks::Copies(3), 3), (Acks::All, 4)] {
@@ -94,7 +93,7 @@ async fn a_gossip_receipt_names_the_nodes_that_confirmed() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_of_an_earlier_release_is_not_asked_for_nodes() {
     let hub = Hub::new(1);
     hub.register(NodeId(0));
@@ -110,7 +109,6 @@ async fn a_leader_of_an_earlier_release_is_not_asked_for_nodes() {
         ..NewTopic::named(name.clone())
     };
     let created = nodes[0].broker.create_topic(new).await.unwrap();
-    until_applied(&nodes).await;
     let theirs = created
         .partitions
         .iter()

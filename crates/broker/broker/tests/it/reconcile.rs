@@ -1,14 +1,15 @@
 //! Nodes apply the catalog: they create, change and drop their replicas of topics.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{Acks, Broker, NewTopic, Start, TopicChanges, TopicError};
 use model::{NodeId, PartitionId, PartitionIndex, TopicId, TopicName};
-use seglog::Store;
-use tokio::time::timeout;
+use seglog::{Health, Store};
+use test_broker::{eventually, until};
+use tokio::time::{Instant, timeout};
 
 use crate::cluster::{ClusterNode, Hub};
-use crate::node::{eventually, record, texts, topic};
+use crate::node::{record, texts, topic};
 
 pub(crate) fn new_topic(name: &str, partitions: u32) -> NewTopic {
     NewTopic {
@@ -34,7 +35,7 @@ pub(crate) async fn knows(node: &ClusterNode, name: &TopicName) {
     eventually("the node follows", || node.broker.topic(name).is_ok()).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_node_creates_its_partitions() {
     let (_hub, nodes) = Hub::of(3).await;
     let name = topic("t");
@@ -71,7 +72,7 @@ async fn each_node_creates_its_partitions() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn changes_reach_every_node() {
     let (_hub, nodes) = Hub::of(2).await;
     let name = topic("t");
@@ -103,7 +104,7 @@ async fn changes_reach_every_node() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_topic_created_through_another_node_is_found_at_once() {
     let (hub, nodes) = Hub::of(2).await;
     let name = topic("t");
@@ -130,7 +131,7 @@ async fn a_topic_created_through_another_node_is_found_at_once() {
     assert_eq!(unknown.unwrap_err().code().as_str(), "unknown_topic");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_is_cut_off_does_not_say_that_a_topic_does_not_exist() {
     let (hub, nodes) = Hub::of(2).await;
     nodes[0]
@@ -158,7 +159,7 @@ async fn a_node_that_is_cut_off_does_not_say_that_a_topic_does_not_exist() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn publishers_on_several_nodes_create_one_topic() {
     let (hub, nodes) = Hub::of(3).await;
     for round in 0..10 {
@@ -179,7 +180,7 @@ async fn publishers_on_several_nodes_create_one_topic() {
     assert_eq!(hub.catalog().topics().count(), 10);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn producer_ids_are_given_out_once_in_the_cluster() {
     let (_hub, nodes) = Hub::of(2).await;
     let mut ids = Vec::new();
@@ -193,7 +194,7 @@ async fn producer_ids_are_given_out_once_in_the_cluster() {
     assert_eq!(ids.len(), 6);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_without_a_majority_still_has_producer_ids_to_give() {
     let (hub, nodes) = Hub::of(2).await;
     hub.until_ids_allocated(&nodes).await;
@@ -202,14 +203,14 @@ async fn a_node_without_a_majority_still_has_producer_ids_to_give() {
     granted.unwrap().unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_disk_prevents_topic_creation() {
     let (hub, nodes) = Hub::of(1).await;
-    nodes[0].store.fill(true);
+    nodes[0].store.set_health(Health::Full);
     let refused = nodes[0].broker.create_topic(new_topic("t", 1)).await;
     assert_eq!(refused.unwrap_err(), TopicError::Full);
     assert_eq!(hub.catalog().topics().count(), 0);
-    nodes[0].store.fill(false);
+    nodes[0].store.set_health(Health::Ok);
     nodes[0]
         .broker
         .create_topic(new_topic("t", 1))
@@ -217,10 +218,10 @@ async fn a_full_disk_prevents_topic_creation() {
         .unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_node_creates_its_partitions_once_it_has_room() {
     let (_hub, nodes) = Hub::of(2).await;
-    nodes[1].store.fill(true);
+    nodes[1].store.set_health(Health::Full);
     let created = nodes[0]
         .broker
         .create_topic(new_topic("t", 4))
@@ -236,31 +237,33 @@ async fn a_full_node_creates_its_partitions_once_it_has_room() {
     assert_eq!(refused.code().as_str(), "leader_unavailable");
     assert!(refused.to_string().contains("disk is full"), "{refused}");
     assert!(begun.elapsed() < Duration::from_secs(1));
-    nodes[1].store.fill(false);
+    nodes[1].store.set_health(Health::Ok);
     eventually("the partition is created", || {
         !held(&nodes[1], created.id).is_empty()
     })
     .await;
-    while publish().await.is_err() {
-        tokio::task::yield_now().await;
-    }
+    until(async || publish().await, Result::is_ok)
+        .await
+        .unwrap();
 }
 
 /// A node keeps serving its partitions while creating new ones is slow.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_slow_topic_creation_delays_no_other_topic() {
     let (_hub, nodes) = Hub::of(2).await;
     let [old, new] = ["old", "new"].map(|name| new_topic(name, 4));
     let created = nodes[0].broker.create_topic(old).await.unwrap();
     knows(&nodes[1], &topic("old")).await;
     let theirs = first_led_by(&created, NodeId(1));
-    nodes[1].store.hold_creation(true);
-    nodes[0].broker.create_topic(new).await.unwrap();
-    let begun = Instant::now();
+    let (broker, gate) = (nodes[0].broker.clone(), &nodes[1].store.creation_gate);
+    gate.close();
+    let creating = tokio::spawn(async move { broker.create_topic(new).await });
+    gate.until_blocked(1).await;
     send(&nodes[0].broker, "old", theirs, "x").await.unwrap();
     assert_eq!(texts(&read_all(&nodes[0].broker, "old").await), ["x"]);
-    assert!(begun.elapsed() < Duration::from_secs(1));
-    nodes[1].store.hold_creation(false);
+    assert_eq!(gate.blocked(), 1);
+    gate.open();
+    creating.await.unwrap().unwrap();
     knows(&nodes[1], &topic("new")).await;
 }
 
@@ -275,7 +278,7 @@ pub(crate) async fn send(
 }
 
 /// After concurrent creations and deletions through all nodes, each node stores exactly its partitions in the catalog.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn nodes_converge_after_concurrent_changes() {
     let (hub, nodes) = Hub::of(3).await;
     let working = (0..6_usize).map(|worker| {

@@ -24,11 +24,12 @@ use catalog::PartitionState;
 use futures_util::future::{join, join_all};
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicName};
 use seglog::{Bounds, Reader as _, Store};
+use test_broker::{eventually, options};
 use tokio::time::timeout;
 use wire::Batch;
 
 use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::node::{eventually, options, poll, record, texts, topic};
+use crate::node::{poll, record, texts, topic};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -41,12 +42,7 @@ struct Replicas {
 
 impl Replicas {
     async fn new(nodes: u16, replication_factor: Option<u16>, options: BrokerOptions) -> Self {
-        let hub = Hub::new(1);
-        (0..nodes).for_each(|id| hub.register(NodeId(id)));
-        let mut started = Vec::new();
-        for id in 0..nodes {
-            started.push(hub.start(NodeId(id), options.clone()).await);
-        }
+        let (hub, started) = Hub::with_options(nodes, options).await;
         let name = topic("t");
         let new = NewTopic {
             partitions: Some(1),
@@ -189,7 +185,7 @@ impl Replicas {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_acknowledged_record_is_on_every_disk() {
     let cluster = Replicas::new(3, Some(3), options()).await;
     for (node, text) in [(0, "a"), (1, "b"), (2, "c")] {
@@ -203,7 +199,7 @@ async fn an_acknowledged_record_is_on_every_disk() {
     assert_eq!(cluster.read(NodeId(2)).await, ["a", "b", "c"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn another_node_leads_when_the_leader_is_down() {
     let cluster = Replicas::new(3, Some(3), options()).await;
     let first = cluster.leader();
@@ -219,7 +215,7 @@ async fn another_node_leads_when_the_leader_is_down() {
     assert_eq!(cluster.send_retrying(first, "c").await.copies, 3);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_stopping_leader_resolves_its_accepted_publishes() {
     let cluster = Replicas::new(3, Some(3), options()).await;
     let first = cluster.leader();
@@ -257,7 +253,7 @@ async fn a_stopping_leader_resolves_its_accepted_publishes() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_isolated_leaders_uncommitted_records_are_truncated() {
     let cluster = Replicas::new(3, Some(3), options()).await;
     let first = cluster.leader();
@@ -265,12 +261,9 @@ async fn an_isolated_leaders_uncommitted_records_are_truncated() {
     cluster.send(first, "a").await.unwrap();
     cluster.hub.cut(first, true);
     // The leader does not know that it is isolated, so the record waits for the followers.
-    let written = eventually("it is on one disk", || cluster.stored(first).len() == 2);
-    tokio::select! {
-        biased;
-        outcome = cluster.send(first, "lost") => panic!("it is not pending: {outcome:?}"),
-        _ = join(written, tokio::time::sleep(Duration::from_millis(300))) => {}
-    }
+    let alone = timeout(Duration::from_millis(300), cluster.send(first, "lost"));
+    assert!(alone.await.is_err(), "it is not acknowledged");
+    assert_eq!(cluster.stored(first).len(), 2);
     cluster.hub.fence(first, true);
     cluster.send_retrying(other, "b").await;
     cluster.set_down(first, false);
@@ -278,7 +271,7 @@ async fn an_isolated_leaders_uncommitted_records_are_truncated() {
     assert_eq!(cluster.read(first).await, ["a", "b"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn missing_replicas_are_added() {
     let cluster = Replicas::new(1, None, options()).await;
     for text in ["a", "b", "c"] {
@@ -290,7 +283,7 @@ async fn missing_replicas_are_added() {
     assert_eq!(cluster.read(NodeId(2)).await, ["a", "b", "c", "d"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_new_replica_starts_at_the_log_start() {
     let cluster = Replicas::new(1, None, options()).await;
     let together = Publish::new(&cluster.name, ["a", "b", "c"].map(record).to_vec());
@@ -316,7 +309,7 @@ async fn a_new_replica_starts_at_the_log_start() {
     assert_eq!(cluster.read(NodeId(1)).await, ["e"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn more_replicas_than_nodes_are_refused() {
     let cluster = Replicas::new(2, None, options()).await;
     let new = NewTopic {

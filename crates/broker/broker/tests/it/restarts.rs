@@ -5,16 +5,17 @@ use model::{Mode, NodeId, PartitionId, PartitionIndex, TopicId};
 use seglog::{PartitionSettings, Store};
 
 use broker::{Gap, GapReason, NodeChange, OpenError, Start, TopicSettings};
+use test_broker::{data_dir, eventually, options};
 
 use crate::cluster::Hub;
 use crate::memory::MemoryStore;
-use crate::node::{Engine, after, eventually, offset, open_store, options, poll, texts, topic};
+use crate::node::{Engine, after, offset, open_store, poll, texts, topic};
 use crate::reconcile::{first_led_by, held, knows, new_topic, read_all, send};
 
 /// A restart keeps a node's records, even if its catalog is older than its topics.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_restart_with_a_stale_catalog_keeps_records() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = data_dir();
     let hub = Hub::new(1);
     hub.register(NodeId(0));
     let id = {
@@ -47,7 +48,7 @@ async fn a_restart_with_a_stale_catalog_keeps_records() {
     broker.close().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn startup_drops_deleted_topics_and_keeps_unknown_ones() {
     let hub = Hub::new(1);
     hub.register(NodeId(0));
@@ -82,7 +83,7 @@ async fn startup_drops_deleted_topics_and_keeps_unknown_ones() {
     assert_eq!(held(&node, unknown.topic), [0]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_returning_node_drops_deleted_topics() {
     let (hub, mut nodes) = Hub::of(2).await;
     let created = nodes[0].broker.create_topic(new_topic("t", 4)).await;
@@ -107,7 +108,7 @@ async fn a_returning_node_drops_deleted_topics() {
     assert_eq!(again.partitions.len(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn partitions_of_a_removed_node_restart_empty_on_another() {
     let (hub, nodes) = Hub::of(2).await;
     let created = nodes[0]
@@ -146,7 +147,7 @@ async fn partitions_of_a_removed_node_restart_empty_on_another() {
     assert_eq!(texts(&read_all(&nodes[0].broker, "t").await), ["x"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lost_partition_prevents_startup() {
     let (hub, mut nodes) = Hub::of(2).await;
     nodes[0]
@@ -168,7 +169,7 @@ async fn a_lost_partition_prevents_startup() {
     assert!(why.to_string().contains("topic 't'"), "{why}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn forgetting_a_disk_uses_the_current_incarnation() {
     let (hub, nodes) = Hub::of(2).await;
     let incarnation = hub.catalog().node(NodeId(1)).unwrap().incarnation;

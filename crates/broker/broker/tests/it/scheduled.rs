@@ -8,14 +8,11 @@ use broker::{
     Acks, Broker, Delayed, Due, ScheduleError, ScheduleReceipt, Start, TopicChanges, set_id,
 };
 use model::{Mode, PartitionIndex, TopicName};
-use seglog::{AppendError, Reader as _, Store as _};
+use seglog::{AppendError, Health, Reader as _, Store as _};
+use test_broker::{eventually, options, until};
 
 use crate::memory::MemoryStore;
-use crate::node::{
-    Engine, Node, error_code, eventually, on_both_engines, options, poll, record, texts, time,
-    topic,
-};
-use crate::progress::until;
+use crate::node::{Engine, Node, error_code, on_both_engines, poll, record, texts, time, topic};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -32,7 +29,7 @@ fn delayed(text: &str, delay: Duration) -> Delayed {
     }
 }
 
-/// Advances the clock with a margin. A stall looks like a jump of the test's wall clock, which lengthens delays.
+/// Advances the clock with a margin. The stopped wall clock seems to jump back, which lengthens delays.
 fn pass(node: &Node, time: Duration) {
     node.clock.pass(time + HOUR / 6);
 }
@@ -94,7 +91,7 @@ async fn messages_survive_a_restart_and_arrive_in_order(engine: Engine) {
     expect(&node.broker, &name, &["b", "a", "c", "d"], &[]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_message_is_checked_when_it_is_scheduled() {
     let mut options = options();
     options.memory.limit.bytes = 1_000;
@@ -150,7 +147,7 @@ async fn a_message_is_checked_when_it_is_scheduled() {
     expect(broker, name, &["a"], &["b"]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn messages_with_and_without_a_partition_keep_their_order() {
     let node = Node::on_memory(&MemoryStore::new()).await;
     let name = node.topic("t", 1).await;
@@ -164,23 +161,23 @@ async fn messages_with_and_without_a_partition_keep_their_order() {
     expect(&node.broker, &name, &["a", "b", "c"], &[]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_full_disk_refuses_new_messages_and_loses_none() {
     let store = MemoryStore::new();
     let (node, name) = (Node::on_memory(&store).await, topic("t"));
     let (broker, name) = (&node.broker, &name);
     schedule(broker, name, delayed("a", HOUR)).await.unwrap();
-    store.fill(true);
+    store.set_health(Health::Full);
     let refused = schedule(broker, name, delayed("b", HOUR));
     assert_eq!(error_code!(refused), "disk_full");
     assert_eq!(error_code!(broker.cancel_scheduled(name, "a")), "disk_full");
     pass(&node, HOUR);
     expect(broker, name, &[], &["a"]).await;
-    store.fill(false);
+    store.set_health(Health::Ok);
     expect(broker, name, &["a"], &[]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_jump_of_the_clock_counts_only_when_it_lasts() {
     let (node, name) = (Node::on_memory(&MemoryStore::new()).await, topic("t"));
     schedule(&node.broker, &name, delayed("later", HOUR))
@@ -198,7 +195,7 @@ async fn a_jump_of_the_clock_counts_only_when_it_lasts() {
     expect(&node.broker, &name, &["past", "later"], &[]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_release_that_is_interrupted_for_longer_than_ids_last_delivers_once() {
     let store = MemoryStore::new();
     let (node, name) = (Node::on_memory(&store).await, topic("t"));
@@ -222,7 +219,7 @@ async fn a_release_that_is_interrupted_for_longer_than_ids_last_delivers_once() 
     expect(&node.broker, &name, &["a"], &[]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn messages_follow_their_topic_through_changes_but_not_a_deletion() {
     let node = Node::on_memory(&MemoryStore::new()).await;
     let (broker, name) = (&node.broker, &node.topic("t", 4).await);
@@ -257,7 +254,7 @@ async fn messages_follow_their_topic_through_changes_but_not_a_deletion() {
     assert_eq!(broker.monitor().counters().published.records, 2);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_message_that_its_topic_refuses_waits_and_blocks_no_other() {
     let node = Node::on_memory(&MemoryStore::new()).await;
     let (broker, name) = (&node.broker, &topic("t"));
@@ -280,7 +277,7 @@ async fn a_message_that_its_topic_refuses_waits_and_blocks_no_other() {
     expect(broker, name, &["a", "b", &"x".repeat(100_000)], &[]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_log_shrinks_around_the_messages_that_still_wait() {
     let store = MemoryStore::new();
     let (node, name) = (Node::on_memory(&store).await, topic("t"));

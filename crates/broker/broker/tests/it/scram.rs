@@ -34,7 +34,7 @@ async fn add_root(node: &Broker) {
     node.add_user("root", settings).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn challenges_do_not_reveal_which_users_exist() {
     let (_hub, nodes) = Hub::of(2).await;
     let (one, other) = (&nodes[0].broker, &nodes[1].broker);
@@ -46,7 +46,7 @@ async fn challenges_do_not_reveal_which_users_exist() {
     assert_eq!(unknown, parameters(other, "eve").await);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_stale_node_challenges_with_the_newest_salt() {
     let (hub, nodes) = Hub::of(2).await;
     add_root(&nodes[0].broker).await;
@@ -59,7 +59,7 @@ async fn a_stale_node_challenges_with_the_newest_salt() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn guesses_are_throttled_without_delaying_passwords() {
     let (_hub, nodes) = Hub::of(1).await;
     let (node, address) = (&nodes[0].broker, Some(IpAddr::from([192, 0, 2, 1])));
@@ -78,7 +78,7 @@ async fn guesses_are_throttled_without_delaying_passwords() {
     assert!(client.log_in(&password, address).await.is_ok());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn imported_credentials_wait_for_every_node() {
     let (hub, nodes) = Hub::of(1).await;
     let (node, change) = (&nodes[0].broker, credential("a"));

@@ -4,10 +4,11 @@ use broker::{Acks, NewTopic, Publish, TopicKind};
 use model::limits::BATCH_BYTES_MAX;
 use model::{Mode, NodeId, PartitionId, PartitionIndex, Record};
 use seglog::{Reader as _, Store as _};
+use test_broker::{eventually, options};
 
-use crate::cluster::{Hub, until_applied};
+use crate::cluster::Hub;
 use crate::gossip::{Reader, numbered_texts, send};
-use crate::node::{eventually, options, topic};
+use crate::node::topic;
 
 fn new(mode: Mode) -> NewTopic {
     NewTopic {
@@ -18,13 +19,12 @@ fn new(mode: Mode) -> NewTopic {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn signed_batches_reach_every_node_and_readers_see_no_signature() {
     let (hub, mut nodes) = Hub::of(3).await;
     let created = nodes[0].broker.create_topic(new(Mode::Gossip)).await;
     let created = created.unwrap();
     assert!(created.is_signed);
-    until_applied(&nodes).await;
     let refused = nodes[0].broker.set_compaction(&created.name, true).await;
     assert_eq!(refused.unwrap_err().code().as_str(), "invalid_setting");
     let mut expected = vec![Vec::new(); nodes.len()];
@@ -67,7 +67,7 @@ async fn signed_batches_reach_every_node_and_readers_see_no_signature() {
     .await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_largest_batches_can_be_read_with_their_signatures() {
     let (_hub, nodes) = Hub::of(1).await;
     let mut new = new(Mode::Gossip);
@@ -102,7 +102,7 @@ async fn the_largest_batches_can_be_read_with_their_signatures() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_gossip_topics_are_signed() {
     let (hub, nodes) = Hub::of(3).await;
     let refused = nodes[0].broker.create_topic(new(Mode::Leader)).await;

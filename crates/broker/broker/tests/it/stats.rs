@@ -2,12 +2,12 @@
 
 use broker::{ClusterStats, NewTopic, ReadRequest, Start};
 use model::{Mode, NodeId};
+use test_broker::until;
 
-use crate::cluster::{Hub, until_applied};
+use crate::cluster::Hub;
 use crate::gossip::{Reader, numbered_texts, send};
 use crate::groups::group_poll;
 use crate::node::{poll, topic};
-use crate::progress::until;
 
 /// Returns the records published and delivered in the whole cluster.
 fn sums(stats: &ClusterStats) -> (u64, u64) {
@@ -18,7 +18,7 @@ fn sums(stats: &ClusterStats) -> (u64, u64) {
     )
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn sums_count_each_message_once() {
     for mode in [Mode::Leader, Mode::Gossip] {
         let (_hub, nodes) = Hub::of(3).await;
@@ -29,22 +29,14 @@ async fn sums_count_each_message_once() {
             ..NewTopic::named(name.clone())
         };
         nodes[0].broker.create_topic(new).await.unwrap();
-        until_applied(&nodes).await;
         let monitor = nodes[1].broker.monitor();
-        // A node that responds slowly is left out of the sums.
-        let complete = || {
-            until(
-                async || monitor.cluster_stats().await,
-                |it| it.unavailable.is_empty(),
-            )
-        };
         for (id, node) in nodes.iter().enumerate() {
             send(&node.broker, &name, &numbered_texts(id, 0..2)).await;
         }
         for node in &nodes {
             Reader::default().read_all(&node.broker, &name, 6).await;
         }
-        assert_eq!(sums(&complete().await), (6, 18), "{mode:?}");
+        assert_eq!(sums(&monitor.cluster_stats().await), (6, 18), "{mode:?}");
 
         let forwarded = ReadRequest {
             copy: Some(NodeId(2)),
@@ -61,11 +53,15 @@ async fn sums_count_each_message_once() {
                 .records
                 .len();
         }
-        assert_eq!(sums(&complete().await), (6, delivered as u64), "{mode:?}");
+        assert_eq!(
+            sums(&monitor.cluster_stats().await),
+            (6, delivered as u64),
+            "{mode:?}"
+        );
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn nodes_that_are_down_or_hung_are_listed_as_unavailable() {
     let (hub, nodes) = Hub::of(4).await;
     nodes[0].broker.count_connections_with(|| 7);

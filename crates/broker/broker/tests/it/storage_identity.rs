@@ -6,10 +6,11 @@ use broker::{OpenError, bind};
 use catalog::{Addresses, Claim, Command, Registration};
 use model::{BootId, Incarnation, NodeId, PartitionIndex, Site, StorageId, Timestamp};
 use tempfile::TempDir;
+use test_broker::{data_dir, options};
 
 use crate::cluster::Hub;
 use crate::memory::MemoryStore;
-use crate::node::{Engine, open_store, options, texts};
+use crate::node::{Engine, open_store, texts};
 use crate::reconcile::{new_topic, read_all, send};
 
 fn boot(n: u8) -> BootId {
@@ -75,10 +76,10 @@ async fn run(hub: &std::sync::Arc<Hub>, dir: &TempDir, claim: &Claim, topic: &st
     hub.forget(NodeId(0));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lost_or_older_hark_db_prevents_startup() {
-    let (hub, dir) = (Hub::new(1), tempfile::tempdir().unwrap());
-    let aside = tempfile::tempdir().unwrap();
+    let (hub, dir) = (Hub::new(1), data_dir());
+    let aside = data_dir();
     let [backup, newest] = ["backup", "newest"].map(|name| aside.path().join(name));
     run(&hub, &dir, &claim(1, &[], 0), "first").await;
     std::fs::copy(database(&dir), &backup).unwrap();
@@ -112,9 +113,9 @@ async fn a_lost_or_older_hark_db_prevents_startup() {
 }
 
 /// The next boot succeeds wherever the previous one crashed.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn interrupted_boots_do_no_harm() {
-    let (hub, dir) = (Hub::new(1), tempfile::tempdir().unwrap());
+    let (hub, dir) = (Hub::new(1), data_dir());
     // Boot 1 crashed before creating `hark.db`; boot 2 crashed before learning of its registration.
     bind(dir.path(), &claim(2, &[1], 0)).unwrap();
     hub.agree(&registration(&claim(2, &[1], 0))).unwrap();
@@ -124,9 +125,9 @@ async fn interrupted_boots_do_no_harm() {
     run(&hub, &dir, &claim(6, &[3, 4, 5], 3), "u").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_hark_db_of_another_directory_is_refused() {
-    let (hub, dir) = (Hub::new(1), tempfile::tempdir().unwrap());
+    let (hub, dir) = (Hub::new(1), data_dir());
     run(&hub, &dir, &claim(1, &[], 0), "t").await;
     for incarnation in [0, 1] {
         let other = Claim {
@@ -140,9 +141,9 @@ async fn the_hark_db_of_another_directory_is_refused() {
 }
 
 /// A backup from the node's standalone days is rejected after the node has joined a cluster.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_hark_db_from_before_the_cluster_is_refused_once_there_is_one() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = data_dir();
     bind(dir.path(), &claim(1, &[], 0)).unwrap();
     let raw = rusqlite::Connection::open(database(&dir)).unwrap();
     raw.execute("UPDATE node SET boot = NULL", []).unwrap();
@@ -152,9 +153,9 @@ async fn a_hark_db_from_before_the_cluster_is_refused_once_there_is_one() {
     bind(dir.path(), &claim(2, &[1], 0)).unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_boot_that_the_catalog_lacks_cannot_open_the_broker() {
-    let (hub, dir) = (Hub::new(1), tempfile::tempdir().unwrap());
+    let (hub, dir) = (Hub::new(1), data_dir());
     run(&hub, &dir, &claim(1, &[], 0), "t").await;
     bind(dir.path(), &claim(2, &[1], 1)).unwrap();
     let opened = hub.open_bound(NodeId(0), &dir, MemoryStore::new(), options());

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use broker::{Broker, NewTopic};
 use model::limits::TOPICS_AWAITED_MAX;
 use model::{Mode, NodeId, TopicName};
+use test_broker::{eventually, options};
 
 use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::gossip::{cluster_with, numbered_texts, send};
-use crate::node::{eventually, options, topic};
+use crate::node::topic;
 
 fn listed(broker: &Broker, name: &TopicName) -> Option<Vec<u16>> {
     let entry = broker
@@ -40,7 +41,7 @@ async fn restart(hub: &Arc<Hub>, node: ClusterNode) -> ClusterNode {
     hub.start_on(id, dir, store, options()).await.unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_subscription_lasts_from_before_the_topic_until_its_deletion() {
     let (hub, mut nodes) = Hub::of(3).await;
     let name = topic("news");
@@ -80,7 +81,7 @@ async fn a_subscription_lasts_from_before_the_topic_until_its_deletion() {
     until_listed(&nodes, &name, Some(&[])).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_subscribed_node_gets_the_messages_once_the_topic_is_gossiped() {
     let (_hub, nodes) = Hub::of(3).await;
     let (name, admin) = (topic("news"), &nodes[0].broker);
@@ -101,7 +102,7 @@ async fn a_subscribed_node_gets_the_messages_once_the_topic_is_gossiped() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_subscription_waits_for_an_unreachable_node() {
     let (hub, mut nodes, kept) = cluster_with(3, 3).await;
     let cancelled = topic("other");
@@ -134,7 +135,7 @@ async fn a_subscription_waits_for_an_unreachable_node() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_without_a_majority_subscribes_to_a_new_topic() {
     let (hub, nodes) = Hub::of(2).await;
     hub.move_to_minority(NodeId(1));
@@ -142,7 +143,7 @@ async fn a_node_without_a_majority_subscribes_to_a_new_topic() {
     until_listed(&nodes, &topic("news"), Some(&[1])).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_request_beyond_the_limit_changes_nothing() {
     let (_hub, nodes) = Hub::of(2).await;
     let names = (0..=TOPICS_AWAITED_MAX).map(|number| topic(&format!("t{number}")));
@@ -164,7 +165,7 @@ async fn a_request_beyond_the_limit_changes_nothing() {
     assert_eq!(broker.subscribers().len(), TOPICS_AWAITED_MAX);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn subscriptions_stored_by_an_earlier_release_are_kept() {
     let (hub, mut nodes, gossiped) = cluster_with(1, 1).await;
     let awaited = topic("later");

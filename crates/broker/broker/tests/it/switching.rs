@@ -2,19 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use broker::environment::{Clock as _, SystemClock};
-use broker::{Acks, Broker, Delivered, NewTopic, Publish, Start};
+use broker::{Acks, Broker, Delivered, NewTopic, Publish, PublishError, Start};
 use bytes::Bytes;
 use model::{Mode, NodeId, Offset, PartitionIndex, Record, TopicName};
+use test_broker::{Retry, eventually, until};
+use tokio::time::Instant;
 use wire::cursor::Cursor;
 
 use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::fetch::ReadOne as _;
 use crate::groups::group_poll;
-use crate::node::{AppendAcked, eventually, poll, record, texts, time, topic};
+use crate::load::Load;
+use crate::node::{AppendAcked, poll, record, texts, time, topic};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const KEYS: usize = 6;
@@ -33,20 +34,18 @@ async fn cluster(mode: Mode) -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
     (hub, nodes, name)
 }
 
-/// Publishes numbered records of one key through one node until `is_over`. Returns their count.
-async fn publish(broker: Broker, name: TopicName, key: usize, is_over: Arc<AtomicBool>) -> usize {
-    let mut count = 0;
-    while !is_over.load(Ordering::SeqCst) {
-        let record = Record {
-            key: Some(Bytes::from(format!("key-{key}"))),
-            value: Some(Bytes::from(format!("{key}:{count}"))),
-            ..Record::default()
-        };
-        let publish = Publish::new(&name, vec![record]);
-        broker.publish(publish, Acks::Usual).await.unwrap();
-        count += 1;
-    }
-    count
+async fn publish(
+    broker: Broker,
+    name: TopicName,
+    key: usize,
+    number: usize,
+) -> Result<(), PublishError> {
+    let record = Record {
+        key: Some(Bytes::from(format!("key-{key}"))),
+        ..record(&format!("{key}:{number}"))
+    };
+    let publish = Publish::new(&name, vec![record]);
+    broker.publish(publish, Acks::Usual).await.map(drop)
 }
 
 #[derive(Default)]
@@ -97,11 +96,12 @@ async fn both_ways_under_load(first: Mode, then: Mode) {
 
 async fn changed_under_load(first: Mode, changes: &[(Mode, Option<u32>)]) {
     let (_hub, nodes, name) = cluster(first).await;
-    let is_over = Arc::new(AtomicBool::new(false));
+    let load = Load::default();
     let broker = |at: usize| nodes[at % nodes.len()].broker.clone();
     let publishers = (0..KEYS).map(|key| {
-        let publishing = publish(broker(key), name.clone(), key, Arc::clone(&is_over));
-        tokio::spawn(publishing)
+        let (broker, name) = (broker(key), name.clone());
+        let publish = move |number| publish(broker.clone(), name.clone(), key, number);
+        tokio::spawn(load.clone().run(publish))
     });
     let publishers: Vec<_> = publishers.collect();
     let count = Arc::new(tokio::sync::OnceCell::new());
@@ -111,18 +111,20 @@ async fn changed_under_load(first: Mode, changes: &[(Mode, Option<u32>)]) {
     });
     let readers: Vec<_> = readers.collect();
     for (mode, partitions) in changes {
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        load.until_more(330).await;
         let switched = nodes[1].broker.switch_mode(&name, *mode, *partitions);
         let switched = switched.await.unwrap();
         assert_eq!(switched.mode, *mode);
         let count = switched.partitions.len() as u32;
         assert!(partitions.is_none_or(|wanted| wanted == count), "{count}");
     }
-    tokio::time::sleep(Duration::from_millis(300)).await;
-    is_over.store(true, Ordering::SeqCst);
+    load.until_more(330).await;
+    load.stop();
     let mut counts = Vec::new();
     for publisher in publishers {
-        counts.push(publisher.await.unwrap());
+        let (count, result) = publisher.await.unwrap();
+        result.unwrap();
+        counts.push(count);
     }
     count.set(counts.iter().sum()).unwrap();
     for reader in readers {
@@ -134,24 +136,24 @@ async fn changed_under_load(first: Mode, changes: &[(Mode, Option<u32>)]) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_topic_switches_to_gossip_mode_and_back() {
     both_ways_under_load(Mode::Leader, Mode::Gossip).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_topic_is_repartitioned_up_and_down() {
     let sizes = [9, 2].map(|partitions| (Mode::Leader, Some(partitions)));
     changed_under_load(Mode::Leader, &sizes).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_topic_switches_to_leader_mode_and_back() {
     both_ways_under_load(Mode::Gossip, Mode::Leader).await;
 }
 
 /// A consumer of one partition continues in it after a repartitioning, and a new partition is read from its start.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn selected_partitions_are_read_across_a_repartitioning() {
     let (_hub, nodes, name) = cluster(Mode::Leader).await;
     let broker = &nodes[0].broker;
@@ -192,7 +194,7 @@ async fn send(broker: &Broker, name: &TopicName, texts: &[&str]) {
     broker.publish(publish, Acks::Usual).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_group_finishes_the_predecessor_before_the_successor() {
     let (_hub, nodes, name) = cluster(Mode::Leader).await;
     send(&nodes[0].broker, &name, &["0:0", "0:1", "0:2"]).await;
@@ -202,9 +204,9 @@ async fn a_group_finishes_the_predecessor_before_the_successor() {
         .await
         .unwrap();
     send(&nodes[1].broker, &name, &["0:3", "0:4"]).await;
-    let (mut read, mut done, started) = (Read::default(), None::<Cursor>, Instant::now());
+    let (mut read, mut done, retry) = (Read::default(), None::<Cursor>, Retry::start());
     while read.1 < 5 {
-        assert!(started.elapsed() < TIMEOUT, "{:?}", read.0);
+        retry.pause(&read.0).await;
         let mut poll = group_poll(&name, "one");
         poll.done = done;
         let polled = nodes[2].broker.group_poll(poll, None).await.unwrap().polled;
@@ -218,7 +220,7 @@ async fn a_group_finishes_the_predecessor_before_the_successor() {
 }
 
 /// A key's newest record is found in the predecessor at first, and later across all origin logs.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_newest_of_a_key_is_found_on_every_node() {
     let (_hub, nodes, name) = cluster(Mode::Leader).await;
     let key = Bytes::from_static(b"key");
@@ -239,11 +241,8 @@ async fn the_newest_of_a_key_is_found_on_every_node() {
     };
     let is_last = async |text: &str| {
         for node in &nodes {
-            let begun = Instant::now();
-            while texts(&[node.broker.last_of_key(&name, &key).await.unwrap().unwrap()]) != [text] {
-                assert!(begun.elapsed() < TIMEOUT, "{text} on node {}", node.id);
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
+            let last = async || node.broker.last_of_key(&name, &key).await.unwrap();
+            until(last, |it| texts(&[it.clone().unwrap()]) == [text]).await;
         }
     };
     send(0, "led", 9).await;
@@ -256,7 +255,7 @@ async fn the_newest_of_a_key_is_found_on_every_node() {
     is_last("third").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn start_positions_span_a_mode_change() {
     let (_hub, nodes, name) = cluster(Mode::Leader).await;
     let broker = &nodes[0].broker;
@@ -300,7 +299,7 @@ async fn all_from(broker: &Broker, name: &TopicName, start: Start, count: usize)
     all
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn offsets_only_grow_however_fast_the_mode_changes() {
     let (_hub, nodes, name) = cluster(Mode::Leader).await;
     let broker = &nodes[0].broker;
@@ -344,7 +343,7 @@ async fn offsets_only_grow_however_fast_the_mode_changes() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_minimum_isr_size_survives_changes_of_partitions_and_mode() {
     let (_hub, nodes) = Hub::of(3).await;
     let (broker, name) = (&nodes[0].broker, topic("news"));
@@ -365,7 +364,7 @@ async fn the_minimum_isr_size_survives_changes_of_partitions_and_mode() {
 }
 
 /// A node that missed the mode change accepts messages for the gossip topic, in an epoch that started after the change.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn offsets_grow_also_where_a_node_did_not_know_of_the_change() {
     let (hub, nodes) = Hub::of(3).await;
     let name = topic("news");
@@ -380,8 +379,7 @@ async fn offsets_grow_also_where_a_node_did_not_know_of_the_change() {
     hub.fence(away, true);
     let switched = first.switch_mode(&name, Mode::Leader, Some(3)).await;
     let changed = switched.unwrap().created;
-    let now = || SystemClock::new().wall();
-    eventually("the change is in the past", || now() > changed).await;
+    eventually("the change is in the past", || first.now() > changed).await;
     let late = ["2:0", "2:1", "2:2", "2:3"];
     for text in late {
         send(&nodes[2].broker, &name, &[text]).await;
@@ -403,7 +401,7 @@ async fn offsets_grow_also_where_a_node_did_not_know_of_the_change() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_successor_accepts_overtaken_batches() {
     let (_hub, nodes, name) = cluster(Mode::Gossip).await;
     let broker = &nodes[0].broker;

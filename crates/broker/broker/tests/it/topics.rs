@@ -3,18 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::environment::{OsEntropy, SystemClock};
 use broker::{
-    Broker, BrokerOptions, EffectiveSettings, NewTopic, OpenError, StandaloneCluster, Start,
-    TopicChanges, TopicError, TopicSettings,
+    BrokerOptions, EffectiveSettings, NewTopic, OpenError, Start, TopicChanges, TopicError,
+    TopicSettings,
 };
 use seglog::{LogOptions, LogStore, Store};
 use simdisk::SimDisk;
+use test_broker::{FaultyStore, TestClock, data_dir, eventually, open_standalone, options};
 
 use crate::memory::MemoryStore;
-use crate::node::{
-    Engine, Node, error_code, eventually, on_both_engines, options, texts, time, topic,
-};
+use crate::node::{Engine, Node, error_code, on_both_engines, texts, time, topic};
 use crate::reconcile::new_topic;
 
 on_both_engines!(
@@ -228,9 +226,9 @@ async fn unset_settings_inherit_the_node_defaults(engine: Engine) {
     node.send(&follower, &[&large]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn impossible_defaults_are_refused() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = data_dir();
     let impossible = BrokerOptions {
         topic_defaults: TopicSettings {
             segment_bytes: Some(1),
@@ -238,24 +236,15 @@ async fn impossible_defaults_are_refused() {
         },
         ..options()
     };
-    let clock = Arc::new(SystemClock::new());
-    let alone = StandaloneCluster::open(dir.path(), clock.clone(), Arc::new(OsEntropy));
     let store = MemoryStore::new();
-    let opened = Broker::open(
-        dir.path(),
-        store.clone(),
-        alone.await.unwrap(),
-        impossible,
-        clock,
-        Arc::new(OsEntropy),
-    );
+    let opened = open_standalone(dir.path(), store.clone(), impossible, TestClock::running());
     let refused = opened.await.unwrap_err().to_string();
     assert!(refused.contains("segment_bytes must lie"), "{refused}");
     assert_eq!(store.partitions(), [], "nothing was created");
 }
 
 /// A lost `hark.db` must not cause the records to be deleted, however often the start is retried.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_missing_hark_db_prevents_startup_and_keeps_records() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
@@ -290,7 +279,7 @@ async fn a_missing_hark_db_prevents_startup_and_keeps_records() {
 }
 
 /// A topic whose partitions are missing from the store must not be served as empty.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_store_without_the_topics_partitions_is_refused() {
     let node = Node::on_memory(&MemoryStore::new()).await;
     node.topic("t", 1).await;
@@ -301,7 +290,7 @@ async fn a_store_without_the_topics_partitions_is_refused() {
     assert!(why.to_string().contains("topic 't'"), "{why}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cancelled_creation_leaves_no_partial_topic() {
     let node = Node::new(Engine::Log).await;
     for number in 0..20 {
@@ -321,7 +310,7 @@ async fn a_cancelled_creation_leaves_no_partial_topic() {
 }
 
 /// The store stays healthy when it reaches its partition limit.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_partition_limit_rejects_a_topic_without_harm() {
     let options_of_log = LogOptions {
         partitions_max: 100,
@@ -329,7 +318,7 @@ async fn the_partition_limit_rejects_a_topic_without_harm() {
         ..LogOptions::default()
     };
     let store = LogStore::open(Arc::new(SimDisk::new(1)), options_of_log, None).unwrap();
-    let node = Node::on(Arc::new(store), options()).await;
+    let node = Node::on(FaultyStore::wrap(store), options()).await;
     let name = node.topic("few", 1).await;
     let many = new_topic("many", 101);
     let refused = node.broker.create_topic(many).await.unwrap_err();

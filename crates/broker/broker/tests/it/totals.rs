@@ -7,7 +7,7 @@ use crate::cluster::{Hub, until_applied};
 use crate::gossip::{numbered_texts, send};
 use crate::node::{record, topic};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn every_node_counts_all_records_after_each_change() {
     let (_hub, nodes) = Hub::of(3).await;
     let (name, admin) = (topic("news"), &nodes[0].broker);
@@ -53,7 +53,7 @@ async fn every_node_counts_all_records_after_each_change() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_unreachable_predecessor_is_reported() {
     let (hub, nodes) = Hub::of(2).await;
     let name = topic("news");

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use broker::{Broker, NewTopic, TopicKind, UserChanges};
 use model::{Mode, NodeId};
+use test_broker::options;
 
 use crate::cluster::{ClusterNode, Hub};
-use crate::node::{options, topic};
+use crate::node::topic;
 
 const DOWN: NodeId = NodeId(2);
 
@@ -78,7 +79,7 @@ async fn with_a_node_down(register: fn(&Hub, NodeId)) -> (Arc<Hub>, Vec<ClusterN
     (hub, nodes)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn every_feature_works_while_a_node_of_this_release_is_down() {
     for feature in FEATURES {
         let (hub, nodes) = with_a_node_down(Hub::register).await;
@@ -88,7 +89,7 @@ async fn every_feature_works_while_a_node_of_this_release_is_down() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_of_an_older_release_that_is_down_blocks_every_feature() {
     let (hub, nodes) = with_a_node_down(Hub::register_older).await;
     for feature in FEATURES {
@@ -99,7 +100,7 @@ async fn a_node_of_an_older_release_that_is_down_blocks_every_feature() {
     assert_eq!(hub.catalog().version(), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_stale_catalog_does_not_hide_an_older_node() {
     let (hub, nodes) = with_a_node_down(Hub::register).await;
     hub.set_stale(NodeId(0), true);

@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 
 use crate::node::{execute, node};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_topic_is_created_changed_and_deleted() {
     let node = node().await;
     let request = json!({"name": "orders", "partitions": 3, "rf": 1, "mode": "leader",
@@ -55,7 +55,7 @@ async fn a_topic_is_created_changed_and_deleted() {
     assert_eq!(node.get("/topics").await.1, json!({"topics": []}));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_topic_is_created_by_query() {
     let node = node().await;
     let created = node
@@ -72,7 +72,7 @@ async fn a_topic_is_created_by_query() {
     node.post_ok(more, Value::Null).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_topic_is_compacted_or_not() {
     let node = node().await;
     let cleanup = async |method: Method, path: &str, body: Value| {
@@ -97,7 +97,7 @@ async fn a_topic_is_compacted_or_not() {
 }
 
 /// The first release's `hark` command sends no user agent, and fails on topic settings that it does not know.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_first_release_gets_only_settings_that_it_knows() {
     let node = node().await;
     node.publish("t", "m").await;
@@ -115,7 +115,7 @@ async fn the_first_release_gets_only_settings_that_it_knows() {
     assert_eq!(settings(Some("curl/8.5.0")).await, all);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_topic_names_its_publishers() {
     let node = node().await;
     let send = async |agent: &str, path: &str, media: &str, body: &'static str| {
@@ -127,6 +127,8 @@ async fn a_topic_names_its_publishers() {
     let one = r#"{"topic":"t","message":1}"#;
     send("one/1", "/publish", "application/json", one).await;
     send("one/1", "/topics/t/records", "text/plain", "2").await;
+    // The latest publisher comes first.
+    tokio::time::sleep(std::time::Duration::from_millis(1)).await;
     let lines = "{\"message\":3}\n{\"message\":4}\n";
     send("two/2", "/topics/t/records", "application/x-ndjson", lines).await;
     let (_, topic) = node.get("/admin/topics/t").await;

@@ -53,6 +53,7 @@ fn post(name: &'static str, path: &str, body: &str, status: u16, code: &'static 
 
 fn options() -> Limits {
     Limits {
+        header_timeout: Duration::from_millis(200),
         body_timeout: Duration::from_millis(200),
         body_bytes_max: 64 * 1024,
         ..Limits::default()
@@ -93,7 +94,7 @@ async fn check(node: &Node, cases: Vec<Case>) {
     assert_eq!(status, 200, "the node is still healthy");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn requests_that_are_not_http() {
     let node = node_with(options()).await;
     let long_head = format!("GET / HTTP/1.1\r\n{{H}}x: {}\r\n\r\n", "y".repeat(20_000));
@@ -138,7 +139,7 @@ async fn requests_that_are_not_http() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 #[expect(clippy::too_many_lines, reason = "it is a table")]
 async fn paths_and_methods() {
     let node = node_with(options()).await;
@@ -266,7 +267,7 @@ async fn paths_and_methods() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn responses_have_the_headers_that_their_status_requires() {
     let node = node_with(options()).await;
     let cases = [
@@ -285,7 +286,7 @@ async fn responses_have_the_headers_that_their_status_requires() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 #[expect(clippy::too_many_lines, reason = "it is a table")]
 async fn query_parameters() {
     let node = node_with(options()).await;
@@ -499,7 +500,7 @@ async fn query_parameters() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn json_bodies() {
     let node = node_with(options()).await;
     node.publish("t", "m").await;
@@ -546,7 +547,7 @@ async fn json_bodies() {
     ]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn bodies_too_large_too_slow_or_without_end() {
     let node = node_with(options()).await;
     let chunk = format!("1000\r\n{}\r\n", "x".repeat(0x1000));
@@ -569,7 +570,7 @@ async fn bodies_too_large_too_slow_or_without_end() {
 }
 
 /// Request smuggling: chunked encoding overrides `content-length`, and the connection closes afterwards.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn ambiguous_framing_cannot_smuggle_a_request() {
     let node = node_with(options()).await;
     let chunk = "{\"topic\":\"t\",\"message\":\"m\"}";

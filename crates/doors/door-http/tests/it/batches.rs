@@ -1,5 +1,6 @@
 //! Raw batches of idempotent producers.
 
+use broker::Health;
 use bytes::Bytes;
 use door_http::Limits;
 use model::{ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
@@ -9,7 +10,6 @@ use wire::batch::Producer;
 use wire::{Batch, BatchBuilder, Compression};
 
 use crate::node::{Node, execute, messages, node, node_with};
-use crate::store::StoreMode;
 
 fn builder(texts: &[&str]) -> BatchBuilder {
     let now = Timestamp::from_millis(7).unwrap();
@@ -66,7 +66,7 @@ async fn all(node: &Node, topic: &str) -> Value {
     polled
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_new_producer_gets_its_id_and_the_topic_settings() {
     let node = node().await;
     let first = producer(&node, "").await;
@@ -91,7 +91,7 @@ async fn a_new_producer_gets_its_id_and_the_topic_settings() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_retry_gets_the_offset_of_the_original() {
     let node = node().await;
     node.publish("t", "before").await;
@@ -117,24 +117,24 @@ async fn a_retry_gets_the_offset_of_the_original() {
     assert_eq!(messages(&polled), ["before", "a", "b", "c", "d"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_batch_refused_by_a_full_disk_is_accepted_on_retry() {
     let node = node().await;
     let me = producer(&node, "?topic=t").await;
     let batch = numbered(&me, 0, &["a"]);
-    node.store.set(StoreMode::Full);
+    node.store.set_health(Health::Full);
     let target = "t/batches?partition=0";
     assert_eq!(
         code(&node, target, batch.clone()).await,
         (503, "disk_full".into())
     );
-    node.store.set(StoreMode::Healthy);
+    node.store.set_health(Health::Ok);
     let (_, receipt) = send(&node, target, batch).await;
     assert_eq!(receipt.get("duplicate"), None, "{receipt}");
     assert_eq!(messages(&all(&node, "t").await), ["a"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn gaps_and_replaced_producers_are_refused() {
     let node = node().await;
     let mut me = producer(&node, "").await;
@@ -154,7 +154,7 @@ async fn gaps_and_replaced_producers_are_refused() {
     assert_eq!(messages(&all(&node, "t").await), ["a", "b"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_recreated_topic_refuses_batches_for_the_old_id() {
     let node = node().await;
     let me = producer(&node, "?topic=t").await;
@@ -180,7 +180,7 @@ async fn a_recreated_topic_refuses_batches_for_the_old_id() {
     assert_eq!(send(&node, "u/batches?partition=0", batch).await.0, 200);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn batches_may_be_compressed() {
     let node = node().await;
     let text = "again and ".repeat(100);
@@ -207,7 +207,7 @@ fn around(payload: &[u8], codec: Compression) -> Bytes {
     batch.unwrap().bytes().clone()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn invalid_batches_are_refused() {
     let node = node().await;
     node.publish("t", "there").await;
@@ -247,7 +247,7 @@ async fn invalid_batches_are_refused() {
     assert_eq!(messages(&all(&node, "t").await), ["there"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_batch_needs_a_valid_topic_and_partition() {
     let node = node().await;
     node.publish("t", "there").await;
@@ -278,7 +278,7 @@ fn patched(batch: &Bytes, at: usize, with: &[u8]) -> Bytes {
 }
 
 /// Bit 4 marks a transactional batch. Bit 5 marks a control batch, whose messages readers would never see.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn transactions_are_refused() {
     let node = node().await;
     for bit in [4, 5] {
@@ -288,7 +288,7 @@ async fn transactions_are_refused() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn kafka_control_batches_are_accepted_and_hidden() {
     let node = node().await;
     let commit = Record {
@@ -317,7 +317,7 @@ async fn kafka_control_batches_are_accepted_and_hidden() {
     assert_eq!(polled["records"][1]["offset"], 2);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn messages_without_a_timestamp_have_that_of_their_arrival() {
     let node = node().await;
     let batch = patched(&plain(&["a", "b"]), 27, &[0xff; 16]);
@@ -340,7 +340,7 @@ fn crc_of(bytes: &[u8]) -> u32 {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_body_limit_applies_to_batches() {
     let options = Limits {
         body_bytes_max: 1000,
@@ -352,7 +352,7 @@ async fn the_body_limit_applies_to_batches() {
     assert_eq!(found, (413, "body_too_large".into()));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn stored_batches_come_back_as_they_are() {
     let node = node().await;
     let sent = plain(&["a", "b"]);

@@ -12,7 +12,7 @@ fn text<'a>(response: &'a Value, field: &str) -> &'a str {
     response[field].as_str().unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn pages_go_back_and_the_head_follows() {
     let node = node().await;
     for number in 0..3 {
@@ -42,7 +42,7 @@ async fn pages_go_back_and_the_head_follows() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_search_sees_the_bytes_that_truncation_cuts() {
     let node = node().await;
     let message = json!({
@@ -72,7 +72,7 @@ async fn a_search_sees_the_bytes_that_truncation_cuts() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn bad_parameters_are_rejected() {
     let node = node().await;
     node.publish("t", "0").await;
@@ -104,7 +104,7 @@ async fn bad_parameters_are_rejected() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_evicted_page_is_read_again_from_the_topic_and_its_predecessor() {
     let memory = Plan {
         answers: 9_400_000,

@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use door_http::Limits;
 use memory::Plan;
-use reqwest::{Method, RequestBuilder};
+use reqwest::Method;
 use serde_json::json;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
-use crate::node::{Node, execute, node_with, until};
-use crate::store::StoreMode;
+use crate::client::Request;
+use crate::node::{Node, execute, node_with, until_counted};
 
 const LARGE: usize = 700_000;
 
@@ -31,13 +30,13 @@ async fn small_node() -> Node {
     node
 }
 
-fn large_message(node: &Node) -> RequestBuilder {
+fn large_message(node: &Node) -> Request {
     node.request(Method::POST, "/topics/t/records")
         .body(vec![b'x'; LARGE])
 }
 
-async fn begin(node: &Node, head: &str, bytes: usize) -> TcpStream {
-    let mut stream = TcpStream::connect(node.address).await.unwrap();
+async fn begin(node: &Node, head: &str, bytes: usize) -> DuplexStream {
+    let mut stream = node.connect();
     let head = format!("{head}\r\nhost: localhost\r\n\r\n");
     stream.write_all(head.as_bytes()).await.unwrap();
     stream.write_all(&vec![b'x'; bytes]).await.unwrap();
@@ -49,26 +48,26 @@ async fn body_bytes(node: &Node) -> usize {
 }
 
 async fn until_held(node: &Node, bytes: usize) {
-    crate::slow::until(node, "hark_http_body_bytes", |held| held >= bytes).await;
+    crate::slow::until_metric(node, "hark_http_body_bytes", |held| held >= bytes).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_request_without_memory_waits_and_is_refused_in_the_end() {
     let node = small_node().await;
-    node.store.set(StoreMode::Held);
+    node.store.hold();
     let served = tokio::spawn(large_message(&node).send());
-    until(&node, |counters| counters.bytes_in_flight > LARGE as u64).await;
+    until_counted(&node, |counters| counters.bytes_in_flight > LARGE as u64).await;
     let refused = large_message(&node).send().await.unwrap();
     assert_eq!(refused.status(), 503);
     assert_eq!(refused.headers()["retry-after"], "1");
     assert!(refused.text().await.unwrap().contains("\"busy\""));
     assert_eq!(node.get("/status").await.0, 200);
-    node.store.set(StoreMode::Healthy);
+    node.store.release();
     assert_eq!(served.await.unwrap().unwrap().status(), 200);
     assert_eq!(execute(large_message(&node)).await.0, 200);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_declared_length_reserves_no_memory() {
     let node = small_node().await;
     let mut waiting = Vec::new();
@@ -81,7 +80,7 @@ async fn a_declared_length_reserves_no_memory() {
 }
 
 /// On every route, a stalled upload loses its memory to other clients.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn slow_uploads_lose_their_memory_to_other_clients() {
     let node = small_node().await;
     let json = "POST /publish HTTP/1.1\r\ncontent-length: 900000";
@@ -115,7 +114,7 @@ async fn slow_uploads_lose_their_memory_to_other_clients() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_long_stream_of_lines_needs_little_memory() {
     let node = small_node().await;
     let line = format!("{{\"message\":\"{}\"}}\n", "x".repeat(1000));
@@ -125,6 +124,6 @@ async fn a_long_stream_of_lines_needs_little_memory() {
         .body(line.repeat(12_000));
     let (status, receipt) = execute(lines).await;
     assert_eq!((status, &receipt["count"]), (200, &json!(12_000)));
-    until(&node, |counters| counters.published.records == 12_001).await;
-    crate::slow::until(&node, "hark_http_body_bytes", |held| held == 0).await;
+    until_counted(&node, |counters| counters.published.records == 12_001).await;
+    crate::slow::until_metric(&node, "hark_http_body_bytes", |held| held == 0).await;
 }

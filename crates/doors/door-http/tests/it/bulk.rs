@@ -1,10 +1,10 @@
+use broker::Health;
 use bytes::Bytes;
 use door_http::Limits;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::node::{Node, cursor, execute, messages, node, node_with, until};
-use crate::store::StoreMode;
+use crate::node::{Node, cursor, execute, messages, node, node_with, until_counted};
 
 async fn send(node: &Node, path: &str, body: impl Into<reqwest::Body>) -> (u16, Value) {
     let request = node
@@ -13,7 +13,7 @@ async fn send(node: &Node, path: &str, body: impl Into<reqwest::Body>) -> (u16, 
     execute(request.body(body)).await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn lines_are_published_in_order() {
     let node = node().await;
     let body = "{\"message\":\"a\",\"key\":\"k\"}\n\n{\"message\":\"b\",\"topic\":\"t\"}\r\n{\"message\":\"c\"}";
@@ -30,7 +30,7 @@ async fn lines_are_published_in_order() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn every_name_of_ndjson_means_many_messages() {
     let node = node().await;
     for media in [
@@ -51,7 +51,7 @@ async fn every_name_of_ndjson_means_many_messages() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_body_of_blank_lines_is_accepted() {
     let node = node().await;
     let (status, receipt) = send(&node, "/topics/t/records", "\n\n").await;
@@ -61,7 +61,7 @@ async fn a_body_of_blank_lines_is_accepted() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_stream_of_many_lines_keeps_order_per_key() {
     const LINES: usize = 20_000;
     let node = node().await;
@@ -115,7 +115,7 @@ async fn a_stream_of_many_lines_keeps_order_per_key() {
     assert_eq!(seen, LINES);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_bad_line_is_named_and_those_before_it_are_on_disk() {
     let cases = [
         ("{\"message\":\"c\"", 400, "invalid_json"),
@@ -154,7 +154,7 @@ async fn a_bad_line_is_named_and_those_before_it_are_on_disk() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_line_too_large_for_the_topic_is_named() {
     let node = node().await;
     let large = "x".repeat(2 << 20);
@@ -168,7 +168,7 @@ async fn a_line_too_large_for_the_topic_is_named() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_line_without_end_is_refused() {
     let options = Limits {
         body_bytes_max: 100_000,
@@ -201,7 +201,7 @@ async fn a_line_without_end_is_refused() {
 }
 
 /// Lines are published while the body is still arriving. After a full disk, the error has the exact acknowledged count.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn lines_are_published_while_the_body_arrives() {
     let node = node().await;
     let (sender, receiver) = tokio::sync::mpsc::channel::<Result<Bytes, std::io::Error>>(1);
@@ -215,8 +215,8 @@ async fn lines_are_published_while_the_body_arrives() {
         .send(Ok(Bytes::from("{\"message\":\"a\"}\n{\"mess")))
         .await
         .unwrap();
-    until(&node, |counters| counters.published.records >= 1).await;
-    node.store.set(StoreMode::Full);
+    until_counted(&node, |counters| counters.published.records >= 1).await;
+    node.store.set_health(Health::Full);
     sender
         .send(Ok(Bytes::from("age\":\"b\"}\n{\"message\":\"c\"}\n")))
         .await
@@ -242,7 +242,7 @@ async fn lines_are_published_while_the_body_arrives() {
     assert!(message.ends_with("try again"), "{message}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn every_kind_of_line_end_works_and_blank_lines_are_counted() {
     let node = node().await;
     for (topic, end) in [("lf", "\n"), ("crlf", "\r\n"), ("cr", "\r")] {

@@ -29,7 +29,7 @@ async fn add_user(node: &Node) {
     assert_eq!(node.post("/admin/users", user).await.0, 201);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn browsers_get_the_console_and_programs_get_text() {
     let java = "accept: text/html, image/gif, */*; q=0.2\r\nuser-agent: Java/17.0.2\r\n";
     let rows = [
@@ -50,7 +50,7 @@ async fn browsers_get_the_console_and_programs_get_text() {
     check(&node().await, &rows).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unchanged_file_is_not_sent_again() {
     let node = node().await;
     let response = send(&node, "GET /ui/main.js", "").await;
@@ -69,7 +69,7 @@ async fn an_unchanged_file_is_not_sent_again() {
     check(&node, &rows).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_console_can_be_turned_off() {
     let options = ServerOptions {
         serves_console: false,
@@ -81,7 +81,7 @@ async fn the_console_can_be_turned_off() {
     assert!(index.contains("This is Hark") && !index.contains("/ui/"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_files_need_no_login_and_scripts_get_no_password_dialog() {
     let node = node().await;
     add_user(&node).await;
@@ -101,7 +101,7 @@ async fn the_files_need_no_login_and_scripts_get_no_password_dialog() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_console_works_behind_a_proxy_that_rewrites_the_host() {
     let from = |site| format!("origin: https://hark.example\r\nsec-fetch-site: {site}\r\n");
     let (own, sibling) = (from("same-origin"), from("same-site"));

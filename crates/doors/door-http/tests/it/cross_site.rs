@@ -15,7 +15,7 @@ async fn status_as(node: &Node, host: &str) -> String {
 }
 
 /// DNS rebinding: a page can resolve its own domain to the node, which makes its requests same-origin.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_name_that_is_not_the_nodes_own_is_refused_on_every_address() {
     for address in ["127.0.0.1:0", "0.0.0.0:0"] {
         let options = ServerOptions {
@@ -44,7 +44,7 @@ async fn a_name_that_is_not_the_nodes_own_is_refused_on_every_address() {
 }
 
 /// Any page can make a browser load links and images, and a group poll commits offsets.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_link_changes_no_group() {
     let node = node().await;
     node.publish("t", "unread").await;
@@ -69,7 +69,7 @@ async fn a_link_changes_no_group() {
 }
 
 /// An ordinary read subscribes the node to a gossip topic, which then replicates the whole topic.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_link_subscribes_no_node() {
     let node = node().await;
     node.create(json!({"name": "t", "mode": "gossip"})).await;
@@ -101,7 +101,7 @@ async fn a_link_subscribes_no_node() {
     assert_eq!(subscribers().await, json!([0]));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn parameters_of_a_poll_may_come_in_a_body() {
     let node = node().await;
     let topic = json!({"name": "t", "partitions": 3});
@@ -128,7 +128,7 @@ async fn parameters_of_a_poll_may_come_in_a_body() {
 }
 
 /// Browsers send a preflight before a cross-origin JSON request, and expose only responses with CORS headers.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn pages_of_allowed_sites_are_welcome() {
     let node = node_with(ServerOptions {
         origins: vec!["http://app.example".parse().unwrap()],

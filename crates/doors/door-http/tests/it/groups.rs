@@ -1,19 +1,12 @@
 use reqwest::Method;
 use serde_json::{Value, json};
+use test_broker::{Retry, until};
 
 use crate::node::{Node, cursor, messages, node};
 
-/// Polls until the member has joined. A single poll returns nothing if the disk is slow to store the join.
 async fn poll(node: &Node, consumer: &str, more: &str) -> Value {
     let path = format!("/poll?topic=t&group=g&consumer={consumer}&timeout_ms=200{more}");
-    let started = std::time::Instant::now();
-    loop {
-        let polled = node.get_ok(&path).await;
-        if polled["generation"].as_u64() > Some(0) {
-            return polled;
-        }
-        assert!(started.elapsed() < crate::node::TIMEOUT, "{polled}");
-    }
+    node.get_ok(&path).await
 }
 
 async fn topic(node: &Node, messages: usize) {
@@ -24,7 +17,7 @@ async fn topic(node: &Node, messages: usize) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn two_consumers_share_a_topic() {
     let node = node().await;
     topic(&node, 10).await;
@@ -40,22 +33,18 @@ async fn two_consumers_share_a_topic() {
         json!({"group": "g", "consumer": "b", "topics": ["t"]}),
     );
     // The first consumer must poll again for the rebalance to complete.
-    let keep_polling = async {
-        loop {
-            poll(&node, "a", "").await;
-        }
-    };
+    let keep_polling = until(async || poll(&node, "a", "").await, |_| false);
     let (status, second) = tokio::select! {
         joined = b => joined,
-        () = keep_polling => unreachable!("it polls without end"),
+        _ = keep_polling => unreachable!("it polls without end"),
     };
     assert_eq!(status, 200, "{second}");
 
     let mut seen = Vec::new();
     let mut cursors: [Option<String>; 2] = [None, None];
-    let started = std::time::Instant::now();
+    let retry = Retry::start();
     while seen.len() < 10 {
-        assert!(started.elapsed() < crate::node::TIMEOUT, "{seen:?}");
+        retry.pause(&seen).await;
         for (name, at) in ["a", "b"].iter().zip(&mut cursors) {
             let more = at
                 .as_ref()
@@ -87,7 +76,7 @@ async fn two_consumers_share_a_topic() {
     assert_eq!(held, 2, "{group}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn uncommitted_records_are_redelivered() {
     let node = node().await;
     topic(&node, 4).await;
@@ -120,7 +109,7 @@ async fn uncommitted_records_are_redelivered() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn auto_commit_delivers_at_most_once() {
     let node = node().await;
     topic(&node, 4).await;
@@ -134,7 +123,7 @@ async fn auto_commit_delivers_at_most_once() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_group_is_listed_reset_and_deleted() {
     let node = node().await;
     topic(&node, 4).await;
@@ -169,7 +158,7 @@ async fn a_group_is_listed_reset_and_deleted() {
 }
 
 /// To diagnose a stuck consumer, an operator needs its lag, its address and its last heartbeat.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_group_without_commits_shows_its_lag() {
     let node = node().await;
     topic(&node, 4).await;

@@ -1,12 +1,13 @@
 //! Clients that close their sending side after their request.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use door_http::ServerOptions;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use tokio::time::Instant;
 
-use crate::node::{Node, TIMEOUT, node, node_with, until, waiting_polls};
+use crate::node::{Node, TIMEOUT, node, node_with, until_counted, waiting_polls};
 
 async fn send_and_half_close(node: &Node, line: &str, rest: &str) -> TcpStream {
     let mut stream = TcpStream::connect(node.address).await.unwrap();
@@ -42,6 +43,8 @@ async fn half_closed_clients_get_their_responses() {
         let mut publish =
             send_and_half_close(&node, &format!("POST /publish HTTP/{version}"), &rest).await;
         let receipt = read_until(&mut publish, "\"offset\"").await;
+        // On a busy machine the receipt is late, and the client is probed first.
+        let receipt = receipt.trim_start_matches("HTTP/1.1 100 Continue\r\n\r\n");
         assert!(
             receipt.starts_with(&format!("HTTP/{version} 200")),
             "{receipt}"
@@ -93,7 +96,7 @@ async fn a_disconnected_client_frees_its_slot() {
         let client = send_and_half_close(&node, &format!("GET {path} HTTP/1.1"), "\r\n").await;
         waiting_polls(&node, 1).await;
         drop(client);
-        until(&node, |counters| counters.polls_waiting == 0).await;
+        until_counted(&node, |counters| counters.polls_waiting == 0).await;
     }
 }
 
@@ -117,4 +120,16 @@ async fn a_take_gets_ready_messages_but_does_not_wait() {
             assert!(started.elapsed() < TIMEOUT);
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_prompt_response_comes_without_a_probe() {
+    let node = node().await;
+    let mut stream = node.connect();
+    let request =
+        b"POST /topics/t/records HTTP/1.1\r\nhost: localhost\r\ncontent-length: 1\r\n\r\nx";
+    stream.write_all(request).await.unwrap();
+    stream.shutdown().await.unwrap();
+    let response = crate::node::raw_over(stream, b"").await;
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
 }

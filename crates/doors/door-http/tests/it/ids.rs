@@ -11,7 +11,7 @@ const NDJSON: (&str, &str) = ("content-type", "application/x-ndjson");
 async fn post(node: &Node, path: &str, headers: &[(&str, &str)], body: &str) -> (u16, Value) {
     let mut request = node.request(Method::POST, path).body(body.to_owned());
     for (name, value) in headers {
-        request = request.header(*name, *value);
+        request = request.header(name, value);
     }
     execute(request).await
 }
@@ -20,7 +20,7 @@ const fn key(value: &str) -> (&str, &str) {
     ("Idempotency-Key", value)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn every_way_to_name_an_id_finds_the_first_receipt() {
     let node = node().await;
     node.create(json!({"name": "t", "partitions": 4})).await;
@@ -56,7 +56,7 @@ async fn every_way_to_name_an_id_finds_the_first_receipt() {
     assert_eq!(polled["records"][0]["headers"], json!({"hark-id": "a\"1"}));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_invalid_id_is_refused() {
     let node = node().await;
     let long = "x".repeat(broker::ID_BYTES_MAX + 1);
@@ -85,7 +85,7 @@ async fn an_invalid_id_is_refused() {
     assert_eq!(node.get("/admin/topics/t").await.0, 404);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn lines_count_their_repeats_and_name_a_reused_id() {
     let node = node().await;
     let line = |id: u32| format!("{{\"message\":\"m\",\"id\":{}}}\n", id % 1000);
@@ -102,7 +102,7 @@ async fn lines_count_their_repeats_and_name_a_reused_id() {
     assert_eq!((status, &refusal["error"]["line"]), (409, &json!(3)));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_key_of_an_ndjson_request_covers_each_line() {
     let node = node().await;
     let headers = [key("upload"), NDJSON];
@@ -118,7 +118,7 @@ async fn the_key_of_an_ndjson_request_covers_each_line() {
     assert_eq!(receipt["partitions"][0]["last_offset"], 2999);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_key_without_room_for_line_numbers_is_refused_before_the_first_line() {
     let node = node().await;
     let (long, body) = ("k".repeat(1001), "{\"message\":1}\n".repeat(10));

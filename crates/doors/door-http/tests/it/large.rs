@@ -1,7 +1,5 @@
 //! Parsing a body of the maximum size needs only a small multiple of that size, whatever the body contains.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use reqwest::{Method, StatusCode};
 
@@ -84,7 +82,7 @@ fn parsing_a_large_body_needs_bounded_memory() {
     alone(measure);
 }
 
-#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn measure() {
     let node = node().await;
     node.publish("t", "m").await;
@@ -122,8 +120,6 @@ async fn send(node: &Node, route: &str, [begin, middle, end]: [&str; 3]) -> (Sta
     let (method, path) = route.split_once(' ').unwrap();
     let request = node.request(method.parse::<Method>().unwrap(), path);
     let request = request.header("content-type", "application/json");
-    // An unoptimised build on a busy machine may parse for longer than the client's default timeout.
-    let request = request.timeout(Duration::from_secs(300));
 
     MEMORY.reset_peak_usage();
     let before = MEMORY.current_usage();

@@ -13,7 +13,7 @@ async fn page(node: &Node, path: &str) -> Value {
     json!([names, response["total"], response["next"]])
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn topics_are_filtered_and_paged() {
     let node = node().await;
     for (name, mode) in [("Ab", "leader"), ("ab", "gossip"), ("c", "leader")] {
@@ -41,7 +41,7 @@ async fn topics_are_filtered_and_paged() {
     assert_eq!(node.get_ok("/admin/topics/ab").await["health"], "ok");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn short_pages_of_groups_are_diagnosed() {
     let node = node().await;
     node.create(json!({"name": "t", "partitions": 1})).await;
@@ -82,7 +82,7 @@ async fn short_pages_of_groups_are_diagnosed() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn invalid_parameters_are_rejected() {
     let node = node().await;
     for path in [

@@ -1,4 +1,5 @@
-//! Tests the HTTP door with a real broker and a real log in a temporary directory.
+//! Tests the HTTP door with a real broker and a real log, over connections in memory and on [paused
+//! time](test_broker). Tests that need sockets run on several threads and the real clock, and assert only outcomes.
 
 #![expect(
     clippy::unwrap_used,
@@ -17,6 +18,7 @@ mod batches;
 mod browse;
 mod budget;
 mod bulk;
+mod client;
 mod console;
 mod cross_site;
 mod groups;
@@ -38,7 +40,6 @@ mod scheduled;
 mod server;
 mod slow;
 mod status;
-mod store;
 mod stream;
 mod web;
 mod ws;

@@ -19,7 +19,7 @@ async fn node_with_topic() -> Node {
     node
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn readers_of_ten_thousand_partitions_come_to_the_end() {
     let node = node_with_topic().await;
     let (status, first) = node.get("/poll?topic=t&from=earliest&max=1").await;

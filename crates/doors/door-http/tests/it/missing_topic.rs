@@ -1,11 +1,9 @@
 //! Readers that start before their topic exists.
 
-use std::time::Duration;
-
 use futures_util::StreamExt as _;
 use reqwest::Method;
 use serde_json::{Value, json};
-use tokio_tungstenite::connect_async;
+use test_broker::{eventually, until};
 
 use crate::node::{Node, TIMEOUT, cursor, execute, messages, node, waiting_polls};
 
@@ -13,7 +11,7 @@ async fn topics(node: &Node) -> Value {
     node.get("/topics").await.1["topics"].clone()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_poll_waits_for_the_topic_and_gets_all_of_it() {
     let node = node().await;
     for (at, from) in [
@@ -60,7 +58,7 @@ async fn a_poll_waits_for_the_topic_and_gets_all_of_it() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn subscriptions_follow_a_topic_across_recreation() {
     let node = node().await;
     let stream = node
@@ -70,8 +68,7 @@ async fn subscriptions_follow_a_topic_across_recreation() {
         .unwrap();
     assert_eq!(stream.status(), 200);
     let mut stream = stream.bytes_stream();
-    let url = format!("ws://{}/topics/t/ws?partition=0", node.address);
-    let (mut socket, _) = connect_async(url).await.unwrap();
+    let mut socket = crate::ws::open(&node, "/topics/t/ws?partition=0").await;
     let batches = tokio::spawn(node.request(Method::GET, "/topics/t/batches").send());
     waiting_polls(&node, 3).await;
     let (mut streamed, mut received) = (String::new(), String::new());
@@ -83,9 +80,7 @@ async fn subscriptions_follow_a_topic_across_recreation() {
         node.publish("t", message).await;
         let all = async {
             // The deletion below must not overtake this read.
-            while !batches.is_finished() {
-                tokio::time::sleep(Duration::from_millis(2)).await;
-            }
+            eventually("the batches are read", || batches.is_finished()).await;
             while !streamed.contains(message) {
                 streamed += &String::from_utf8_lossy(&stream.next().await.unwrap().unwrap());
             }
@@ -104,7 +99,7 @@ async fn subscriptions_follow_a_topic_across_recreation() {
     assert!(String::from_utf8_lossy(&batches).contains("first"));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn members_of_a_group_join_before_their_topic() {
     let node = node().await;
     for from in ["earliest", "latest"] {
@@ -131,7 +126,7 @@ async fn members_of_a_group_join_before_their_topic() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn reserved_and_invalid_names_are_refused_without_waiting() {
     let node = node().await;
     for (path, expected) in [
@@ -144,7 +139,7 @@ async fn reserved_and_invalid_names_are_refused_without_waiting() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_subscribes_before_the_topic_is_there() {
     let node = node().await;
     let subscribe = json!({"topic": "t"});
@@ -152,15 +147,8 @@ async fn a_node_subscribes_before_the_topic_is_there() {
     assert_eq!(response["subscribed"], true, "{response}");
     assert_eq!(topics(&node).await, json!([]));
     node.create(json!({"name": "t", "mode": "gossip"})).await;
-    let started = std::time::Instant::now();
-    loop {
-        let found = node.get("/subscribers").await.1;
-        if found["topics"][0]["nodes"] == json!([0]) {
-            break;
-        }
-        assert!(started.elapsed() < TIMEOUT, "{found}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let subscribers = async || node.get("/subscribers").await.1;
+    until(subscribers, |it| it["topics"][0]["nodes"] == json!([0])).await;
     // The origin log does not start at offset 0, but the first response must still contain the message.
     node.publish("t", "hello").await;
     let path = "/topics/t/batches?from=earliest";

@@ -17,7 +17,7 @@ fn lines(response: &Value) -> Vec<String> {
     lines
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn records_name_their_topic_unless_the_request_has_only_one() {
     let node = node().await;
     let large = "x".repeat(100_000);
@@ -51,7 +51,7 @@ async fn records_name_their_topic_unless_the_request_has_only_one() {
     assert_eq!(one["records"][0].get("topic"), None);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn topic_ids_list_the_topics_that_are_not_excluded() {
     let node = node().await;
     let mut expected = json!({});
@@ -72,7 +72,7 @@ async fn topic_ids_list_the_topics_that_are_not_excluded() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn invalid_selections_starts_and_cursors_are_refused() {
     let node = node().await;
     node.publish("audit", "1").await;
@@ -126,7 +126,7 @@ async fn invalid_selections_starts_and_cursors_are_refused() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_stream_resumes_after_any_event() {
     let node = node().await;
     for (topic, message) in [
@@ -156,7 +156,7 @@ async fn a_stream_resumes_after_any_event() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_socket_follows_new_topics_and_cannot_publish() {
     let node = node().await;
     node.publish("t.old", "old").await;
@@ -167,7 +167,7 @@ async fn a_socket_follows_new_topics_and_cannot_publish() {
     assert_eq!(next(&mut socket).await["error"]["code"], "invalid_request");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_member_subscribes_polls_and_commits() {
     let node = node().await;
     node.publish("t.a", "1").await;

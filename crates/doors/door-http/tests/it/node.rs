@@ -4,28 +4,29 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::environment::{OsEntropy, SystemClock};
-use broker::{Broker, BrokerOptions, Counters, LoginOptions, StandaloneCluster};
+use broker::{Broker, Counters, LoginOptions};
 use door_http::ServerOptions;
 use listener::{Limits, Listener};
 use listener_http::{HttpService, Reuse};
-use reqwest::{Method, RequestBuilder};
+use reqwest::Method;
+use seglog::LogStore;
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use test_broker::{FaultyStore, TestBroker, options, until};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream};
+use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::store::FaultyStore;
+use crate::client::{Client, Request};
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) struct Node {
     pub(crate) address: SocketAddr,
     pub(crate) broker: Broker,
-    pub(crate) store: Arc<FaultyStore>,
-    client: reqwest::Client,
+    pub(crate) store: Arc<FaultyStore<LogStore>>,
+    client: Client,
     shutdown: Option<oneshot::Sender<()>>,
     server: JoinHandle<()>,
     _data: TempDir,
@@ -64,32 +65,11 @@ pub(crate) async fn node_with(setup: impl Into<Setup>) -> Node {
 }
 
 pub(crate) async fn node_on(address: &str, setup: Setup) -> Node {
-    let data = TempDir::new().unwrap();
-    let store = FaultyStore::open(data.path());
-    let clock = Arc::new(SystemClock::new());
-    let broker_options = BrokerOptions {
-        default_copies: 1,
-        preferred_leader_delay: Duration::from_secs(3600),
-        retention_interval: Duration::from_secs(3600),
-        initial_rebalance_delay: Duration::ZERO,
-        // So that a stalled thread does not make a poll omit some topics.
-        slow_leader_wait: Duration::from_secs(2),
-        ..BrokerOptions::default()
-    };
-    let alone = StandaloneCluster::open(data.path(), clock.clone(), Arc::new(OsEntropy));
-    let opened = Broker::open(
-        data.path(),
-        store.clone(),
-        alone.await.unwrap(),
-        broker_options,
-        clock,
-        Arc::new(OsEntropy),
-    );
-    let broker = opened.await.unwrap();
+    let TestBroker { broker, store, dir } = TestBroker::start(options()).await;
     let listener = TcpListener::bind(address).await.unwrap();
     let address = listener.local_addr().unwrap();
     let (shutdown, stopped) = oneshot::channel();
-    let until = async {
+    let stop = async {
         let _ = stopped.await;
     };
     let client = broker.client(LoginOptions::default());
@@ -101,8 +81,9 @@ pub(crate) async fn node_on(address: &str, setup: Setup) -> Node {
     );
     let handler = door_http::handler(door.clone(), setup.options);
     let service = HttpService::new(handler, Reuse::KeepAlive);
-    let server = tokio::spawn(door.serve(listener, service, until));
-    let client = hark_client::plain_http().timeout(TIMEOUT).build().unwrap();
+    let connections = door.listener().clone();
+    let server = tokio::spawn(door.serve(listener, service.clone(), stop));
+    let client = Client::new(move || connections.connect_in_memory(address, service.clone()));
     Node {
         address,
         broker,
@@ -110,17 +91,18 @@ pub(crate) async fn node_on(address: &str, setup: Setup) -> Node {
         client,
         shutdown: Some(shutdown),
         server,
-        _data: data,
+        _data: dir,
     }
 }
 
 impl Node {
-    pub(crate) fn url(&self, path: &str) -> String {
-        format!("http://{}{path}", self.address)
+    pub(crate) fn connect(&self) -> DuplexStream {
+        (self.client.connect)()
     }
 
-    pub(crate) fn request(&self, method: Method, path: &str) -> RequestBuilder {
-        self.client.request(method, self.url(path))
+    pub(crate) fn request(&self, method: Method, path: &str) -> Request {
+        self.client
+            .request(method, format!("http://{}{path}", self.address))
     }
 
     pub(crate) async fn get(&self, path: &str) -> (u16, Value) {
@@ -160,7 +142,7 @@ impl Node {
 
     /// Sends raw bytes, and reads until the node closes the connection.
     pub(crate) async fn raw(&self, request: &[u8]) -> String {
-        raw_to(self.address, request).await
+        raw_over(self.connect(), request).await
     }
 
     /// Shuts down the door. The broker stays open.
@@ -173,8 +155,10 @@ impl Node {
     }
 }
 
-pub(crate) async fn raw_to(address: SocketAddr, request: &[u8]) -> String {
-    let mut stream = TcpStream::connect(address).await.unwrap();
+pub(crate) async fn raw_over(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: &[u8],
+) -> String {
     // A node that responds early may close the connection during the write.
     let _ = stream.write_all(request).await;
     let mut bytes = Vec::new();
@@ -183,7 +167,7 @@ pub(crate) async fn raw_to(address: SocketAddr, request: &[u8]) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-pub(crate) async fn execute(request: RequestBuilder) -> (u16, Value) {
+pub(crate) async fn execute(request: Request) -> (u16, Value) {
     let response = request.send().await.unwrap();
     let status = response.status().as_u16();
     let text = response.text().await.unwrap();
@@ -208,17 +192,9 @@ pub(crate) fn cursor(response: &Value) -> &str {
 }
 
 pub(crate) async fn waiting_polls(node: &Node, count: u64) {
-    until(node, |counters| counters.polls_waiting >= count).await;
+    until_counted(node, |counters| counters.polls_waiting >= count).await;
 }
 
-pub(crate) async fn until(node: &Node, mut condition: impl FnMut(&Counters) -> bool) {
-    let started = std::time::Instant::now();
-    while !condition(&node.broker.monitor().counters()) {
-        assert!(
-            started.elapsed() < TIMEOUT,
-            "{:?}",
-            node.broker.monitor().counters()
-        );
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
+pub(crate) async fn until_counted(node: &Node, holds: impl Fn(&Counters) -> bool) {
+    until(async || node.broker.monitor().counters(), holds).await;
 }

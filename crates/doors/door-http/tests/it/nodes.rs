@@ -1,23 +1,17 @@
 //! The node administration routes, on a single-node cluster.
 
-use std::time::{Duration, Instant};
-
 use reqwest::Method;
 use serde_json::{Value, json};
-use tokio::time::sleep;
+use test_broker::until;
 
-use crate::node::{TIMEOUT, node};
+use crate::node::node;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_cluster_is_shown_in_the_status_and_alone() {
     let node = node().await;
     // The node measures its disk only after it has started serving.
-    let begun = Instant::now();
-    while node.get("/status").await.1["nodes"][0]["disk"].is_null() {
-        assert!(begun.elapsed() < TIMEOUT, "the disk is not shown");
-        sleep(Duration::from_millis(5)).await;
-    }
-    let (_, status) = node.get("/status").await;
+    let status = async || node.get("/status").await.1;
+    let status = until(status, |it| !it["nodes"][0]["disk"].is_null()).await;
     let (_, cluster) = node.get("/admin/nodes").await;
     for key in ["id", "cluster", "controller", "term", "revision"] {
         assert_eq!(status[key], cluster[key], "{key}");
@@ -46,7 +40,7 @@ async fn the_cluster_is_shown_in_the_status_and_alone() {
     assert_eq!(but_disk(&status), but_disk(&cluster));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_drained_node_gets_nothing_new_until_it_is_active_again() {
     let node = node().await;
     let drained = node.post_ok("/admin/nodes/0/drain", Value::Null).await;
@@ -61,7 +55,7 @@ async fn a_drained_node_gets_nothing_new_until_it_is_active_again() {
     node.create(json!({"name": "t"})).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn invalid_node_changes_are_refused() {
     let node = node().await;
     let cases = [
@@ -108,7 +102,7 @@ async fn invalid_node_changes_are_refused() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_topic_description_names_the_leader() {
     let node = node().await;
     node.publish("t", "m").await;

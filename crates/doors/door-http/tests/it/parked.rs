@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use door_http::Limits;
 use serde_json::json;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::node::{Node, TIMEOUT, node, node_with, until, waiting_polls};
+use crate::node::{Node, TIMEOUT, node, node_with, until_counted, waiting_polls};
 use crate::{MEMORY, alone};
 
 const WAITING_BYTES_MAX: usize = 13 * 1024;
@@ -31,7 +31,7 @@ async fn send(node: &Node, request: &str) -> TcpStream {
     stream
 }
 
-async fn read(stream: &mut TcpStream, until: Option<&str>) -> String {
+async fn read(stream: &mut (impl AsyncRead + Unpin), until: Option<&str>) -> String {
     let mut bytes = Vec::new();
     let read = async {
         while stream.read_buf(&mut bytes).await.unwrap() > 0
@@ -97,8 +97,7 @@ async fn measure() {
         }
         drop(clients);
         let connections = async || node.get_ok("/status").await["connections"].as_u64();
-        let closed = async { while connections().await > Some(OWN_CONNECTIONS_MAX) {} };
-        tokio::time::timeout(TIMEOUT, closed).await.unwrap();
+        test_broker::until(connections, |it| *it <= Some(OWN_CONNECTIONS_MAX)).await;
     }
 }
 
@@ -167,13 +166,14 @@ async fn a_poll_that_waited_is_answered_like_one_that_did_not() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_late_rest_of_an_ignored_body_is_no_request() {
     let node = node().await;
     node.create(json!({"name": "t"})).await;
     let raw_request = request(&format!("GET {POLL} HTTP/1.1"), "", LAST_REQUEST);
     let (head, body) = raw_request.split_at(raw_request.len() - LAST_REQUEST.len());
-    let mut stream = send(&node, head).await;
+    let mut stream = node.connect();
+    stream.write_all(head.as_bytes()).await.unwrap();
     waiting_polls(&node, 1).await;
     stream.write_all(body.as_bytes()).await.unwrap();
     node.publish("t", "news").await;
@@ -202,11 +202,11 @@ async fn unread_responses_survive_parking() {
         let (received, ()) = tokio::join!(read(&mut stream, None), publish);
         assert_eq!(received.matches(&"x".repeat(8000)).count(), count);
         assert!(received.contains("news"));
-        until(&node, |counters| counters.polls_waiting == 0).await;
+        until_counted(&node, |counters| counters.polls_waiting == 0).await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_connection_that_has_polled_still_has_its_timeouts() {
     let limits = |header_timeout, idle_timeout| Limits {
         header_timeout,
@@ -217,7 +217,11 @@ async fn a_connection_that_has_polled_still_has_its_timeouts() {
     for (limits, afterwards) in [(limits(long, short), ""), (limits(short, long), "GET /")] {
         let node = node_with(limits).await;
         node.create(json!({"name": "t"})).await;
-        let mut stream = send(&node, &request(&format!("GET {POLL} HTTP/1.1"), "", "")).await;
+        let (mut stream, poll) = (
+            node.connect(),
+            request(&format!("GET {POLL} HTTP/1.1"), "", ""),
+        );
+        stream.write_all(poll.as_bytes()).await.unwrap();
         waiting_polls(&node, 1).await;
         node.publish("t", "news").await;
         read(&mut stream, Some("\"cursor\"")).await;

@@ -1,11 +1,12 @@
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::json;
+use tokio::time::Instant;
 
 use crate::node::{cursor, messages, node, waiting_polls};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_cursor_resumes_after_the_previous_response() {
     let node = node().await;
     for n in 0..5 {
@@ -26,7 +27,7 @@ async fn a_cursor_resumes_after_the_previous_response() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_long_poll_wakes_with_the_first_record() {
     let node = node().await;
     node.create(json!({"name": "t", "partitions": 4})).await;
@@ -39,14 +40,10 @@ async fn a_long_poll_wakes_with_the_first_record() {
     node.publish("t", "now").await;
     let response: serde_json::Value = poll.await.unwrap().unwrap().json().await.unwrap();
     assert_eq!(messages(&response), ["now"]);
-    assert!(
-        started.elapsed() < Duration::from_secs(5),
-        "{:?}",
-        started.elapsed()
-    );
+    assert_eq!(started.elapsed(), Duration::ZERO);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_poll_ends_empty_when_its_time_is_over() {
     let node = node().await;
     node.publish("t", "old").await;
@@ -61,7 +58,7 @@ async fn a_poll_ends_empty_when_its_time_is_over() {
     assert_eq!(messages(&response), ["new"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn reading_begins_at_a_time() {
     let node = node().await;
     for (message, timestamp) in [
@@ -82,7 +79,7 @@ async fn reading_begins_at_a_time() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn deleted_records_are_reported_as_a_gap_once() {
     let node = node().await;
     for n in 0..4 {
@@ -109,7 +106,7 @@ async fn deleted_records_are_reported_as_a_gap_once() {
     assert_eq!((messages(&third), third.get("gaps")), (vec!["3"], None));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_poll_whose_client_is_gone_stops_waiting() {
     let node = node().await;
     node.publish("t", "m").await;
@@ -117,8 +114,6 @@ async fn a_poll_whose_client_is_gone_stops_waiting() {
     waiting_polls(&node, 1).await;
     poll.abort();
     let started = Instant::now();
-    while node.broker.monitor().counters().polls_waiting > 0 {
-        assert!(started.elapsed() < Duration::from_secs(10));
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
+    crate::node::until_counted(&node, |it| it.polls_waiting == 0).await;
+    assert!(started.elapsed() < Duration::from_secs(1));
 }

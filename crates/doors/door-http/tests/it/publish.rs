@@ -1,10 +1,10 @@
+use broker::Health;
 use reqwest::Method;
 use serde_json::json;
 
 use crate::node::{execute, messages, node};
-use crate::store::StoreMode;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_publish_is_answered_with_a_receipt_and_can_be_read() {
     let node = node().await;
     let body = json!({"topic": "t", "message": "hello", "key": "k", "timestamp": 5,
@@ -19,7 +19,7 @@ async fn a_publish_is_answered_with_a_receipt_and_can_be_read() {
     assert_eq!(polled["records"], json!([record]));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn bytes_travel_as_base64_and_say_so() {
     let node = node().await;
     let body = json!({"topic": "t", "message": "AP8=", "message_encoding": "base64",
@@ -50,7 +50,7 @@ async fn bytes_travel_as_base64_and_say_so() {
     assert_eq!(fields(2), [json!("k"), json!(null), json!(null)]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_raw_body_is_one_message_whatever_its_type() {
     let node = node().await;
     node.post_ok("/admin/topics?name=t&partitions=3", json!(null))
@@ -72,7 +72,7 @@ async fn a_raw_body_is_one_message_whatever_its_type() {
     assert_eq!(messages(&polled), ["a\nb", "{\"a\":1}", ""]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_last_message_of_a_topic() {
     let node = node().await;
     node.create(json!({"name": "t"})).await;
@@ -92,11 +92,11 @@ async fn the_last_message_of_a_topic() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_full_disk_is_reported_until_space_is_free() {
     let node = node().await;
     node.publish("t", "before").await;
-    node.store.set(StoreMode::Full);
+    node.store.set_health(Health::Full);
     let request = node
         .request(Method::POST, "/publish")
         .json(&json!({"topic": "t", "message": "m"}));
@@ -112,15 +112,16 @@ async fn a_full_disk_is_reported_until_space_is_free() {
         messages(&node.get("/poll?topic=t&from=earliest").await.1),
         ["before"]
     );
-    node.store.set(StoreMode::Healthy);
+    node.store.set_health(Health::Ok);
     assert_eq!(node.publish("t", "after").await["offset"], 1);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_stopped_store_is_reported_and_the_node_is_not_ready() {
     let node = node().await;
     node.publish("t", "before").await;
-    node.store.set(StoreMode::Failed);
+    node.store
+        .set_health(Health::Failed("the test said so".to_owned()));
     let (status, body) = node
         .post("/publish", json!({"topic": "t", "message": "m"}))
         .await;

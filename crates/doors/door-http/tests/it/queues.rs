@@ -1,10 +1,10 @@
 use std::collections::BTreeSet;
-use std::time::Instant;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use reqwest::Method;
 use serde_json::{Value, json};
+use test_broker::until;
 
 use crate::node::{Node, TIMEOUT, execute, messages, node};
 
@@ -22,18 +22,11 @@ async fn answer(node: &Node, route: &str, leases: &[&Value]) -> (u16, Value) {
 }
 
 async fn until_queue(node: &Node, field: &str, expected: u64) -> Value {
-    let started = Instant::now();
-    loop {
-        let group = node.get("/admin/groups/q").await.1;
-        if group["queue"][field] == expected {
-            return group;
-        }
-        assert!(started.elapsed() < TIMEOUT, "{field}: {group}");
-        tokio::task::yield_now().await;
-    }
+    let group = async || node.get("/admin/groups/q").await.1;
+    until(group, |it| it["queue"][field] == expected).await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn twenty_workers_share_one_partition_and_finish_the_job_of_a_dead_one() {
     let node = node().await;
     for n in 0..60 {
@@ -76,7 +69,7 @@ async fn twenty_workers_share_one_partition_and_finish_the_job_of_a_dead_one() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_failed_message_is_listed_with_its_reason_and_redriven() {
     let node = node().await;
     let config = json!({"max_attempts": 1, "failed_topic": "dead"});
@@ -122,7 +115,7 @@ async fn a_failed_message_is_listed_with_its_reason_and_redriven() {
     assert_eq!(again, first);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_worker_that_disconnects_while_it_waits_gets_no_message() {
     let node = node().await;
     node.create(json!({"name": "jobs"})).await;
@@ -163,7 +156,7 @@ fn bad_requests(lease: &Value) -> Vec<(&'static str, Value, &'static str)> {
     ]
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bad_requests_get_their_errors_and_leave_the_lease_intact() {
     let node = node().await;
     node.publish("jobs", "a").await;
@@ -194,7 +187,7 @@ async fn bad_requests_get_their_errors_and_leave_the_lease_intact() {
     assert_eq!(mixed["results"][1], json!({"ok": true}));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_queue_has_its_own_metrics_and_none_of_a_consumer_group() {
     let node = node().await;
     for timestamp in [1, 2, 1_000_000, 1_000_001, 1_000_002] {

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use broker::UserChanges;
 use futures_util::StreamExt as _;
 use login::{AclEntry, Effect, parse_operation, parse_pattern};
-use reqwest::{Method, RequestBuilder};
+use reqwest::Method;
 use serde_json::{Value, json};
 use test_support::required_rights;
 
+use crate::client::Request;
 use crate::node::{Node, TIMEOUT, cursor, execute, node, waiting_polls};
 
 /// Each row has a request, its body, and a phrase that selects its row in the manual's table of rights. The phrase is
@@ -130,7 +131,7 @@ async fn guarded(node: Node, rights: &[&str]) -> Node {
     node
 }
 
-fn request(node: &Node, route: &str, body: &str) -> RequestBuilder {
+fn request(node: &Node, route: &str, body: &str) -> Request {
     let (method, path) = route.split_once(' ').unwrap();
     let path = path.replace("{topic}", "t").replace("{group}", "g");
     let path = path.replace("{node}", "0").replace("{user}", "root");
@@ -191,7 +192,7 @@ fn every_row_of_the_manual_and_every_setting_is_tried() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_rights_in_the_manual_suffice() {
     let node = guarded(node().await, &["read topic u"]).await;
     let cursor = node
@@ -216,7 +217,7 @@ async fn the_rights_in_the_manual_suffice() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_route_needs_a_login_and_each_of_its_rights() {
     let node = guarded(node().await, &EVERYTHING).await;
     let (_, polled) = as_ann(&node, "GET /poll?topic=t&from=earliest", "").await;
@@ -260,7 +261,7 @@ async fn every_route_needs_a_login_and_each_of_its_rights() {
     assert_eq!(tried, routes.lines().map(route).collect());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lists_leave_out_what_the_client_may_not_see() {
     let node = node().await;
     node.publish("t", "first").await;
@@ -314,7 +315,7 @@ async fn lists_leave_out_what_the_client_may_not_see() {
     assert!(users.contains("ann") && !users.contains("root"), "{users}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn descriptions_list_the_allowed_operations() {
     let node = node().await;
     let join = json!({"topic": "t", "group": "g", "consumer": "c"});
@@ -345,7 +346,7 @@ async fn descriptions_list_the_allowed_operations() {
     assert_eq!(can_create().await, true);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_switch_counts_only_the_groups_that_the_user_may_describe() {
     let node = node().await;
     node.publish("t", "m").await;
@@ -362,7 +363,7 @@ async fn a_switch_counts_only_the_groups_that_the_user_may_describe() {
     assert_eq!(switch["groups_total"], 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_token_cannot_prolong_itself() {
     let node = guarded(node().await, &[]).await;
     let new = |name: &str| json!({"name": name, "expires_in_ms": 60_000}).to_string();
@@ -390,7 +391,7 @@ async fn a_token_cannot_prolong_itself() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_token_of_an_administrator_provisions_only_other_users() {
     let node = guarded(node().await, &[]).await;
     let (_, token) = node.broker.add_token("root", "ci", None).await.unwrap();
@@ -412,7 +413,7 @@ async fn the_token_of_an_administrator_provisions_only_other_users() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_misplaced_password_is_not_repeated() {
     let node = node().await;
     for route in ["POST /admin/users", "PATCH /admin/users/ann"] {
@@ -431,7 +432,7 @@ async fn a_misplaced_password_is_not_repeated() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn tokens_that_are_added_at_once_all_stay() {
     let node = guarded(node().await, &[]).await;
     let names = Vec::from_iter((0..20).map(|n| n.to_string()));
@@ -443,7 +444,7 @@ async fn tokens_that_are_added_at_once_all_stay() {
 }
 
 /// Nothing is published, so the waiting requests must end without being woken by a record.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn streams_and_polls_end_with_the_right_or_the_login() {
     for end in ["rule", "revoked", "deleted", "expired"] {
         let node = guarded(node().await, &["all topic t", "read group g"]).await;
@@ -453,7 +454,7 @@ async fn streams_and_polls_end_with_the_right_or_the_login() {
             .add_token("ann", "page", lifetime)
             .await
             .unwrap();
-        let (token, address) = (token.exposed(), node.address);
+        let token = token.exposed();
         let stream = node.request(
             Method::GET,
             &format!("/topics/t/stream?access_token={token}"),
@@ -461,8 +462,8 @@ async fn streams_and_polls_end_with_the_right_or_the_login() {
         let stream = stream.send().await.unwrap();
         let mut sockets = Vec::new();
         for from in ["latest", "none"] {
-            let url = format!("ws://{address}/topics/t/ws?access_token={token}&from={from}");
-            sockets.push(tokio_tungstenite::connect_async(url).await.unwrap().0);
+            let path = format!("/topics/t/ws?access_token={token}&from={from}");
+            sockets.push(crate::ws::open(&node, &path).await);
         }
         let polls = [
             "/poll?topic=t",

@@ -1,11 +1,10 @@
 //! Delayed messages: `delay_ms`, `deliver_at`, and the routes that list and cancel.
 
-use std::time::Instant;
-
 use reqwest::Method;
 use serde_json::{Value, json};
+use test_broker::until;
 
-use crate::node::{Node, TIMEOUT, execute, messages, node};
+use crate::node::{Node, execute, messages, node};
 
 const LIST: &str = "/topics/t/scheduled";
 
@@ -18,7 +17,7 @@ async fn send(node: &Node, method: Method, path: &str, body: &str) -> (u16, Valu
     execute(request).await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn messages_are_scheduled_listed_and_cancelled() {
     let node = node().await;
     let message = json!({"topic": "t", "message": "a", "id": "..", "delay_ms": 3.6e6});
@@ -52,10 +51,7 @@ async fn messages_are_scheduled_listed_and_cancelled() {
         assert_eq!(cancelled, (200, json!({"deleted": id})));
     }
     // A delivered message leaves the list only after it was published.
-    let started = Instant::now();
-    while node.get_ok(LIST).await["total"] != 1 {
-        assert!(started.elapsed() < TIMEOUT, "one message must be left");
-    }
+    until(async || node.get_ok(LIST).await, |it| it["total"] == 1).await;
     let listed =
         json!({"id": raw["id"], "deliver_at": due + 1, "key": "k", "message": "b", "headers": {}});
     assert_eq!(
@@ -64,7 +60,7 @@ async fn messages_are_scheduled_listed_and_cancelled() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn bad_input_is_refused() {
     let node = node().await;
     node.create(json!({"name": "t"})).await;

@@ -2,22 +2,21 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use door_http::Limits;
 use reqwest::Method;
 use serde_json::json;
-use test_support::allow_open_files;
+use test_broker::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::time::Instant;
 
 use crate::node::{Node, TIMEOUT, execute, messages, node, node_with, waiting_polls};
 
 /// Returns the lifetime of a connection that sends `first`, and then `piece` repeatedly.
 async fn lifetime(node: &Node, first: &[u8], piece: &[u8]) -> Duration {
-    // Start the clock before connecting: the node's timer may start before `connect` returns.
     let started = Instant::now();
-    let mut stream = TcpStream::connect(node.address).await.unwrap();
+    let mut stream = node.connect();
     stream.write_all(first).await.unwrap();
     let mut buf = [0; 1024];
     loop {
@@ -33,7 +32,7 @@ async fn lifetime(node: &Node, first: &[u8], piece: &[u8]) -> Duration {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn slow_heads_are_cut_off_and_idle_connections_end() {
     let limit = Duration::from_millis(200);
     let options = Limits {
@@ -59,13 +58,13 @@ async fn slow_heads_are_cut_off_and_idle_connections_end() {
         ("second", second_head, limit),
     ] {
         assert!(
-            lived >= least && lived < least + Duration::from_secs(5),
+            lived >= least && lived < least + limit / 2,
             "{name}: {lived:?}"
         );
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_long_poll_outlasts_the_connection_timeouts() {
     let options = Limits {
         header_timeout: Duration::from_millis(50),
@@ -74,28 +73,14 @@ async fn a_long_poll_outlasts_the_connection_timeouts() {
         ..Limits::default()
     };
     let node = node_with(options).await;
-    let topic = broker::NewTopic::named("t".parse().unwrap());
-    node.broker.create_topic(topic).await.unwrap();
-    // Retry: the header timeout closes the connection if the client stalls before it sends the request.
-    let started = Instant::now();
-    let response = loop {
-        let poll = node.request(Method::GET, "/poll?topic=t&timeout_ms=500");
-        match poll.send().await {
-            Ok(response) => break response,
-            Err(error) => assert!(started.elapsed() < TIMEOUT, "{error}"),
-        }
-    };
-    assert_eq!(response.status(), 200);
-    assert_eq!(messages(&response.json().await.unwrap()).len(), 0);
+    node.publish("t", "m").await;
+    let (status, polled) = node.get("/poll?topic=t&timeout_ms=500").await;
+    assert_eq!((status, messages(&polled).len()), (200, 0));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn five_hundred_waiting_polls_all_get_the_record() {
     const POLLS: usize = 500;
-    // This process holds both ends of each connection, and runs other tests in parallel.
-    if !allow_open_files(4 * POLLS as u64) {
-        return;
-    }
     let node = node().await;
     node.publish("t", "old").await;
     let polls: Vec<_> = (0..POLLS)
@@ -114,29 +99,29 @@ async fn five_hundred_waiting_polls_all_get_the_record() {
     assert_eq!(node.broker.monitor().counters().polls_waiting, 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_connection_beyond_the_limit_gets_an_error_response() {
     let node = node_with(Limits {
         connections_max: 2,
         ..Limits::default()
     })
     .await;
-    let first = TcpStream::connect(node.address).await.unwrap();
-    let second = TcpStream::connect(node.address).await.unwrap();
+    let first = node.connect();
+    let second = node.connect();
     let response = node.raw(b"").await;
     assert!(response.starts_with("HTTP/1.1 503"), "{response}");
     let (_, body) = response.split_once("\r\n\r\n").unwrap();
     let body: serde_json::Value = serde_json::from_str(body).unwrap();
     assert_eq!(body["error"]["code"], "too_many_connections");
     drop((first, second));
-    let started = Instant::now();
-    let request = b"GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
-    while !node.raw(request).await.starts_with("HTTP/1.1 200") {
-        assert!(started.elapsed() < TIMEOUT);
-    }
+    until(
+        async || node.get("/topics").await.0,
+        |status| *status == 200,
+    )
+    .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn clients_that_wait_leave_connections_to_others() {
     const READERS: usize = 15;
     let node = node_with(Limits {
@@ -158,35 +143,28 @@ async fn clients_that_wait_leave_connections_to_others() {
         let body: serde_json::Value = refused.json().await.unwrap();
         assert_eq!(body["error"]["code"], "too_many_connections", "{path}");
     }
-    // Retry: the last refused connection may still hold its slot for a moment.
-    let there = async {
-        loop {
-            let there = execute(node.request(Method::GET, "/poll?topic=t&from=earliest")).await;
-            if there.0 != 503 {
-                return there;
-            }
-        }
-    };
-    let there = tokio::time::timeout(TIMEOUT, there).await.unwrap();
+    // The last refused connection holds its slot until the node notices its end.
+    let there = until(
+        async || node.get("/poll?topic=t&from=earliest").await,
+        |it| it.0 != 503,
+    )
+    .await;
     assert_eq!((there.0, messages(&there.1)), (200, vec!["old"]));
-    // Retry: the client may open a second connection, which exceeds the connection limit and is refused.
-    let news = serde_json::json!({"topic": "t", "message": "news"});
-    let published = async { while node.post("/publish", news.clone()).await.0 != 200 {} };
-    tokio::time::timeout(TIMEOUT, published).await.unwrap();
+    node.publish("t", "news").await;
     for poll in polls {
         assert_eq!(poll.await.unwrap().0, 200);
     }
     drop(stream);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn health_checks_are_served_beyond_the_connection_limit() {
     let node = node_with(Limits {
         connections_max: 1,
         ..Limits::default()
     })
     .await;
-    let _only = TcpStream::connect(node.address).await.unwrap();
+    let _only = node.connect();
     let exchange = async |request: &str| {
         let request = format!("{request} HTTP/1.1\r\nhost: localhost\r\n\r\n");
         node.raw(request.as_bytes()).await
@@ -211,7 +189,7 @@ async fn health_checks_are_served_beyond_the_connection_limit() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn shutdown_ends_polls_and_streams_promptly() {
     let mut node = node().await;
     node.publish("t", "m").await;
@@ -221,14 +199,11 @@ async fn shutdown_ends_polls_and_streams_promptly() {
         .send()
         .await
         .unwrap();
-    let _idle = TcpStream::connect(node.address).await.unwrap();
+    let _idle = node.connect();
     waiting_polls(&node, 2).await;
     let started = Instant::now();
     node.stop().await;
-    assert!(
-        started.elapsed() < Duration::from_secs(9),
-        "shutdown waited for the drain timeout"
-    );
+    assert!(started.elapsed() <= listener::LINGER);
     let (status, refused) = poll.await.unwrap();
     assert_eq!(
         (status, &refused["error"]["code"]),
@@ -237,7 +212,7 @@ async fn shutdown_ends_polls_and_streams_promptly() {
     let text = stream.text().await.unwrap();
     assert!(text.starts_with("retry: 1000\nid: "), "{text}");
     assert!(
-        TcpStream::connect(node.address).await.is_err(),
+        std::net::TcpStream::connect(node.address).is_err(),
         "the port is still open"
     );
 }

@@ -1,16 +1,17 @@
 //! Clients that read large responses slowly, or not at all.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use door_http::Limits;
 use futures_util::StreamExt as _;
 use memory::Plan;
 use reqwest::{Method, Response};
 use serde_json::{Value, json};
+use test_broker::until;
 
 use crate::node::{Node, TIMEOUT, node_with};
 
-/// The messages of each response. Together they far exceed the kernel's socket buffers.
+/// The messages of each response. Together they far exceed the buffers of a connection.
 const MESSAGES: usize = 8;
 const MESSAGE_BYTES: usize = 1_000_000;
 const CLIENTS: usize = 3;
@@ -31,16 +32,8 @@ pub(crate) async fn metric(node: &Node, name: &str) -> usize {
     value.trim().parse().unwrap()
 }
 
-pub(crate) async fn until(node: &Node, name: &str, condition: impl Fn(usize) -> bool) {
-    let started = Instant::now();
-    loop {
-        let value = metric(node, name).await;
-        if condition(value) {
-            return;
-        }
-        assert!(started.elapsed() < TIMEOUT, "{name} {value}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+pub(crate) async fn until_metric(node: &Node, name: &str, holds: impl Fn(usize) -> bool) {
+    until(async || metric(node, name).await, |it| holds(*it)).await;
 }
 
 fn room_for_one_response() -> Limits {
@@ -89,7 +82,7 @@ async fn read(path: &str, response: Response) -> Vec<u8> {
     text
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn slow_clients_share_little_memory_and_get_everything() {
     let node = node_with_large_messages(room_for_one_response()).await;
     for path in [
@@ -111,7 +104,7 @@ async fn slow_clients_share_little_memory_and_get_everything() {
             clients.push(start_get(&node, &path_of(client)).await);
         }
         let lost = |lost| lost > before;
-        until(&node, "hark_http_answers_read_again_total", lost).await;
+        until_metric(&node, "hark_http_answers_read_again_total", lost).await;
         assert!(metric(&node, "hark_http_answer_bytes").await <= ANSWER_BYTES_MAX);
         node.publish("other", "small").await;
 
@@ -123,7 +116,7 @@ async fn slow_clients_share_little_memory_and_get_everything() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_client_that_stops_reading_is_disconnected() {
     let node = node_with_large_messages(Limits {
         write_timeout: Duration::from_millis(200),
@@ -131,14 +124,14 @@ async fn a_client_that_stops_reading_is_disconnected() {
     })
     .await;
     let stuck = start_get(&node, "/poll?topic=t&from=earliest").await;
-    until(&node, "hark_http_clients_cut_off_total", |count| count == 1).await;
+    until_metric(&node, "hark_http_clients_cut_off_total", |count| count == 1).await;
     assert!(
         stuck.bytes().await.is_err(),
         "the client received the whole response"
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_response_is_aborted_if_its_evicted_records_are_deleted() {
     let node = node_with_large_messages(room_for_one_response()).await;
     let path = "/poll?topic=t&from=earliest";
@@ -155,7 +148,7 @@ async fn a_response_is_aborted_if_its_evicted_records_are_deleted() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn evicted_records_of_several_topics_are_read_again_from_their_own() {
     let node = node_with(room_for_one_response()).await;
     for topic in ["a", "b", "c", "d"].repeat(2) {
@@ -176,7 +169,7 @@ async fn evicted_records_of_several_topics_are_read_again_from_their_own() {
 }
 
 /// A read for an `<img>` must not subscribe the node to a gossip topic, even when it rereads evicted records.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_slow_image_subscribes_no_node() {
     let node = node_with(room_for_one_response()).await;
     node.create(json!({"name": "t", "mode": "gossip"})).await;
@@ -205,7 +198,7 @@ async fn a_slow_image_subscribes_no_node() {
 }
 
 /// A topic description cannot be read again from the log, so its slow client is disconnected instead.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn slow_clients_of_large_lists_are_cut_off_when_others_need_the_memory() {
     const PATH: &str = "/admin/topics/wide";
     let node = node_with(Limits {

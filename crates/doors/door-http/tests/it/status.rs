@@ -1,11 +1,11 @@
+use broker::Health;
 use model::NodeId;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::node::{node, until};
-use crate::store::StoreMode;
+use crate::node::{node, until_counted};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_status_reports_health_and_counters() {
     let node = node().await;
     node.publish("t", "m").await;
@@ -23,7 +23,7 @@ async fn the_status_reports_health_and_counters() {
     assert_eq!(node.get("/readyz").await, (200, json!({"status": "ok"})));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn metrics_count_requests_by_route_and_not_by_path() {
     let node = node().await;
     node.publish("t", "m").await;
@@ -54,10 +54,10 @@ async fn metrics_count_requests_by_route_and_not_by_path() {
     assert!(!page.contains("secret-name"));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_disk_is_shown_and_named_when_it_is_full() {
     let node = node().await;
-    let look = until(&node, |_| {
+    let look = until_counted(&node, |_| {
         node.broker
             .monitor()
             .health_of(NodeId(0))
@@ -66,7 +66,7 @@ async fn the_disk_is_shown_and_named_when_it_is_full() {
             .is_some()
     });
     look.await;
-    node.store.set(StoreMode::Full);
+    node.store.set_health(Health::Full);
     let (_, status) = node.get("/status").await;
     let own = &status["nodes"][0];
     assert_eq!(own["health"], "disk_full");
@@ -81,7 +81,7 @@ async fn the_disk_is_shown_and_named_when_it_is_full() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_front_page_and_the_description() {
     let node = node().await;
     let (_, page) = node.get("/").await;

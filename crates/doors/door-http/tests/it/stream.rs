@@ -75,7 +75,7 @@ async fn node_with_messages(count: u32) -> Node {
     node
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn every_event_can_be_resumed_from() {
     let node = node_with_messages(9).await;
     let path = "/topics/t/stream?from=earliest";
@@ -102,7 +102,7 @@ async fn every_event_can_be_resumed_from() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_stream_is_live_and_nothing_is_missed_before_the_first_record() {
     let options = door_http::ServerOptions {
         heartbeat: Duration::from_millis(30),
@@ -124,7 +124,7 @@ async fn a_stream_is_live_and_nothing_is_missed_before_the_first_record() {
     assert_eq!(texts(&seen), ["while away"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_gap_is_an_event() {
     let node = node().await;
     for n in 0..4 {
@@ -147,7 +147,7 @@ async fn a_gap_is_an_event() {
     assert_eq!(texts(&seen), ["?", "2", "3"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn one_partition_can_be_followed() {
     let node = node_with_messages(6).await;
     let path = "/topics/t/stream?from=earliest&partition=1";
@@ -163,7 +163,7 @@ async fn one_partition_can_be_followed() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_burst_of_a_very_wide_topic_ends_with_an_id() {
     let node = node().await;
     node.create(json!({"name": "t", "partitions": 70})).await;

@@ -1,17 +1,19 @@
 //! HTTP conventions that hold for every route: allowed methods, error headers, and reads without side effects.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use door_http::{Limits, ServerOptions, serve_short_requests, waiting_handler};
 use reqwest::Method;
 use serde_json::{Value, json};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::time::Instant;
 
-use crate::node::{Node, Setup, messages, node, node_with, raw_to};
+use crate::node::{Node, Setup, messages, node, node_with, raw_over};
 
 const PAGE: &str = "http://app.example";
+const STREAM: &str = "/topics/t/stream";
 const BROWSER: &str = "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/140.0";
 
 async fn for_pages(limits: Limits) -> Node {
@@ -41,14 +43,14 @@ fn routes() -> BTreeMap<String, BTreeSet<String>> {
 }
 
 async fn exchange(node: &Node, request: &str) -> (u16, BTreeMap<String, String>, String) {
-    exchange_at(node.address, request).await
+    exchange_over(node.connect(), request).await
 }
 
-async fn exchange_at(
-    address: SocketAddr,
+async fn exchange_over(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
     request: &str,
 ) -> (u16, BTreeMap<String, String>, String) {
-    let response = raw_to(address, request.as_bytes()).await;
+    let response = raw_over(stream, request.as_bytes()).await;
     let (head, body) = response.split_once("\r\n\r\n").expect(&response);
     let mut lines = head.lines();
     let status = lines.next().unwrap().split(' ').nth(1).unwrap();
@@ -57,7 +59,7 @@ async fn exchange_at(
     (status.parse().unwrap(), headers.collect(), body.to_owned())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn every_path_lists_its_allowed_methods() {
     let node = for_pages(Limits::default()).await;
     for (path, mut methods) in routes() {
@@ -81,7 +83,7 @@ async fn every_path_lists_its_allowed_methods() {
 }
 
 /// Every error response must have CORS headers, whichever layer produces it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 #[expect(clippy::too_many_lines, reason = "it is a table")]
 async fn pages_of_allowed_sites_read_every_refusal() {
     let node = for_pages(Limits {
@@ -189,16 +191,22 @@ async fn pages_of_allowed_sites_read_every_refusal() {
 }
 
 /// `EventSource` never reconnects after a status other than 200.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn browsers_come_back_after_a_refused_stream() {
     let full = for_pages(Limits {
         connections_max: 1,
         ..Limits::default()
     })
     .await;
-    let _only = TcpStream::connect(full.address).await.unwrap();
+    let _only = full.connect();
     let stopped = for_pages(Limits::default()).await;
     stopped.broker.close().await;
+    check_refusal(async || full.connect(), STREAM, "too_many_connections").await;
+    check_refusal(async || stopped.connect(), "/readyz", "store_stopped").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn browsers_come_back_to_a_node_that_waits_for_its_peers() {
     let waiting = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let waits = waiting.local_addr().unwrap();
     tokio::spawn(async move {
@@ -207,40 +215,43 @@ async fn browsers_come_back_after_a_refused_stream() {
         let kafka = std::sync::Arc::new(listener::Unavailable);
         serve_short_requests(&waiting, None, handler, kafka).await;
     });
-    for (address, path, code) in [
-        (full.address, "/topics/t/stream", "too_many_connections"),
-        (waits, "/topics/t/stream", "not_registered"),
-        (stopped.address, "/readyz", "store_stopped"),
-    ] {
-        for (accept, expected) in [("text/event-stream", 200), ("*/*", 503)] {
-            let request = format!(
-                "GET {path} HTTP/1.1\r\nhost: localhost\r\norigin: {PAGE}\r\naccept: {accept}\r\n\
+    let connect = async || TcpStream::connect(waits).await.unwrap();
+    check_refusal(connect, STREAM, "not_registered").await;
+}
+
+async fn check_refusal<S: AsyncRead + AsyncWrite + Unpin>(
+    connect: impl AsyncFn() -> S,
+    path: &str,
+    code: &str,
+) {
+    for (accept, expected) in [("text/event-stream", 200), ("*/*", 503)] {
+        let request = format!(
+            "GET {path} HTTP/1.1\r\nhost: localhost\r\norigin: {PAGE}\r\naccept: {accept}\r\n\
                  connection: close\r\n\r\n"
+        );
+        let (status, headers, body) = exchange_over(connect().await, &request).await;
+        let name = format!("{code} {accept}: {headers:?} {body}");
+        assert_eq!(status, expected, "{name}");
+        assert_eq!(headers["access-control-allow-origin"], PAGE, "{name}");
+        assert!(body.contains(&format!("\"code\":\"{code}\"")), "{name}");
+        if status == 200 {
+            assert_eq!(headers["content-type"], "text/event-stream", "{name}");
+            assert!(
+                body.starts_with("retry: 3000\nevent: error\ndata: {"),
+                "{name}"
             );
-            let (status, headers, body) = exchange_at(address, &request).await;
-            let name = format!("{code} {accept}: {headers:?} {body}");
-            assert_eq!(status, expected, "{name}");
-            assert_eq!(headers["access-control-allow-origin"], PAGE, "{name}");
-            assert!(body.contains(&format!("\"code\":\"{code}\"")), "{name}");
-            if status == 200 {
-                assert_eq!(headers["content-type"], "text/event-stream", "{name}");
-                assert!(
-                    body.starts_with("retry: 3000\nevent: error\ndata: {"),
-                    "{name}"
-                );
-            } else {
-                assert_eq!(headers["retry-after"], "1", "{name}");
-            }
+        } else {
+            assert_eq!(headers["retry-after"], "1", "{name}");
         }
     }
 }
 
 /// Any page can make a browser send a HEAD without an `Origin` header.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn head_changes_nothing_and_waits_for_nothing() {
     let node = node().await;
     node.publish("t", "unread").await;
-    node.post_ok("/poll?topic=t&group=g&consumer=c", json!(null))
+    node.post_ok("/poll?topic=t&group=g&consumer=c&timeout_ms=0", json!(null))
         .await;
     node.post_ok("/unsubscribe", json!({"group": "g", "consumer": "c"}))
         .await;
@@ -272,7 +283,7 @@ async fn head_changes_nothing_and_waits_for_nothing() {
             };
             let started = Instant::now();
             let (status, headers, body) = exchange(&node, &request("HEAD")).await;
-            assert!(started.elapsed() < Duration::from_secs(10), "{path}{query}");
+            assert_eq!(started.elapsed(), Duration::ZERO, "{path}{query}");
             assert_eq!(body, "", "{path}{query}");
             let waits = ["/poll", "/topics/t/batches", "/topics/t/stream"];
             if !waits.contains(&path.as_str()) || status != 200 {
@@ -288,7 +299,7 @@ async fn head_changes_nothing_and_waits_for_nothing() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn compressed_bodies_are_read_within_the_limit() {
     let node = node_with(Limits {
         body_bytes_max: 200_000,
@@ -334,12 +345,12 @@ async fn compressed_bodies_are_read_within_the_limit() {
 }
 
 /// Clients and proxies normalize `..` in a path, so a group with that name must be reachable by query.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn groups_with_path_like_names_can_be_described_reset_and_deleted() {
     let node = node().await;
     node.publish("t", "m").await;
     for name in [".", "..", "a/b"] {
-        let poll = json!({"topic": "t", "group": name, "consumer": "c"});
+        let poll = json!({"topic": "t", "group": name, "consumer": "c", "timeout_ms": 0});
         node.post_ok("/poll", poll).await;
         node.post_ok("/unsubscribe", json!({"group": name, "consumer": "c"}))
             .await;

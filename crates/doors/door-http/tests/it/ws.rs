@@ -4,21 +4,19 @@ use door_http::{Limits, ServerOptions};
 use futures_util::{SinkExt, StreamExt};
 use memory::Plan;
 use serde_json::{Value, json};
-use tokio::io::AsyncWriteExt as _;
-use tokio::net::TcpStream;
+use tokio::io::{AsyncWriteExt as _, DuplexStream};
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::frame::Frame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{Control, Data, OpCode};
 use tokio_tungstenite::{WebSocketStream, client_async};
 
-use crate::node::{Node, TIMEOUT, node, node_with, until};
-use crate::slow::metric;
-use crate::store::StoreMode;
+use crate::node::{Node, TIMEOUT, node, node_with, until_counted};
+use crate::slow::until_metric;
 
-type Socket = WebSocketStream<TcpStream>;
+type Socket = WebSocketStream<DuplexStream>;
 
 pub(crate) async fn open(node: &Node, path: &str) -> Socket {
-    let stream = TcpStream::connect(node.address).await.unwrap();
+    let stream = node.connect();
     client_async(format!("ws://{}{path}", node.address), stream)
         .await
         .unwrap()
@@ -44,7 +42,7 @@ pub(crate) async fn send(socket: &mut Socket, frame: Value) {
     socket.send(Message::text(frame.to_string())).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_socket_resumes_from_a_cursor() {
     let node = node().await;
     for n in 0..3 {
@@ -63,7 +61,7 @@ async fn a_socket_resumes_from_a_cursor() {
 }
 
 /// Creating the topic, and looking for an id in its predecessor, delay some publishes more than others.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn pipelined_messages_keep_their_order_in_a_new_or_repartitioned_topic() {
     let node = node().await;
     let mut socket = open(&node, "/topics/t/ws?from=none").await;
@@ -88,7 +86,7 @@ async fn pipelined_messages_keep_their_order_in_a_new_or_repartitioned_topic() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_message_with_an_id_is_stored_once() {
     let node = node().await;
     node.create(json!({"name": "t"})).await;
@@ -99,7 +97,7 @@ async fn a_message_with_an_id_is_stored_once() {
     assert_eq!(next(&mut socket).await["receipt"]["duplicate"], true);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_delayed_message_gets_a_receipt_and_arrives() {
     let node = node().await;
     node.create(json!({"name": "t"})).await;
@@ -114,7 +112,7 @@ async fn a_delayed_message_gets_a_receipt_and_arrives() {
     assert!(frames.iter().any(|it| it["record"]["message"] == "a"));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn receipts_and_refusals_come_in_order() {
     let node = node().await;
     node.publish("other", "m").await;
@@ -141,7 +139,7 @@ async fn receipts_and_refusals_come_in_order() {
     assert_eq!(replies[4]["receipt"]["offset"], 1);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_binary_frame_is_refused_and_the_socket_stays_open() {
     let node = node().await;
     node.publish("t", "m").await;
@@ -159,7 +157,7 @@ async fn a_binary_frame_is_refused_and_the_socket_stays_open() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_client_that_ignores_pings_is_disconnected() {
     let options = ServerOptions {
         heartbeat: Duration::from_millis(20),
@@ -177,7 +175,7 @@ async fn a_client_that_ignores_pings_is_disconnected() {
     assert!(response.starts_with("HTTP/1.1 101"), "{response}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_listener_survives_a_pause_after_a_busy_time() {
     const HEARTBEAT: Duration = Duration::from_millis(300);
     let node = node_with(ServerOptions {
@@ -200,7 +198,7 @@ async fn a_listener_survives_a_pause_after_a_busy_time() {
 }
 
 /// Neither client can answer a ping: one has unread records before it, the other is in the middle of a frame.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn slow_readers_and_slow_writers_stay_connected() {
     const HEARTBEAT: Duration = Duration::from_millis(300);
     let node = node_with(ServerOptions {
@@ -222,13 +220,13 @@ async fn slow_readers_and_slow_writers_stay_connected() {
 }
 
 /// Backpressure must stop a client that ignores its receipts before it fills the node's memory.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn unacknowledged_bytes_are_bounded() {
     const MESSAGES: usize = 60;
     let node = node().await;
     node.publish("t", "m").await;
     let (mut sink, mut stream) = open(&node, "/topics/t/ws").await.split();
-    node.store.set(StoreMode::Held);
+    node.store.hold();
     let mut sender = tokio::spawn(async move {
         let message = json!({"message": "x".repeat(900_000)}).to_string();
         for _ in 0..MESSAGES {
@@ -240,7 +238,7 @@ async fn unacknowledged_bytes_are_bounded() {
     assert!(sent.is_err(), "the node applied no backpressure");
     assert!(node.broker.monitor().counters().bytes_in_flight < 8 << 20);
 
-    node.store.set(StoreMode::Healthy);
+    node.store.release();
     let mut receipts = 0;
     while receipts < MESSAGES {
         let frame = tokio::time::timeout(TIMEOUT, stream.next()).await.unwrap();
@@ -251,7 +249,7 @@ async fn unacknowledged_bytes_are_bounded() {
 }
 
 /// WebSocket messages share the budget with request bodies.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_frame_without_memory_waits_and_is_refused_in_the_end() {
     const FRAME: usize = 200_000;
     let node = node_with(Limits {
@@ -269,13 +267,13 @@ async fn a_frame_without_memory_waits_and_is_refused_in_the_end() {
         open(&node, "/topics/t/ws").await,
         open(&node, "/topics/t/ws").await,
     );
-    node.store.set(StoreMode::Held);
+    node.store.hold();
     send(&mut first, message.clone()).await;
     // Compare with the frame size, because the earlier small message may still be counted.
-    until(&node, |counters| counters.bytes_in_flight > FRAME as u64).await;
+    until_counted(&node, |counters| counters.bytes_in_flight > FRAME as u64).await;
     send(&mut second, message.clone()).await;
     assert_eq!(next(&mut second).await["error"]["code"], "busy");
-    node.store.set(StoreMode::Healthy);
+    node.store.release();
     assert_eq!(receipt(&mut first).await["offset"], 1);
     send(&mut second, message).await;
     assert_eq!(receipt(&mut second).await["offset"], 2);
@@ -291,7 +289,7 @@ async fn receipt(socket: &mut Socket) -> Value {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_client_that_closes_is_answered() {
     let node = node().await;
     node.publish("t", "m").await;
@@ -304,7 +302,7 @@ async fn a_client_that_closes_is_answered() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn messages_sent_before_a_close_are_published() {
     const MESSAGES: u64 = 30;
     let node = node().await;
@@ -326,7 +324,7 @@ async fn messages_sent_before_a_close_are_published() {
     // Messages are also published if the client disconnects without a close frame.
     let mut gone = publish().await;
     gone.get_mut().shutdown().await.unwrap();
-    until(&node, |counters| counters.published.records == 2 * MESSAGES).await;
+    until_counted(&node, |counters| counters.published.records == 2 * MESSAGES).await;
 }
 
 async fn close_frame(socket: &mut Socket) -> (u16, String) {
@@ -341,7 +339,7 @@ async fn close_frame(socket: &mut Socket) -> (u16, String) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn shutdown_sends_a_close_frame() {
     let mut node = node().await;
     node.publish("t", "m").await;
@@ -350,7 +348,7 @@ async fn shutdown_sends_a_close_frame() {
     assert_eq!(code, 1001);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn close_frames_carry_the_code_and_reason() {
     const MAX: usize = 100_000;
     let node = node_with(Limits {
@@ -387,7 +385,7 @@ async fn close_frames_carry_the_code_and_reason() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_publish_only_client_receives_only_receipts() {
     let node = node().await;
     let mut socket = open(&node, "/topics/t/ws?from=none").await;
@@ -399,7 +397,7 @@ async fn a_publish_only_client_receives_only_receipts() {
 }
 
 /// Large records are sent as fragments, so they can be evicted while a client is slow.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn slow_clients_share_little_memory_and_get_everything() {
     let plan = Plan {
         answers: 3 << 20,
@@ -419,11 +417,7 @@ async fn slow_clients_share_little_memory_and_get_everything() {
     for _ in 0..6 {
         slow.push(open(&node, "/topics/t/ws?from=earliest").await);
     }
-    let started = std::time::Instant::now();
-    while metric(&node, "hark_http_answers_read_again_total").await < 2 {
-        assert!(started.elapsed() < TIMEOUT, "no response was evicted");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    until_metric(&node, "hark_http_answers_read_again_total", |it| it >= 2).await;
     for mut socket in slow {
         for offset in 0..4 {
             let frame = next(&mut socket).await;

@@ -102,7 +102,7 @@ async fn delete(client: &mut Connection, version: i16, lines: &[&str]) -> Vec<(i
         .collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn acls_and_rules_are_the_same_in_every_version() {
     let rows = [
         ("topic * literal User:* read allow", "allow * read topic *"),
@@ -134,7 +134,7 @@ async fn acls_and_rules_are_the_same_in_every_version() {
     let (acls, mut rules) = (rows.map(|it| it.0), rows.map(|it| rule(it.1)));
     rules.sort();
     let server = Server::start().await;
-    let client = &mut server.connect().await;
+    let client = &mut server.connect();
     for version in 1..=3 {
         assert_eq!(create(client, version, &acls).await, [0; 7]);
         assert_eq!(server.broker.rules(), rules);
@@ -144,7 +144,7 @@ async fn acls_and_rules_are_the_same_in_every_version() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_acl_that_would_mean_something_else_is_refused() {
     let acls = [
         "topic a literal User:ann read allow 192.0.2.1",
@@ -160,14 +160,11 @@ async fn an_acl_that_would_mean_something_else_is_refused() {
         "delegation-token a literal User:ann describe allow",
     ];
     let server = Server::start().await;
-    assert_eq!(
-        create(&mut server.connect().await, 3, &acls).await,
-        [INVALID; 11]
-    );
+    assert_eq!(create(&mut server.connect(), 3, &acls).await, [INVALID; 11]);
     assert_eq!(server.broker.rules(), []);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn filters_match_as_in_kafka() {
     let server = Server::start().await;
     for resource in [
@@ -194,7 +191,7 @@ async fn filters_match_as_in_kafka() {
         ("any - any - describe any", ""),
         ("any - any - any any 192.0.2.1", ""),
     ];
-    let client = &mut server.connect().await;
+    let client = &mut server.connect();
     for (filter, names) in rows {
         let found = describe(client, 3, filter).await.unwrap();
         let found: Vec<_> = found
@@ -210,12 +207,12 @@ async fn filters_match_as_in_kafka() {
     assert_eq!(server.broker.rules().len(), 3);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn deleting_a_part_of_an_admin_rule_keeps_the_rest() {
     let server = Server::start().await;
     server.add_rule("deny ann admin group g").await;
     server.add_rule("deny ann delete group g").await;
-    let client = &mut server.connect().await;
+    let client = &mut server.connect();
     let mut acls = describe(client, 3, EVERYTHING).await.unwrap();
     assert_eq!(acls.len(), 5);
     let first = acls.remove(0);
@@ -224,7 +221,7 @@ async fn deleting_a_part_of_an_admin_rule_keeps_the_rest() {
     assert_eq!(describe(client, 3, EVERYTHING).await.unwrap(), acls);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn rules_are_shown_and_changed_only_with_the_right() {
     let server = Server::start().await.with_users().await;
     server.add_rule("allow bob read topic secret").await;

@@ -9,9 +9,10 @@ use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, MetadataResponse,
 };
 use proptest::prelude::*;
+use test_broker::eventually;
 use tokio::io::AsyncWriteExt as _;
 
-use crate::server::{Connection, Server, Setup, TIMEOUT, encode, text, topic, until};
+use crate::server::{Connection, Server, Setup, TIMEOUT, encode, text, topic};
 
 fn versions() -> ApiVersionsRequest {
     ApiVersionsRequest::default()
@@ -28,10 +29,10 @@ fn many_topics(count: usize) -> MetadataRequest {
     MetadataRequest::default().with_topics(Some(vec![row; count]))
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_newer_client_learns_the_version_to_use() {
     let server = Server::start().await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     connection
         .send_frame(b"\0\x12\0\x63\0\0\0\x07 a future header")
         .await;
@@ -48,10 +49,10 @@ async fn a_newer_client_learns_the_version_to_use() {
     assert_eq!(nameless.error_code, ResponseError::InvalidRequest.code());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn responses_follow_the_order_of_requests_however_they_are_split() {
     let server = Server::start().await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     // Creating a topic takes longer than the request after it.
     let request = |id| match id % 2 {
         0 => {
@@ -75,10 +76,10 @@ async fn responses_follow_the_order_of_requests_however_they_are_split() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_bad_request_closes_only_its_own_connection() {
     let server = Server::start().await;
-    let mut bystander = server.connect().await;
+    let mut bystander = server.connect();
     let cases = [
         ("an empty frame", framed(b"")),
         ("a short header", framed(b"\0\x03\0")),
@@ -102,7 +103,7 @@ async fn a_bad_request_closes_only_its_own_connection() {
         ),
     ];
     for (name, bytes) in cases {
-        let mut connection = server.connect().await;
+        let mut connection = server.connect();
         // The valid request before it is still answered.
         let id = connection.send(3, &versions()).await;
         connection.stream.write_all(&bytes).await.unwrap();
@@ -112,27 +113,25 @@ async fn a_bad_request_closes_only_its_own_connection() {
     }
     let large = bystander.call(1, &many_topics(50_000)).await;
     assert_eq!(large.topics.len(), 1);
-    let counted = || server.door.budget().memory().requests.bytes();
-    until("the bytes are released", async || counted() == 0).await;
+    assert_eq!(server.door.budget().memory().requests.bytes(), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn only_received_bytes_are_counted() {
     let server = with_body_timeout(TIMEOUT * 2).await;
     let counted = || server.door.budget().memory().requests.bytes();
     let connection = start_request(&server, 100_000).await;
-    until("the bytes are counted", async || counted() == 100_000).await;
+    eventually("the bytes are counted", || counted() == 100_000).await;
     drop(connection);
-    until("the bytes are released", async || counted() == 0).await;
+    eventually("the bytes are released", || counted() == 0).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_stalled_request_ends() {
     let server = with_body_timeout(Duration::from_millis(50)).await;
     let mut connection = start_request(&server, 100).await;
     assert_eq!(connection.receive_frame().await, None);
-    let counted = || server.door.budget().memory().requests.bytes();
-    until("the bytes are released", async || counted() == 0).await;
+    assert_eq!(server.door.budget().memory().requests.bytes(), 0);
 }
 
 async fn with_body_timeout(body_timeout: Duration) -> Server {
@@ -145,16 +144,16 @@ async fn with_body_timeout(body_timeout: Duration) -> Server {
 async fn start_request(server: &Server, bytes: usize) -> Connection {
     let mut start = 30_000_000_i32.to_be_bytes().to_vec();
     start.resize(start.len() + bytes, 0);
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     connection.stream.write_all(&start).await.unwrap();
     connection
 }
 
 /// The encoders fail for a field that a version lacks, and that would close the connection.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn every_advertised_version_answers_an_empty_request() {
     let server = Server::start().await;
-    let apis = server.connect().await.call(3, &versions()).await.api_keys;
+    let apis = server.connect().call(3, &versions()).await.api_keys;
     for api in apis {
         // Kafka advertises Produce 0 to 2 too, without serving them. Zeros also mean `acks=0`, which has no response.
         if api.api_key == ApiKey::Produce as i16 {
@@ -163,7 +162,7 @@ async fn every_advertised_version_answers_an_empty_request() {
         for version in api.min_version..=api.max_version {
             let header = [api.api_key.to_be_bytes(), version.to_be_bytes()].concat();
             let frame = shortest_request([&header[..], &[0, 0, 0, 1, 0, 0]].concat());
-            let mut connection = server.connect().await;
+            let mut connection = server.connect();
             connection.send_frame(&frame).await;
             let response = connection.receive_frame().await;
             assert!(response.is_some(), "API {} version {version}", api.api_key);

@@ -1,17 +1,16 @@
 //! Fetch: versions, limits, waiting, errors, and offsets without records.
 
-use std::time::Duration;
-
 use broker::{Acks, UserChanges};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::{FetchResponse, PartitionData};
 use model::{Mode, Offset, PartitionIndex, Record, Timestamp};
+use test_broker::eventually;
 use uuid::Uuid;
 use wire::{Batch, BatchBuilder, Compression, Gap};
 
-use crate::server::{Connection, Server, TIMEOUT, topic};
+use crate::server::{Connection, Server, topic};
 
 /// Longer than any test waits for a response.
 const FOREVER_MS: i32 = 250_000;
@@ -103,23 +102,19 @@ fn offsets(rows: &[PartitionData]) -> Vec<Vec<i64>> {
     rows.iter().map(of_row).collect()
 }
 
-async fn until_waiting(server: &Server, count: u64) {
-    let waiting = async {
-        while server.broker.monitor().counters().polls_waiting != count {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, waiting).await.unwrap();
+pub(crate) async fn until_waiting(server: &Server, count: u64) {
+    let waiting = || server.broker.monitor().counters().polls_waiting;
+    eventually("the fetches wait", || waiting() == count).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_version_returns_whole_batches_and_watermarks() {
     let server = Server::start().await;
     server.create_topic("t", 2).await;
     append(&server, ("t", 0), &[1, 2, 3], 100).await;
     append(&server, ("t", 0), &[4], 100).await;
     delete_before(&server, "t", 1).await;
-    let mut client = server.connect().await;
+    let mut client = server.connect();
     let request = request(&server, &[("t", 0, 2), ("t", 1, 0)]);
     for version in 4..=17 {
         let rows = fetch(&mut client, version, &request).await;
@@ -131,14 +126,14 @@ async fn every_version_returns_whole_batches_and_watermarks() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_error_ends_the_wait_and_spares_other_partitions() {
     use ResponseError::{OffsetOutOfRange, UnknownTopicId, UnknownTopicOrPartition};
     let server = Server::start().await;
     server.create_topic("t", 2).await;
     append(&server, ("t", 0), &[1, 2], 1).await;
     delete_before(&server, "t", 1).await;
-    let mut client = server.connect().await;
+    let mut client = server.connect();
     for (version, position, code) in [
         (12, ("t", 0, 0), OffsetOutOfRange),
         (12, ("t", 0, 3), OffsetOutOfRange),
@@ -166,7 +161,7 @@ async fn an_error_ends_the_wait_and_spares_other_partitions() {
     assert_eq!(code, ResponseError::FetchSessionIdNotFound.code());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_the_first_batch_exceeds_the_limits() {
     let server = Server::start().await;
     for name in ["a", "b", "c"] {
@@ -174,7 +169,7 @@ async fn only_the_first_batch_exceeds_the_limits() {
             append(&server, (name, 0), &[1], 1000).await;
         }
     }
-    let mut client = server.connect().await;
+    let mut client = server.connect();
     for (max_bytes, partition_max_bytes, expected) in [
         (0, 0, [0, 1, 0]),
         (i32::MAX, 10, [0, 1, 0]),
@@ -198,12 +193,12 @@ async fn only_the_first_batch_exceeds_the_limits() {
     assert_eq!(offsets(&rows), [vec![1, 2], vec![2]]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_fetch_waits_for_enough_bytes_in_all_topics_together() {
     let server = Server::start().await;
     server.create_topic("a", 1).await;
     server.create_topic("b", 1).await;
-    let mut client = server.connect().await;
+    let mut client = server.connect();
     // The broker holds the smaller batches while it waits, and only counts the larger ones.
     for (at, bytes) in [(0, 1000), (1, 100_000)] {
         let request = request(&server, &[("a", 0, at), ("b", 0, at)]).with_min_bytes(bytes * 3 / 2);
@@ -219,7 +214,7 @@ async fn a_fetch_waits_for_enough_bytes_in_all_topics_together() {
     assert_eq!(offsets(&rows), [[1]]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_filler_leads_a_client_to_the_end_of_an_empty_successor() {
     let server = Server::start().await;
     append(&server, ("t", 0), &[1], 1).await;
@@ -227,8 +222,7 @@ async fn a_filler_leads_a_client_to_the_end_of_an_empty_successor() {
     let at_end = request(&server, &[("t", 0, 1)]);
     let switched = server.broker.switch_mode(&name, Mode::Gossip, None);
     switched.await.unwrap();
-    server.until_switched("t").await;
-    let mut client = server.connect().await;
+    let mut client = server.connect();
     let row = fetch(&mut client, 13, &at_end).await.remove(0);
     let gaps: Vec<_> = batches(&row).iter().map(Gap::read).collect();
     let [Some(Gap { offsets: gap, .. })] = gaps.as_slice() else {
@@ -244,11 +238,11 @@ async fn a_filler_leads_a_client_to_the_end_of_an_empty_successor() {
     assert_eq!(offsets(&rows(client.receive(10, id).await)), [[at]]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_waiting_fetch_gets_nothing_once_its_right_is_gone() {
     let server = Server::start().await;
     server.create_topic("t", 1).await;
-    let mut client = server.connect().await;
+    let mut client = server.connect();
     let request = request(&server, &[("t", 0, 0)]);
     client.send(13, &request).await;
     until_waiting(&server, 1).await;

@@ -14,9 +14,10 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable as _, Encodable, StrBytes};
-use tokio::time::{Duration, Instant, sleep};
+use test_broker::until;
+use tokio::time::Duration;
 
-use crate::server::{Connection, Server, TIMEOUT, text, topic, until};
+use crate::server::{Connection, Server, text, topic};
 
 struct Member {
     connection: Connection,
@@ -26,7 +27,7 @@ struct Member {
 
 impl Member {
     /// Connects a consumer of the topic `t` that has not joined yet.
-    async fn new(server: &Server, group: &str, assignor: &str) -> Self {
+    fn new(server: &Server, group: &str, assignor: &str) -> Self {
         let protocol = JoinGroupRequestProtocol::default()
             .with_name(text(assignor))
             .with_metadata(subscription(&[]));
@@ -36,10 +37,8 @@ impl Member {
             .with_rebalance_timeout_ms(120_000)
             .with_protocol_type(text("consumer"))
             .with_protocols(vec![protocol]);
-        let mut connection = server.connect().await;
-        until_coordinated(&mut connection).await;
         Self {
-            connection,
+            connection: server.connect(),
             request,
             generation: -1,
         }
@@ -47,7 +46,7 @@ impl Member {
 
     /// Joins as the only member, and takes these partitions.
     async fn alone(server: &Server, group: &str, assignor: &str, partitions: &[i32]) -> Self {
-        let mut member = Self::new(server, group, assignor).await;
+        let mut member = Self::new(server, group, assignor);
         assert_eq!(member.join(5).await.error_code, 0);
         let all = [(member.request.member_id.clone(), assignment(partitions))];
         assert_eq!(member.sync(3, &all).await.error_code, 0);
@@ -94,11 +93,11 @@ impl Member {
     }
 
     async fn until_rebalance(&mut self) {
-        let deadline = Instant::now() + TIMEOUT;
-        while self.heartbeat(4).await != Some(RebalanceInProgress) {
-            assert!(Instant::now() < deadline, "no rebalance began");
-            sleep(Duration::from_millis(5)).await;
-        }
+        until(
+            async || self.heartbeat(4).await,
+            |it| *it == Some(RebalanceInProgress),
+        )
+        .await;
     }
 
     async fn commit(&mut self, partition: i32, offset: i64) -> Option<ResponseError> {
@@ -120,17 +119,6 @@ impl Member {
         let of_member = response.members.first();
         error(of_member.map_or(response.error_code, |it| it.error_code))
     }
-}
-
-/// Starts the coordinators, and waits until they run. A request waits only five seconds for that, and clients then retry.
-async fn until_coordinated(connection: &mut Connection) {
-    let find = FindCoordinatorRequest::default().with_key(text("g"));
-    let list = ListGroupsRequest::default();
-    until("the coordinators run", async || {
-        connection.call(0, &find).await.error_code == 0
-            && connection.call(0, &list).await.error_code == 0
-    })
-    .await;
 }
 
 fn id(group: &str) -> GroupId {
@@ -192,11 +180,10 @@ fn commit_errors(response: &OffsetCommitResponse) -> Vec<Option<ResponseError>> 
     partitions.map(|it| error(it.error_code)).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_version_finds_the_coordinator_and_refuses_transactions() {
     let server = Server::start().await;
-    let mut connection = server.connect().await;
-    until_coordinated(&mut connection).await;
+    let mut connection = server.connect();
     for version in 0..=5 {
         let types = [
             (0, None),
@@ -221,11 +208,11 @@ async fn every_version_finds_the_coordinator_and_refuses_transactions() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_version_joins_syncs_and_leaves() {
     let server = Server::start().await;
     for version in 0..=9 {
-        let mut member = Member::new(&server, "g", "range").await;
+        let mut member = Member::new(&server, "g", "range");
         let first = member.connection.call(version, &member.request).await;
         assert_eq!(first.error_code == MemberIdRequired.code(), version >= 4);
         assert!(first.member_id.starts_with("test-"));
@@ -246,12 +233,12 @@ async fn every_version_joins_syncs_and_leaves() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_rebalance_fences_the_old_generation() {
     let server = Server::start().await;
     server.create_topic("t", 2).await;
     let mut one = Member::alone(&server, "g", "range", &[0, 1]).await;
-    let mut two = Member::new(&server, "g", "range").await;
+    let mut two = Member::new(&server, "g", "range");
     let (follower, leader) = tokio::join!(two.join(9), async {
         one.until_rebalance().await;
         assert_eq!(one.commit(0, 3).await, None, "before it rejoins");
@@ -277,12 +264,12 @@ async fn a_rebalance_fences_the_old_generation() {
     assert_eq!(one.commit(0, 4).await, Some(UnknownMemberId));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_restarted_static_member_keeps_its_assignment_and_fences_the_old_process() {
     let server = Server::start().await;
     server.create_topic("t", 1).await;
     let start = async || {
-        let mut member = Member::new(&server, "g", "range").await;
+        let mut member = Member::new(&server, "g", "range");
         member.request.group_instance_id = Some(text("blue"));
         member
     };
@@ -313,7 +300,7 @@ async fn a_restarted_static_member_keeps_its_assignment_and_fences_the_old_proce
     assert_eq!(errors, [Some(UnknownMemberId), None]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn invalid_joins_get_the_errors_of_kafka() {
     type Change = fn(&mut JoinGroupRequest);
     let server = Server::start().await;
@@ -334,7 +321,7 @@ async fn invalid_joins_get_the_errors_of_kafka() {
         ),
     ];
     for (change, expected) in rows {
-        let mut member = Member::new(&server, "g", "range").await;
+        let mut member = Member::new(&server, "g", "range");
         change(&mut member.request);
         for version in [0, 6, 7] {
             let refused = member.join(version).await;
@@ -347,11 +334,11 @@ async fn invalid_joins_get_the_errors_of_kafka() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_waiting_join_ends_at_shutdown() {
     let server = Server::start().await;
     let mut one = Member::alone(&server, "g", "range", &[]).await;
-    let mut two = Member::new(&server, "g", "range").await;
+    let mut two = Member::new(&server, "g", "range");
     let (ended, ()) = tokio::join!(two.join(3), async {
         one.until_rebalance().await;
         server.door.listener().close().await;

@@ -34,14 +34,14 @@ async fn list(client: &mut Connection, version: i16, queries: &[(&str, i32, i64)
     found.collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_version_finds_bounds_and_timestamps() {
     let server = Server::start().await;
     server.create_topic("t", 2).await;
     for times in [&[2, 4, 6][..], &[3, 90, 90], &[8]] {
         append(&server, ("t", 0), times, 100).await;
     }
-    let mut client = server.connect().await;
+    let mut client = server.connect();
     for version in 1..=10 {
         let since = |first, found| match version >= first {
             true => found,
@@ -68,13 +68,13 @@ async fn every_version_finds_bounds_and_timestamps() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn deleted_records_of_a_retained_batch_are_not_found() {
     let server = Server::start().await;
     append(&server, ("t", 0), &[90, 4], 100).await;
     append(&server, ("t", 0), &[8, 5], 100).await;
     delete_before(&server, "t", 1).await;
-    let mut client = server.connect().await;
+    let mut client = server.connect();
     for (timestamp, expected) in [
         (-2, Ok((1, -1))),
         (-3, Ok((2, 8))),
@@ -89,7 +89,7 @@ async fn deleted_records_of_a_retained_batch_are_not_found() {
     assert_eq!(list(&mut client, 7, &[("t", 0, 0)]).await, [NONE]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_partition_has_its_own_error() {
     let server = Server::start().await;
     server.create_topic("t", 2).await;
@@ -105,11 +105,11 @@ async fn each_partition_has_its_own_error() {
     ]
     .into_iter()
     .unzip();
-    let mut client = server.connect().await;
+    let mut client = server.connect();
     assert_eq!(list(&mut client, 10, &queries).await, expected);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_epoch_ends_at_the_high_watermark() {
     let server = Server::start().await;
     append(&server, ("t", 0), &[1, 2], 1).await;
@@ -122,7 +122,7 @@ async fn every_epoch_ends_at_the_high_watermark() {
     });
     let request = OffsetForLeaderEpochRequest::default().with_topics(topics.into());
     let unknown = (UnknownTopicOrPartition.code(), -1, -1);
-    let mut client = server.connect().await;
+    let mut client = server.connect();
     for version in 2..=4 {
         let topics = client.call(version, &request).await.topics.into_iter();
         let rows = topics.flat_map(|topic| topic.partitions);

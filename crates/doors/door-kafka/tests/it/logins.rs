@@ -13,11 +13,12 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 use tempfile::TempDir;
 use tls::{Identity, ServerFiles, ServerTls, Trust};
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use crate::fetch::until_waiting;
 use crate::sasl::{FAILED, PASSWORD, PLAIN, SHA_256, SHA_512, password, respond};
-use crate::server::{Connection, Server, Setup, TIMEOUT, topic};
+use crate::server::{Connection, Server, Setup, topic};
 
 const ILLEGAL_STATE: i16 = 34;
 
@@ -30,12 +31,12 @@ async fn secured(setup: Setup) -> Server {
     server.with_users().await
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_mechanism_and_version_gives_the_rights_of_the_user() {
     let server = secured(Setup::default()).await;
     for mechanism in [PLAIN, SHA_256, SHA_512] {
         for version in [None, Some(0), Some(1), Some(2)] {
-            let mut client = server.connect().await;
+            let mut client = server.connect();
             let outcome = client
                 .log_in_with(version, mechanism, "ann", PASSWORD)
                 .await;
@@ -43,7 +44,7 @@ async fn every_mechanism_and_version_gives_the_rights_of_the_user() {
             assert_eq!(client.visible_topics().await, Some(1));
         }
         for (version, user, password) in [(None, "ann", "wrong"), (Some(0), "eve", PASSWORD)] {
-            let mut client = server.connect().await;
+            let mut client = server.connect();
             let outcome = client.log_in_with(version, mechanism, user, password).await;
             assert_eq!(outcome, Err(FAILED), "{mechanism} {user}");
             assert_eq!(client.receive_frame().await, None);
@@ -51,10 +52,10 @@ async fn every_mechanism_and_version_gives_the_rights_of_the_user() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_the_login_is_served_before_a_required_login() {
     let server = secured(Setup::default()).await;
-    let mut client = server.connect().await;
+    let mut client = server.connect();
     assert_eq!(
         client
             .call(0, &ApiVersionsRequest::default())
@@ -64,29 +65,29 @@ async fn only_the_login_is_served_before_a_required_login() {
     );
     assert_eq!(client.visible_topics().await, None);
 
-    let mut client = server.connect().await;
+    let mut client = server.connect();
     client.stream.write_i32(1 << 20).await.unwrap();
     assert_eq!(client.receive_frame().await, None);
 
     server.add_rule("allow anonymous read topic open").await;
-    assert_eq!(server.connect().await.visible_topics().await, Some(1));
+    assert_eq!(server.connect().visible_topics().await, Some(1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_client_that_does_not_log_in_is_disconnected() {
     let mut setup = Setup::default();
     setup.limits.body_timeout = Duration::from_millis(50);
     setup.login.is_required = true;
     let server = Server::with(setup).await;
-    assert_eq!(server.connect().await.receive_frame().await, None);
+    assert_eq!(server.connect().receive_frame().await, None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_broken_exchange_gets_an_error_and_is_closed() {
     let server = secured(Setup::default()).await;
     let mut clients = Vec::new();
     for _ in 0..5 {
-        clients.push(server.connect().await);
+        clients.push(server.connect());
     }
     assert_eq!(clients[0].handshake(1, "GSSAPI").await, 33);
     assert_eq!(
@@ -107,12 +108,12 @@ async fn a_broken_exchange_gets_an_error_and_is_closed() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_scram_proof_cannot_be_replayed() {
     let server = secured(Setup::default()).await;
     let (bare, mut recorded) = ("n=ann,r=nonce,tokenauth=false", None);
     for expected in [0, FAILED] {
-        let mut client = server.connect().await;
+        let mut client = server.connect();
         client.handshake(1, SHA_256).await;
         let challenge = client
             .authenticate(2, &format!("n,,{bare}"))
@@ -125,7 +126,7 @@ async fn a_scram_proof_cannot_be_replayed() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_connection_may_log_in_again_as_the_same_user_only() {
     let server = secured(Setup::default()).await;
     let mut client = server.connect_as("ann").await;
@@ -136,18 +137,18 @@ async fn a_connection_may_log_in_again_as_the_same_user_only() {
     assert_eq!(client.receive_frame().await, None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_connection_is_closed_when_its_credential_ends() {
     let server = secured(Setup::default()).await;
     let (owner, hour) = (&server.broker, Duration::from_secs(3600));
     let (_, token) = owner.add_token("ann", "ci", Some(hour)).await.unwrap();
-    let mut by_token = server.connect().await;
+    let mut by_token = server.connect();
     by_token.handshake(1, PLAIN).await;
     let message = format!("\0any\0{}", token.exposed());
     let lifetime_ms = by_token.authenticate(1, &message).await.session_lifetime_ms;
     assert!((1..=3_600_000).contains(&lifetime_ms));
 
-    let mut by_scram = server.connect().await;
+    let mut by_scram = server.connect();
     assert_eq!(by_scram.log_in(SHA_512, "ann", PASSWORD).await, 0);
     let mut by_plain = server.connect_as("ann").await;
     owner.change_user("ann", password("new")).await.unwrap();
@@ -163,7 +164,7 @@ async fn a_connection_is_closed_when_its_credential_ends() {
         .add_token("ann", "ci", Some(hour / 10_000))
         .await
         .unwrap();
-    let mut expiring = server.connect().await;
+    let mut expiring = server.connect();
     expiring.log_in(PLAIN, "any", token.exposed()).await;
     assert_eq!(expiring.receive_frame().await, None);
 
@@ -172,7 +173,7 @@ async fn a_connection_is_closed_when_its_credential_ends() {
     assert_eq!(deleted.receive_frame().await, None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_waiting_fetch_ends_without_a_response_when_its_user_is_deleted() {
     let server = secured(Setup::default()).await;
     let mut ann = server.connect_as("ann").await;
@@ -183,21 +184,16 @@ async fn a_waiting_fetch_ends_without_a_response_when_its_user_is_deleted() {
         .with_min_bytes(1)
         .with_topics(vec![open.with_partitions(vec![partition])]);
     ann.send(11, &request).await;
-    let is_waiting = async {
-        while server.broker.monitor().counters().polls_waiting == 0 {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, is_waiting).await.unwrap();
+    until_waiting(&server, 1).await;
     server.broker.delete_user("ann", false).await.unwrap();
     assert_eq!(ann.receive_frame().await, None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cluster_without_users_ignores_plain_until_it_has_some() {
     let server = Server::start().await;
     assert_eq!(server.try_login(SHA_256, "ann", PASSWORD).await, FAILED);
-    let (mut plain, mut anonymous) = (server.connect_as("ann").await, server.connect().await);
+    let (mut plain, mut anonymous) = (server.connect_as("ann").await, server.connect());
     assert_eq!(plain.visible_topics().await, Some(0));
     server.add_rule("allow anonymous describe cluster").await;
     let _server = server.with_users().await;
@@ -205,7 +201,7 @@ async fn a_cluster_without_users_ignores_plain_until_it_has_some() {
     assert_eq!(anonymous.visible_topics().await, Some(0));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_logs_in_unless_sasl_follows() {
     let pki = Pki::new();
     let files = ServerFiles {
@@ -277,12 +273,10 @@ impl Pki {
         let encrypted =
             TlsConnector::from(Arc::new(config)).connect("node".try_into().unwrap(), tcp);
         let mut encrypted = encrypted.await.unwrap();
-        let tunnel = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let connection = Connection::to(tunnel.local_addr().unwrap()).await;
-        let (mut plain, _) = tunnel.accept().await.unwrap();
+        let (client, mut plain) = tokio::io::duplex(4096);
         tokio::spawn(
             async move { tokio::io::copy_bidirectional(&mut plain, &mut encrypted).await },
         );
-        connection
+        Connection::new(client)
     }
 }

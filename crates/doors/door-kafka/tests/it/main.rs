@@ -1,4 +1,5 @@
-//! Tests the Kafka door with a real broker and a real log in a temporary directory.
+//! Tests the Kafka door with a real broker and a real log, over connections in memory and on [paused
+//! time](test_broker). Only the test of TLS uses a socket and the real clock.
 
 #![expect(
     clippy::unwrap_used,

@@ -20,11 +20,11 @@ fn by_id(id: Uuid) -> MetadataRequest {
     MetadataRequest::default().with_topics(Some(vec![row]))
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn every_version_names_this_node_and_the_topics() {
     let server = Server::start().await;
     server.create_topic("news", 3).await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     for version in 0..=13 {
         let all = named(&[]).with_topics((version == 0).then(Vec::new));
         let response = connection.call(version, &all).await;
@@ -48,10 +48,10 @@ async fn every_version_names_this_node_and_the_topics() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_topic_is_created_only_on_request_and_answered_once() {
     let server = Server::start().await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     let invalid = ResponseError::InvalidTopicException.code();
     let unknown = ResponseError::UnknownTopicOrPartition.code();
     for (may_create, expected) in [(false, unknown), (true, 0), (false, 0)] {
@@ -63,11 +63,11 @@ async fn a_topic_is_created_only_on_request_and_answered_once() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_topic_keeps_its_id_and_partitions_until_it_is_deleted() {
     let server = Server::start().await;
     server.create_topic("news", 3).await;
-    let (mut connection, client) = (server.connect().await, server.door.client());
+    let (mut connection, client) = (server.connect(), server.door.client());
     let id = connection.call(12, &named(&["news"])).await.topics[0].topic_id;
     let name = "news".parse().unwrap();
     client.switch_mode(&name, Mode::Gossip, None).await.unwrap();

@@ -5,10 +5,10 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ConsumerGroupHeartbea
 
 use crate::server::{Server, text};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn only_librdkafka_is_offered_the_heartbeat_and_it_is_refused() {
     let server = Server::start().await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     for (name, version, is_offered) in [
         ("librdkafka", "2.12.0", true),
         ("confluent-kafka-python", "2.12.0-rdkafka-2.12.0", true),

@@ -80,7 +80,7 @@ async fn produce(connection: &mut Connection, batch: Bytes) -> Result<i64, Respo
 async fn start(partitions: u32) -> (Server, Connection) {
     let server = Server::start().await;
     server.create_topic("news", partitions).await;
-    let connection = server.connect().await;
+    let connection = server.connect();
     (server, connection)
 }
 
@@ -111,7 +111,7 @@ async fn values(server: &Server) -> Vec<String> {
     stored(server).await.into_iter().map(text).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn every_version_appends_and_refuses() {
     let (server, mut connection) = start(1).await;
     for (version, offset) in (3..=VERSION).zip((0..).step_by(2)) {
@@ -133,7 +133,7 @@ async fn every_version_appends_and_refuses() {
     assert_eq!(publishers, [(Some("test"), 18)]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn versions_before_3_are_refused_in_their_own_format() {
     let (server, mut connection) = start(1).await;
     let mut body = Vec::new();
@@ -152,7 +152,7 @@ async fn versions_before_3_are_refused_in_their_own_format() {
     assert_eq!(stored(&server).await, []);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn acks_0_has_no_response_and_an_error_closes_the_connection() {
     let (_server, mut connection) = start(1).await;
     let silent = |name| request(name, [(0, batch(&["a"]))]).with_acks(0);
@@ -165,7 +165,7 @@ async fn acks_0_has_no_response_and_an_error_closes_the_connection() {
     assert_eq!(connection.receive_frame().await, None);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn producing_creates_no_topic() {
     use ResponseError::{InvalidTopicException, UnknownTopicOrPartition};
     let (server, mut connection) = start(1).await;
@@ -184,7 +184,7 @@ async fn producing_creates_no_topic() {
 }
 
 /// Compressed batches are checked on another thread, and take longer than the small ones behind them.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn overlapping_requests_keep_their_order() {
     use Compression::{Gzip, Lz4, Snappy, Zstd};
     let (_server, mut connection) = start(1).await;
@@ -206,7 +206,7 @@ async fn overlapping_requests_keep_their_order() {
     assert_eq!(offsets, Vec::from_iter((0..96).map(Ok)));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_request_may_have_thousands_of_rows() {
     let (_server, mut connection) = start(2).await;
     let batches = (0..10_000).map(|it| (if it < 600 { it % 2 } else { it }, batch(&["a"])));
@@ -218,7 +218,7 @@ async fn a_request_may_have_thousands_of_rows() {
     assert_eq!(messages.count(), 2000);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_gossip_topic_takes_batches() {
     let server = Server::start().await;
     let topic = NewTopic {
@@ -226,7 +226,7 @@ async fn a_gossip_topic_takes_batches() {
         ..NewTopic::named("news".parse().unwrap())
     };
     server.broker.create_topic(topic).await.unwrap();
-    let offset = produce(&mut server.connect().await, batch(&["a"])).await;
+    let offset = produce(&mut server.connect(), batch(&["a"])).await;
     let stored = stored(&server).await.remove(0);
     assert_eq!(offset, Ok(stored.offset.to_wire()));
 }

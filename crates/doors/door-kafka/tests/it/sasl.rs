@@ -34,14 +34,14 @@ impl Server {
     }
 
     pub(crate) async fn connect_as(&self, user: &str) -> Connection {
-        let mut connection = self.connect().await;
+        let mut connection = self.connect();
         assert_eq!(connection.log_in(PLAIN, user, PASSWORD).await, 0);
         connection
     }
 
     /// Returns the error code of a login on a new connection.
     pub(crate) async fn try_login(&self, mechanism: &str, user: &str, password: &str) -> i16 {
-        self.connect().await.log_in(mechanism, user, password).await
+        self.connect().log_in(mechanism, user, password).await
     }
 
     /// Adds a rule that is written as `EFFECT PRINCIPAL OPERATION KIND [NAME]`.

@@ -58,7 +58,7 @@ async fn describe(client: &mut Connection, users: &[&str]) -> (i16, Vec<String>)
     (response.error_code, lines.collect())
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_credential_adds_a_user_who_logs_in_with_its_mechanism_or_plain() {
     let server = Server::start().await.with_users().await;
     let root = &mut server.connect_as("root").await;
@@ -70,7 +70,7 @@ async fn a_credential_adds_a_user_who_logs_in_with_its_mechanism_or_plain() {
             "{mechanism}"
         );
     }
-    let mut bob = server.connect().await;
+    let mut bob = server.connect();
     assert_eq!(bob.log_in(SHA_512, "bob", "a").await, 0);
     assert_eq!(alter(root, &[("bob", 1, 5000, "b")]).await, [0]);
     assert_eq!(bob.visible_topics().await, Some(0));
@@ -92,7 +92,7 @@ async fn a_credential_adds_a_user_who_logs_in_with_its_mechanism_or_plain() {
     assert_eq!(found, ["bob 91 []", "ann 92 []"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_credential_replaces_the_whole_password() {
     let server = Server::start().await.with_users().await;
     let root = &mut server.connect_as("root").await;
@@ -101,15 +101,15 @@ async fn a_credential_replaces_the_whole_password() {
     for mechanism in [PLAIN, SHA_256, SHA_512] {
         assert_eq!(server.try_login(mechanism, "root", PASSWORD).await, FAILED);
     }
-    let mut root = server.connect().await;
+    let mut root = server.connect();
     assert_eq!(root.log_in(SHA_512, "root", "new").await, 0);
     assert_eq!(describe(&mut root, &["ann"]).await.0, 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn invalid_changes_and_a_first_user_are_refused() {
     let server = Server::start().await;
-    let first = alter(&mut server.connect().await, &[("a", 1, 4096, "x")]).await;
+    let first = alter(&mut server.connect(), &[("a", 1, 4096, "x")]).await;
     assert_eq!(first, [UNACCEPTABLE]);
     assert_eq!(server.broker.users(), []);
 
@@ -129,7 +129,7 @@ async fn invalid_changes_and_a_first_user_are_refused() {
     assert_eq!(server.broker.users().len(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn credentials_are_shown_and_changed_only_with_the_right() {
     let server = Server::start().await.with_users().await;
     let ann = &mut server.connect_as("ann").await;
@@ -148,7 +148,7 @@ async fn credentials_are_shown_and_changed_only_with_the_right() {
     assert_eq!(alter(ann, &[("root", 1, 4096, "x")]).await, [DENIED]);
 
     let (_, token) = server.broker.add_token("root", "ci", None).await.unwrap();
-    let mut by_token = server.connect().await;
+    let mut by_token = server.connect();
     assert_eq!(by_token.log_in(PLAIN, "root", token.exposed()).await, 0);
     assert_eq!(
         alter(&mut by_token, &[("root", 1, 4096, "x")]).await,

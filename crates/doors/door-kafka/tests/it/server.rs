@@ -4,19 +4,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::environment::{OsEntropy, SystemClock};
-use broker::{Broker, BrokerOptions, LoginOptions, NewTopic, StandaloneCluster, SwitchState};
+use broker::{Broker, BrokerOptions, LoginOptions, NewTopic};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use door::Door;
-use door_kafka::{KafkaDoor, Port};
+use door_kafka::{KafkaDoor, KafkaService, Port};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader, TopicName};
 use kafka_protocol::protocol::{Decodable, Encodable as _, HeaderVersion, Request, StrBytes};
 use listener::{Limits, Listener, Tls};
-use seglog::{LogOptions, LogStore, RealDisk};
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::time::{Instant, sleep, timeout};
+use test_broker::{TestBroker, options};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+use tokio::net::TcpListener;
+use tokio::time::timeout;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -24,6 +23,7 @@ pub(crate) struct Server {
     pub(crate) address: SocketAddr,
     pub(crate) broker: Broker,
     pub(crate) door: Door,
+    service: Arc<KafkaService>,
     _data: TempDir,
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct Setup {
 }
 
 pub(crate) struct Connection {
-    pub(crate) stream: TcpStream,
+    pub(crate) stream: DuplexStream,
     sent: i32,
 }
 
@@ -43,11 +43,7 @@ impl Default for Setup {
     fn default() -> Self {
         Self {
             limits: Limits::default(),
-            broker: BrokerOptions {
-                default_copies: 1,
-                initial_rebalance_delay: Duration::ZERO,
-                ..BrokerOptions::default()
-            },
+            broker: options(),
             login: LoginOptions::default(),
             tls: None,
         }
@@ -60,20 +56,7 @@ impl Server {
     }
 
     pub(crate) async fn with(setup: Setup) -> Self {
-        let data = TempDir::new().unwrap();
-        let (clock, entropy) = (Arc::new(SystemClock::new()), Arc::new(OsEntropy));
-        let options = LogOptions {
-            journal_file_bytes: 2 << 20,
-            journal_files_max: 4,
-            reserve_bytes: 0,
-            ..LogOptions::default()
-        };
-        let disk = Arc::new(RealDisk::open(data.path()).unwrap());
-        let store = Arc::new(LogStore::open(disk, options, None).unwrap());
-        let alone = StandaloneCluster::open(data.path(), clock.clone(), entropy.clone());
-        let alone = alone.await.unwrap();
-        let broker = Broker::open(data.path(), store, alone, setup.broker, clock, entropy);
-        let broker = broker.await.unwrap();
+        let TestBroker { broker, dir, .. } = TestBroker::start(setup.broker).await;
         let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = port.local_addr().unwrap();
         let (client, listener) = (
@@ -82,17 +65,22 @@ impl Server {
         );
         let door = Door::new("hark".to_owned(), address, client, listener);
         let service = KafkaDoor::new(door.clone()).service(Port::Extra(0));
-        tokio::spawn(door.clone().serve(port, service, std::future::pending()));
+        tokio::spawn(
+            door.clone()
+                .serve(port, service.clone(), std::future::pending()),
+        );
         Self {
             address,
             broker,
             door,
-            _data: data,
+            service,
+            _data: dir,
         }
     }
 
-    pub(crate) async fn connect(&self) -> Connection {
-        Connection::to(self.address).await
+    pub(crate) fn connect(&self) -> Connection {
+        let listener = self.door.listener();
+        Connection::new(listener.connect_in_memory(self.address, self.service.clone()))
     }
 
     pub(crate) async fn create_topic(&self, name: &str, partitions: u32) {
@@ -102,23 +90,10 @@ impl Server {
         };
         self.door.client().create_topic(topic).await.unwrap();
     }
-
-    /// Waits until the topic's predecessor is closed. A change of mode or partitions waits only three seconds for that.
-    pub(crate) async fn until_switched(&self, name: &str) {
-        let name: model::TopicName = name.parse().unwrap();
-        until("the predecessor is closed", async || {
-            let progress = self.broker.topic_progress(&name).await.unwrap();
-            let nodes = progress.switch.unwrap().nodes;
-            nodes.iter().all(|it| it.1 == SwitchState::Switched)
-        })
-        .await;
-    }
 }
 
 impl Connection {
-    pub(crate) async fn to(address: SocketAddr) -> Self {
-        let stream = TcpStream::connect(address).await.unwrap();
-        stream.set_nodelay(true).unwrap();
+    pub(crate) fn new(stream: DuplexStream) -> Self {
         Self { stream, sent: 0 }
     }
 
@@ -163,14 +138,6 @@ impl Connection {
             Some(frame.into())
         };
         timeout(TIMEOUT, read).await.unwrap()
-    }
-}
-
-pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition().await {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        sleep(Duration::from_millis(2)).await;
     }
 }
 

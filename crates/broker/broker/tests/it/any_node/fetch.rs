@@ -2,18 +2,19 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{Commit, FetchError, GapReason, Part, ReadRequest, Start};
 use catalog::Command;
 use model::{NodeId, Offset, PartitionIndex, TopicName};
-use tokio::time::timeout;
+use test_broker::eventually;
+use tokio::time::{Instant, timeout};
 use wire::cursor::Cursor;
 
 use super::{LONG, led_by, peek, polled, send, spread};
 use crate::cluster::{ClusterNode, Hub};
 use crate::fetch::ReadOne as _;
-use crate::node::{after, at, eventually, offset, texts, until_waiting};
+use crate::node::{after, at, offset, texts, until_waiting};
 
 /// Creates three partitions on three nodes with five records each, and deletes the first two through a non-leader.
 async fn trimmed() -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
@@ -55,7 +56,7 @@ fn batches(part: &Part) -> (u32, Result<usize, &'static str>) {
     )
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn records_deleted_through_one_node_are_gone_for_all() {
     let (_hub, nodes, name) = trimmed().await;
     for node in &nodes {
@@ -88,7 +89,7 @@ async fn records_deleted_through_one_node_are_gone_for_all() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn batches_are_fetched_through_any_node() {
     let (hub, nodes, name) = trimmed().await;
     let some = [(2, 2), (0, 4), (1, 0), (7, 0)];
@@ -129,7 +130,7 @@ async fn batches_are_fetched_through_any_node() {
     assert_eq!(refused.unwrap_err().code().as_str(), "leader_unavailable");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_fetch_waits_for_enough_from_all_nodes() {
     let (_hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 3).await;
@@ -155,7 +156,7 @@ async fn a_fetch_waits_for_enough_from_all_nodes() {
 
 /// A partition restarts empty on a new leader. Waiting fetches on all nodes fail at once instead of seeing an empty
 /// log.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn fetches_that_wait_follow_a_partition_to_its_new_leader() {
     let (hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 3).await;
@@ -183,7 +184,7 @@ async fn fetches_that_wait_follow_a_partition_to_its_new_leader() {
 }
 
 /// A node whose catalog still has the old topic accepts cursors and commits for the recreated topic.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stale_node_accepts_a_cursor_of_a_recreated_topic() {
     let (hub, nodes) = Hub::of(2).await;
     let name = spread(&nodes, "t", 2).await;
@@ -230,7 +231,7 @@ async fn a_stale_node_accepts_a_cursor_of_a_recreated_topic() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_hung_leader_does_not_delay_a_fetch() {
     let (hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 3).await;
@@ -254,7 +255,7 @@ async fn a_hung_leader_does_not_delay_a_fetch() {
 }
 
 /// A fetch waits for a dead leader before failing, so that a retrying client does not spin.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_fetch_waits_for_a_leader_that_is_gone() {
     let (hub, nodes) = Hub::of(2).await;
     let name = spread(&nodes, "t", 2).await;
@@ -284,7 +285,7 @@ async fn a_fetch_waits_for_a_leader_that_is_gone() {
 }
 
 /// A partition that is listed twice is read from both offsets, whether its leader is local or remote.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_partition_may_be_requested_twice() {
     let (_hub, nodes) = Hub::of(2).await;
     let name = spread(&nodes, "t", 2).await;

@@ -1,17 +1,18 @@
 //! Groups whose members, coordinator and partitions are on different nodes.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{Commit, GroupDescription, GroupError, GroupPoll, GroupPolled, GroupSubscribe, Start};
 use model::{NodeId, PartitionIndex, TopicName};
+use test_broker::{Retry, eventually, options};
 use tokio::time::timeout;
 use wire::cursor::Cursor;
 
 use super::{LONG, led_by, send, spread};
 use crate::cluster::{ClusterNode, Hub};
 use crate::groups::mine;
-use crate::node::{Engine, Node, eventually, offset, open_store, options, texts, topic};
+use crate::node::{Engine, Node, offset, open_store, texts, topic};
 
 pub(super) fn group_poll(group: &str, topic: &TopicName, consumer: &str) -> GroupPoll {
     GroupPoll {
@@ -60,7 +61,7 @@ async fn describe(node: &ClusterNode, group: &str) -> GroupDescription {
 }
 
 /// Two clients with one consumer name both get every message, so the group's description flags the name.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn two_programs_with_one_name_are_found_on_any_node() {
     let (_hub, nodes) = Hub::of(2).await;
     let name = spread(&nodes, "t", 2).await;
@@ -72,11 +73,15 @@ async fn two_programs_with_one_name_are_found_on_any_node() {
             ..group_poll("g", &name, consumer)
         };
         let broker = nodes[node].broker.clone();
-        tokio::spawn(async move { while broker.group_poll(poll.clone(), None).await.is_ok() {} })
+        tokio::spawn(async move {
+            while broker.group_poll(poll.clone(), None).await.is_ok() {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        })
     });
     let programs: Vec<_> = programs.collect();
     for node in &nodes {
-        let begun = Instant::now();
+        let retry = Retry::start();
         loop {
             let group = node.broker.group("g").await;
             let members = group.map(|group| group.members).unwrap_or_default();
@@ -85,14 +90,14 @@ async fn two_programs_with_one_name_are_found_on_any_node() {
             if shared == [Some("one")] {
                 break;
             }
-            assert!(shared.is_empty() && begun.elapsed() < LONG, "{shared:?}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            assert!(shared.is_empty(), "{shared:?}");
+            retry.pause(&members).await;
         }
     }
     programs.iter().for_each(|program| program.abort());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn members_on_all_nodes_share_one_group() {
     let (hub, nodes) = Hub::without_balancer(3).await;
     let name = spread(&nodes, "t", 6).await;
@@ -157,7 +162,7 @@ async fn members_on_all_nodes_share_one_group() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_waiting_member_is_woken_from_any_node() {
     let (hub, nodes) = Hub::without_balancer(3).await;
     let name = spread(&nodes, "t", 3).await;
@@ -201,7 +206,7 @@ async fn a_waiting_member_is_woken_from_any_node() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_dead_coordinator_affects_only_its_groups() {
     let (hub, nodes) = Hub::without_balancer(3).await;
     let name = spread(&nodes, "t", 3).await;
@@ -286,7 +291,7 @@ async fn refusals(
     refusals.into_iter().flatten().map(reported).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn groups_are_changed_and_refused_through_any_node() {
     let (hub, nodes) = Hub::without_balancer(3).await;
     let name = spread(&nodes, "t", 3).await;
@@ -336,7 +341,7 @@ async fn groups_are_changed_and_refused_through_any_node() {
 }
 
 /// If a leader is unreachable at the first poll, "latest" is resolved for its partition once it responds.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn latest_is_resolved_once_the_leader_is_reachable() {
     let (hub, nodes) = Hub::without_balancer(2).await;
     let name = spread(&nodes, "t", 2).await;
@@ -360,7 +365,7 @@ async fn latest_is_resolved_once_the_leader_is_reachable() {
 }
 
 /// Commits made on a standalone node are visible through every node that joins it later.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn standalone_groups_survive_joining_a_cluster() {
     let alone = Node::new(Engine::Log).await;
     let name = alone.topic("t", 1).await;
@@ -371,7 +376,7 @@ async fn standalone_groups_survive_joining_a_cluster() {
             auto_commit: true,
             ..group_poll(&group, &name, "one")
         };
-        let polled = crate::groups::poll_until(&alone.broker, poll, 1).await;
+        let polled = alone.broker.group_poll(poll, None).await.unwrap();
         assert_eq!(texts(&polled.polled.records), ["a"]);
         alone.broker.group_unsubscribe(&group, "one").await.unwrap();
     }

@@ -21,7 +21,7 @@ macro_rules! reported {
 }
 
 /// Requests for an unknown group do not create `__groups`, and fail as they would if it existed.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn looking_up_a_group_creates_nothing() {
     let (hub, nodes) = Hub::of(2).await;
     let name = spread(&nodes, "t", 2).await;
@@ -59,12 +59,11 @@ async fn looking_up_a_group_creates_nothing() {
     assert!(hub.catalog().topic(&topic("__groups")).is_none());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn requests_that_need_a_majority_fail_fast() {
     let (hub, nodes) = Hub::of(2).await;
     let name = spread(&nodes, "t", 2).await;
     send(&nodes[0].broker, &name, 0, "a").await;
-    tokio::time::pause();
     hub.move_to_minority(NodeId(0));
     let broker = &nodes[0].broker;
     let unknown = topic("unknown");

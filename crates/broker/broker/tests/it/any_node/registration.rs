@@ -7,12 +7,13 @@ use broker::{
 };
 use catalog::NodeState;
 use model::{NodeId, PartitionIndex, TopicName};
+use test_broker::{eventually, options};
 use wire::cursor::Cursor;
 
 use super::groups::{choose_coordinators, group_poll, one_group_per_node};
 use super::{led_by, polled, send, spread, wait};
 use crate::cluster::Hub;
-use crate::node::{error_code, eventually, offset, options, record, texts, topic};
+use crate::node::{error_code, offset, record, texts, topic};
 use crate::reconcile::new_topic;
 
 fn publish(name: &TopicName, partition: u32) -> Publish {
@@ -64,7 +65,7 @@ async fn local_refusals(broker: &Broker, name: &TopicName) -> Vec<&'static str> 
     ]
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_unregistered_node_serves_reads_and_rejects_writes() {
     let (hub, mut nodes) = Hub::without_balancer(2).await;
     let name = spread(&nodes, "t", 2).await;
@@ -82,7 +83,7 @@ async fn an_unregistered_node_serves_reads_and_rejects_writes() {
     };
     let again = hub.start_on(NodeId(1), dir, store, frequent_retention);
     nodes.push(again.await.unwrap());
-    let retained = nodes[1].store.retained();
+    let retained = nodes[1].store.retentions();
 
     let waits_for = nodes[1].broker.monitor().status().waits_for.unwrap();
     for node in &nodes {
@@ -100,12 +101,12 @@ async fn an_unregistered_node_serves_reads_and_rejects_writes() {
     let refused = local_refusals(&nodes[1].broker, &name).await;
     assert_eq!(refused, ["not_registered"; 6]);
 
-    assert_eq!(nodes[1].store.retained(), retained, "nothing is dropped");
+    assert_eq!(nodes[1].store.retentions(), retained, "nothing is dropped");
 
     hub.set_unregistered(NodeId(1), false);
     assert_eq!(nodes[1].broker.monitor().status().waits_for, None);
     let receipt = send(&nodes[1].broker, &name, partition, "c").await;
     assert_eq!(receipt.offset.get(), 1, "no rejected publish was stored");
-    let drops = || nodes[1].store.retained() > retained;
+    let drops = || nodes[1].store.retentions() > retained;
     eventually("retention runs", drops).await;
 }

@@ -3,11 +3,12 @@
 use broker::{Acks, Delivered, GroupPoll, Poll, Publish, Start};
 use model::limits::{PEER_ANSWER_BYTES_PER_NODE_MAX, POLL_RECORDS_MAX};
 use model::{NodeId, PartitionIndex, TopicName};
+use test_broker::eventually;
 
 use super::groups::{choose_coordinators, coordinator, group_poll, poll_until};
 use super::{LONG, led_by, peek, polled, send, spread, wait};
 use crate::cluster::{ClusterNode, Hub};
-use crate::node::{after, eventually, record, texts};
+use crate::node::{after, record, texts};
 
 async fn send_large(
     node: &ClusterNode,
@@ -26,7 +27,7 @@ async fn send_large(
 }
 
 /// A congested link delays only the large responses queued on it, and their memory is bounded.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn queued_responses_use_bounded_memory() {
     const POLLS: usize = 10;
     let (hub, nodes) = Hub::of(2).await;
@@ -66,7 +67,7 @@ async fn queued_responses_use_bounded_memory() {
 }
 
 /// A coordinator reads records for remote members only after reserving memory for the response.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn remote_group_polls_reserve_memory_before_reading() {
     const POLLS: usize = 10;
     let (hub, nodes) = Hub::without_balancer(2).await;
@@ -129,7 +130,7 @@ async fn read_in_pieces(node: &ClusterNode, name: &TopicName) -> Vec<Delivered> 
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_small_poll_transfers_only_part_of_a_large_batch() {
     let (hub, nodes) = Hub::of(2).await;
     let name = spread(&nodes, "t", 2).await;

@@ -2,6 +2,7 @@
 
 use broker::{FetchError, Poll, Start, Unavailable};
 use model::{NodeId, PartitionIndex};
+use tokio::time::Instant;
 
 use super::groups::{choose_coordinators, group_poll, one_group_per_node, poll_until};
 use super::{led_by, peek, polled, send, sorted, spread};
@@ -18,7 +19,7 @@ fn named(unavailable: &[Unavailable], node: NodeId) -> Vec<u32> {
     unavailable.iter().map(|it| it.partition.0).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_replay_names_unavailable_partitions() {
     let (hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 6).await;
@@ -68,7 +69,7 @@ async fn a_replay_names_unavailable_partitions() {
 }
 
 /// A hung node is reported too, so that an empty response is not mistaken for the end of the topic.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_empty_response_names_a_hung_node() {
     let (hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 3).await;
@@ -79,7 +80,7 @@ async fn an_empty_response_names_a_hung_node() {
     assert_eq!((read.records.len(), silent), (0, away));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn group_polls_and_listings_report_unavailable_nodes() {
     let (hub, nodes) = Hub::without_balancer(3).await;
     let name = spread(&nodes, "t", 3).await;
@@ -103,7 +104,7 @@ async fn group_polls_and_listings_report_unavailable_nodes() {
     assert_eq!(broker.monitor().status().partitions.unavailable, away.len());
 
     // The group has no other replica, so changes fail at once.
-    let begun = std::time::Instant::now();
+    let begun = Instant::now();
     let refusals = [
         broker.delete_group(&groups[2]).await.unwrap_err(),
         broker

@@ -1,17 +1,17 @@
 //! Reads while a leader is dead, hung, behind on the catalog, or has damaged records.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{GapReason, Poll, Start};
 use model::{NodeId, PartitionId, PartitionIndex};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::{LONG, led_by, peek, polled, send, sorted, spawn_poll, spread, wait};
 use crate::cluster::Hub;
 use crate::node::{after, at, offset, texts, time, topic, until_waiting};
 use crate::reconcile::new_topic;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_dead_leader_affects_only_its_partitions() {
     let (hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 3).await;
@@ -72,13 +72,9 @@ async fn a_dead_leader_affects_only_its_partitions() {
     assert_eq!(texts(&read.records), ["second of 2"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_hung_leader_delays_polls_only_briefly() {
-    let options = broker::BrokerOptions {
-        slow_leader_wait: broker::BrokerOptions::default().slow_leader_wait,
-        ..crate::node::options()
-    };
-    let (hub, nodes) = Hub::with_options(3, options).await;
+    let (hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 3).await;
     let partition_of = |node: u16| led_by(&nodes[0].broker, &name, NodeId(node))[0];
     hub.mute(NodeId(2));
@@ -118,7 +114,7 @@ async fn a_hung_leader_delays_polls_only_briefly() {
 }
 
 /// A poll that waits for an unreachable leader succeeds if the leader returns in time.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_poll_outlasts_a_short_outage() {
     let (hub, nodes) = Hub::of(2).await;
     let name = spread(&nodes, "t", 2).await;
@@ -137,7 +133,7 @@ async fn a_poll_outlasts_a_short_outage() {
     assert_eq!(texts(&read.records), ["a"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_topic_just_created_through_another_node_is_served() {
     let (hub, nodes) = Hub::of(3).await;
     for node in &nodes[1..] {
@@ -161,7 +157,7 @@ async fn a_topic_just_created_through_another_node_is_served() {
     assert_eq!(texts(&read.records), ["a"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn remote_damage_is_reported_once_and_skipped() {
     let (_hub, nodes) = Hub::of(2).await;
     let name = spread(&nodes, "t", 2).await;
@@ -173,7 +169,7 @@ async fn remote_damage_is_reported_once_and_skipped() {
         topic: nodes[1].broker.topic(&name).unwrap().id,
         index: PartitionIndex(partition),
     };
-    nodes[1].store.damage(id, 1);
+    nodes[1].store.engine().damage(id, 1);
     let (mut start, mut read, mut gaps) = (Start::Earliest, Vec::new(), Vec::new());
     for _ in 0..4 {
         let polled = polled(&nodes[0], peek(&name, start)).await;

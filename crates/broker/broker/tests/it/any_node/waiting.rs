@@ -1,16 +1,17 @@
 //! Long polls on partitions that other nodes lead.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::Start;
 use model::{NodeId, TopicName};
-use tokio::time::timeout;
+use test_broker::eventually;
+use tokio::time::{Instant, timeout};
 
 use super::{LONG, led_by, send, spawn_poll, spread, wait};
 use crate::cluster::Hub;
-use crate::node::{after, eventually, texts, until_waiting};
+use crate::node::{after, texts, until_waiting};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_record_on_any_node_ends_a_wait() {
     let (hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 3).await;
@@ -29,7 +30,7 @@ async fn a_record_on_any_node_ends_a_wait() {
         let begun = Instant::now();
         send(&nodes[writer].broker, &name, partition, &round.to_string()).await;
         let polled = waiting.await.unwrap().unwrap();
-        assert!(begun.elapsed() < Duration::from_secs(5));
+        assert_eq!(begun.elapsed(), Duration::ZERO);
         assert_eq!(texts(&polled.records), [round.to_string()]);
         // At most one call for the publish, and two for each other node: one read and one wait.
         assert!(hub.calls() - calls <= 5, "no node busy-polls");
@@ -37,7 +38,7 @@ async fn a_record_on_any_node_ends_a_wait() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_dropped_poll_is_cancelled_on_all_nodes() {
     let (_hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 3).await;
@@ -53,7 +54,7 @@ async fn a_dropped_poll_is_cancelled_on_all_nodes() {
     eventually("no poll waits", || waiters() == 0).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_thousand_idle_readers_are_woken_by_one_record() {
     let (hub, nodes) = Hub::of(2).await;
     let name = spread(&nodes, "t", 2).await;
@@ -71,7 +72,7 @@ async fn a_thousand_idle_readers_are_woken_by_one_record() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_waiting_poll_survives_topic_deletion_and_node_shutdown() {
     let (_hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 3).await;

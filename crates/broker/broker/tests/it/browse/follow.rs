@@ -27,7 +27,7 @@ async fn next(broker: &Broker, request: &mut Browse) -> Browsed {
     page
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_remote_record_ends_the_wait() {
     let (_hub, nodes) = Hub::of(2).await;
     let (name, broker) = (spread(&nodes, "t", 2).await, nodes[0].broker.clone());
@@ -40,9 +40,9 @@ async fn a_remote_record_ends_the_wait() {
     assert_eq!(shown(&waiting.await.unwrap()), ["new"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn older_records_are_skipped_across_switches_and_a_recreation() {
-    // A successor's offsets derive from the time, so this test needs a hub's real clock.
+    // A successor's offsets derive from the time, so this test needs a hub's running clock.
     let (_hub, nodes) = Hub::of(1).await;
     let (name, broker) = (spread(&nodes, "t", 1).await, &nodes[0].broker);
     let publish = async |texts: &[&str]| {
@@ -79,7 +79,7 @@ async fn older_records_are_skipped_across_switches_and_a_recreation() {
     check(&["again"], 0).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_origin_log_that_arrives_late_is_new() {
     let (hub, nodes, name) = cluster_with(3, 3).await;
     let broker = &nodes[0].broker;

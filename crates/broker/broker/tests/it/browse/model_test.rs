@@ -1,19 +1,18 @@
 //! Builds random topics, and compares all pages of each with the records that were published.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use broker::{Acks, Browse, Delivered, Search, SearchFields, Share};
 use model::{Mode, NodeId, PartitionIndex, Record, StartAt, TopicName};
 use proptest::prelude::*;
-use tokio::time::{sleep, timeout};
+use test_broker::{options, until};
 use wire::cursor::{BrowseCursor, BrowseKind};
 use wire::{BatchBuilder, Compression};
 
 use super::{at, first_page, pages, records};
 use crate::any_node::spread;
 use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::node::{options, record, time};
+use crate::node::{paused_runtime, record, time};
 
 const NODES: usize = 2;
 
@@ -151,13 +150,9 @@ fn by_partition(records: &[Delivered]) -> BTreeMap<PartitionIndex, Vec<&Delivere
 
 /// Waits until a node can read `count` records: in gossip mode, they reach other nodes after their receipt.
 async fn until_readable(node: &ClusterNode, name: &TopicName, count: usize) {
-    let all = || pages(&node.broker, first_page(name, BrowseKind::Oldest, 500));
-    let arrived = async {
-        while records(&all().await).len() < count {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(Duration::from_secs(30), arrived).await.unwrap();
+    let all =
+        async || records(&pages(&node.broker, first_page(name, BrowseKind::Oldest, 500)).await);
+    until(all, |it| it.len() >= count).await;
 }
 
 async fn check(case: Case) {
@@ -216,7 +211,6 @@ proptest! {
 
     #[test]
     fn all_pages_together_equal_the_topic(case in case()) {
-        let mut runtime = tokio::runtime::Builder::new_multi_thread();
-        runtime.worker_threads(2).enable_all().build().unwrap().block_on(check(case));
+        paused_runtime().build().unwrap().block_on(check(case));
     }
 }

@@ -1,12 +1,13 @@
 //! Origin logs as partitions.
 
 use futures_util::future::join;
+use test_broker::until;
 
 use super::*;
 use crate::gossip::cluster_with;
 use crate::idempotence::batch;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn reading_its_own_log_does_not_subscribe_a_node() {
     let (_hub, nodes, name) = cluster_with(3, 1).await;
     let home = nodes[0].broker.subscribers().remove(0).homes[0];
@@ -21,7 +22,7 @@ async fn reading_its_own_log_does_not_subscribe_a_node() {
     assert_eq!(texts, ["other"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_partitioned_node_serves_what_it_has_and_waits_for_the_rest() {
     let (hub, nodes, _) = cluster_with(3, 3).await;
     let (origin, cut) = (&nodes[0].broker, &nodes[2].broker);
@@ -39,7 +40,7 @@ async fn a_partitioned_node_serves_what_it_has_and_waits_for_the_rest() {
     assert_eq!(unresolved.code(), ErrorCode::OffsetOutOfRange);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_batch_in_two_logs_is_read_once_and_both_ends_are_reached() {
     let (hub, nodes, name) = cluster_with(4, 4).await;
     let grant = nodes[0].broker.new_producer_for(&name).await.unwrap().grant;
@@ -55,11 +56,9 @@ async fn a_batch_in_two_logs_is_read_once_and_both_ends_are_reached() {
     first.unwrap();
     let end = second.unwrap().unwrap().offset.saturating_add(1);
     hub.part([]);
-    let (broker, started) = (&nodes[2].broker, Instant::now());
+    let broker = &nodes[2].broker;
     assert_eq!(drain(broker, 0, Offset::ZERO, 1).await.0, ["a"]);
     // The node pairs the two batches just after it has stored the second one.
-    while drain(broker, 2, Offset::ZERO, 0).await != (Vec::new(), end) {
-        assert!(started.elapsed() < TIMEOUT);
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let second = async || drain(broker, 2, Offset::ZERO, 0).await;
+    until(second, |it| *it == (Vec::new(), end)).await;
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn large_first_batches_are_neither_all_sent_nor_all_read() {
     let (_hub, nodes) = cluster(1, 50, 1).await;
     let ClusterNode { broker, store, .. } = &nodes[0];
@@ -26,7 +26,7 @@ async fn large_first_batches_are_neither_all_sent_nor_all_read() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_full_response_has_the_bounds_of_partitions_on_other_nodes() {
     let (hub, nodes) = cluster(2, 1, 1).await;
     let other = &nodes[1 - led(&hub, 0).1].broker;
@@ -41,7 +41,7 @@ async fn a_full_response_has_the_bounds_of_partitions_on_other_nodes() {
             .topics
             .push((TopicKey::Name(name), positions.clone()));
     }
-    let parts = read_parts(other, &request).await;
+    let parts = other.read_chains(&request).await;
     let parts: Vec<_> = parts.into_iter().map(Result::unwrap).collect();
     assert_eq!(parts.iter().flat_map(texts).count(), 1);
     assert!(parts.iter().all(|part| part.end == offset(1)));

@@ -72,6 +72,13 @@ impl Cluster for Member {
             if takes_ids && self.hub.state.lock().withholds_producer_ids {
                 return Err(ProposeError::Unavailable("withheld".to_owned()));
             }
+            // The tests decide when a node that does not answer is fenced.
+            if let Command::Fence { id, .. } = command
+                && id != self.me
+                && self.hub.catalog().node(id).is_some_and(|it| !it.fenced)
+            {
+                return Err(ProposeError::Unavailable("left to the test".to_owned()));
+            }
             let outcome = self.hub.agree(&command)?;
             // Nodes reserve producer ids on a timer, which must not refresh a stale node in the middle of a test.
             if !takes_ids {
@@ -125,9 +132,8 @@ impl Cluster for Member {
     }
 
     fn answers(&self, node: NodeId, _: Duration) -> BoxFuture<'_, bool> {
-        // A paused node counts as alive until the test fences it, so that other nodes do not.
-        let is_paused = self.hub.state.lock().paused.contains(&node);
-        let answers = !(is_paused && self.is_down(node));
+        let state = self.hub.state.lock();
+        let answers = state.reached(self.me, node).is_ok() && !state.paused.contains(&node);
         Box::pin(async move { answers })
     }
 

@@ -9,13 +9,14 @@ use broker::{
 };
 use model::{PartitionIndex, Record, TopicName};
 use proptest::sample::Index;
+use test_broker::eventually;
 use wire::cursor::Cursor;
 
 use super::{GROUPS, PARTITIONS, Request, StartAt};
 use crate::cluster::{ClusterNode, Hub};
 use crate::fetch::{ReadOne as _, fetch};
 use crate::idempotence::batch;
-use crate::node::{AppendAcked, eventually, offset, record, time, topic};
+use crate::node::{AppendAcked, offset, record, time, topic};
 use crate::reconcile::new_topic;
 
 /// Formats a result, with an error reduced to its code and message.

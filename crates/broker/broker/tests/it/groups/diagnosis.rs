@@ -1,11 +1,12 @@
 //! The age of a group's backlog, and the reasons why the group does not advance.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{GroupPoll, GroupReport, LoginOptions};
 use model::Mode;
+use test_broker::until;
 
-use super::{commit, group_poll, poll, poll_until};
+use super::{commit, group_poll, poll};
 use crate::node::{Engine, Node, time, until_waiting};
 
 async fn report(node: &Node) -> GroupReport {
@@ -17,7 +18,7 @@ fn reasons(report: &GroupReport) -> Vec<&str> {
     report.diagnosis.iter().map(|it| it.reason).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_consumer_that_never_commits_is_named_until_it_does() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
@@ -26,7 +27,7 @@ async fn a_consumer_that_never_commits_is_named_until_it_does() {
         session_timeout: Duration::from_secs(600),
         ..group_poll(&name, "one")
     };
-    poll_until(&node.broker, polling.clone(), 1).await;
+    poll(&node, polling.clone()).await;
     assert_eq!(report(&node).await.diagnosis, []);
 
     node.clock.pass(Duration::from_secs(45));
@@ -48,7 +49,7 @@ async fn a_consumer_that_never_commits_is_named_until_it_does() {
     assert_eq!(healthy.oldest_unread(), Some(time(1_045_000)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_oldest_message_may_be_in_a_predecessor() {
     // A successor's offsets derive from the time, so the clock must be realistic.
     const START: u64 = 1_800_000_000_000;
@@ -56,7 +57,7 @@ async fn the_oldest_message_may_be_in_a_predecessor() {
     node.clock.set(START);
     let name = node.topic("t", 1).await;
     node.send(&name, &["a"]).await;
-    let polled = poll_until(&node.broker, group_poll(&name, "one"), 1).await;
+    let polled = poll(&node, group_poll(&name, "one")).await;
     let cursor = polled.polled.cursor;
     commit(&node, Some("one"), cursor).await.unwrap();
     assert_eq!(report(&node).await.oldest_unread(), None);
@@ -67,15 +68,7 @@ async fn the_oldest_message_may_be_in_a_predecessor() {
     switched.await.unwrap();
     node.clock.set(START + 2000);
     node.send(&name, &["c"]).await;
-    let started = Instant::now();
-    let report = loop {
-        let report = report(&node).await;
-        if report.group.lag() == Some(2) {
-            break report;
-        }
-        assert!(started.elapsed() < Duration::from_secs(20), "{report:?}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    };
+    let report = until(async || report(&node).await, |it| it.group.lag() == Some(2)).await;
     assert_eq!(report.oldest_unread(), Some(time(START + 1000)));
     let in_successor = report.oldest_unread_at(&report.group.uncommitted[0]);
     assert_eq!(in_successor, Some(time(START + 2000)));
@@ -83,12 +76,12 @@ async fn the_oldest_message_may_be_in_a_predecessor() {
     assert!(found.contains(&"waiting_for_predecessor"), "{report:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn leaving_during_a_poll_keeps_the_time_of_its_commit() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
     node.send(&name, &["a"]).await;
-    let polled = poll_until(&node.broker, group_poll(&name, "one"), 1).await;
+    let polled = poll(&node, group_poll(&name, "one")).await;
     let polling = GroupPoll {
         done: Some(polled.polled.cursor),
         wait: Duration::from_secs(30),

@@ -11,7 +11,7 @@ use super::{commit, group_poll, poll};
 use crate::memory::MemoryStore;
 use crate::node::{Engine, Node, at, error_code, texts};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn names_and_timeouts_out_of_bounds() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
@@ -52,7 +52,7 @@ async fn names_and_timeouts_out_of_bounds() {
 }
 
 /// A poll that is cancelled during its join leaves a valid member for the next poll.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_dropped_poll_leaves_a_valid_member() {
     let node = Arc::new(Node::new(Engine::Log).await);
     let name = node.topic("t", 1).await;
@@ -74,7 +74,7 @@ async fn a_dropped_poll_leaves_a_valid_member() {
 }
 
 /// A commit that cannot be persisted fails, and leaves the committed offsets unchanged.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_disk_refuses_commits_and_recovers() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
@@ -101,7 +101,7 @@ async fn a_full_disk_refuses_commits_and_recovers() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn group_requests_fail_after_shutdown() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;

@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use broker::{Acks, Broker, Commit, GroupPoll, MemberOptions, Polled, Publish};
 use model::{Mode, Record, TopicName};
+use test_broker::{eventually, until};
 use tokio::time::{sleep, timeout};
 
 use super::{commit, group_poll, mine, poll, poll_until};
 use crate::cluster::Hub;
-use crate::node::{Engine, Node, eventually, record, texts, topic};
+use crate::node::{Engine, Node, record, texts, topic};
 
 const KEYS: usize = 7;
 const ROUND: usize = 70;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_partition_moves_once_its_holder_has_committed() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 2).await;
@@ -27,18 +28,14 @@ async fn a_partition_moves_once_its_holder_has_committed() {
     send("old").await;
     let one = group_poll(&name, "one");
     let mut after = poll(&node, one.clone()).await.polled.cursor;
-    let read_ahead = async {
-        loop {
-            let answer = node.broker.group_poll(one.clone(), Some(after.clone()));
-            let answer = answer.await.unwrap();
-            after = answer.polled.cursor.clone();
-            if mine(&answer).len() == 1 {
-                return;
-            }
-        }
+    let read_ahead = async || {
+        let answer = node.broker.group_poll(one.clone(), Some(after.clone()));
+        let answer = answer.await.unwrap();
+        after = answer.polled.cursor.clone();
+        mine(&answer).len()
     };
-    let ((), two) = tokio::join!(
-        read_ahead,
+    let (_, two) = tokio::join!(
+        until(read_ahead, |partitions| *partitions == 1),
         poll_until(&node.broker, group_poll(&name, "two"), 1)
     );
     assert_eq!(two.polled.records, []);
@@ -63,7 +60,7 @@ async fn a_partition_moves_once_its_holder_has_committed() {
     assert_eq!(commits.iter().map(|it| it.offset.get()).sum::<u64>(), 3);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_waits_for_its_own_commits_at_its_limit() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
@@ -173,7 +170,7 @@ fn done(steps: &Steps) -> usize {
     steps.borrow().values().map(Vec::len).sum::<usize>() / 2
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn keys_keep_their_order_while_the_group_and_the_topic_change() {
     let (_hub, nodes) = Hub::of(2).await;
     let (broker, name, steps) = (&nodes[0].broker, topic("t"), Steps::default());

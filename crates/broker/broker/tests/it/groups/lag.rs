@@ -2,11 +2,11 @@
 
 use broker::{Acks, GroupCommit, GroupPoll};
 use model::Mode;
+use test_broker::until;
 
 use super::{group_poll, poll, poll_until};
 use crate::cluster::Hub;
 use crate::node::{Engine, Node, on_both_engines, topic};
-use crate::progress::until;
 
 on_both_engines!(the_lag_counts_from_where_the_group_begins);
 
@@ -42,7 +42,7 @@ async fn the_lag_counts_from_where_the_group_begins(engine: Engine) {
 }
 
 /// The lag includes the records published after a mode change.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_lag_spans_a_mode_change() {
     let (_hub, nodes) = Hub::of(2).await;
     let broker = &nodes[1].broker;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use broker::{GroupError, GroupPoll, Polled};
 use model::TopicName;
 
-use super::{commit, group_poll, poll, poll_once, poll_until};
+use super::{commit, group_poll, poll, poll_until};
 use crate::node::{Engine, Node, at};
 
 fn short_session(name: &TopicName, consumer: &str) -> GroupPoll {
@@ -34,14 +34,14 @@ async fn committed(node: &Node) -> u64 {
         .get()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_late_poll_commits_and_the_new_owner_skips_ahead() {
     let (node, name, one, two) = take_over().await;
     let finished = |consumer, batch: Polled| GroupPoll {
         done: Some(batch.cursor),
         ..group_poll(&name, consumer)
     };
-    poll_once(&node, finished("one", one)).await;
+    poll(&node, finished("one", one)).await;
     assert_eq!(committed(&node).await, 100);
     let next = poll_until(&node.broker, finished("two", two), 1)
         .await
@@ -49,7 +49,7 @@ async fn a_late_poll_commits_and_the_new_owner_skips_ahead() {
     assert_eq!(next.records[0].offset.get(), 100);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_new_owner_does_not_move_a_late_commit_back() {
     let (node, _, one, two) = take_over().await;
     commit(&node, Some("one"), one.cursor).await.unwrap();
@@ -58,7 +58,7 @@ async fn the_new_owner_does_not_move_a_late_commit_back() {
     assert_eq!(committed(&node).await, 100);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_late_commit_needs_a_known_consumer_and_no_reset() {
     let (node, name, one, _) = take_over().await;
     let is_refused = async |consumer| {
@@ -81,7 +81,7 @@ async fn a_late_commit_needs_a_known_consumer_and_no_reset() {
 }
 
 /// Each message takes longer than the session timeout, yet no poll may fail.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn workers_that_are_slower_than_their_session_finish() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 2).await;
@@ -95,7 +95,7 @@ async fn workers_that_are_slower_than_their_session_finish() {
             ..short_session(&name, consumer)
         };
         loop {
-            let batch = poll_once(&node, polling.clone()).await.polled;
+            let batch = poll(&node, polling.clone()).await.polled;
             if !batch.records.is_empty() {
                 tokio::time::sleep(Duration::from_millis(1300)).await;
             }

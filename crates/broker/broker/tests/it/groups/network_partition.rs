@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use seglog::{Reader as _, Store as _};
+use test_broker::{Retry, eventually};
 
 use super::*;
 use crate::cluster::ClusterNode;
@@ -48,10 +49,9 @@ impl<'a> Member<'a> {
 
 /// Polls with all members until they have seen `count` distinct messages.
 async fn read_until(members: &mut [Member<'_>], seen: &mut BTreeMap<String, u32>, count: usize) {
-    let started = Instant::now();
+    let retry = Retry::start();
     while seen.len() < count {
-        let waited = started.elapsed();
-        assert!(waited < Duration::from_secs(30), "{} {seen:?}", seen.len());
+        retry.pause(seen).await;
         for member in &mut *members {
             member.read(seen).await;
         }
@@ -86,7 +86,7 @@ fn known_progress(node: &ClusterNode) -> Option<BTreeMap<PartitionIndex, Offset>
     entries.iter().map(entry).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn both_sides_of_a_partition_keep_consuming() {
     let (hub, nodes, name) = cluster_with(5, 5).await;
     let mut members = [(0, "one"), (4, "two")].map(|(at, consumer)| {

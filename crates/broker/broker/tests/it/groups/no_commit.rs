@@ -1,8 +1,9 @@
 //! Members that read without committing.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{GroupPoll, MemberOptions, Start};
+use test_broker::Retry;
 use wire::cursor::Cursor;
 
 use super::{commit, group_poll, poll};
@@ -14,7 +15,7 @@ async fn look(
     after: &mut Option<Cursor>,
     count: usize,
 ) -> Vec<String> {
-    let (mut seen, started) = (Vec::new(), Instant::now());
+    let (mut seen, retry) = (Vec::new(), Retry::start());
     loop {
         let options = MemberOptions {
             after: after.take(),
@@ -27,11 +28,11 @@ async fn look(
         if seen.len() >= count && answer.assignment.generation > 0 {
             return seen;
         }
-        assert!(started.elapsed() < Duration::from_secs(20), "{seen:?}");
+        retry.pause(&seen).await;
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_never_commits_follows_a_repartitioning() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
@@ -51,7 +52,7 @@ async fn a_member_that_never_commits_follows_a_repartitioning() {
     assert_eq!(texts(&poll(&node, polling).await.polled.records), ["b"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_never_commits_stores_no_initial_offsets() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 2).await;

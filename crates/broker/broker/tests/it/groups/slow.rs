@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use broker::{GroupError, GroupPoll};
 use model::PartitionIndex;
+use test_broker::until;
 use wire::cursor::Cursor;
 
 use super::{commit, group_poll, mine, poll, poll_until};
@@ -19,11 +20,8 @@ on_both_engines!(
 const SESSION: Duration = Duration::from_secs(1);
 
 async fn until_empty(node: &Node) {
-    let started = std::time::Instant::now();
-    while node.broker.group("g").await.unwrap().state != "empty" {
-        assert!(started.elapsed() < Duration::from_secs(20));
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let state = async || node.broker.group("g").await.unwrap().state;
+    until(state, |it| *it == "empty").await;
 }
 
 async fn a_lone_member_may_be_silent_for_longer_than_its_session(engine: Engine) {
@@ -107,7 +105,7 @@ async fn a_member_reads_ahead_of_its_commits(engine: Engine) {
 }
 
 /// The member commits with an outdated generation, but still owns a partition.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_only_commits_keeps_what_it_holds() {
     let node = Arc::new(Node::new(Engine::Log).await);
     let name = node.topic("t", 2).await;

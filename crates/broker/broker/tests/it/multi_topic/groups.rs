@@ -7,6 +7,7 @@ use broker::{
 };
 use futures_util::future::join;
 use model::{ErrorCode, Mode, NodeId};
+use test_broker::{Retry, options};
 use tokio::time::timeout;
 
 use super::{LONG, TIMEOUT, lines, put, set};
@@ -15,7 +16,7 @@ use crate::any_node::groups::{choose_coordinators, coordinator};
 use crate::any_node::{led_by, send, spread};
 use crate::cluster::{Hub, until_applied};
 use crate::groups::group_poll;
-use crate::node::{options, topic, until_waiting};
+use crate::node::{topic, until_waiting};
 
 /// A member that commits each response with its next poll.
 pub(super) struct Member<'a> {
@@ -81,24 +82,22 @@ impl<'a> Member<'a> {
         polled
     }
 
-    /// Polls until the member has joined, and expects no records.
+    /// Joins with one poll, and expects no records.
     async fn join(&mut self) {
-        while self.assignment.generation == 0 {
-            assert_eq!(lines(&self.next(Duration::ZERO).await), [""; 0]);
-        }
+        assert_eq!(lines(&self.next(Duration::ZERO).await), [""; 0]);
+        assert_ne!(self.assignment.generation, 0);
     }
 }
 
 async fn share(one: &mut Member<'_>, two: &mut Member<'_>) {
-    let both = async {
-        while one.assignment.generation != two.assignment.generation || two.partitions() == 0 {
-            tokio::join!(one.next(Duration::ZERO), two.next(Duration::ZERO));
-        }
-    };
-    timeout(TIMEOUT, both).await.unwrap();
+    let retry = Retry::start();
+    while one.assignment.generation != two.assignment.generation || two.partitions() == 0 {
+        tokio::join!(one.next(Duration::ZERO), two.next(Duration::ZERO));
+        retry.pause(&two.assignment).await;
+    }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn members_share_all_topics_and_a_new_topic_causes_one_rebalance() {
     let (_hub, nodes) = Hub::without_balancer(3).await;
     let broker = &nodes[0].broker;
@@ -129,7 +128,7 @@ async fn members_share_all_topics_and_a_new_topic_causes_one_rebalance() {
     assert_eq!(broker.group("g").await.unwrap().generation, generation + 1);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn only_delivered_records_are_committed() {
     let (_hub, nodes) = Hub::without_balancer(2).await;
     let broker = &nodes[0].broker;
@@ -157,7 +156,7 @@ async fn only_delivered_records_are_committed() {
     assert_eq!(lines(&member.peek(Duration::ZERO).await), [""; 0]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_handover_waits_for_a_member_that_reads_ahead() {
     let (_hub, nodes) = Hub::without_balancer(1).await;
     let broker = &nodes[0].broker;
@@ -179,10 +178,12 @@ async fn a_handover_waits_for_a_member_that_reads_ahead() {
         received += lines(&polled).len();
         one.poll.after = Some(polled.cursor);
     }
+    let retry = Retry::start();
     while two.partitions() == 0 {
         let (held, withheld) = tokio::join!(one.peek(Duration::ZERO), two.next(Duration::ZERO));
         assert_eq!([lines(&held), lines(&withheld)].concat(), [""; 0]);
         one.poll.after = Some(held.cursor);
+        retry.pause(&two.assignment).await;
     }
     let moved = two.assignment.partitions[0].0.clone();
     put(broker, moved.as_str(), "2").await;
@@ -196,7 +197,7 @@ async fn a_handover_waits_for_a_member_that_reads_ahead() {
     assert_eq!((rest, committed), (vec![format!("{moved}:2")], Ok(())));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_member_follows_topics_that_appear_switch_and_are_deleted() {
     let (hub, nodes) = Hub::without_balancer(2).await;
     let (broker, name) = (&nodes[0].broker, topic("t.a"));
@@ -224,7 +225,7 @@ async fn a_member_follows_topics_that_appear_switch_and_are_deleted() {
     assert_eq!(member.read(1).await, ["t.b:unattended"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_member_gives_up_a_topic_that_it_may_no_longer_read() {
     let (_hub, nodes) = Hub::without_balancer(1).await;
     let owner = &nodes[0].broker;
@@ -264,7 +265,7 @@ async fn a_member_gives_up_a_topic_that_it_may_no_longer_read() {
     assert_eq!(refused.code(), ErrorCode::NotAuthorized);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_partition_whose_end_is_unknown_is_reported_as_unavailable() {
     let (hub, nodes) = Hub::without_balancer(3).await;
     let name = spread(&nodes, "t.a", 3).await;
@@ -285,7 +286,7 @@ async fn a_partition_whose_end_is_unknown_is_reported_as_unavailable() {
 }
 
 /// The poll of a crashed process stays open until its node notices the crash.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_waiting_poll_does_not_restore_the_topics_that_its_consumer_gave_up() {
     for old in ["old", "old*", "missing"] {
         let (_hub, nodes) = Hub::of(1).await;
@@ -321,7 +322,7 @@ async fn a_waiting_poll_does_not_restore_the_topics_that_its_consumer_gave_up() 
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_waiting_poll_does_not_rejoin_after_its_consumer_has_left() {
     let (_hub, nodes) = Hub::of(1).await;
     let broker = &nodes[0].broker;
@@ -339,7 +340,7 @@ async fn a_waiting_poll_does_not_rejoin_after_its_consumer_has_left() {
     assert_eq!(polled.unwrap_err().code(), ErrorCode::NotAMember);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn commits_in_a_predecessor_show_that_a_topic_is_new() {
     let (hub, nodes) = Hub::of(1).await;
     let broker = &nodes[0].broker;
@@ -353,11 +354,13 @@ async fn commits_in_a_predecessor_show_that_a_topic_is_new() {
     broker.group_unsubscribe("g", "one").await.unwrap();
     broker.repartition(&topic("t.a"), 2).await.unwrap();
     hub.until_switched(&nodes).await;
+    // Creation times are compared in milliseconds.
+    tokio::time::sleep(Duration::from_millis(1)).await;
     put(broker, "t.b", "first").await;
     assert_eq!(at_latest().read(1).await, ["t.b:first"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_assignment_omits_a_topic_while_its_predecessor_is_read() {
     let (hub, nodes) = Hub::of(1).await;
     let broker = &nodes[0].broker;
@@ -378,7 +381,7 @@ fn group_at(hub: &Hub, node: NodeId) -> String {
 }
 
 /// A leader of an earlier release is polled, and a coordinator of one is sent nothing that it cannot decode.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn nodes_of_an_earlier_release_get_no_new_requests() {
     let (hub, older) = (Hub::new(1), NodeId(1));
     hub.register(NodeId(0));

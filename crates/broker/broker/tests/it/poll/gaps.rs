@@ -71,7 +71,7 @@ async fn deleted_records_are_reported_once(engine: Engine) {
     assert_eq!(at(&all.cursor, 0), Some(5));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn damaged_records_are_reported_once_and_skipped() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
@@ -81,7 +81,7 @@ async fn damaged_records_are_reported_once_and_skipped() {
     }
     let index = PartitionIndex(0);
     let topic = node.broker.topic(&name).unwrap().id;
-    store.damage(PartitionId { topic, index }, 2);
+    store.engine().damage(PartitionId { topic, index }, 2);
     let gap = gap(index, 2..4, GapReason::Damaged);
     let polled = node.poll(&name, Start::Earliest).await.unwrap();
     assert_eq!(
@@ -100,7 +100,7 @@ async fn damaged_records_are_reported_once_and_skipped() {
 }
 
 /// A malformed batch from a publisher must not block the partition's consumers permanently.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn undecodable_records_are_skipped() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;

@@ -29,7 +29,7 @@ async fn node_with(store: &std::sync::Arc<MemoryStore>, compression: Compression
     node
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn small_polls_read_a_large_batch_once() {
     for compression in [Compression::None, Compression::Zstd] {
         let store = MemoryStore::new();
@@ -53,7 +53,7 @@ async fn small_polls_read_a_large_batch_once() {
 }
 
 /// Consumers at different offsets of one batch do not evict it from the cache for each other.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn several_readers_share_a_large_batch() {
     let store = MemoryStore::new();
     let node = node_with(&store, Compression::Zstd).await;

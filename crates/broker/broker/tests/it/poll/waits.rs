@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{Poll, Polled, Start};
 use model::{PartitionIndex, TopicName};
+use test_broker::eventually;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
-use crate::node::{
-    Engine, Node, at, eventually, long_poll, on_both_engines, poll, texts, until_waiting,
-};
+use crate::node::{Engine, Node, at, on_both_engines, poll, texts, until_waiting};
 
 on_both_engines!(
     a_wait_ends_with_a_record,
@@ -43,7 +43,7 @@ async fn a_wait_ends_at_the_callers_deadline(engine: Engine) {
     let mut long = poll(&node.topic("t", 1).await, Start::Latest);
     long.wait = Duration::from_secs(300);
     let client = node.broker.for_caller(broker::Caller {
-        deadline: Some(tokio::time::Instant::now() + Duration::from_millis(60)),
+        deadline: Some(Instant::now() + Duration::from_millis(60)),
         ..Default::default()
     });
     let polled = tokio::time::timeout(Duration::from_secs(30), client.poll(long));
@@ -73,7 +73,7 @@ async fn thousands_wait_for_one_record(engine: Engine) {
     let name = node.topic("t", 2).await;
     let readers: Vec<_> = (0..2_000)
         .map(|_| {
-            let (broker, poll) = (node.broker.clone(), long_poll(&name, Start::Latest));
+            let (broker, poll) = (node.broker.clone(), poll(&name, Start::Latest));
             tokio::spawn(async move { broker.poll(poll).await.unwrap() })
         })
         .collect();
@@ -98,7 +98,7 @@ async fn nothing_is_skipped_between_two_waits(engine: Engine) {
     assert_eq!(texts(&node.read_all(&name).await), ["a", "b", "c", "d"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn shutdown_ends_waiting_polls() {
     let node = Arc::new(Node::new(Engine::Log).await);
     let name = node.topic("t", 1).await;
@@ -106,11 +106,11 @@ async fn shutdown_ends_waiting_polls() {
     let started = Instant::now();
     node.broker.close().await;
     assert!(waiting.await.unwrap().records.is_empty());
-    assert!(started.elapsed() < long_poll(&name, Start::Latest).wait / 2);
+    assert!(started.elapsed() < Duration::from_secs(1));
 }
 
 /// Ten thousand polls may wait at once, so their futures must be small.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_waiting_poll_is_small() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
@@ -119,7 +119,7 @@ async fn a_waiting_poll_is_small() {
     assert!(size < 2048, "{size} bytes");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_reader_is_woken_only_for_its_partitions() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 2).await;

@@ -6,12 +6,13 @@ use broker::{PublishError, Start, TopicSettings};
 use model::PartitionIndex;
 use model::limits::APPEND_BYTES_IN_FLIGHT_MAX;
 use seglog::AppendError;
+use test_broker::eventually;
 
 use super::batch;
 use crate::memory::MemoryStore;
-use crate::node::{AppendAcked, Engine, Node, eventually, texts};
+use crate::node::{AppendAcked, Engine, Node, texts};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_disk_refuses_and_recovers() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
@@ -35,7 +36,7 @@ async fn a_full_disk_refuses_and_recovers() {
     eventually("all memory is released", || in_flight() == 0).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn many_in_flight_fail_and_their_offsets_are_used_again() {
     let store = MemoryStore::new();
     let node = Arc::new(Node::on_memory(&store).await);
@@ -63,7 +64,7 @@ async fn many_in_flight_fail_and_their_offsets_are_used_again() {
     assert_eq!(texts(&node.read_all(&name).await), ["kept"; 10]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_part_of_a_publish_may_be_on_disk() {
     let store = MemoryStore::new();
     let node = Arc::new(Node::on_memory(&store).await);
@@ -94,7 +95,7 @@ async fn a_part_of_a_publish_may_be_on_disk() {
     assert_eq!(node.read_all(&name).await.len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bytes_in_flight_are_bounded_and_released() {
     let store = MemoryStore::new();
     let node = Arc::new(Node::on_memory(&store).await);
@@ -129,7 +130,7 @@ async fn bytes_in_flight_are_bounded_and_released() {
     assert!(node.read_all(&name).await.len() >= 5);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn appends_of_one_caller_keep_their_order_behind_a_full_budget() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
@@ -167,7 +168,7 @@ async fn appends_of_one_caller_keep_their_order_behind_a_full_budget() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn publishes_fail_after_shutdown() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;

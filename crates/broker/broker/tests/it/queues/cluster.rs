@@ -7,13 +7,13 @@ use std::time::Duration;
 use broker::{Broker, BrokerOptions, LeaseError, NewTopic, QueueSettingsChange, Verdict};
 use model::{Mode, NodeId};
 use parking_lot::Mutex;
+use test_broker::{eventually, options, until};
 
 use super::{
     HOUR, NACK, ack, answer, answer_to, create, groups_log, request, send, take, text, until_queue,
 };
 use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::node::{eventually, options, topic};
-use crate::progress::until;
+use crate::node::topic;
 
 /// Three nodes with the queue "q". The first node is its coordinator.
 struct Cluster {
@@ -47,7 +47,7 @@ impl Cluster {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn leases_attempts_and_acks_survive_a_failover() {
     let cluster = Cluster::new(Mode::Leader).await;
     let ((old, _), (_, other)) = (cluster.node(0), cluster.node(1));
@@ -69,7 +69,7 @@ async fn leases_attempts_and_acks_survive_a_failover() {
     take(other, ["a2"]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_deposed_coordinator_does_not_refuse_the_leases_of_its_successor() {
     let cluster = Cluster::new(Mode::Leader).await;
     let ((old, deposed), (_, other)) = (cluster.node(0), cluster.node(1));
@@ -83,7 +83,7 @@ async fn a_deposed_coordinator_does_not_refuse_the_leases_of_its_successor() {
     ack(other, &job).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_take_whose_response_was_lost_gets_its_messages_when_it_is_retried() {
     let cluster = Cluster::new(Mode::Leader).await;
     let ((coordinator, _), (_, other)) = (cluster.node(0), cluster.node(1));
@@ -93,7 +93,7 @@ async fn a_take_whose_response_was_lost_gets_its_messages_when_it_is_retried() {
     assert_eq!(job.attempt, 1);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_take_that_is_abandoned_on_another_node_gets_no_message() {
     let cluster = Cluster::new(Mode::Leader).await;
     let (_, other) = cluster.node(1);
@@ -123,7 +123,7 @@ async fn work_until(broker: &Broker, last: &[&str]) -> BTreeSet<String> {
     until(round, |done| last.iter().all(|it| done.contains(*it))).await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn both_sides_of_a_partition_work_on_a_gossip_topic() {
     let cluster = Cluster::new(Mode::Gossip).await;
     let ((_, coordinator), (id, alone)) = (cluster.node(0), cluster.node(1));
@@ -159,7 +159,7 @@ async fn both_sides_of_a_partition_work_on_a_gossip_topic() {
     assert!(!done.contains("a1") && !done.contains("b1"), "{done:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn failed_and_waiting_messages_do_not_make_an_isolated_node_repeat_later_ones() {
     let cluster = Cluster::new(Mode::Gossip).await;
     let ((_, coordinator), (id, alone)) = (cluster.node(0), cluster.node(1));

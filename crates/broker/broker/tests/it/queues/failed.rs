@@ -38,7 +38,7 @@ async fn failed(broker: &Broker) -> Vec<QueueMessage> {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_message_that_kills_its_workers_fails_and_releases_its_key() {
     let node = Node::new(Engine::Log).await;
     send(&node.broker, &["a1", "a2"]).await;
@@ -62,7 +62,7 @@ async fn a_message_that_kills_its_workers_fails_and_releases_its_key() {
     assert_eq!(texts(&node.read_all(&topic("dead")).await), ["a1"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_redrive_outlasts_retention_and_publishes_nothing() {
     let node = Node::new(Engine::Log).await;
     let (broker, name) = (&node.broker, node.topic("t", 1).await);
@@ -94,7 +94,7 @@ async fn a_redrive_outlasts_retention_and_publishes_nothing() {
     assert_eq!(texts(&node.read_all(&name).await), ["a2"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_message_that_is_too_large_to_copy_stays_and_holds_back_no_other() {
     let node = Node::new(Engine::Log).await;
     let (broker, large) = (&node.broker, "a".repeat(1_000));
@@ -133,7 +133,7 @@ async fn with_one_copy(settings: QueueSettingsChange) -> Node {
     node
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_failed_topic_changes_only_when_no_message_would_be_stranded() {
     let node = with_one_copy(with_failed_topic()).await;
     let change_to = |name: Option<&str>| {
@@ -151,7 +151,7 @@ async fn the_failed_topic_changes_only_when_no_message_would_be_stranded() {
     take(&node.broker, ["a"]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_backlog_leaves_room_for_a_redrive() {
     let settings = QueueSettingsChange {
         max_open: Some(Some(4)),

@@ -39,7 +39,7 @@ fn copy_for(queue: &str) -> Record {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_queue_without_a_topic_gets_a_failed_topic_only_from_a_reader_of_every_topic() {
     let cases: [(&[&str], bool); 4] = [
         (&[], false),
@@ -70,7 +70,7 @@ async fn a_queue_without_a_topic_gets_a_failed_topic_only_from_a_reader_of_every
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_writer_of_the_failed_topic_cannot_add_a_message_to_the_queue() {
     let node = Node::new(Engine::Log).await;
     node.topic("t", 1).await;
@@ -117,7 +117,7 @@ async fn a_writer_of_the_failed_topic_cannot_add_a_message_to_the_queue() {
     take(&node.broker, []).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_writer_of_both_topics_may_publish_a_corrected_copy() {
     let node = Node::new(Engine::Log).await;
     node.topic("t", 1).await;

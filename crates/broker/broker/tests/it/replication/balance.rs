@@ -1,15 +1,15 @@
 //! Leadership of a topic's partitions is balanced across its replicas.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{BrokerOptions, Commit};
 use model::{NodeId, PartitionIndex, TopicName};
-use tokio::time::sleep;
+use test_broker::{eventually, options, until};
 use wire::cursor::Cursor;
 
 use super::Replicas;
-use crate::node::{eventually, offset, options, topic};
+use crate::node::{offset, topic};
 use crate::reconcile::new_topic;
 
 fn eager_balancing() -> BrokerOptions {
@@ -34,20 +34,11 @@ impl Replicas {
             .iter()
             .map(|(id, led)| (NodeId(*id), *led))
             .collect();
-        let until = Instant::now() + Duration::from_secs(20);
-        while self.leader_counts(name) != expected {
-            let catalog = self.hub.catalog();
-            let partitions = &catalog.topic(name).unwrap().partitions;
-            assert!(
-                Instant::now() < until,
-                "{expected:?}, and not {partitions:#?}"
-            );
-            sleep(Duration::from_millis(5)).await;
-        }
+        until(async || self.leader_counts(name), |it| *it == expected).await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn leadership_is_balanced_per_topic() {
     let mut cluster = Replicas::new(1, None, eager_balancing()).await;
     let broker = &cluster.nodes[0].broker;

@@ -10,12 +10,13 @@ use groups::consumer_protocol::{
 };
 use groups::{Assignment, Fence, GroupName, Join, MemberSubscription};
 use model::{ErrorCode, NodeId, PartitionIndex};
+use test_broker::{eventually, options};
 
 use super::Replicas;
 use crate::access::ann;
 use crate::any_node::spread;
 use crate::cluster::{Hub, until_applied};
-use crate::node::{eventually, offset, options, topic};
+use crate::node::{offset, topic};
 
 const FIRST: PartitionIndex = PartitionIndex(0);
 
@@ -83,7 +84,7 @@ fn code<T>(result: Result<T, ClassicError>) -> Option<ErrorCode> {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn any_node_serves_a_member_and_only_the_coordinator_lists_its_group() {
     let (_hub, nodes) = Hub::of(2).await;
     let (near, far) = (&nodes[0].broker, &nodes[1].broker);
@@ -106,7 +107,7 @@ async fn any_node_serves_a_member_and_only_the_coordinator_lists_its_group() {
     assert_eq!(far.local_groups().await.unwrap()[0].group, group);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_member_and_its_commits_outlive_the_coordinator() {
     let three = BrokerOptions {
         default_copies: 3,
@@ -132,7 +133,7 @@ async fn a_member_and_its_commits_outlive_the_coordinator() {
     assert_eq!(found.get(&name, FIRST), Some(&Ok(seven())));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_coordinator_of_an_older_release_gets_no_request() {
     let (hub, older) = (Hub::new(1), NodeId(1));
     hub.register(NodeId(0));
@@ -151,7 +152,7 @@ async fn a_coordinator_of_an_older_release_gets_no_request() {
     assert_eq!(old.broker.local_groups().await.unwrap(), []);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn groups_reveal_and_change_only_what_the_client_may() {
     let (_hub, nodes) = Hub::of(1).await;
     let owner = &nodes[0].broker;

@@ -1,6 +1,7 @@
 //! Repair of records that are damaged on one replica and intact on another.
 
 use model::limits::TAIL_CACHE_BYTES_PER_PARTITION_MAX;
+use test_broker::options;
 
 use super::*;
 use crate::fetch::{ReadOne as _, fetch};
@@ -29,7 +30,7 @@ async fn send_all(cluster: &Replicas, through: NodeId) {
 impl Replicas {
     fn damage(&self, node: NodeId, base: u64) {
         let store = &self.node(node).store;
-        store.damage(self.id, base);
+        store.engine().damage(self.id, base);
     }
 
     async fn short_ones(&self, through: NodeId) -> Vec<String> {
@@ -39,7 +40,7 @@ impl Replicas {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_read_repairs_damage_from_another_replica() {
     let (cluster, leader) = cluster_with_records(3).await;
     for (base, through) in [(2, leader), (0, cluster.other_than(leader))] {
@@ -58,7 +59,7 @@ async fn a_read_repairs_damage_from_another_replica() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn damage_on_all_replicas_is_skipped() {
     let (cluster, leader) = cluster_with_records(2).await;
     for node in [leader, cluster.other_than(leader)] {
@@ -67,7 +68,7 @@ async fn damage_on_all_replicas_is_skipped() {
     assert_eq!(cluster.short_ones(leader).await, ["a", "c", "d"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_follower_catches_up_despite_damage_on_the_leader() {
     let cluster = Replicas::new(3, Some(3), options()).await;
     let leader = cluster.leader();

@@ -2,12 +2,13 @@
 
 use broker::Start;
 use model::PartitionIndex;
+use test_broker::options;
 
 use super::Replicas;
 use crate::idempotence::batch;
-use crate::node::{AppendAcked, options, poll};
+use crate::node::{AppendAcked, poll};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_deposed_leader_returns_retriable_errors() {
     let cluster = Replicas::new(3, Some(3), options()).await;
     let first = cluster.leader();

@@ -2,13 +2,12 @@
 
 use broker::{Condition, NodeHealth};
 use model::NodeId;
-use seglog::{AppendError, DiskSpace};
+use seglog::{AppendError, DiskSpace, Health};
+use test_broker::{eventually, options, until};
 
 use super::Replicas;
-use crate::node::{eventually, options};
-use crate::progress::until;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_full_disk_is_known_to_all_nodes() {
     let cluster = Replicas::new(3, Some(3), options()).await;
     let disk = |node: NodeId| DiskSpace {
@@ -43,7 +42,7 @@ async fn a_full_disk_is_known_to_all_nodes() {
     let leader = cluster.leader();
     let full = cluster.other_than(leader);
     let store = &cluster.node(full).store;
-    store.fill(true);
+    store.set_health(Health::Full);
     store.fail_with(Some(AppendError::Full));
     cluster.send_retrying(leader, "a").await;
     all_say(full, Condition::DiskFull).await;
@@ -51,6 +50,6 @@ async fn a_full_disk_is_known_to_all_nodes() {
     let expected = format!("the disk of node {full} is full");
     until(async || notes(leader).await, |it| *it == expected).await;
     store.fail_with(None);
-    store.fill(false);
+    store.set_health(Health::Ok);
     all_say(full, Condition::Ok).await;
 }

@@ -2,10 +2,10 @@
 
 use broker::ReplicationChanges;
 use model::NodeId;
+use test_broker::{eventually, options};
 
 use super::Replicas;
 use crate::cluster::ClusterNode;
-use crate::node::{eventually, options};
 
 impl Replicas {
     async fn set(&self, copies: Option<u16>, in_sync_min: Option<u16>) -> Result<(), &'static str> {
@@ -43,7 +43,7 @@ impl Replicas {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn replicas_are_added_and_removed() {
     let cluster = Replicas::new(3, Some(1), options()).await;
     cluster.send(NodeId(0), "a").await.unwrap();
@@ -60,7 +60,7 @@ async fn replicas_are_added_and_removed() {
     assert_eq!(cluster.read(NodeId(0)).await, ["a", "b", "c"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_publish_is_refused_below_the_in_sync_minimum() {
     let cluster = Replicas::new(3, Some(3), options()).await;
     cluster.set(Some(3), Some(3)).await.unwrap();
@@ -86,7 +86,7 @@ async fn a_publish_is_refused_below_the_in_sync_minimum() {
     assert_eq!(cluster.read(leader).await, ["a", "c"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_in_sync_minimum_above_the_replica_count_is_refused() {
     let cluster = Replicas::new(2, None, options()).await;
     assert_eq!(cluster.set(None, Some(3)).await, Err("invalid_setting"));

@@ -6,11 +6,12 @@ use broker::{BrokerOptions, GroupPoll, Poll, Start};
 use catalog::{Command, TopicSettings};
 use futures_util::future::join;
 use model::{Mode, NodeId, Timestamp, TopicId};
+use test_broker::{eventually, options};
 use tokio::time::timeout;
 
 use super::{Replicas, TIMEOUT};
 use crate::groups::group_poll;
-use crate::node::{eventually, options, poll, texts, topic};
+use crate::node::{poll, texts, topic};
 
 /// Longer than a test may take, so a call that waits for its own timeout fails the test.
 const LONG_POLL: Duration = Duration::from_secs(120);
@@ -28,7 +29,7 @@ fn bystander(node: NodeId) -> NodeId {
     NodeId(u16::from(node == NodeId(0)))
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn requests_on_a_cut_link_are_repeated_and_nothing_is_stored_twice() {
     let cluster = three_nodes().await;
     let (leader, through) = (cluster.leader(), bystander(cluster.leader()));
@@ -44,7 +45,7 @@ async fn requests_on_a_cut_link_are_repeated_and_nothing_is_stored_twice() {
     assert_eq!(cluster.read(leader).await, ["once"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_waiting_reader_moves_from_a_paused_leader_to_the_next() {
     let cluster = three_nodes().await;
     let (leader, through) = (cluster.leader(), bystander(cluster.leader()));
@@ -54,7 +55,7 @@ async fn a_waiting_reader_moves_from_a_paused_leader_to_the_next() {
     };
     let broker = &cluster.node(through).broker;
     let fail_over = async {
-        // The read has sent its fetch by then; if not, it succeeds without a failover.
+        // The read has sent its fetch by then.
         tokio::time::sleep(Duration::from_millis(300)).await;
         cluster.hub.pause(leader);
         cluster.hub.fence(leader, true);
@@ -65,7 +66,7 @@ async fn a_waiting_reader_moves_from_a_paused_leader_to_the_next() {
     assert_eq!(texts(&read.unwrap().0.unwrap().records), ["after"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_waiting_member_moves_from_a_paused_coordinator_to_the_next() {
     let cluster = three_nodes().await;
     let first = group_poll(&cluster.name, "one");
@@ -107,7 +108,7 @@ async fn a_waiting_member_moves_from_a_paused_coordinator_to_the_next() {
     assert_eq!(read.unwrap().0, ["after"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_topic_that_was_placed_on_a_node_just_before_its_fence_fails_over() {
     let cluster = three_nodes().await;
     cluster.set_down(NodeId(2), true);

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use broker::{GroupPoll, MemberOptions, Start};
 use model::NodeId;
+use test_broker::{options, until};
 
 use super::Replicas;
 use crate::fetch::from_replica;
 use crate::groups::group_poll;
-use crate::node::{options, poll, texts};
+use crate::node::{poll, texts};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_reader_that_prefers_a_node_reads_its_replicas() {
     let cluster = Replicas::new(3, Some(3), options()).await;
     let leader = cluster.leader();
@@ -20,14 +21,11 @@ async fn a_reader_that_prefers_a_node_reads_its_replicas() {
         cluster.send(leader, text).await.unwrap();
     }
     // A follower learns the high watermark slightly later than the leader.
-    let started = std::time::Instant::now();
-    let mut read = Vec::new();
-    while read.len() < 2 {
+    let read = async || {
         let polled = broker.poll(from_replica(near, poll(&cluster.name, Start::Earliest)));
-        read = texts(&polled.await.unwrap().records);
-        assert!(started.elapsed() < Duration::from_secs(20), "{read:?}");
-    }
-    assert_eq!(read, ["a", "b"]);
+        texts(&polled.await.unwrap().records)
+    };
+    assert_eq!(until(read, |it| it.len() >= 2).await, ["a", "b"]);
 
     // The follower serves reads even while the leader is unreachable.
     cluster.hub.cut(leader, true);
@@ -41,7 +39,7 @@ async fn a_reader_that_prefers_a_node_reads_its_replicas() {
     assert_eq!(texts(&polled.await.unwrap().records), ["a", "b"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_prefers_a_node_reads_its_replicas() {
     let cluster = Replicas::new(3, Some(3), options()).await;
     let delivered = || {

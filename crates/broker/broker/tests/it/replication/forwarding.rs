@@ -1,9 +1,9 @@
 //! Forwarded publishes that are in flight when their leader dies.
 
 use futures_util::future::{join, join_all};
+use test_broker::{eventually, options};
 
 use super::Replicas;
-use crate::node::{eventually, options};
 
 /// Publishes `texts` concurrently through a follower, and kills the leader before it acknowledges the first.
 async fn every_message_is_written_once(texts: &[&str], is_through_the_next_leader: bool) {
@@ -39,14 +39,14 @@ async fn every_message_is_written_once(texts: &[&str], is_through_the_next_leade
     assert_eq!(cluster.read(through).await, expected);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_forwarded_message_is_written_once_across_a_failover() {
     for is_through_the_next_leader in [false, true] {
         every_message_is_written_once(&["b"], is_through_the_next_leader).await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn queued_forwarded_messages_are_written_once_across_a_failover() {
     let texts = [
         "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "n",

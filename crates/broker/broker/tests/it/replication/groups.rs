@@ -1,19 +1,21 @@
 //! Group state survives a coordinator failover, and an upgrade from the legacy groups log.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker::{BrokerOptions, Commit};
 use catalog::{Command, PartitionChange};
 use groups::StateRecord;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, Record, Timestamp, TopicId};
 use seglog::{Appender as _, PartitionSettings, Store};
+use test_broker::{eventually, options};
+use tokio::time::Instant;
 use wire::BatchBuilder;
 use wire::cursor::Cursor;
 
 use super::Replicas;
 use crate::groups::group_poll;
 use crate::memory::MemoryStore;
-use crate::node::{Node, eventually, offset, options};
+use crate::node::{Node, offset};
 
 fn commit(group: &str, topic: TopicId, at: u64) -> Commit {
     Commit {
@@ -23,7 +25,7 @@ fn commit(group: &str, topic: TopicId, at: u64) -> Commit {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_group_outlives_its_coordinator() {
     let three = BrokerOptions {
         default_copies: 3,
@@ -60,7 +62,7 @@ async fn a_group_outlives_its_coordinator() {
 }
 
 /// Polls neither fail nor stall when the coordinator moves back to the preferred leader.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn polls_continue_while_a_coordinator_moves() {
     let three = BrokerOptions {
         default_copies: 3,
@@ -138,7 +140,7 @@ fn write_legacy_log(store: &MemoryStore, of: TopicId, groups: &[(&str, u64)]) {
         .unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn groups_of_an_earlier_release_are_migrated() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
@@ -146,7 +148,9 @@ async fn groups_of_an_earlier_release_are_migrated() {
     let id = node.broker.topic(&name).unwrap().id;
     let groups = [("a", 1), ("b", 2), ("c", 3), ("a", 4)];
     write_legacy_log(&store, id, &groups);
-    eventually("the old log is there", || store.partitions().len() == 2).await;
+    // The clock advances only after the append.
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    assert_eq!(store.partitions().len(), 2);
     // The first commit creates `__groups`, which migrates the legacy groups.
     node.broker.commit(commit("new", id, 0)).await.unwrap();
     let mut known = Vec::new();

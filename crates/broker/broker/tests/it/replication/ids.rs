@@ -2,12 +2,10 @@
 
 use broker::{PublishError, Receipt};
 use model::NodeId;
+use test_broker::{eventually, options, until};
 
 use super::Replicas;
-use crate::cluster::until_applied;
 use crate::ids::{place, send, with_id};
-use crate::node::{eventually, options};
-use crate::progress::until;
 
 impl Replicas {
     /// Publishes until the outcome is final, as a client with an id may.
@@ -26,10 +24,9 @@ impl Replicas {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_next_leader_knows_the_ids_even_if_it_has_just_caught_up() {
     let cluster = Replicas::new(2, Some(2), options()).await;
-    until_applied(&cluster.nodes).await;
     let (old, next) = (cluster.leader(), cluster.other_than(cluster.leader()));
     assert_eq!(place(cluster.send_id(next, "live", "0").await).0, 0);
     cluster.set_down(next, true);
@@ -45,10 +42,9 @@ async fn the_next_leader_knows_the_ids_even_if_it_has_just_caught_up() {
     assert_eq!(cluster.read(next).await, ["0", "1"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_truncated_record_takes_its_id_with_it() {
     let cluster = Replicas::new(2, Some(2), options()).await;
-    until_applied(&cluster.nodes).await;
     let (old, next) = (cluster.leader(), cluster.other_than(cluster.leader()));
     place(cluster.send_id(old, "kept", "0").await);
     cluster.until_converged().await;
@@ -69,10 +65,9 @@ async fn a_truncated_record_takes_its_id_with_it() {
     assert_eq!(cluster.read(old).await, ["0", "1", "2"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_forwarding_node_retries_a_record_whose_response_was_lost() {
     let cluster = Replicas::new(2, Some(2), options()).await;
-    until_applied(&cluster.nodes).await;
     let through = cluster.other_than(cluster.leader());
     cluster.hub.reroute_answers(cluster.leader(), 1);
     let sent = send(

@@ -1,16 +1,16 @@
 //! Leadership transfers: on a clean shutdown, to the preferred leader, from a full disk and from a draining node.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use broker::BrokerOptions;
 use catalog::{Command, NodeState};
 use model::NodeId;
-use seglog::{AppendError, Store};
+use seglog::{AppendError, Health, Store};
+use test_broker::{eventually, options};
 
 use super::Replicas;
-use crate::node::{eventually, options};
+use crate::load::Load;
 
 fn eager_balancing() -> BrokerOptions {
     BrokerOptions {
@@ -22,27 +22,18 @@ fn eager_balancing() -> BrokerOptions {
 
 /// Publishes before, during and after `what`. Asserts that no record is rejected, lost or duplicated.
 async fn publish_during(cluster: Arc<Replicas>, through: NodeId, what: impl Future<Output = ()>) {
-    let (count, until) = (
-        Arc::new(AtomicUsize::new(0)),
-        Arc::new(AtomicUsize::new(usize::MAX)),
-    );
-    let publishing = {
-        let (cluster, count, until) =
-            (Arc::clone(&cluster), Arc::clone(&count), Arc::clone(&until));
-        tokio::spawn(async move {
-            while count.load(Ordering::SeqCst) < until.load(Ordering::SeqCst) {
-                let text = count.load(Ordering::SeqCst).to_string();
-                cluster.send(through, &text).await.unwrap();
-                count.fetch_add(1, Ordering::SeqCst);
-            }
-        })
-    };
-    eventually("publishing has begun", || count.load(Ordering::SeqCst) > 5).await;
+    let (load, publisher) = (Load::default(), Arc::clone(&cluster));
+    let publishing = tokio::spawn(load.clone().run(move |number| {
+        let cluster = Arc::clone(&publisher);
+        async move { cluster.send(through, &number.to_string()).await.map(drop) }
+    }));
+    load.until_more(5).await;
     what.await;
-    until.store(count.load(Ordering::SeqCst) + 5, Ordering::SeqCst);
-    publishing.await.unwrap();
-    let sent = (0..count.load(Ordering::SeqCst)).map(|number| number.to_string());
-    let sent: Vec<String> = sent.collect();
+    load.until_more(5).await;
+    load.stop();
+    let (count, result) = publishing.await.unwrap();
+    result.unwrap();
+    let sent = Vec::from_iter((0..count).map(|number| number.to_string()));
     let mut read = Vec::new();
     for batch in cluster.stored(cluster.leader()) {
         for record in compress::records(&batch).unwrap() {
@@ -53,7 +44,7 @@ async fn publish_during(cluster: Arc<Replicas>, through: NodeId, what: impl Futu
     assert_eq!(read, sent);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_stopping_node_transfers_leadership_without_errors() {
     for is_own_door in [true, false] {
         let cluster = Arc::new(Replicas::new(3, Some(3), options()).await);
@@ -74,7 +65,7 @@ async fn a_stopping_node_transfers_leadership_without_errors() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_preferred_leader_leads_again_after_catching_up() {
     let cluster = Arc::new(Replicas::new(3, Some(3), eager_balancing()).await);
     let preferred = cluster.leader();
@@ -95,14 +86,14 @@ async fn the_preferred_leader_leads_again_after_catching_up() {
     assert_eq!(cluster.send_retrying(other, "c").await.offset.get(), 2);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_with_a_full_disk_transfers_leadership() {
     let cluster = Replicas::new(3, Some(3), options()).await;
     let first = cluster.leader();
     let other = cluster.other_than(first);
     cluster.send(other, "a").await.unwrap();
     let store = &cluster.node(first).store;
-    store.fill(true);
+    store.set_health(Health::Full);
     store.fail_with(Some(AppendError::Full));
     eventually("another node leads", || cluster.leader() != first).await;
     assert_eq!(cluster.send_retrying(other, "b").await.offset.get(), 1);
@@ -111,7 +102,7 @@ async fn a_node_with_a_full_disk_transfers_leadership() {
         "the old leader has left the ISR"
     );
     store.fail_with(None);
-    store.fill(false);
+    store.set_health(Health::Ok);
     eventually("the replica is in sync", || {
         cluster.in_sync().contains(&first)
     })
@@ -119,7 +110,7 @@ async fn a_node_with_a_full_disk_transfers_leadership() {
     cluster.until_converged().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn replicas_move_off_a_draining_node() {
     let cluster = Arc::new(Replicas::new(4, Some(3), eager_balancing()).await);
     let first = cluster.leader();

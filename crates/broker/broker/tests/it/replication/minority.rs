@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use broker::PublishError;
+use test_broker::{eventually, options};
 use tokio::time::Instant;
 
 use super::Replicas;
-use crate::node::{eventually, options};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_publish_that_cannot_commit_fails_fast() {
     let cluster = Replicas::new(2, Some(2), options()).await;
     let leader = cluster.leader();

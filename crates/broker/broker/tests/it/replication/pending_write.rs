@@ -1,11 +1,12 @@
 //! A leader that is deposed while its last write has not reached the disk.
 
 use broker::{Acks, Publish};
+use test_broker::{eventually, options};
 
 use super::Replicas;
-use crate::node::{eventually, options, record};
+use crate::node::record;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_deposed_leaders_pending_write_is_truncated() {
     let cluster = Replicas::new(3, Some(3), options()).await;
     let first = cluster.leader();

@@ -1,6 +1,7 @@
 //! Producer state reaches replicas that never stored the producer's records.
 
 use model::NodeId;
+use test_broker::{eventually, options};
 
 use super::*;
 use crate::idempotence::batch;
@@ -48,12 +49,12 @@ async fn lead_without_records(is_restarted: bool) {
     assert_eq!((next.offset.get(), next.duplicate), (2, false));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_retry_is_recognised_by_a_leader_that_never_had_the_original() {
     lead_without_records(false).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn replicated_producer_state_survives_a_crash() {
     lead_without_records(true).await;
 }

@@ -1,16 +1,16 @@
-//! Delayed messages in a cluster. Delays are either short or an hour, so no test depends on its speed.
+//! Delayed messages in a cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{Acks, BrokerOptions, NewTopic, NodeChange, NodeState, ScheduleError};
 use model::{NodeId, TopicName};
+use test_broker::{eventually, options, until};
 
 use super::{HOUR, delayed, expect, schedule, waiting};
 use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::gossip::cluster_with;
-use crate::node::{error_code, eventually, options, topic};
-use crate::progress::until;
+use crate::node::{error_code, topic};
 
 const SOON: Duration = Duration::from_millis(500);
 
@@ -29,7 +29,7 @@ async fn replicated() -> (Arc<Hub>, Vec<ClusterNode>, TopicName, usize) {
     (hub, nodes, name, holder)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_new_leader_delivers_what_was_not_cancelled() {
     let (hub, nodes, name, holder) = replicated().await;
     let other = &nodes[(holder + 1) % 3].broker;
@@ -53,7 +53,7 @@ async fn a_new_leader_delivers_what_was_not_cancelled() {
     assert_ne!(stale, Ok(Err(ScheduleError::Unknown)));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn one_wrong_clock_neither_releases_nor_delays() {
     let (hub, nodes, name, holder) = replicated().await;
     hub.set_clock(nodes[holder].id, HOUR * 2);
@@ -67,7 +67,7 @@ async fn one_wrong_clock_neither_releases_nor_delays() {
     expect(broker, &name, &["a"], &["later"]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_unavailable_topic_delays_no_other() {
     let (hub, nodes, name, holder) = replicated().await;
     let (broker, victim) = (&nodes[holder].broker, nodes[(holder + 1) % 3].id);
@@ -96,7 +96,7 @@ async fn an_unavailable_topic_delays_no_other() {
     expect(broker, &fragile.name, &["stuck"], &[]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_partitioned_gossip_node_holds_and_delivers_its_messages() {
     let (hub, mut nodes, name) = cluster_with(3, 3).await;
     let (alone, name) = (nodes.remove(2), &name);
@@ -135,7 +135,7 @@ async fn a_partitioned_gossip_node_holds_and_delivers_its_messages() {
     assert_eq!(alone.broker.monitor().scheduled().messages, 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_drained_gossip_node_hands_its_messages_over() {
     let (hub, nodes, name) = cluster_with(3, 3).await;
     let (leaving, broker) = (NodeId(2), &nodes[0].broker);
@@ -160,7 +160,7 @@ async fn a_drained_gossip_node_hands_its_messages_over() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_starts_with_a_wrong_clock_waits_for_the_deciding_one() {
     let (hub, name) = (Hub::new(1), topic("t"));
     let [wrong, prompt, late] = [0, 1, 2].map(NodeId);

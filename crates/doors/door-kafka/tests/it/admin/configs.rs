@@ -25,10 +25,10 @@ fn described(server: &Server) -> broker::TopicDescription {
     server.broker.topic(&"t".parse().unwrap()).unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn every_version_lists_all_settings_with_their_source_and_type() {
     let server = with_default_retention().await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     let configs = [
         ("segment.ms", " 50 "),
         ("retention.bytes", "-1"),
@@ -96,10 +96,10 @@ async fn every_version_lists_all_settings_with_their_source_and_type() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn retention_applies_only_while_the_policy_includes_delete() {
     let server = with_default_retention().await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     assert_eq!(
         create(&mut connection, "t", &[("cleanup.policy", "compact")]).await,
         None
@@ -166,10 +166,10 @@ async fn retention_applies_only_while_the_policy_includes_delete() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_refused_or_validated_change_changes_nothing() {
     let server = Server::start().await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     create(&mut connection, "t", &[("min.compaction.lag.ms", "10")]).await;
     let valid = ("retention.ms", SET, "5");
     for (change, expected) in [
@@ -212,10 +212,10 @@ async fn a_refused_or_validated_change_changes_nothing() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn settings_survive_a_change_of_mode_and_the_mode_survives_their_replacement() {
     let server = Server::start().await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     create(
         &mut connection,
         "t",

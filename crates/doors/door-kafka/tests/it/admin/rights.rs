@@ -85,10 +85,10 @@ async fn attempt(connection: &mut Connection, what: &str) -> Failure {
     failure(code)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn each_request_needs_the_right_that_it_needs_in_kafka() {
     let server = guarded().await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     let hidden = attempt(&mut connection, "describe").await;
     assert_eq!(hidden, Some(TopicAuthorizationFailed));
     // Any right on a topic includes describing it and its settings.
@@ -123,10 +123,10 @@ async fn each_request_needs_the_right_that_it_needs_in_kafka() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_response_reveals_nothing_without_the_right() {
     let server = guarded().await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     let blind = AclEntry {
         effect: Effect::Deny,
         ..rule("describe", Some("new"))

@@ -34,10 +34,10 @@ async fn publish(server: &Server, partition: u32, count: usize) -> i64 {
     receipts.await.unwrap().first().unwrap().offset.to_wire()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn every_version_creates_and_deletes_a_topic() {
     let server = Server::start().await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     for version in 2..=7 {
         let request = creation(new_topic("t", 3, &[("retention.ms", "5000")]));
         let checked = connection
@@ -95,10 +95,10 @@ async fn every_version_creates_and_deletes_a_topic() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_manual_assignment_needs_consecutive_partitions_and_distinct_live_brokers() {
     let server = Server::start().await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     let me = i32::from(server.door.client().node().0);
     let ids = |ids: &[i32]| Vec::from_iter(ids.iter().map(|id| (*id).into()));
     let cases: [(&[Row<'_>], _); 6] = [
@@ -129,10 +129,10 @@ async fn a_manual_assignment_needs_consecutive_partitions_and_distinct_live_brok
     assert_eq!(listed(&mut connection).await[0].1, 3);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn invalid_topics_get_the_errors_of_kafka_and_are_not_created() {
     let server = Server::start().await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     let placed = |count| {
         new_topic("t", count, &[]).with_assignments(vec![CreatableReplicaAssignment::default()])
     };
@@ -189,10 +189,10 @@ async fn invalid_topics_get_the_errors_of_kafka_and_are_not_created() {
     assert_eq!(listed(&mut connection).await, []);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn ambiguous_entries_of_a_request_are_refused() {
     let server = Server::start().await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     let mut twice = creation(new_topic("t", 1, &[]));
     twice
         .topics
@@ -216,10 +216,10 @@ async fn ambiguous_entries_of_a_request_are_refused() {
     assert_eq!(listed(&mut connection).await, [(rows[1].topic_id, 1)]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn partitions_are_added_in_place() {
     let server = Server::start().await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     server.create_topic("t", 1).await;
     publish(&server, 0, 2).await;
     let (id, _) = listed(&mut connection).await[0];
@@ -242,7 +242,6 @@ async fn partitions_are_added_in_place() {
         .repartition(&"t".parse().unwrap(), 2)
         .await
         .unwrap();
-    server.until_switched("t").await;
     assert_eq!(
         create(&mut connection, "u", &[("hark.mode", "gossip")]).await,
         None
@@ -269,10 +268,10 @@ async fn partitions_are_added_in_place() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn records_are_deleted_along_the_chain() {
     let server = Server::start().await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     server.create_topic("t", 2).await;
     publish(&server, 0, 5).await;
     publish(&server, 1, 5).await;
@@ -281,7 +280,6 @@ async fn records_are_deleted_along_the_chain() {
         .repartition(&"t".parse().unwrap(), 1)
         .await
         .unwrap();
-    server.until_switched("t").await;
     let next = publish(&server, 0, 3).await;
     let cases = [
         ((0, next + 4), Err(OffsetOutOfRange)),
@@ -326,10 +324,10 @@ async fn records_are_deleted_along_the_chain() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn every_version_lists_the_sizes_of_replicas() {
     let server = Server::start().await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     server.create_topic("t", 2).await;
     publish(&server, 1, 50).await;
     let asked = DescribableLogDirTopic::default()

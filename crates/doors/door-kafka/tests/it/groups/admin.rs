@@ -24,7 +24,7 @@ async fn delete_offset(
     error(response.error_code).or_else(|| error(response.topics[0].partitions[0].error_code))
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_version_describes_and_lists_groups() {
     let server = Server::start().await;
     server.create_topic("t", 2).await;
@@ -72,7 +72,7 @@ async fn every_version_describes_and_lists_groups() {
     assert_eq!(list(5, of_type("Classic")).await, "g:consumer simple:");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn other_doors_show_a_kafka_member_with_its_partitions_client_id_and_lag() {
     let server = Server::start().await;
     server.create_topic("t", 2).await;
@@ -89,16 +89,16 @@ async fn other_doors_show_a_kafka_member_with_its_partitions_client_id_and_lag()
     assert_eq!(report.diagnosis, []);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_unused_offsets_and_groups_are_deleted() {
     let server = Server::start().await;
     server.create_topic("t", 2).await;
     let mut member = Member::alone(&server, "g", "range", &[0]).await;
-    let mut worker = Member::new(&server, "connect", "default").await;
+    let mut worker = Member::new(&server, "connect", "default");
     worker.request.protocol_type = text("connect");
     worker.join(9).await;
     assert_eq!(member.commit(0, 1).await, None);
-    let connection = &mut server.connect().await;
+    let connection = &mut server.connect();
     store(connection, "simple", &[(0, 4), (1, 5)]).await;
     for (group, partition, expected) in [
         ("none", 0, Some(GroupIdNotFound)),

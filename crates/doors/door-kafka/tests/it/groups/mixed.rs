@@ -1,6 +1,7 @@
 //! Groups with both Kafka members and members of other doors.
 
 use broker::{Commit, GroupError, GroupPoll, GroupPolled, Start};
+use test_broker::until;
 use wire::cursor::Cursor;
 
 use super::offsets::{fetch, publish};
@@ -24,15 +25,11 @@ async fn try_poll(server: &Server, after: Option<Cursor>) -> Result<GroupPolled,
 
 /// Polls until the group has a generation after `generation`.
 async fn poll_after(server: &Server, generation: i32, after: Option<&Cursor>) -> GroupPolled {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        let polled = try_poll(server, after.cloned()).await.unwrap();
-        if polled.assignment.generation.cast_signed() > generation.max(0) {
-            return polled;
-        }
-        assert!(Instant::now() < deadline, "the group did not rebalance");
-        sleep(Duration::from_millis(5)).await;
-    }
+    let poll = async || try_poll(server, after.cloned()).await.unwrap();
+    until(poll, |it| {
+        it.assignment.generation.cast_signed() > generation.max(0)
+    })
+    .await
 }
 
 /// Takes both members through the next rebalance. Returns the Kafka member's partitions and the other's poll.
@@ -58,11 +55,10 @@ async fn server_with_records(partitions: u32) -> Server {
     for partition in 0..partitions {
         publish(&server, partition).await;
     }
-    until_coordinated(&mut server.connect().await).await;
     server
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_partition_has_one_reader_also_across_a_change_of_partitions() {
     let server = server_with_records(4).await;
     let mut kafka = Member::alone(&server, "g", "range", &[0, 1, 2, 3]).await;
@@ -82,12 +78,11 @@ async fn each_partition_has_one_reader_also_across_a_change_of_partitions() {
     // The other member now reads the predecessor under its own name, which the Kafka member reads as part of `t`.
     let name = "t".parse().unwrap();
     server.broker.repartition(&name, 1).await.unwrap();
-    server.until_switched("t").await;
     let (own, polled) = rebalance(&server, &mut kafka).await;
     assert_eq!((own, read(&polled)), (vec![2, 3], vec![0, 1]));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cooperative_member_commits_a_partition_before_another_member_gets_it() {
     let server = server_with_records(2).await;
     let mut kafka = Member::alone(&server, "g", "cooperative-sticky", &[0, 1]).await;
@@ -105,11 +100,11 @@ async fn a_cooperative_member_commits_a_partition_before_another_member_gets_it(
     assert_eq!(polled.polled.records[0].offset.to_wire(), second);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_kafka_member_waits_for_the_records_that_another_member_holds() {
     let server = server_with_records(2).await;
     let cursor = poll_after(&server, 0, None).await.polled.cursor;
-    let mut kafka = Member::new(&server, "g", "range").await;
+    let mut kafka = Member::new(&server, "g", "range");
     tokio::join!(kafka.join(9), poll_after(&server, 1, Some(&cursor)));
     let refused = kafka.sync(5, &[]).await;
     assert_eq!(error(refused.error_code), Some(RebalanceInProgress));
@@ -125,20 +120,15 @@ async fn a_kafka_member_waits_for_the_records_that_another_member_holds() {
     assert_eq!(fetch(&mut kafka.connection, "g", &own).await, [1]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn streams_and_connect_do_not_share_a_group_with_other_doors() {
     for (protocol_type, assignor) in [("consumer", "stream"), ("connect", "sessioned")] {
         let server = server_with_records(1).await;
-        let mut kafka = Member::new(&server, "g", assignor).await;
+        let mut kafka = Member::new(&server, "g", assignor);
         kafka.request.protocol_type = text(protocol_type);
         assert_eq!(kafka.join(9).await.error_code, 0);
-        let deadline = Instant::now() + TIMEOUT;
-        let refused = loop {
-            match try_poll(&server, None).await {
-                Ok(_) => assert!(Instant::now() < deadline),
-                Err(error) => break error.to_string(),
-            }
-        };
+        let refused = until(async || try_poll(&server, None).await, Result::is_err).await;
+        let refused = refused.unwrap_err().to_string();
         assert!(refused.contains("Kafka Streams"), "{refused}");
 
         assert_eq!(kafka.leave(5).await, None);

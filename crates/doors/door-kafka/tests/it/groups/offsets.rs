@@ -39,13 +39,12 @@ fn fetch_request(group: &str, partitions: &[i32]) -> OffsetFetchRequest {
         .with_topics(Some(vec![wanted]))
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_version_commits_and_fetches_offsets_with_their_metadata() {
     let server = Server::start().await;
     server.create_topic("t", 2).await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     assert_eq!(fetch(&mut connection, "g", &[0, 7, -1]).await, [-1; 3]);
-    until_coordinated(&mut connection).await;
     for version in 1..=9 {
         // Each commit moves backwards.
         let offset = 100 - i64::from(version);
@@ -83,12 +82,11 @@ async fn every_version_commits_and_fetches_offsets_with_their_metadata() {
     assert_eq!(fetch(&mut connection, "g", &[0, 1]).await, [-1, 5]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_leader_epoch_and_a_reset_to_the_start_are_read_back() {
     let server = Server::start().await;
     server.create_topic("t", 2).await;
-    let mut connection = server.connect().await;
-    until_coordinated(&mut connection).await;
+    let mut connection = server.connect();
     let mut request = commit("g", &[(0, 5), (1, -2)]);
     request.topics[0].partitions[0].committed_leader_epoch = 3;
     assert_eq!(
@@ -106,12 +104,11 @@ async fn a_leader_epoch_and_a_reset_to_the_start_are_read_back() {
 }
 
 /// Some clients match the rows of a response to those of the request by position.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_commit_answers_each_partition_in_request_order() {
     let server = Server::start().await;
     server.create_topic("t", 2).await;
-    let mut connection = server.connect().await;
-    until_coordinated(&mut connection).await;
+    let mut connection = server.connect();
     let mut request = commit("g", &[(2, 1), (1, 1), (-1, 1), (0, 1)]);
     request.topics[0].partitions[3].committed_metadata = Some(text(&"m".repeat(4097)));
     for name in ["absent", "not valid", "__groups"] {
@@ -133,7 +130,7 @@ async fn a_commit_answers_each_partition_in_request_order() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn version_1_of_a_fetch_reports_a_group_error_in_each_partition() {
     let server = Server::start().await;
     let admin = broker::UserChanges {
@@ -148,7 +145,7 @@ async fn version_1_of_a_fetch_reports_a_group_error_in_each_partition() {
         resource: login::parse_pattern("topic", Some("t".to_owned())).unwrap(),
     };
     server.broker.add_rule(&any_right).await.unwrap();
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     let old = connection.call(1, &fetch_request("g", &[0])).await;
     let new = connection.call(2, &fetch_request("g", &[0])).await;
     for code in [old.topics[0].partitions[0].error_code, new.error_code] {
@@ -156,19 +153,17 @@ async fn version_1_of_a_fetch_reports_a_group_error_in_each_partition() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_group_moves_through_a_change_of_partitions_without_a_gap() {
     let server = Server::start().await;
     let name = "t".parse().unwrap();
     server.create_topic("t", 2).await;
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     for partition in [0, 0, 1] {
         publish(&server, partition).await;
     }
-    until_coordinated(&mut connection).await;
     store(&mut connection, "g", &[(0, 1), (1, 1)]).await;
     server.broker.repartition(&name, 3).await.unwrap();
-    server.until_switched("t").await;
     let (next, added) = (publish(&server, 0).await, publish(&server, 2).await);
     assert_eq!(fetch(&mut connection, "g", &[0, 1, 2]).await, [1, 1, added]);
     let lag = async || server.broker.group("g").await.unwrap().lag();
@@ -186,12 +181,11 @@ async fn a_group_moves_through_a_change_of_partitions_without_a_gap() {
     assert_eq!(fetch(&mut connection, "late", &[1, 2]).await, [-1, -1]);
     // Partitions that the current topic lacks still have their commits.
     server.broker.repartition(&name, 1).await.unwrap();
-    server.until_switched("t").await;
     store(&mut connection, "g", &[(2, added + 9)]).await;
     assert_eq!(fetch(&mut connection, "g", &[2]).await, [added + 9]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_commit_in_a_gossip_topic_may_move_backwards() {
     let server = Server::start().await;
     let name = "t".parse().unwrap();
@@ -199,7 +193,6 @@ async fn a_commit_in_a_gossip_topic_may_move_backwards() {
     publish(&server, 0).await;
     let switched = server.broker.switch_mode(&name, Mode::Gossip, None);
     switched.await.unwrap();
-    server.until_switched("t").await;
     let (first, second) = (publish(&server, 0).await, publish(&server, 0).await);
     let mut member = Member::alone(&server, "g", "range", &[0]).await;
     for offset in [second + 1, first + 1, 0, second] {

@@ -15,7 +15,7 @@ fn numbered(id: i64, epoch: i16, sequence: i32, values: &[&str]) -> Bytes {
     changed(&batch(values), 43, &producer)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn every_version_grants_a_new_id() {
     let (_server, mut connection) = start(1).await;
     let plain = InitProducerIdRequest::default().with_transactional_id(None);
@@ -42,7 +42,7 @@ async fn every_version_grants_a_new_id() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn sequences_and_epochs_follow_the_rules_of_kafka() {
     let (_server, mut connection) = start(1).await;
     // An unknown producer may start anywhere, and the sequence wraps.
@@ -66,7 +66,7 @@ async fn sequences_and_epochs_follow_the_rules_of_kafka() {
 }
 
 /// The partition does not know the producer yet, so it would accept any sequence number.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn no_batch_overtakes_a_failed_one() {
     let (server, mut connection) = start(1).await;
     let batches = [(0, "a"), (1, "b"), (2, "c")].map(|(at, value)| numbered(7, 0, at, &[value]));

@@ -18,7 +18,7 @@ pub(super) fn changed(batch: &[u8], at: usize, bytes: &[u8]) -> Bytes {
     batch.into()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn invalid_batches_are_refused() {
     let (server, mut connection) = start(1).await;
     let good = batch(&["a", "b"]);
@@ -57,7 +57,7 @@ async fn invalid_batches_are_refused() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_topic_limits_the_size_and_may_need_keys() {
     let server = Server::start().await;
     let topic = NewTopic {
@@ -69,7 +69,7 @@ async fn a_topic_limits_the_size_and_may_need_keys() {
         ..NewTopic::named("news".parse().unwrap())
     };
     server.broker.create_topic(topic).await.unwrap();
-    let mut connection = server.connect().await;
+    let mut connection = server.connect();
     let large = batch(&[&"x".repeat(2048)]);
     assert_eq!(produce(&mut connection, large).await, Err(MessageTooLarge));
     let keyed = |keys: &[Option<&'static str>]| {
@@ -94,7 +94,7 @@ async fn a_topic_limits_the_size_and_may_need_keys() {
 }
 
 /// Older releases of Sarama send −1 as the largest timestamp.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_largest_timestamp_is_computed_from_the_records() {
     let (server, mut connection) = start(1).await;
     let time = |millis| Timestamp::from_millis(millis).unwrap();

@@ -1,0 +1,34 @@
+//! Races between threads. These tests run on the real clock, so they assert only outcomes.
+
+use std::sync::Arc;
+
+use broker::{NewTopic, Start};
+use model::Mode;
+
+use crate::memory::MemoryStore;
+use crate::node::{Node, after, texts, topic};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_after_a_receipt_has_the_record() {
+    let node = Arc::new(Node::on_memory(&MemoryStore::new()).await);
+    let clients = [("leader", Mode::Leader), ("gossip", Mode::Gossip)].map(|(name, mode)| {
+        let (node, name) = (Arc::clone(&node), topic(name));
+        tokio::spawn(async move {
+            let new = NewTopic {
+                mode,
+                ..NewTopic::named(name.clone())
+            };
+            node.broker.create_topic(new).await.unwrap();
+            let mut start = Start::Earliest;
+            for text in (0..300).map(|number| number.to_string()) {
+                node.send(&name, &[&text]).await;
+                let polled = node.peek(&name, start).await.unwrap();
+                assert_eq!(texts(&polled.records), [text], "{mode:?}");
+                start = after(&polled);
+            }
+        })
+    });
+    for client in clients {
+        client.await.unwrap();
+    }
+}
