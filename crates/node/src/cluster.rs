@@ -13,10 +13,11 @@ use bytes::Bytes;
 use catalog::{Catalog, Command, Node, Outcome};
 use control::{Control, Status};
 use futures_util::future::BoxFuture;
-use model::{NodeId, Timestamp};
+use model::{Clock as _, NodeId, Timestamp};
 use overlay::Cube;
-use peer::membership::{Liveness, MemberView, Membership as _};
+use peer::membership::{Liveness, MemberRow, MemberSeen, MemberView, Membership as _};
 use peer::{Delivery, Release, Service};
+use system::SystemClock;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -32,6 +33,7 @@ const NO_MAJORITY_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// Timeout for the TCP connection that tests whether a node's process has exited.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
+const EXIT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub(crate) struct NodeCluster {
@@ -39,6 +41,8 @@ pub(crate) struct NodeCluster {
     pub control: Control,
     pub links: Links,
     pub progress: JoinProgress,
+    pub clock: SystemClock,
+    pub failure_grace: Duration,
 }
 
 impl Cluster for NodeCluster {
@@ -81,6 +85,10 @@ impl Cluster for NodeCluster {
             // Just after startup gossip has seen no peers, so rely on the catalog.
             Liveness::NeverSeen => fenced || self.blocks_registration(node),
         }
+    }
+
+    fn failure_grace(&self) -> Duration {
+        self.failure_grace
     }
 
     fn has_ended(&self, node: NodeId) -> BoxFuture<'_, bool> {
@@ -145,7 +153,7 @@ impl Cluster for NodeCluster {
             NodeOverview {
                 id: node.id,
                 registered: Arc::clone(node),
-                liveness: liveness(me, node.id, view),
+                liveness: self.reported_liveness(node.id, view),
                 since: seen.map_or_else(Timestamp::default, |seen| seen.since),
                 round_trip: seen.and_then(|seen| seen.row.round_trip),
                 release: release(node.id),
@@ -178,6 +186,35 @@ impl Cluster for NodeCluster {
 }
 
 impl NodeCluster {
+    /// Reports to gossip which suspected nodes have exited, so that it does not wait for the failure timeout.
+    pub(crate) async fn report_exits(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(EXIT_CHECK_INTERVAL).await;
+            for seen in &self.seen().members {
+                let MemberRow { id, liveness, .. } = seen.row;
+                if liveness == Liveness::Suspected && self.has_ended(id).await {
+                    self.links.gossip().report_exit(id).await;
+                }
+            }
+        }
+    }
+
+    /// Returns a node's liveness for lists. A suspicion shows only after the failure grace, because a busy node misses
+    /// probes all the time.
+    fn reported_liveness(&self, id: NodeId, view: &MemberView) -> environment::Liveness {
+        let is_recent =
+            |seen: &MemberSeen| self.clock.now().since(seen.row.since) < self.failure_grace;
+        match view.liveness(id) {
+            _ if id == self.me => environment::Liveness::Alive,
+            Liveness::Alive => environment::Liveness::Alive,
+            Liveness::Suspected if view.get(id).is_some_and(is_recent) => {
+                environment::Liveness::Alive
+            }
+            Liveness::Suspected => environment::Liveness::Suspect,
+            Liveness::Down | Liveness::NeverSeen => environment::Liveness::Down,
+        }
+    }
+
     /// Awaits a request to the controller. Without a majority, fails early with a message that names the silent voters.
     async fn await_controller<T>(
         &self,
@@ -273,17 +310,6 @@ fn call_error(error: &peer::CallError) -> CallError {
         (Delivery::Unknown, peer::CallError::TimedOut { .. }) => CallError::TimedOut,
         (Delivery::Unknown, peer::CallError::Rerouted) => CallError::Rerouted,
         (Delivery::Unknown, error) => CallError::Broken(error.to_string()),
-    }
-}
-
-fn liveness(me: NodeId, id: NodeId, view: &MemberView) -> environment::Liveness {
-    if id == me {
-        return environment::Liveness::Alive;
-    }
-    match view.liveness(id) {
-        Liveness::Alive => environment::Liveness::Alive,
-        Liveness::Suspected => environment::Liveness::Suspect,
-        Liveness::Down | Liveness::NeverSeen => environment::Liveness::Down,
     }
 }
 

@@ -34,5 +34,7 @@ pub use join::JoinOutcome;
 pub use kafka::KafkaListener;
 pub use listen::{ListenAddress, local_url};
 pub use node::{Event, Node};
-pub use plan::{AccessPlan, BindSource, ClusterPlan, NodePlan, PeersEntry};
+pub use plan::{
+    AccessPlan, BindSource, ClusterPlan, FAILURE_TIMEOUT_DEFAULT, NodePlan, PeersEntry,
+};
 pub use ports::NodeAddresses;

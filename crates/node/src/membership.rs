@@ -35,6 +35,7 @@ pub(crate) struct Membership {
     pub keys: Option<ClusterKeys>,
     pub own: NodeAddresses,
     pub clock: SystemClock,
+    pub failure_grace: Duration,
 }
 
 impl Membership {
@@ -54,7 +55,10 @@ impl Membership {
             },
             cluster: member.cluster,
             keys: self.keys,
-            profile: Profile::LAN,
+            profile: Profile {
+                failure_grace: self.failure_grace,
+                ..Profile::LAN
+            },
             seed: OsEntropy.u64(),
         };
 

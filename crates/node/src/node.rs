@@ -95,7 +95,7 @@ impl Node {
         let state = loaded.observer();
         let security = plan.cluster.identify(&plan.data, Some(&state))?;
         let (gossip, inbox) = Gossip::new();
-        let links = Links::new(security.clone(), state, gossip);
+        let links = Links::new(security.clone(), state, gossip, plan.failure_grace());
         let control = start_control(loaded, &links, clock).await?;
         storage::record_boot(plan, &control).await?;
 
@@ -110,6 +110,7 @@ impl Node {
             keys: security.keys().cloned(),
             own: own.clone(),
             clock,
+            failure_grace: plan.failure_grace(),
         };
         let mut registration = Registration::spawn(Arc::clone(&join), membership);
         tasks.spawn(membership::watch_name(own.peer.clone()));
@@ -125,6 +126,8 @@ impl Node {
             control: control.clone(),
             links: links.clone(),
             progress: join.progress.clone(),
+            clock,
+            failure_grace: plan.failure_grace(),
         });
         store.check_encryption(&control.view())?;
         let store = registration.unless_failed(store.finish(plan)).await??;
@@ -219,6 +222,9 @@ async fn start_control(loaded: Loaded, links: &Links, clock: SystemClock) -> Res
 
 fn spawn_cluster_tasks(tasks: &mut JoinSet<()>, cluster: Arc<NodeCluster>, join: Arc<Join>) {
     let (control, links) = (cluster.control.clone(), cluster.links.clone());
+    if !cluster.failure_grace.is_zero() {
+        tasks.spawn(Arc::clone(&cluster).report_exits());
+    }
     tasks.spawn(notices::run(cluster));
     tasks.spawn(crate::encryption::warn_while_mixed(control.clone()));
     tasks.spawn(membership::follow_member_list(control, links));

@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker::BrokerOptions;
 use catalog::Encryption;
@@ -15,6 +16,9 @@ use seglog::Sealer;
 
 use crate::storage::Engine;
 use crate::{KafkaListener, ListenAddress, PeerAddress, discovery};
+
+/// The silence that never counts as a failure with the timeouts' base values. It is also the minimum.
+pub const FAILURE_TIMEOUT_DEFAULT: Duration = Duration::from_millis(300);
 
 #[derive(Debug)]
 pub struct NodePlan {
@@ -37,6 +41,8 @@ pub struct NodePlan {
     pub allows_unencrypted: bool,
     /// The settings that a new node should share, for `/status`.
     pub shared_settings: Vec<String>,
+    /// The time for which another node may be silent without counting as failed.
+    pub failure_timeout: Duration,
     pub cluster: ClusterPlan,
     pub broker: BrokerOptions,
 }
@@ -48,6 +54,11 @@ impl NodePlan {
             (None, true) => Encryption::Waived,
             (None, false) => Encryption::Off,
         }
+    }
+
+    /// Returns the time to add to each timeout that gives up on a silent node.
+    pub(crate) const fn failure_grace(&self) -> Duration {
+        self.failure_timeout.saturating_sub(FAILURE_TIMEOUT_DEFAULT)
     }
 
     /// Returns the plan of a single node on free loopback ports, for running a node inside a test.
@@ -68,6 +79,7 @@ impl NodePlan {
             sealer: None,
             allows_unencrypted: false,
             shared_settings: Vec::new(),
+            failure_timeout: FAILURE_TIMEOUT_DEFAULT,
             cluster: ClusterPlan {
                 wanted: None,
                 is_id_tentative: false,

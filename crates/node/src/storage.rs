@@ -64,9 +64,12 @@ pub(crate) async fn load_control(plan: &NodePlan, data: &Path) -> Result<Loaded>
     let path = control::SqliteStore::path_in(data);
     let store = spawn_blocking(move || control::SqliteStore::open(&path)).await;
     let store = store.map_err(StartError::during("open the control database"))?;
+    let mut timings = Timings::product();
+    timings.failure_grace = plan.failure_grace();
+    timings.unknown_after = timings.unknown_after.max(plan.failure_timeout);
     let options = ControlOptions {
         store: Arc::new(store.map_err(StartError::control)?),
-        timings: Timings::product(),
+        timings,
         snapshot_after: None,
         encryption: plan.encryption(),
     };

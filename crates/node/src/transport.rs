@@ -53,9 +53,15 @@ struct CatalogAdmission(Observer);
 
 impl Links {
     /// Enables outgoing calls. Incoming calls need [`services::serve`].
-    pub(crate) fn new(security: Security, state: Observer, gossip: Gossip) -> Self {
+    pub(crate) fn new(
+        security: Security,
+        state: Observer,
+        gossip: Gossip,
+        failure_grace: Duration,
+    ) -> Self {
         let mut options = PeerOptions::new(security, OsEntropy.u64());
         options.timings.backoff_max = BACKOFF_MAX;
+        options.timings.silence += failure_grace;
         Self(Arc::new(Inner {
             peers: Peers::new(options, Arc::new(CatalogAdmission(state.clone()))),
             state,

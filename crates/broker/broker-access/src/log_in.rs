@@ -136,7 +136,7 @@ impl Access {
                 *last = number;
             }
         };
-        let _ = timeout(REFRESH_TIMEOUT, refresh).await;
+        let _ = timeout(REFRESH_TIMEOUT + self.node.cluster.failure_grace(), refresh).await;
     }
 
     fn cached_outcome(

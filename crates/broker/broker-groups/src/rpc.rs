@@ -124,7 +124,8 @@ impl RpcHandler for Groups {
 pub(crate) async fn activity(remote: &Remote, node: NodeId, group: &str) -> Vec<ActivityReport> {
     let group = group.to_owned();
     let request = Request::Activity { group };
-    match remote.request(node, 0, request, QUERY_TIMEOUT).await {
+    let limit = QUERY_TIMEOUT + remote.cluster.failure_grace();
+    match remote.request(node, 0, request, limit).await {
         Ok(Response::Activity(reports)) => reports,
         _ => Vec::new(),
     }

@@ -37,7 +37,8 @@ impl Groups {
         }
         self.remote.check_monitoring(node)?;
         let (revision, request) = (self.node.catalog().revision(), Request::Survey(request));
-        let timeout = SURVEY_TIMEOUT.min(self.remote.request_timeout(node));
+        let timeout = SURVEY_TIMEOUT + self.node.cluster.failure_grace();
+        let timeout = timeout.min(self.remote.request_timeout(node));
         match self
             .remote
             .request(node, revision, request, timeout)

@@ -8,7 +8,7 @@ mod disk_events;
 mod failures;
 pub mod rpc;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,6 +38,8 @@ pub struct Watchdog {
     node: Arc<Node>,
     remote: Remote,
     disks: DiskStates,
+    /// The silent nodes for which a task waits out the rest of the failure timeout.
+    stalled: Mutex<BTreeSet<NodeId>>,
     pub clocks: Clocks,
 }
 
@@ -69,6 +71,7 @@ impl Watchdog {
     pub fn new(node: Arc<Node>, remote: Remote) -> Arc<Self> {
         Arc::new(Self {
             disks: DiskStates::default(),
+            stalled: Mutex::default(),
             clocks: Clocks::default(),
             node,
             remote,

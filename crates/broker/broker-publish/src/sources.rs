@@ -147,9 +147,10 @@ impl PublishService {
     pub async fn publishers_of(&self, topic: TopicId) -> Vec<Publisher> {
         let others = self.node.others();
         // Slow nodes are skipped, because a client is waiting.
+        let limit = QUERY_TIMEOUT + self.node.cluster.failure_grace();
         let asked = others
             .iter()
-            .map(|id| timeout(QUERY_TIMEOUT, rpc::publishers(&self.remote, *id, topic)));
+            .map(|id| timeout(limit, rpc::publishers(&self.remote, *id, topic)));
         let elsewhere = join_all(asked).await.into_iter().flatten().flatten();
         merged(self.local_publishers(topic).into_iter().chain(elsewhere))
     }

@@ -138,7 +138,7 @@ impl Remote {
             let (indexes, mut request) = (PartitionEpoch::indexes(&led), build(led));
             let limit = self
                 .request_timeout(node)
-                .min(limit.unwrap_or(Duration::MAX));
+                .min(limit.map_or(Duration::MAX, |it| it + self.cluster.failure_grace()));
             let response = self.send(node, revision, &mut *request, limit).await;
             (indexes, response.map(|bytes| (node, bytes)))
         });

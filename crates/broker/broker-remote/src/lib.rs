@@ -34,7 +34,6 @@ pub use self::handler::{Reply, RpcHandler};
 pub use self::leaders::{LeaderResult, Leaders};
 pub use self::message::{Destination, PartitionEpoch, Rejection, RpcRequest};
 use self::message::{encode_request, response_body};
-pub use self::monitoring::REPORT_TIMEOUT;
 
 /// The timeout of a short call for replication or failover, in addition to its long-poll wait.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -122,7 +121,7 @@ impl Remote {
 
     pub fn request_timeout(&self, node: NodeId) -> Duration {
         match self.cluster.catalog().node(node) {
-            Some(node) if !node.fenced => RESPONSE_TIMEOUT,
+            Some(node) if !node.fenced => RESPONSE_TIMEOUT + self.cluster.failure_grace(),
             _ => FENCED_TIMEOUT,
         }
     }

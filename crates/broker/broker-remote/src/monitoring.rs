@@ -10,10 +10,14 @@ use tokio::time::timeout;
 use super::version::VERSION_OF_MONITORING;
 use super::{Remote, RpcError, RpcRequest};
 
-/// A node that takes longer is reported as not responding.
-pub const REPORT_TIMEOUT: Duration = Duration::from_millis(450);
+const REPORT_TIMEOUT: Duration = Duration::from_millis(450);
 
 impl Remote {
+    /// Returns the time after which a node is reported as not responding.
+    pub fn report_timeout(&self) -> Duration {
+        REPORT_TIMEOUT + self.cluster.failure_grace()
+    }
+
     /// Fails if a node runs a release without reports and surveys, which would log a warning for each request.
     pub fn check_monitoring(&self, node: NodeId) -> Result<(), RpcError> {
         let version = VERSION_OF_MONITORING;

@@ -62,6 +62,7 @@ impl Replication {
     fn pending_actions(&self) -> PendingActions {
         let (now, catalog) = (self.node.now(), self.node.catalog());
         let silence = SILENCE + self.node.farthest();
+        let grace = self.node.cluster.failure_grace();
         let mut due = PendingActions {
             must_leave: self.node.health() != Health::Ok,
             ..PendingActions::default()
@@ -87,7 +88,7 @@ impl Replication {
                 // Wait until replica and catalog have the same epoch: the catalog skips changes based on another.
                 continue;
             }
-            if let Some(isr) = replica.next_isr(now, is_fenced) {
+            if let Some(isr) = replica.next_isr(now, grace, is_fenced) {
                 let change = change(&replica, &agreed, isr, agreed.leader);
                 due.in_sync.push((replica, change));
             } else if let Some(next) =

@@ -218,7 +218,7 @@ impl Topics {
 
     /// Waits until this node has applied every topic change acknowledged before this call.
     pub async fn refresh(&self) -> Result<(), TopicError> {
-        let until = Instant::now() + REFRESH_TIMEOUT;
+        let until = Instant::now() + REFRESH_TIMEOUT + self.node.cluster.failure_grace();
         let unavailable = |why: Outage| Err(TopicError::Unavailable(why));
         let catalog = match timeout_at(until, self.node.cluster.fresh()).await {
             Ok(Ok(catalog)) => catalog,

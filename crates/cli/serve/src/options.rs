@@ -198,6 +198,10 @@ pub struct ServeOptions {
     #[arg(help_heading = CLUSTER, long, env = "HARK_RACK", value_name = "NAME")]
     #[serde(deserialize_with = "name")]
     pub rack: Option<String>,
+    /// Time for which a node may be silent without counting as failed, up to 1m; raise it for busy
+    /// machines or slow links [default: 300ms].
+    #[arg(help_heading = CLUSTER, long, env = "HARK_FAILURE_TIMEOUT", value_name = "DURATION")]
+    pub failure_timeout: Option<Span>,
     /// Directory with the certificate and the key of the cluster (see `hark init`).
     #[arg(help_heading = CLUSTER, long, env = "HARK_CLUSTER_DIR", value_name = "DIR")]
     pub cluster_dir: Option<PathBuf>,
@@ -278,6 +282,7 @@ impl ServeOptions {
             advertise: self.advertise.or(fallback.advertise),
             advertise_http: self.advertise_http.or(fallback.advertise_http),
             rack: self.rack.or(fallback.rack),
+            failure_timeout: self.failure_timeout.or(fallback.failure_timeout),
             cluster_dir: self.cluster_dir.or(fallback.cluster_dir),
             log_level: self.log_level.or(fallback.log_level),
             check: self.check,

@@ -13,7 +13,7 @@ use broker::BrokerOptions;
 use http_api::PeerAddress;
 use memory::Plan;
 use node::storage::Engine;
-use node::{ListenAddress, NodePlan};
+use node::{FAILURE_TIMEOUT_DEFAULT, ListenAddress, NodePlan};
 use seglog::Sealer;
 use terminal::exit::{Failure, Outcome};
 use terminal::list::elements;
@@ -27,6 +27,7 @@ use crate::{EngineArg, ServeOptions, kafka_option};
 /// line.
 pub(crate) const KEY_VARIABLE: &str = "HARK_STORAGE_KEY";
 pub(crate) const NODE_NAME_DEFAULT: &str = "node";
+const FAILURE_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
 pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<NodePlan> {
     let broker = broker_options(&options)?;
@@ -76,6 +77,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
         sealer,
         allows_unencrypted: options.allow_unencrypted,
         shared_settings,
+        failure_timeout: failure_timeout(options.failure_timeout)?,
         cluster,
         broker: BrokerOptions {
             node_name,
@@ -194,6 +196,21 @@ fn check_replication_factor(copies: u16) -> Outcome {
     }
     Err(Failure::config(format!(
         "default-replication-factor {copies}: a partition has 1 to {most} copies"
+    )))
+}
+
+fn failure_timeout(span: Option<Span>) -> Outcome<Duration> {
+    let [span, least, most] = [
+        span.map_or(FAILURE_TIMEOUT_DEFAULT, |span| span.0),
+        FAILURE_TIMEOUT_DEFAULT,
+        FAILURE_TIMEOUT_MAX,
+    ]
+    .map(Span);
+    if (least.0..=most.0).contains(&span.0) {
+        return Ok(span.0);
+    }
+    Err(Failure::config(format!(
+        "failure-timeout {span}: must be between {least} and {most}"
     )))
 }
 

@@ -124,8 +124,8 @@ impl Control {
     /// Returns whether this node is the leader or has recently heard from one. Without a leader, the catalog may be
     /// stale and proposals fail.
     pub fn is_led(&self) -> bool {
-        self.inner.leader_contact.lock().elapsed()
-            < self.inner.timings().quorum_timeout * LEADERLESS_FACTOR
+        let timeout = self.inner.timings().quorum_timeout * LEADERLESS_FACTOR;
+        self.inner.has_leader_contact(timeout)
     }
 
     /// Shuts down Raft, and flushes and closes the store.
@@ -201,6 +201,11 @@ impl Control {
 impl Inner {
     pub(crate) fn record_leader_contact(&self) {
         *self.leader_contact.lock() = tokio::time::Instant::now();
+    }
+
+    /// Returns whether the last contact with a leader was within `timeout` plus the failure grace.
+    pub(crate) fn has_leader_contact(&self, timeout: Duration) -> bool {
+        self.leader_contact.lock().elapsed() < timeout + self.base.failure_grace
     }
 
     /// Returns the timings, scaled for the measured round-trip times.

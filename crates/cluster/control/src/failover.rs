@@ -1,4 +1,4 @@
-//! Fast failover when the leader's process is known to have exited.
+//! Fast failover when the leader's process is known to have exited, and slow failover when it may only be stalled.
 //!
 //! Voters normally refuse to elect a new leader until the old leader's lease expires. An exited process cannot use its
 //! lease, so each voter feeds itself a leadership transfer request in the old leader's name, which starts an election
@@ -10,6 +10,8 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 
 use crate::Control;
+use crate::control::{Inner, RaftNode};
+use crate::rpc_server::leader_of;
 
 impl Control {
     /// Reports that the process of `node` has exited. If it was the leader, the live voter with the highest id starts
@@ -46,5 +48,20 @@ impl Control {
                 "the controller, node {node}, is gone; the next election waits for its timeout"
             ),
         }
+    }
+}
+
+impl Inner {
+    /// Returns whether to refuse the pre-vote of `candidate`, which extends the leader's lease by the failure grace.
+    /// A leader that gossip does not see, or that has restarted and is the candidate itself, is not waited for.
+    pub(crate) fn awaits_leader(&self, running: &RaftNode, candidate: RaftId) -> bool {
+        let timings = self.timings();
+        let is_alive = |leader: RaftId| {
+            let mut members = self.deps.liveness.members().into_iter();
+            members.any(|(id, is)| id == leader.node() && is.alive)
+        };
+        !timings.failure_grace.is_zero()
+            && self.has_leader_contact(timings.election_max)
+            && leader_of(running).is_some_and(|leader| leader != candidate && is_alive(leader))
     }
 }

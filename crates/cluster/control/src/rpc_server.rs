@@ -9,7 +9,7 @@ use model::{BootId, limits};
 use openraft::ReadPolicy;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
-use openraft::raft::AppendEntriesResponse;
+use openraft::raft::{AppendEntriesResponse, VoteResponse};
 
 use crate::control::{Inner, RaftNode};
 use crate::install_snapshot::{ChunkOutcome, SnapshotReceiver};
@@ -94,6 +94,10 @@ impl Inner {
                 reply(answer, Response::Appended)
             }
             Request::Vote(request) => reply(raft.vote(request).await, Response::Voted),
+            Request::PreVote(_) if self.awaits_leader(running, from) => {
+                let vote = raft.server_metrics().borrow_watched().vote;
+                Response::Voted(VoteResponse::new(vote, None, false))
+            }
             Request::PreVote(request) => reply(raft.pre_vote(request).await, Response::Voted),
             Request::Snapshot(chunk) => self.handle_snapshot_chunk(running, from, chunk).await,
             Request::Transfer(request) => {

@@ -30,6 +30,9 @@ pub struct Timings {
     /// The timeout of [`crate::Control::propose`] and [`crate::Control::fresh`], including retries.
     pub propose: Duration,
     pub call: Duration,
+    /// The time by which the failure timeout exceeds its default. A silent leader keeps its role that much longer. The
+    /// election timeouts stay short, so that a start or a split vote takes no longer.
+    pub failure_grace: Duration,
 }
 
 impl Timings {
@@ -47,6 +50,7 @@ impl Timings {
             quorum_timeout: Duration::from_secs(3),
             propose: Duration::from_secs(10),
             call: Duration::from_secs(2),
+            failure_grace: Duration::ZERO,
         }
     }
 

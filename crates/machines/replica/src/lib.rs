@@ -270,13 +270,14 @@ impl Replica {
     /// learns that the request was committed.
     ///
     /// A fenced node is left out (as in Kafka's KIP-841). A node that shuts down fences itself while it still fetches,
-    /// and commits would otherwise wait for it after it has exited.
+    /// and commits would otherwise wait for it after it has exited. A member may lag for `grace` beyond [`LAG_TIME_MAX`].
     pub fn next_isr(
         &mut self,
         now: Instant,
+        grace: Duration,
         is_fenced: impl Fn(NodeId) -> bool,
     ) -> Option<Vec<NodeId>> {
-        let wanted = self.choose_isr(now, is_fenced);
+        let wanted = self.choose_isr(now, grace, is_fenced);
         self.commit();
         wanted
     }
@@ -304,6 +305,7 @@ impl Replica {
     fn choose_isr(
         &mut self,
         now: Instant,
+        grace: Duration,
         is_fenced: impl Fn(NodeId) -> bool,
     ) -> Option<Vec<NodeId>> {
         let committed = self.committed;
@@ -311,12 +313,13 @@ impl Replica {
         let (mut wanted, mut joining) = (Vec::new(), Vec::new());
         for node in &term.replicas {
             let is_in = term.isr.contains(node);
-            let is_new = is_in && now.since(term.began) < LAG_TIME_MAX;
+            let lag_max = LAG_TIME_MAX + if is_in { grace } else { Duration::ZERO };
+            let is_new = is_in && now.since(term.began) < lag_max;
             if *node != self.me && is_fenced(*node) {
                 term.followers.disqualify(*node);
             } else if *node == self.me || is_new {
                 wanted.push(*node);
-            } else if term.followers.keeps_up(*node, now) {
+            } else if term.followers.keeps_up(*node, now, lag_max) {
                 let has_all = is_in || term.followers.end(*node) >= committed;
                 let list = if has_all { &mut wanted } else { &mut joining };
                 list.push(*node);

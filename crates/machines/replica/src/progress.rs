@@ -106,11 +106,11 @@ impl Followers {
         self.current.get(&node).and_then(|it| it.caught_up)
     }
 
-    /// Returns true if the follower was caught up within [`LAG_TIME_MAX`].
-    pub(crate) fn keeps_up(&self, node: NodeId, now: Instant) -> bool {
+    /// Returns true if the follower was caught up within `lag_max`.
+    pub(crate) fn keeps_up(&self, node: NodeId, now: Instant, lag_max: Duration) -> bool {
         let follower = self.current.get(&node).filter(|it| !it.is_disqualified);
         let caught_up = follower.and_then(|it| it.caught_up);
-        caught_up.is_some_and(|at| now.since(at) < LAG_TIME_MAX)
+        caught_up.is_some_and(|at| now.since(at) < lag_max)
     }
 
     pub(crate) fn synced(&self, end: Offset) -> impl Iterator<Item = NodeId> {
@@ -142,7 +142,7 @@ mod tests {
                 followers.record_fetch(node, end, own_end, now);
                 if step > 140 {
                     assert_eq!(
-                        followers.keeps_up(node, now),
+                        followers.keeps_up(node, now, LAG_TIME_MAX),
                         keeps_up,
                         "{fetches_behind} at {step}"
                     );

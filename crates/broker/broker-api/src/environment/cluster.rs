@@ -25,6 +25,10 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         let catalog = self.catalog();
         catalog.node(node).is_some_and(|node| node.fenced)
     }
+    /// Returns the time by which the failure timeout exceeds its default. Timeouts that give up on a silent node add it.
+    fn failure_grace(&self) -> Duration {
+        Duration::ZERO
+    }
     /// Returns true if a node's process has certainly exited: its machine responds, but nothing listens on its port.
     fn has_ended(&self, node: NodeId) -> BoxFuture<'_, bool> {
         let _ = node;

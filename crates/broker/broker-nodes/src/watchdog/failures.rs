@@ -4,7 +4,10 @@
 //! node's port, its process has exited; otherwise the node is pinged. A failure is reported to the controller, which
 //! verifies it and fences the node, so that its partitions get new leaders. If the controller itself has failed, all
 //! nodes are notified, so that they elect a new controller first.
+//!
+//! A longer failure timeout delays only the report of a silent node, so the reporter's setting decides.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::Command;
@@ -28,17 +31,51 @@ const EXIT_CHECK_DELAY: Duration = Duration::from_millis(2);
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
+enum Failure {
+    Exited,
+    Silent,
+}
+
 impl Watchdog {
     /// Checks a suspected node, and has it fenced if it has failed.
-    pub async fn check_alive(&self, node: NodeId) {
-        let catalog = self.node.catalog();
-        let Some(known) = catalog.node(node).filter(|known| !known.fenced) else {
+    pub async fn check_alive(self: &Arc<Self>, node: NodeId) {
+        let Some(incarnation) = self.unfenced(node) else {
             return;
         };
-        if !self.has_failed(node, PING_TIMEOUT).await {
-            return;
+        let has_grace = !self.node.cluster.failure_grace().is_zero();
+        match self.failure(node, PING_TIMEOUT).await {
+            None => {}
+            // In a task, because the caller has other nodes to watch meanwhile.
+            Some(Failure::Silent) if has_grace => {
+                if self.stalled.lock().insert(node) {
+                    tokio::spawn(Arc::clone(self).report_after_grace(node, incarnation));
+                }
+            }
+            Some(_) => self.report_failure(node, incarnation).await,
         }
-        let (me, incarnation) = (self.node.id(), known.incarnation);
+    }
+
+    /// Reports a node that stays silent for the rest of the failure timeout, until it is fenced or responds.
+    async fn report_after_grace(self: Arc<Self>, node: NodeId, incarnation: Incarnation) {
+        let mut max_wait = PING_TIMEOUT + self.node.cluster.failure_grace();
+        while self.is_silent(node, max_wait).await
+            && self.unfenced(node) == Some(incarnation)
+            && !self.node.is_closed()
+        {
+            self.report_failure(node, incarnation).await;
+            max_wait = PING_TIMEOUT;
+        }
+        self.stalled.lock().remove(&node);
+    }
+
+    fn unfenced(&self, node: NodeId) -> Option<Incarnation> {
+        let catalog = self.node.catalog();
+        let known = catalog.node(node).filter(|known| !known.fenced);
+        known.map(|known| known.incarnation)
+    }
+
+    async fn report_failure(&self, node: NodeId, incarnation: Incarnation) {
+        let (me, catalog) = (self.node.id(), self.node.catalog());
         tracing::debug!(%node, "detected a failed node");
         match self.controller_other_than(node) {
             Some(controller) if controller == me => self.fence(node, incarnation).await,
@@ -72,9 +109,7 @@ impl Watchdog {
 
     /// Handles another node's failure report, after verifying the failure from this node.
     pub(crate) async fn on_failure(&self, node: NodeId, incarnation: Incarnation) {
-        let catalog = self.node.catalog();
-        let is_unfenced = catalog.node(node).is_some_and(|known| !known.fenced);
-        if is_unfenced && self.has_failed(node, VERIFY_TIMEOUT).await {
+        if self.unfenced(node).is_some() && self.failure(node, VERIFY_TIMEOUT).await.is_some() {
             self.elect_without(node, incarnation).await;
         }
     }
@@ -104,12 +139,11 @@ impl Watchdog {
         controller.filter(|controller| *controller != gone)
     }
 
-    /// Returns whether a node's process has exited or does not respond to pings.
-    async fn has_failed(&self, node: NodeId, max_wait: Duration) -> bool {
+    async fn failure(&self, node: NodeId, max_wait: Duration) -> Option<Failure> {
         tokio::select! {
             biased;
-            () = self.until_exited(node) => true,
-            is_silent = self.is_silent(node, max_wait) => is_silent,
+            () = self.until_exited(node) => Some(Failure::Exited),
+            is_silent = self.is_silent(node, max_wait) => is_silent.then_some(Failure::Silent),
         }
     }
 

@@ -278,9 +278,10 @@ impl Replica {
     pub fn next_isr(
         &self,
         now: Instant,
+        grace: Duration,
         is_fenced: impl Fn(NodeId) -> bool,
     ) -> Option<Vec<NodeId>> {
-        self.update(|machine| machine.next_isr(now, is_fenced))
+        self.update(|machine| machine.next_isr(now, grace, is_fenced))
     }
 
     pub fn isr_request_rejected(&self) {

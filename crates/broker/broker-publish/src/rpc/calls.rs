@@ -94,7 +94,8 @@ pub(crate) async fn publishers(remote: &Remote, node: NodeId, topic: TopicId) ->
         .await
         .is_ok()
         && let Ok(Response::Publishers(publishers)) =
-            remote.request(node, 0, request, QUERY_TIMEOUT).await
+            let limit = QUERY_TIMEOUT + remote.cluster.failure_grace();
+            remote.request(node, 0, request, limit).await
     {
         return publishers;
     }

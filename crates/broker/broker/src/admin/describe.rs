@@ -9,7 +9,6 @@ use broker_nodes::directory::NodeNames;
 use broker_partitions::partition::Partition;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::{GossipTopic, Topic};
-use broker_remote::REPORT_TIMEOUT;
 use catalog::{Catalog, PartitionState};
 use futures_util::{StreamExt, stream};
 use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
@@ -50,7 +49,11 @@ impl Admin {
     /// Adds the offset ranges of remote partitions to a local description, unless their leaders are slow to respond.
     pub(crate) async fn with_offsets(&self, mut described: TopicDescription) -> TopicDescription {
         if let Some(topic) = self.topics.by_id(described.id)
-            && let Ok(partitions) = timeout(REPORT_TIMEOUT, self.describe_partitions(&topic)).await
+            && let Ok(partitions) = timeout(
+                self.remote.report_timeout(),
+                self.describe_partitions(&topic),
+            )
+            .await
         {
             described.partitions = partitions;
         }

@@ -11,7 +11,6 @@ use broker_api::error::{Outage, TopicError};
 use broker_api::{LogProgress, NodeProgress, ReplicaRole, TopicProgress};
 use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::{GossipTopic, Topic};
-use broker_remote::REPORT_TIMEOUT;
 use broker_topics::last_known::ReplicaView;
 use broker_topics::log_extent::LogExtent;
 use futures_util::future::join_all;
@@ -48,7 +47,7 @@ impl Admin {
         name: &TopicName,
         is_visible: impl Fn(&str) -> bool,
     ) -> Result<TopicProgress, TopicError> {
-        let found = timeout(REPORT_TIMEOUT, self.topics.find_topic(name)).await;
+        let found = timeout(self.remote.report_timeout(), self.topics.find_topic(name)).await;
         let topic = found.map_err(|_| TopicError::Unavailable(Outage::ClusterTimeout))??;
         let time = self.node.time();
         let (replicas, switch) = (
@@ -91,7 +90,8 @@ impl Admin {
         // Local logs reveal most writers of a gossip topic, and the responses reveal the rest.
         self.ask(topic, vec![self.node.id()], Duration::ZERO, &mut survey)
             .await;
-        for limit in [REPORT_TIMEOUT, SECOND_ROUND_TIMEOUT] {
+        let second_round = SECOND_ROUND_TIMEOUT + self.node.cluster.failure_grace();
+        for limit in [self.remote.report_timeout(), second_round] {
             let nodes = layout(&survey).nodes.into_keys();
             let nodes = nodes.filter(|node| !survey.asked.contains(node)).collect();
             self.ask(topic, nodes, limit, &mut survey).await;

@@ -10,7 +10,7 @@ use broker_partitions::node::budget::ResponseMemory;
 use broker_read::rpc::DESCRIBE_TIMEOUT;
 use broker_remote::codec::Rpc;
 use broker_remote::{
-    Destination, PartitionEpoch, REPORT_TIMEOUT, Rejection, Remote, Reply, RpcHandler, RpcRequest,
+    Destination, PartitionEpoch, Rejection, Remote, Reply, RpcHandler, RpcRequest,
     unexpected,
 };
 use broker_topics::log_extent::LogExtent;
@@ -167,7 +167,7 @@ pub(super) async fn lags(
 
 pub(super) async fn stats(remote: &Remote, node: NodeId) -> Result<NodeStats, Outage> {
     match remote
-        .request_report(node, Request::Stats, REPORT_TIMEOUT)
+        .request_report(node, Request::Stats, remote.report_timeout())
         .await
     {
         Ok(Response::Stats(stats)) if stats.id == node => Ok(*stats),

@@ -9,7 +9,6 @@ use broker_api::{
 use broker_nodes::watchdog::rpc::time;
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::gossiped::origin_of;
-use broker_remote::REPORT_TIMEOUT;
 use catalog::{Catalog, Succession};
 use futures_util::future::join_all;
 use model::{Mode, NodeId, Offset, OriginEpoch, PartitionIndex, TopicName};
@@ -41,7 +40,10 @@ impl Admin {
         let states = catalog
             .nodes()
             .map(|node| self.switch_state(node.id, &closing));
-        let list = timeout(REPORT_TIMEOUT, Box::pin(self.groups_reading(&topic.name)));
+        let list = timeout(
+            self.remote.report_timeout(),
+            Box::pin(self.groups_reading(&topic.name)),
+        );
         let (nodes, list) = tokio::join!(join_all(states), list);
         let earlier = EarlierRecords {
             topic: &topic.name,
@@ -89,7 +91,7 @@ impl Admin {
         closing: &BTreeSet<NodeId>,
     ) -> (NodeId, SwitchState) {
         let responds = async || {
-            timeout(REPORT_TIMEOUT, time(&self.remote, node))
+            timeout(self.remote.report_timeout(), time(&self.remote, node))
                 .await
                 .is_ok_and(|it| it.is_some())
         };

@@ -48,6 +48,7 @@ pub(super) fn settings(options: &ServeOptions) -> Vec<String> {
     all.values("commit-retention", options.commit_retention);
     all.values("rebalance-delay", options.rebalance_delay);
     all.values("discovery", &options.discovery);
+    all.values("failure-timeout", options.failure_timeout);
     all.0
 }
 
@@ -83,7 +84,7 @@ mod tests {
             allow-host=*.a.example allow-host=* allow-origin=https://*.b.example:* allow-origin=http://c:81 \
             trusted-proxy=10.0.0.0/24 no-ui no-auto-create-topics default-partitions=4 default-mode=gossip \
             default-replication-factor=2 retention=7d retention-bytes=1073741825 segment-bytes=2097152 max-message-bytes=100001 \
-            retention-interval=1500ms commit-retention=1h rebalance-delay=3s discovery=http://d:1";
+            retention-interval=1500ms commit-retention=1h rebalance-delay=3s discovery=http://d:1 failure-timeout=5s";
         let given = Vec::from_iter(given.split(' '));
         let serve = ServeOptions::augment_args(Command::new("serve").no_binary_name(true));
         for option in serve.get_arguments().filter_map(|it| it.get_long()) {

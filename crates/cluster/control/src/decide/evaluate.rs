@@ -30,6 +30,7 @@ impl Evaluation<'_> {
     pub(super) fn must_be_silent(&self) -> bool {
         let led = self.memory.led.map(|(_, since)| self.since(since));
         let unheard = self.leading.quorum_heard.or(led).unwrap_or_default();
+        let unheard = unheard.saturating_sub(self.timings.failure_grace);
         let quorum_overdue = unheard.checked_sub(self.timings.quorum_timeout);
         let transferring_for = self.memory.transfer_started.map(|at| self.since(at));
         let transfer_overdue =

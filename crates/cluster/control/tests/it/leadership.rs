@@ -239,3 +239,30 @@ async fn a_proposal_leaves_an_isolated_leader_as_soon_as_the_next_is_known() {
     proposer.propose(topic(1)).await.unwrap();
     assert!(sent.elapsed() < world.timings.call, "{:?}", sent.elapsed());
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_failure_grace_delays_the_election_only_for_a_silent_leader() {
+    let mut world = World::new();
+    world.timings.failure_grace = Duration::from_secs(8);
+    world.start_all(3).await;
+    let term = world.control(2).status().term;
+    let isolate = |is_cut| (2..=3).for_each(|other| world.cut_both_ways(1, other, is_cut));
+    isolate(true);
+    seconds(8).await;
+    isolate(false);
+    seconds(3).await;
+    assert_eq!(
+        (world.leader(), world.control(2).status().term),
+        (Some(1), term)
+    );
+
+    isolate(true);
+    let is_replaced = || world.leader().is_some_and(|leader| leader != 1);
+    world.until("another leads", 12, is_replaced).await;
+    isolate(false);
+    world.until_equal().await;
+
+    let dead = world.until_leader(3).await;
+    world.kill(dead);
+    world.until_leader(3).await;
+}

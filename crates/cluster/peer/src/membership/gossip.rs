@@ -60,6 +60,7 @@ enum Request {
     MemberList(Vec<super::Listed>),
     Asked(Bytes, oneshot::Sender<Option<Bytes>>),
     Link { node: NodeId, works: bool },
+    Exited(NodeId),
     Keys(Option<ClusterKeys>),
     Leave,
 }
@@ -142,6 +143,11 @@ impl Gossip {
 
     pub async fn set_keys(&self, keys: Option<ClusterKeys>) {
         let _ = self.requests.send(Request::Keys(keys)).await;
+    }
+
+    /// Reports that nothing listens on a node's port.
+    pub async fn report_exit(&self, node: NodeId) {
+        let _ = self.requests.send(Request::Exited(node)).await;
     }
 
     pub fn counters(&self) -> GossipCounters {

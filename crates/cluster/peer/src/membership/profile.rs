@@ -21,6 +21,8 @@ pub struct Profile {
     pub probe_rtt: Duration,
     /// The time that a suspected member has to refute the suspicion.
     pub suspicion: Duration,
+    /// The time added to `suspicion` unless the member's process has exited. It may differ between nodes.
+    pub failure_grace: Duration,
     /// The interval between gossip rounds while there are updates to spread.
     pub gossip_period: Duration,
     /// The interval for contacting members that are down, to detect a healed partition.
@@ -47,6 +49,7 @@ impl Profile {
             probe_period: Duration::from_millis(50 * tenths),
             probe_rtt: Duration::from_millis(15 * tenths),
             suspicion: Duration::from_millis(200 * tenths),
+            failure_grace: Duration::ZERO,
             gossip_period: Duration::from_millis(10 * tenths),
             reconnect_period: Duration::from_millis(500 * tenths),
             seek_period: Duration::from_millis(100 * tenths),

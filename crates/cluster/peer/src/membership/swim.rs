@@ -67,6 +67,8 @@ pub enum Input {
     /// A connection to the node failed. This is not gossiped, and expires.
     LinkFailed(NodeId),
     LinkWorks(NodeId),
+    /// Nothing listens on the node's port, so a suspicion of it need not wait for a refutation.
+    Exited(NodeId),
     /// Announces that this process is leaving. All later inputs are ignored.
     Leave,
 }
@@ -190,6 +192,7 @@ impl Swim {
             Input::Exchanged { with, answer } => self.on_exchanged(now, with, answer),
             Input::LinkFailed(node) => self.on_link(now, node, true),
             Input::LinkWorks(node) => self.on_link(now, node, false),
+            Input::Exited(node) => self.on_exit(now, node),
             Input::Leave => self.on_leave(now),
         }
         self.run_due(now);

@@ -226,7 +226,10 @@ impl Cluster {
     fn request_isr(&mut self, id: NodeId) {
         let now = self.now;
         let node = self.nodes.get_mut(&id).unwrap();
-        let isr = node.replica.next_isr(now, |_| false).filter(|_| node.is_up);
+        let isr = node
+            .replica
+            .next_isr(now, Duration::ZERO, |_| false)
+            .filter(|_| node.is_up);
         let is_current = node.view.epoch == self.agreed.epoch;
         if let Some(isr) = isr.filter(|_| is_current) {
             self.agreed.isr = isr;

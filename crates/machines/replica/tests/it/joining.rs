@@ -44,14 +44,20 @@ fn a_node_that_shuts_down_is_not_waited_for() {
     for lacks_records in [false, true] {
         let mut leader = leader();
         write(&mut leader, if lacks_records { 11 } else { 10 });
-        assert_eq!(leader.next_isr(at(50), |node| node == JOINER), None);
+        assert_eq!(
+            leader.next_isr(at(50), Duration::ZERO, |node| node == JOINER),
+            None
+        );
         assert_eq!(write(&mut leader, 12), 12);
         // The controller may unfence a node that is slow to shut down. It has stopped fetching, so it must not join.
-        assert_eq!(leader.next_isr(at(300), |_| false), None);
+        assert_eq!(leader.next_isr(at(300), Duration::ZERO, |_| false), None);
         assert_eq!(write(&mut leader, 13), 13);
         leader.follower_synced(JOINER, offset(13), at(400));
         let all = vec![LEADER, IN_SYNC, JOINER];
-        assert_eq!(leader.next_isr(at(450), |_| false), Some(all));
+        assert_eq!(
+            leader.next_isr(at(450), Duration::ZERO, |_| false),
+            Some(all)
+        );
     }
 }
 
@@ -59,11 +65,11 @@ fn a_node_that_shuts_down_is_not_waited_for() {
 fn a_joining_follower_is_watched_and_commits_resume_once_it_is_fenced() {
     let mut leader = leader();
     write(&mut leader, 11);
-    assert_eq!(leader.next_isr(at(50), |_| false), None);
+    assert_eq!(leader.next_isr(at(50), Duration::ZERO, |_| false), None);
     assert_eq!(write(&mut leader, 12), 11);
     let silent = leader.silent(at(300), Duration::from_millis(300));
     assert_eq!(silent, [IN_SYNC, JOINER]);
-    leader.next_isr(at(500), |node| node == JOINER);
+    leader.next_isr(at(500), Duration::ZERO, |node| node == JOINER);
     assert_eq!(leader.committed(), offset(12));
 }
 
@@ -71,7 +77,7 @@ fn a_joining_follower_is_watched_and_commits_resume_once_it_is_fenced() {
 fn a_rejected_isr_stops_counting_unless_it_may_still_take_effect() {
     for (was_unanswered, committed) in [(false, 12), (true, 10)] {
         let mut leader = leader();
-        assert!(leader.next_isr(at(50), |_| false).is_some());
+        assert!(leader.next_isr(at(50), Duration::ZERO, |_| false).is_some());
         if was_unanswered {
             leader.isr_request_unanswered();
         }
@@ -79,4 +85,12 @@ fn a_rejected_isr_stops_counting_unless_it_may_still_take_effect() {
         leader.isr_request_rejected();
         assert_eq!(leader.committed().get(), committed);
     }
+}
+
+#[test]
+fn the_grace_keeps_a_lagging_member_but_admits_no_lagging_follower() {
+    let (mut leader, grace) = (leader(), Duration::from_secs(7));
+    assert_eq!(leader.next_isr(at(9_999), grace, |_| false), None);
+    let alone = Some(vec![LEADER]);
+    assert_eq!(leader.next_isr(at(10_000), grace, |_| false), alone);
 }

@@ -150,6 +150,7 @@ impl GossipTask {
             }
             Request::Link { node, works: true } => self.input(Input::LinkWorks(node)),
             Request::Link { node, works: false } => self.input(Input::LinkFailed(node)),
+            Request::Exited(node) => self.input(Input::Exited(node)),
             Request::Keys(keys) => {
                 self.is_keyless = keys.is_none();
                 self.sealer.set_keys(keys.as_ref());

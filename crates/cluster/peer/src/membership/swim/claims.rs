@@ -145,12 +145,26 @@ impl Swim {
             .gossiped_at
             .unwrap_or(suspicion.since)
             .max(suspicion.since);
-        let until = since.after(self.health.stretch(self.profile.suspicion));
+        let timeout = self.health.stretch(self.profile.suspicion) + self.profile.failure_grace;
+        let until = since.after(timeout);
         if now < until {
             self.timers
                 .add(until, TimerKind::SuspicionTimeout(suspicion));
         } else {
             self.declare_down(now, suspicion, self.health.has_heard_since(suspicion.since));
+        }
+    }
+
+    /// Declares a suspected member down at once. One that is not suspected may only be refusing this node.
+    pub(super) fn on_exit(&mut self, now: Instant, node: NodeId) {
+        if let Some(row) = self
+            .rows
+            .get(&node)
+            .filter(|row| row.state == State::Suspect)
+        {
+            let (id, counter, since) = (row.id, row.counter, row.since);
+            let hears = self.health.has_heard_since(since);
+            self.declare_down(now, Suspicion { id, counter, since }, hears);
         }
     }
 

@@ -289,3 +289,30 @@ fn a_link_suspicion_is_local_and_expires() {
         !suspected(net, 0)
     });
 }
+
+#[test]
+fn the_failure_grace_covers_a_pause_but_not_an_exit() {
+    for seed in SEEDS {
+        let profile = Profile {
+            failure_grace: secs(10),
+            ..Profile::LAN
+        };
+        let mut net = Net::new(5, profile, seed);
+        net.run_until("all see all", secs(15), Net::all_see_all);
+        let since = net.now;
+        // A refused connection alone proves nothing.
+        net.ask(0, Input::Exited(NodeId(3)));
+        net.pause(3);
+        net.run(secs(10));
+        net.resume(3);
+        net.run(secs(30));
+        net.assert_no_false_downs(since, &[], &[]);
+
+        net.kill(3);
+        net.run_until("suspected", secs(5), |net| {
+            net.all_see(NodeId(3), Liveness::Suspected)
+        });
+        net.ask(0, Input::Exited(NodeId(3)));
+        assert_eq!(net.liveness(0, NodeId(3)), Liveness::Down);
+    }
+}
