@@ -21,22 +21,19 @@ class Client:
     name: str
     command: Command
     memberships: tuple[str, ...] = ("eager", "cooperative", "static")
-    # Whether the producer is idempotent, by default or with the option `idempotent`. Otherwise a retry may store a copy.
-    idempotent: bool = True
 
 
 CLIENTS = [
     Client("kcat", [sys.executable, DRIVERS / "python/kcat_driver.py"]),
     Client("confluent-kafka", [sys.executable, DRIVERS / "python/confluent_driver.py"]),
     Client("kafka-python", [sys.executable, DRIVERS / "python/kafka_python_driver.py"]),
-    Client("aiokafka", [sys.executable, DRIVERS / "python/aiokafka_driver.py"], ("eager", "static"), idempotent=False),
-    Client("kafkajs", ["node", DRIVERS / "node/driver.js"], ("eager",), idempotent=False),
+    Client("aiokafka", [sys.executable, DRIVERS / "python/aiokafka_driver.py"], ("eager", "static")),
+    Client("kafkajs", ["node", DRIVERS / "node/driver.js"], ("eager",)),
     Client("franz-go", [INSTALLED / "go-driver", "franz-go"]),
-    Client("sarama", [INSTALLED / "go-driver", "sarama"], idempotent=False),
-    Client("kafka-go", [INSTALLED / "go-driver", "kafka-go"], ("eager",), idempotent=False),
+    Client("sarama", [INSTALLED / "go-driver", "sarama"]),
+    Client("kafka-go", [INSTALLED / "go-driver", "kafka-go"], ("eager",)),
     Client("java", java("client", "Driver")),
 ]
-IDEMPOTENT = {client.name for client in CLIENTS if client.idempotent}
 
 
 class Message(NamedTuple):

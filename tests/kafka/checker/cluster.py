@@ -1,7 +1,6 @@
 """A cluster of three Hark nodes."""
 
 import json
-import re
 import signal
 import subprocess
 import urllib.error
@@ -122,14 +121,8 @@ class Cluster:
         until(f"all nodes know {topic}", lambda: all(topic in node.topics() for node in self.nodes))
 
     def records(self, topic: str) -> list[Any]:
-        """Reads the whole topic over HTTP. The command fails while a partition's leader does not respond."""
-        output = eventually(lambda: self.hark("sub", topic, "--from=earliest", "--until=end", "--json"))
-        return [json.loads(line) for line in output.splitlines()]
-
-    def leader_changes(self) -> int:
-        """Counts the log lines that report a new leader. Consumers may repeat messages when their coordinator moves."""
-        logs = (node.data.with_suffix(".log").read_text() for node in self.nodes)
-        return sum(len(re.findall(" (takes over|reclaims|hands over) |that had no leader", log)) for log in logs)
+        """Reads the whole topic over HTTP."""
+        return [json.loads(line) for line in self.hark("sub", topic, "--from=earliest", "--until=end", "--json").splitlines()]
 
     def metric(self, series: str) -> float:
         """Returns the sum of a series over all nodes."""
@@ -138,9 +131,6 @@ class Cluster:
 
     def group(self, name: str) -> Any:
         return self.nodes[0].get(f"/admin/groups/{name}")
-
-    def generation(self, group: str) -> int:
-        return int(eventually(lambda: self.group(group))["generation"])
 
     def wait_for_members(self, name: str, members: int, partitions: int) -> Any:
         """Waits until each member has a share and the shares cover all partitions. Returns the group's description."""

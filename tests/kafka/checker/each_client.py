@@ -2,11 +2,9 @@
 
 import json
 import struct
-from functools import partial
-from itertools import count
-from typing import Any
+from collections.abc import Iterator
 
-from clients import IDEMPOTENT, Job, Message, wait_for_values
+from clients import Job, Message, wait_for_values
 from load import Load, messages, repeated, values_of
 from waiting import eventually, expect, expect_none, until
 from world import PASSWORD, USER, World
@@ -19,53 +17,36 @@ PARTITIONS = 6
 def codecs(world: World, client: str) -> None:
     """Each codec is stored as sent, and both the client and an HTTP reader get the messages at the acknowledged offsets."""
     topic = world.cluster.create_topic(f"codecs.{client}", 1)
-    sent: dict[str, Message] = {}
-    acknowledged: dict[str, int] = {}
+    sent: dict[int, Message] = {}
     for codec in CODECS:
         batch = messages(codec, 50, padding=500)
-        receipts = world.start(client, "produce", topic, codec=codec, idempotent="true").send(batch).stop().receipts()
+        receipts = world.start(client, "produce", topic, codec=codec).send(batch).stop().receipts()
         expect(sorted(receipts), sorted(values_of(batch)), "acknowledged messages")
-        sent |= {message.value: message for message in batch}
-        acknowledged |= {value: position.offset for value, position in receipts.items()}
-
-    def read_all() -> list[Any]:
-        records = world.cluster.records(topic)
-        expect_none(set(sent).symmetric_difference(it["message"] for it in records), "messages are lost or unknown")
-        return records
-
-    stored = eventually(read_all)
-    values = [it["message"] for it in stored]
-    expect([it["offset"] for it in stored], list(range(len(stored))), "stored offsets")
-    expect_none(set(acknowledged.items()).difference(zip(values, count())), "messages are not where their receipts say")
-    if client in IDEMPOTENT:
-        expect_none(repeated(values), "messages are stored twice")
-    for offset, codec in eventually(lambda: stored_codecs(world, topic, len(stored))).items():
-        expect(codec, values[offset].split("-")[0], f"codec of the batch at {offset}")
+        sent |= {receipts[message.value].offset: message for message in batch}
+    expect(sorted(sent), list(range(50 * len(CODECS))), "acknowledged offsets")
+    for offset, codec in stored_codecs(world, topic):
+        expect(codec, sent[offset].value.split("-")[0], f"codec of the batch at {offset}")
 
     reader = world.start(client, "read", topic)
-    until(f"{reader.description} has read all messages", lambda: len(reader.records()) >= len(stored))
+    wait_for_values([reader], values_of(sent.values()))
     over_kafka = [(it.position.offset, *it.message, it.header) for it in reader.stop().records()]
     over_http = [
         (it["offset"], it["timestamp"], it["key"], it["message"], it["key"] if client == "kcat" else it["headers"]["key"])
-        for it in stored
+        for it in world.cluster.records(topic)
     ]
     expect(over_kafka, over_http, "messages that the client read")
-    for _, time, key, value, header in over_http:
-        expect((time, key, header), (time if client == "kcat" else sent[value].time, sent[value].key, key), "message")
+    for offset, time, key, value, header in over_http:
+        expect((time, key, value, header), (time if client == "kcat" else sent[offset].time, *sent[offset][1:], key), "message")
 
 
-def stored_codecs(world: World, topic: str, end: int) -> dict[int, str]:
-    """Returns the codec of each stored batch by its base offset. The batches must reach up to `end`."""
+def stored_codecs(world: World, topic: str) -> Iterator[tuple[int, str]]:
+    """Yields the base offset and the codec of each stored batch."""
     head, batches = world.cluster.nodes[0].get_bytes(f"/topics/{topic}/batches?from=earliest").split(b"\n", 1)
-    expect(len(batches), sum(part["bytes"] for part in json.loads(head)["batches"]), "bytes of batches")
-    found, reached = {}, 0
+    expect(len(batches), json.loads(head)["batches"][0]["bytes"], "bytes of batches")
     while batches:
-        offset, length, attributes, last_delta = struct.unpack_from(">qi9xhi", batches)
-        found[offset] = CODECS[attributes & 7]
-        reached = offset + last_delta + 1
+        offset, length, attributes = struct.unpack_from(">qi9xh", batches)
+        yield offset, CODECS[attributes & 7]
         batches = batches[12 + length :]
-    expect(reached, end, "end of the batches")
-    return found
 
 
 def seek(world: World, client: str) -> None:
@@ -88,27 +69,14 @@ def seek(world: World, client: str) -> None:
 def resume(world: World, client: str) -> None:
     """A consumer commits when it closes, and the next one continues exactly there."""
     topic = world.cluster.create_topic(f"resume.{client}", 3)
-
-    def expect_committed(total: int) -> None:
-        commits = world.cluster.group(topic)["commits"]
-        expect(sum(commit["offset"] for commit in commits), total, "sum of the committed offsets")
-
     for number in range(2):
         sent = messages(f"round{number}", 30)
         world.start("confluent-kafka", "produce", topic, idempotent="true").send(sent).stop()
-        generation = world.cluster.generation(topic) if number else 0
-        consume_all(world, world.start(client, "consume", topic, group=topic), topic, generation, values_of(sent))
-        eventually(partial(expect_committed, 30 * (number + 1)))
-
-
-def consume_all(world: World, consumer: Job, group: str, generation: int, values: list[str]) -> None:
-    """Checks that the only member of a group gets exactly these values, and stops it. `generation` is from before its join."""
-    wait_for_values([consumer], values)
-    has_rejoined = world.cluster.generation(group) > generation + 1
-    records = consumer.stop().records()
-    # A member that joins again, as some do when a leader changes, goes back to its last commit.
-    received = [it.message.value for it in (set(records) if has_rejoined else records)]
-    expect(sorted(received), sorted(values), f"messages of {consumer.description}")
+        consumer = world.start(client, "consume", topic, group=topic)
+        wait_for_values([consumer], values_of(sent))
+        expect(sorted(consumer.stop().values()), sorted(values_of(sent)), f"messages of consumer {number}")
+        group = eventually(lambda: world.cluster.group(topic))
+        expect(sum(commit["offset"] for commit in group["commits"]), 30 * (number + 1), "sum of the committed offsets")
 
 
 def history(world: World, client: str) -> None:
@@ -119,16 +87,17 @@ def history(world: World, client: str) -> None:
         values: list[str] = []
         for change in "", "config history --partitions=2", "mode history gossip", "mode history leader --partitions=2":
             if change:
-                world.cluster.change("topic", *change.split())
+                world.cluster.hark("topic", *change.split())
             sent = messages(f"after{len(values)}", 24)
             world.start("franz-go", "produce", topic).send(sent).stop()
             values += values_of(sent)
         return values
 
     values = world.once("history", fill)
-    group = f"history.{client}"
-    consume_all(world, world.start(client, "consume", "history", group=group), group, 0, values)
-    eventually(lambda: expect(world.cluster.group(group)["lag"], 0, "lag of the group"))
+    consumer = world.start(client, "consume", "history", group=f"history.{client}")
+    wait_for_values([consumer], values)
+    expect(sorted(consumer.stop().values()), sorted(values), "messages")
+    eventually(lambda: expect(world.cluster.group(f"history.{client}")["lag"], 0, "lag of the group"))
 
 
 def shared_load(world: World) -> Load:
@@ -203,13 +172,10 @@ def login(world: World, client: str) -> None:
     logins.append({"ca": f"{files}/ca.crt", "cert": f"{files}/client.crt", "key": f"{files}/client.key"})
     for number, options in enumerate(logins):
         sent = messages(f"login{number}", 3)
-        world.start(client, "produce", topic, idempotent="true", **options).send(sent).stop()
+        world.start(client, "produce", topic, **options).send(sent).stop()
         reader = world.start(client, "read", topic, **options)
         wait_for_values([reader], values_of(sent))
-        records = reader.stop().records()
-        expect_none(repeated(it.position for it in records), "offsets came twice")
-        if client in IDEMPOTENT:
-            expect_none(repeated(reader.values()), "messages came twice")
+        expect_none(repeated(reader.stop().values()), "messages came twice")
 
 
 def admin(world: World, client: str) -> None:

@@ -192,4 +192,4 @@ def upgrade(world: World, older: Path) -> None:
         wait_for_values([consumer], expected)
     for job in *readers, *consumers:
         expect_none(repeated(job.stop().values()), f"messages reached {job.description} twice")
-    expect(sorted(it["message"] for it in cluster.records(topic)), sorted(expected), "stored messages")
+    expect(sorted(it["message"] for it in eventually(lambda: cluster.records(topic))), sorted(expected), "stored messages")

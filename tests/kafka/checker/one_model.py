@@ -18,24 +18,14 @@ def kcat_and_curl(world: World) -> None:
     first, second, third = (node.address for node in world.cluster.nodes)
     run([*KCAT, "-b", first, "-t", "news", "-P", "-H", "from=kcat"], "one\ntwo\n")
     world.cluster.wait_for_topic("news")
-    publish = ["curl", "-fsS", f"{second}/publish", "-d", '{"topic":"news","message":"three","headers":{"from":"curl"}}']
-    eventually(lambda: run(publish))
-
-    def check_messages() -> None:
-        polled = json.loads(run(["curl", "-fsS", f"{third}/poll?topic=news&from=earliest"]))["records"]
-        stored = [(it["message"], it["headers"]["from"]) for it in polled]
-        # Neither writer is idempotent, so a retry may store a copy.
-        expect(list(dict.fromkeys(stored)), [("one", "kcat"), ("two", "kcat"), ("three", "curl")], "curl")
-        lines = [f"{offset} {message} from={writer}" for offset, (message, writer) in enumerate(stored)]
-        expect(run([*KCAT, "-b", third, "-t", "news", "-Ce", "-f", r"%o %s %h\n"]).splitlines(), lines, "kcat")
-
-    def check_brokers() -> None:
-        # A node that has stalled is missing until it is no longer fenced.
-        brokers = json.loads(run([*KCAT, "-b", first, "-LJ", "-t", "news"]))["brokers"]
-        expect(sorted(it["name"] for it in brokers), sorted([first, second, third]), "brokers")
-
-    eventually(check_messages)
-    eventually(check_brokers)
+    run(["curl", "-fsS", f"{second}/publish", "-d", '{"topic":"news","message":"three","headers":{"from":"curl"}}'])
+    printed = run([*KCAT, "-b", third, "-t", "news", "-Ce", "-f", "%o %s %h,"])
+    expect(printed, "0 one from=kcat,1 two from=kcat,2 three from=curl,", "kcat")
+    polled = json.loads(run(["curl", "-fsS", f"{third}/poll?topic=news&from=earliest"]))["records"]
+    stored = [(it["message"], it["headers"]["from"]) for it in polled]
+    expect(stored, [("one", "kcat"), ("two", "kcat"), ("three", "curl")], "curl")
+    brokers = json.loads(run([*KCAT, "-b", first, "-LJ", "-t", "news"]))["brokers"]
+    expect(sorted(it["name"] for it in brokers), sorted([first, second, third]), "brokers")
 
 
 def mixed_group(world: World) -> None:
@@ -45,7 +35,6 @@ def mixed_group(world: World) -> None:
     log = world.directory / "mixed-subscriber.log"
     subscriber = processes.start(world.cluster.command("sub", topic, f"--group={topic}", "--session-timeout=60s"), log)
     world.cluster.wait_for_members(topic, 3, 6)
-    leader_changes = world.cluster.leader_changes()
     sent = messages("mixed", 240)
     world.start("java", "produce", topic).send(sent).stop()
     until("the metrics show the members", lambda: world.cluster.metric('hark_group_members{group="mixed"}') == 3)
@@ -60,14 +49,12 @@ def mixed_group(world: World) -> None:
     processes.stop(subscriber)
     for member in members:
         member.stop()
-    if world.cluster.leader_changes() == leader_changes:
-        expect_none(repeated(value for share in shares() for value in share), "messages came twice")
+    expect_none(repeated(value for share in shares() for value in share), "messages came twice")
 
 
 def changes(world: World) -> None:
     """Producers and consumers continue through changes of the partitions and the mode, without a gap or a reset."""
     topic = world.cluster.create_topic("changes", 2)
-    leader_changes = world.cluster.leader_changes()
     clients = ["java", "confluent-kafka", "franz-go"]
     # By default, clients notice new partitions only after five minutes.
     consumers = [world.start(client, "consume", topic, group=f"changes.{client}", refresh=1000) for client in clients]
@@ -80,15 +67,13 @@ def changes(world: World) -> None:
 
     catch_up()
     for command, *arguments in ("config", "--partitions=4"), ("mode", "gossip"), ("mode", "leader", "--partitions=3"):
-        world.cluster.change("topic", command, topic, *arguments)
+        world.cluster.hark("topic", command, topic, *arguments)
         catch_up()
     acknowledged = [value for load in loads for value in load.stop()]
     for consumer in consumers:
         wait_for_values([consumer], acknowledged)
-        values = consumer.stop().values()
-        if world.cluster.leader_changes() == leader_changes:
-            expect_none(repeated(values), f"messages reached {consumer.description} twice")
-    eventually(lambda: expect(sorted(it["message"] for it in world.cluster.records(topic)), sorted(acknowledged), "stored"))
+        expect_none(repeated(consumer.stop().values()), f"messages reached {consumer.description} twice")
+    expect(sorted(it["message"] for it in world.cluster.records(topic)), sorted(acknowledged), "stored messages")
 
 
 def new_group_protocol(world: World) -> None:

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 from clients import CLIENTS, Driver, Job
 from cluster import Cluster
 from processes import run
-from waiting import eventually, until
+from waiting import until
 
 T = TypeVar("T")
 
@@ -43,21 +43,20 @@ class World:
 
     @property
     def cluster(self) -> Cluster:
-        """The shared cluster. Topics named `private.*` need a login, and everything else is open."""
+        """The shared cluster, whose leaders never change. Topics named `private.*` need a login, and everything else is open."""
         return self.once("cluster", self._start_cluster)
 
     def _start_cluster(self) -> Cluster:
         run([self.program, "init", "--hosts=node.example", f"--users={USER}", "--dir", self.certificates])
         server = self.certificates / "server-node.example"
         tls = [f"--tls-cert={server}/server.crt", f"--tls-key={server}/server.key", f"--tls-client-ca={server}/ca.crt"]
-        cluster = self.new_cluster("shared").start(*tls)
+        cluster = self.new_cluster("shared").start(*tls, "--failure-timeout=10s")
         for node in cluster.nodes:
             node.token = (node.data / "admin.token").read_text().strip()
-        add_user = ["user", "add", USER, "--password-file=-"]
-        eventually(lambda: USER in cluster.hark("user", "list") or cluster.hark(*add_user, text=PASSWORD))
-        cluster.change("acl", "allow", USER, "read,write", "private.*", "--group=*")
-        cluster.change("acl", "deny", "anonymous", "all", "private.*")
-        cluster.change("acl", "allow", "anonymous", "all", "*", "--group=*", "--cluster")
+        cluster.hark("user", "add", USER, "--password-file=-", text=PASSWORD)
+        cluster.hark("acl", "allow", USER, "read,write", "private.*", "--group=*")
+        cluster.hark("acl", "deny", "anonymous", "all", "private.*")
+        cluster.hark("acl", "allow", "anonymous", "all", "*", "--group=*", "--cluster")
         revision = cluster.nodes[0].get("/status")["revision"]
         until("all nodes know the rules", lambda: all(node.get("/status")["revision"] >= revision for node in cluster.nodes))
         return cluster
