@@ -16,17 +16,15 @@ mod recover;
 mod replication;
 mod rolling;
 mod sharded;
+mod stalls;
 mod switching;
 
 use std::process::Output;
-use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::DEADLINE;
 use crate::fixtures::{Node, command};
-
-/// The timeout of every wait. It is generous for loaded machines; conditions are polled, so it costs nothing.
-const DEADLINE: Duration = Duration::from_secs(60);
 
 fn hark_on(servers: &str, arguments: &[&str]) -> Output {
     let mut hark = command();

@@ -1,15 +1,12 @@
 //! A node keeps serving well-behaved clients under a flood of connections.
 
-use std::time::Duration;
-
 use test_support::allow_open_files;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::fixtures::Node;
-use crate::until;
+use crate::{DEADLINE, until};
 
-const DEADLINE: Duration = Duration::from_secs(60);
 const SLOW_CLIENTS: u64 = 10_000;
 
 /// Slowloris: 10,000 clients never finish their request headers. The node serves other clients meanwhile, and closes

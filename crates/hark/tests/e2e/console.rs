@@ -60,7 +60,8 @@ async fn run(test: &str, nodes: u8) -> Result<()> {
         }
         _ => None,
     };
-    let mut cluster = Cluster::new(nodes.into())?;
+    // The tests with several nodes are about failures.
+    let mut cluster = Cluster::new(nodes.into())?.with_failure_timeout(None);
     // Nodes that do not listen on loopback need certificates.
     let secrets = cluster.path("secrets");
     if net.is_some() {

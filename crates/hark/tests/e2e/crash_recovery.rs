@@ -7,17 +7,15 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::process::{Child, Stdio};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::cluster::hark_ok;
 use crate::fixtures::{Line, Node, ReceivedRecords, by_group, by_sse, command, dependency_sources};
-use crate::until;
+use crate::{DEADLINE, until};
 
 const TOPIC: &str = "sources";
 const PARTITIONS: &str = "8";
-const DEADLINE: Duration = Duration::from_secs(120);
 const KILLS: usize = 4;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

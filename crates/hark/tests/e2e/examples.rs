@@ -10,8 +10,8 @@ use std::process::{Child, Command};
 
 use serde_json::{Value, json};
 
+use crate::DEADLINE;
 use crate::fixtures::Node;
-use crate::login::DEADLINE;
 use crate::until;
 
 const ROUND: usize = 120;

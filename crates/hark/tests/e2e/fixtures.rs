@@ -4,7 +4,6 @@
 mod cluster;
 mod memory;
 mod net;
-mod port;
 mod subscriber;
 mod text;
 
@@ -12,6 +11,6 @@ pub(crate) use cluster::{Cluster, command, node, single};
 pub(crate) use harness::{Node, Process, Signal};
 pub(crate) use memory::MemoryGroup;
 pub(crate) use net::Net;
-pub(crate) use port::free_port;
 pub(crate) use subscriber::{ReceivedRecords, by_group, by_sse};
+pub(crate) use test_support::free_port;
 pub(crate) use text::{Line, dependency_sources};

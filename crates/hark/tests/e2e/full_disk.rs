@@ -1,16 +1,14 @@
 //! The disk of a node fills up, and the operator does what `docs/errors/disk_full.md` says.
 
 use std::path::Path;
-use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::{Value, json};
 use test_support::{FileSystem, fill_disk, on_small_disk};
 
 use crate::fixtures::{Cluster, Node};
-use crate::until;
+use crate::{DEADLINE, until};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const KEPT: usize = 100;
 
 #[test]
@@ -65,7 +63,7 @@ async fn alone(root: &Path, file_system: FileSystem, store: &str) {
     let large = "x".repeat(900_000);
     while publish(&node, "large", &large).await.is_ok() {}
     fill_disk(&root.join("other"));
-    until("small records are refused", TIMEOUT, async || {
+    until("small records are refused", DEADLINE, async || {
         let refused = publish(&node, "large", "x").await;
         refused.is_err_and(|error| error.to_string().contains("disk_full"))
     })
@@ -84,7 +82,7 @@ async fn alone(root: &Path, file_system: FileSystem, store: &str) {
     assert_eq!(count(&node, "kept").await, KEPT);
     let deleted = node.ask(Method::DELETE, "/admin/topics/large", None).await;
     deleted.unwrap();
-    until("records are taken again", TIMEOUT, async || {
+    until("records are taken again", DEADLINE, async || {
         publish(&node, "kept", "x").await.is_ok()
     })
     .await;
@@ -106,7 +104,7 @@ async fn in_a_cluster(root: &Path) {
         let node = cluster.any().unwrap();
         node.post("/admin/topics", Some(topic)).await.unwrap();
     }
-    until("the third node knows all topics", TIMEOUT, async || {
+    until("the third node knows all topics", DEADLINE, async || {
         let topics = third.get("/admin/topics").await.unwrap();
         topics["topics"].as_array().map(Vec::len) >= Some(50)
     })

@@ -25,8 +25,9 @@ use tonic::transport::Endpoint;
 use tonic::{Code, Streaming};
 
 pub(crate) use self::client::{Hark, code_of, message};
+use crate::DEADLINE;
 use crate::fixtures::Node;
-use crate::login::{DEADLINE, Secured};
+use crate::login::Secured;
 use crate::until;
 
 async fn create(node: &Node, topic: serde_json::Value) {
@@ -317,7 +318,7 @@ async fn a_slow_reader_delays_nobody_stays_in_its_group_and_misses_nothing() {
         .initial_stream_window_size(64 << 10);
     let hark = Hark::new(&endpoint, None);
     let in_group = SubscribeRequest {
-        session_timeout_ms: Some(2000),
+        session_timeout_ms: Some(3000),
         ..member("t", "slow")
     };
     let mut slow = [
@@ -343,7 +344,7 @@ async fn a_slow_reader_delays_nobody_stays_in_its_group_and_misses_nothing() {
     };
     let stalled = heard().await;
     until("it is heard after its timeout", DEADLINE, async || {
-        heard().await > stalled + 3000
+        heard().await > stalled + 4000
     })
     .await;
     assert_eq!(

@@ -13,10 +13,9 @@ use hark_client::{
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
+use crate::DEADLINE;
 use crate::fixtures;
 use crate::login::Secured;
-
-const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Fails the test if the future hangs, and fails to compile if it is not `Send`.
 async fn soon<T>(future: impl Future<Output = T> + Send) -> T {

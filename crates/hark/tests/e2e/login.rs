@@ -15,9 +15,7 @@ use serde_json::Value;
 use self::secured::run;
 pub(crate) use self::secured::{PASSWORD, Run, Secured};
 use crate::fixtures::{Cluster, Process};
-use crate::until;
-
-pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
+use crate::{DEADLINE, until};
 
 async fn publish(node: &crate::fixtures::Node, login: Option<(&str, &str)>) -> u16 {
     let request = hark_client::plain_http()

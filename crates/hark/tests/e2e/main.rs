@@ -24,6 +24,9 @@ mod proxy;
 
 use std::time::{Duration, Instant};
 
+/// The timeout of every wait. It is generous for loaded machines; conditions are polled, so it costs nothing.
+const DEADLINE: Duration = Duration::from_secs(180);
+
 /// Polls `condition` until it holds, without blocking the test's other tasks.
 async fn until(what: &str, deadline: Duration, mut condition: impl AsyncFnMut() -> bool) {
     let started = Instant::now();

@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use wire::{BatchBuilder, Compression};
 
+use crate::DEADLINE;
 use crate::fixtures::{MemoryGroup, Node};
 
 const LIMIT: u64 = 512 << 20;
@@ -22,7 +23,6 @@ const SMALL_PUBLISHES: usize = 300;
 const RECEIPT_WITHIN: Duration = Duration::from_secs(4);
 /// The number of stalled readers: close to the node's connection limit.
 const READERS: usize = 1700;
-const DEADLINE: Duration = Duration::from_secs(180);
 
 const WEBSOCKET: &str = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
                          sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n";

@@ -7,8 +7,9 @@ mod clients;
 use std::net::SocketAddr;
 
 use self::clients::{ProxyClient, Transport};
+use crate::DEADLINE;
 use crate::fixtures::{Process, free_port};
-use crate::login::{DEADLINE, PASSWORD, Run, Secured};
+use crate::login::{PASSWORD, Run, Secured};
 use crate::until;
 
 #[derive(Debug, Clone, Copy)]

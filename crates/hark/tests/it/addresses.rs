@@ -44,7 +44,7 @@ fn every_address_may_have_a_host_name() {
         return;
     }
     for source in [Source::Options, Source::Environment, Source::File] {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = test_support::memory_dir().unwrap();
         let command = |args: &[&str], table, settings: &[(&str, &str)]| {
             let mut command = hark(args);
             command.args(["--output", "json"]).current_dir(dir.path());
@@ -115,7 +115,7 @@ fn systemd_retries_an_unavailable_address_but_not_invalid_settings() {
     ];
     for (variable, value, code, cause) in cases {
         for args in [&["serve", "--check"][..], &["serve"]] {
-            let data = tempfile::tempdir().unwrap();
+            let data = test_support::memory_dir().unwrap();
             let mut serve = hark(args);
             serve.env("HARK_DATA", data.path());
             serve.envs(["HARK_HTTP", "HARK_PEER_ADDRESS"].map(|it| (it, "127.0.0.1:0")));

@@ -70,7 +70,7 @@ impl Shell {
 
     fn node(&self, line: &str) -> Node {
         let mut command = self.command(&format!("exec {line}"));
-        command.env("HARK_OUTPUT", "json");
+        command.envs([("HARK_OUTPUT", "json"), crate::support::FAILURE_TIMEOUT]);
         Node::spawn(command)
     }
 

@@ -3,7 +3,6 @@
 use std::fs;
 use std::path::Path;
 use std::process::Stdio;
-use std::time::Duration;
 
 use serde_json::Value;
 
@@ -187,7 +186,7 @@ fn a_measurement_that_is_ended_leaves_no_nodes_and_no_data() {
             let mut command = hark(&["bench"]);
             command.args(args).arg("--dir").arg(directory.path());
             let bench = Process(command.stderr(Stdio::null()).spawn().unwrap());
-            test_support::eventually("it measures", Duration::from_secs(60), || {
+            until("it measures", || {
                 holds(directory.path(), file) && processes_with(directory.path()) == processes
             });
             signal(&bench.0, name);

@@ -304,7 +304,7 @@ fn a_timeout_before_the_count_exits_with_7() {
     node.ok(&["pub", "t", "only"]);
     for group in [&[][..], &["--group", "g"]] {
         let args = [
-            &["sub", "t", "--from", "earliest", "-n", "2", "-t", "2s"],
+            &["sub", "t", "--from", "earliest", "-n", "2", "-t", "4s"],
             group,
         ]
         .concat();
@@ -315,7 +315,7 @@ fn a_timeout_before_the_count_exits_with_7() {
             "{answer:?}"
         );
     }
-    let answer = run(&mut node.hark(&["sub", "t", "--from", "earliest", "-t", "2s"]));
+    let answer = run(&mut node.hark(&["sub", "t", "--from", "earliest", "-t", "4s"]));
     assert_eq!(
         (answer.code, answer.stdout.as_str()),
         (Some(0), "only\n"),

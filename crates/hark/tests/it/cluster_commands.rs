@@ -12,11 +12,15 @@ use crate::support::{Node, Process, TIMEOUT, lines, next_line, run, until_acknow
 const HALF: usize = 1000;
 
 pub(crate) fn cluster() -> (TempDir, Vec<Node>) {
-    let directory = tempfile::tempdir().unwrap();
+    cluster_with(&[])
+}
+
+pub(crate) fn cluster_with(options: &[&str]) -> (TempDir, Vec<Node>) {
+    let directory = test_support::memory_dir().unwrap();
     let mut nodes: Vec<Node> = Vec::new();
     for name in ["d0", "d1", "d2"] {
         let peer = nodes.first().map(|first| first.banner["peer"].clone());
-        let mut options = vec!["--peer-address", "127.0.0.1:0"];
+        let mut options = [options, &["--peer-address", "127.0.0.1:0"]].concat();
         if let Some(peer) = &peer {
             options.extend(["--peers", peer.as_str().unwrap()]);
         }

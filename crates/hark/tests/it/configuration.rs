@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use crate::support::{Answer, Node, hark, hark_serve, run, unreachable_url};
 
 fn directory_with(file: &str) -> (TempDir, PathBuf) {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let path = directory.path().join("hark.toml");
     fs::write(&path, file).unwrap();
     (directory, path)
@@ -18,6 +18,7 @@ fn directory_with(file: &str) -> (TempDir, PathBuf) {
 fn serve(directory: &Path, config: &Path) -> Answer {
     let mut command = hark_serve(&[]);
     run(command
+        .env_remove(crate::support::FAILURE_TIMEOUT.0)
         .arg("--config")
         .arg(config)
         .arg("--data")
@@ -35,6 +36,8 @@ fn a_wrong_file_ends_with_78_and_names_file_and_key() {
         ("[serve]\nhttp = 'nowhere'", "http"),
         ("[serve]\ncommit-retention = 'soon'", "soon"),
         ("[serve]\nretention-interval = '1ms'", "retention-interval"),
+        ("[serve]\nfailure-timeout = '299ms'", "between 300ms and 1m"),
+        ("[serve]\nfailure-timeout = '61s'", "failure-timeout"),
         ("[serve]\ndefault-partitions = 0", "default-partitions"),
         ("[serve]\nnode-name = '../up'", "node-name"),
         ("[serve]\nretention = '0s'", "retention must"),
@@ -69,7 +72,7 @@ fn an_empty_variable_counts_as_unset() {
     }
     let answer = run(&mut command);
     assert_eq!(answer.code, Some(3), "no server is reachable: {answer:?}");
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let mut command = hark(&["--output", "json", "serve", "--http", "127.0.0.1:0"]);
     for name in [
         "ADVERTISE",
@@ -167,7 +170,7 @@ fn a_node_takes_its_settings_in_the_same_order() {
 
 #[test]
 fn a_key_is_given_once_and_never_as_an_argument() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let mut command = hark_serve(&["--encryption-key-file", "keys"]);
     command
         .arg("--data")
@@ -189,7 +192,7 @@ fn secret(path: &Path, text: &str) {
 
 #[test]
 fn a_bad_key_is_noticed_before_anything_is_written() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let (keys, data) = (directory.path().join("keys"), directory.path().join("data"));
     secret(&keys, "1:secret");
     let mut command = hark_serve(&[]);
@@ -209,7 +212,7 @@ fn saved(text: &str) -> [Vec<u8>; 3] {
 
 #[test]
 fn files_in_windows_encodings_are_accepted() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let path = |name: &str| directory.path().join(name).display().to_string();
     let (config, keys, peers) = (path("hark.toml"), path("keys"), path("peers.json"));
     let files = [

@@ -168,14 +168,14 @@ fn a_signal_lets_the_command_finish_and_begins_no_other() {
     let (directory, node) = node();
     publish(&node, &[], "1\n2\n3\n");
     // The command outlasts the session timeout.
-    let command = "read -r n; touch begun; sleep 1.5; echo $n >> done";
+    let command = "read -r n; touch begun; sleep 3.5; echo $n >> done";
     let args = [
         "sub",
         "jobs",
         "--group",
         "g",
         "--session-timeout",
-        "1s",
+        "3s",
         "--exec",
         command,
     ];

@@ -5,18 +5,15 @@ use std::io::{BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::Stdio;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use test_support::eventually;
 
 use crate::http;
-use crate::support::{Node, Process, hark, hark_serve, next_line, run};
-
-const TIMEOUT: Duration = Duration::from_secs(20);
+use crate::support::{Node, Process, TIMEOUT, free_address, hark, hark_serve, next_line, run};
 
 pub(crate) fn free(count: usize) -> Vec<SocketAddr> {
-    harness::free_addresses(count).unwrap()
+    (0..count).map(|_| free_address()).collect()
 }
 
 /// Starts one node per option list. They start concurrently, because none is ready until the cluster forms.
@@ -73,7 +70,7 @@ fn check_one_system(nodes: &[Node]) {
 
 #[test]
 fn three_with_one_file_form_a_cluster_and_come_back_to_it() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let addresses = free(3);
     let map: serde_json::Map<String, Value> = ["A", "B", "C"]
         .iter()
@@ -116,7 +113,7 @@ fn addresses_of(addresses: &[SocketAddr]) -> Vec<Vec<String>> {
 /// Every stored peer address is stale; one current address in `--peers` is enough to find all nodes.
 #[test]
 fn a_cluster_that_starts_again_at_other_addresses_finds_itself() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let addresses = free(6);
     let (old, new) = addresses.split_at(3);
     let peers = old
@@ -144,7 +141,7 @@ fn a_cluster_that_starts_again_at_other_addresses_finds_itself() {
 /// Both nodes move. The learner knows only the voter's old address, so the voter must contact it.
 #[test]
 fn a_moved_voter_finds_its_moved_learner() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let addresses = free(4);
     let start = |n: usize, at: SocketAddr, peer: SocketAddr| {
         let (at, peer) = (at.to_string(), peer.to_string());
@@ -168,7 +165,7 @@ fn a_moved_voter_finds_its_moved_learner() {
 
 #[test]
 fn a_node_with_a_wrong_identity_is_refused_with_what_to_do() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let at = |name: &str| directory.path().join(name);
     let address = free(1)[0].to_string();
     let first = Node::start(&at("first"), &["--id", "5", "--peer-address", &address]);
@@ -225,7 +222,7 @@ fn copy(from: &Path, to: &Path) {
 
 #[test]
 fn a_node_names_its_missing_peers_and_bootstraps_on_request() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let addresses: Vec<String> = free(3).iter().map(ToString::to_string).collect();
     let [silent, own, other] = &addresses[..] else {
         panic!("three were asked for");
@@ -265,7 +262,7 @@ fn a_node_names_its_missing_peers_and_bootstraps_on_request() {
 
 #[test]
 fn a_discovery_service_brings_nodes_together_and_forgets_nothing() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let map = directory.path().join("brokers.json");
     let (service, url) = discovery(&map, "127.0.0.1:0");
     // A fake node that receives the service's pushes.
@@ -349,7 +346,7 @@ fn pushed(listener: &TcpListener) -> Value {
 
 #[test]
 fn certificates_of_one_authority_make_a_cluster_and_others_do_not() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let certificates = directory.path().join("made");
     let init = |dir: &Path, whom: &[&str]| {
         let mut command = hark(&["init", "--dir", dir.to_str().unwrap()]);
@@ -409,7 +406,7 @@ fn certificates_of_one_authority_make_a_cluster_and_others_do_not() {
 
 #[test]
 fn a_new_node_takes_the_id_in_its_certificate() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let certificates = directory.path().join("made");
     run(&mut hark(&[
         "init",
@@ -445,7 +442,7 @@ fn a_new_node_takes_the_id_in_its_certificate() {
 
 #[test]
 fn a_node_that_others_reach_wants_certificates() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let cases: [(&[&str], &str); 3] = [
         (&["--peer-address", "0.0.0.0:0"], "--advertise"),
         (

@@ -7,7 +7,6 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -18,9 +17,7 @@ use peer::membership::{
 use test_support::eventually;
 
 use crate::forming::{discovery, free};
-use crate::support::{Node, Process, hark, hark_serve, next_line, run};
-
-const TIMEOUT: Duration = Duration::from_secs(20);
+use crate::support::{Node, Process, TIMEOUT, hark, hark_serve, next_line, run};
 
 struct NoCalls;
 
@@ -63,7 +60,7 @@ fn forge_gossip(cluster: &str, to: [&Node; 2]) -> Gossip {
 
 #[test]
 fn gossip_of_a_later_incarnation_stops_no_node() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let data = directory.path().join("d0");
     let first = Node::start(&data, &["--id", "0", "--peer-address", "127.0.0.1:0"]);
     let peers = first.banner["peer"].as_str().unwrap().to_owned();
@@ -111,7 +108,7 @@ fn first_stderr_line(data: &Path, options: &[&str]) -> (Process, String) {
 
 #[test]
 fn a_node_with_a_wrong_key_founds_no_cluster_of_its_own() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let certificates = directory.path().join("made");
     run(hark(&["init", "--nodes", "2", "--dir"]).arg(&certificates)).exits(0);
     let [right, wrong] = ["node-0", "node-1"].map(|name| certificates.join(name));
@@ -145,7 +142,7 @@ fn a_node_with_a_wrong_key_founds_no_cluster_of_its_own() {
 
 #[test]
 fn a_discovery_service_that_lost_its_map_leads_to_the_cluster_all_the_same() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let map = directory.path().join("brokers.json");
     let address: SocketAddr = free(1)[0];
     let (service, url) = discovery(&map, &address.to_string());
@@ -165,7 +162,7 @@ fn a_discovery_service_that_lost_its_map_leads_to_the_cluster_all_the_same() {
 
 #[test]
 fn a_data_directory_is_private_or_causes_a_warning() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
     let data = directory.path().join("data");
     fs::create_dir(&data).unwrap();

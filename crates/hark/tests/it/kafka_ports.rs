@@ -20,7 +20,7 @@ fn send_metadata(address: &str) -> TcpStream {
 }
 
 /// Returns the brokers that a Kafka client is given, as `host port`.
-fn brokers(address: &str) -> Vec<String> {
+pub(crate) fn brokers(address: &str) -> Vec<String> {
     let mut stream = send_metadata(address);
     let mut take = |count: usize| {
         let mut bytes = vec![0; count];
@@ -40,8 +40,8 @@ fn brokers(address: &str) -> Vec<String> {
     (0..count).map(broker).collect()
 }
 
-/// Waits until a Kafka client is given these brokers. A node is not listed while it is fenced.
-pub(crate) fn until_brokers(address: &str, expected: &[&str]) {
+/// Waits until the node knows the addresses of these brokers.
+fn until_brokers(address: &str, expected: &[&str]) {
     let what = format!("{address} names {expected:?}");
     eventually(&what, TIMEOUT, || brokers(address) == expected);
 }
@@ -73,7 +73,7 @@ fn shown(address: &str) -> String {
 
 #[test]
 fn a_single_node_names_the_address_that_the_client_used() {
-    let data = tempfile::tempdir().unwrap();
+    let data = test_support::memory_dir().unwrap();
     let ports = "--kafka=0.0.0.0:0,127.0.0.1:0=[::1]:19092";
     let node = Node::start_at("0.0.0.0:0", data.path(), &[ports]);
     // Linux has more than one loopback address, and the node advertises only the first.
@@ -94,7 +94,7 @@ fn a_single_node_names_the_address_that_the_client_used() {
 
 #[test]
 fn an_extra_port_that_other_machines_can_reach_causes_a_warning() {
-    let data = tempfile::tempdir().unwrap();
+    let data = test_support::memory_dir().unwrap();
     let node = start(data.path(), "--kafka 0.0.0.0:0 --advertise-http public:1");
     run(&mut node.hark(&["status"])).warns("there is no login");
     assert_eq!(brokers(main_port(&node)), ["public 1"]);
@@ -102,7 +102,7 @@ fn an_extra_port_that_other_machines_can_reach_causes_a_warning() {
 
 #[test]
 fn a_node_starts_without_a_port_that_is_taken() {
-    let data = tempfile::tempdir().unwrap();
+    let data = test_support::memory_dir().unwrap();
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = other.local_addr().unwrap();
     run(hark_serve(&["--check", "--kafka", &taken.to_string(), "--data"]).arg(data.path()))
@@ -120,7 +120,7 @@ fn a_node_starts_without_a_port_that_is_taken() {
 #[test]
 #[cfg(target_os = "linux")]
 fn a_check_by_process_id_finds_the_client_port() {
-    let data = tempfile::tempdir().unwrap();
+    let data = test_support::memory_dir().unwrap();
     let has_ipv6 = TcpListener::bind("[::1]:0").is_ok();
     let http = if has_ipv6 { "[::1]:0" } else { "127.0.0.1:0" };
     let node = Node::start_at(http, data.path(), &["--kafka=127.0.0.1:0"]);
@@ -143,7 +143,7 @@ fn the_settings_file_takes_one_port_or_a_list() {
         ("kafka = '127.0.0.1:0'", Some("off"), 0),
     ];
     for (setting, variable, expected) in cases {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = test_support::memory_dir().unwrap();
         std::fs::write(dir.path().join("hark.toml"), format!("[serve]\n{setting}")).unwrap();
         let mut serve = hark_serve(&["--peer-address=127.0.0.1:0", "--output=json"]);
         serve.current_dir(dir.path()).arg("--config=hark.toml");
@@ -156,7 +156,7 @@ fn the_settings_file_takes_one_port_or_a_list() {
 
 #[test]
 fn a_cluster_names_client_ports_unless_nodes_advertise_other_addresses() {
-    let data = tempfile::tempdir().unwrap();
+    let data = test_support::memory_dir().unwrap();
     let a = start(
         &data.path().join("a"),
         "--kafka 127.0.0.1:0 --kafka 127.0.0.1:0=a:1 --kafka 127.0.0.1:0=tunnel:4",
@@ -171,9 +171,9 @@ fn a_cluster_names_client_ports_unless_nodes_advertise_other_addresses() {
     let main = main.each_ref().map(String::as_str);
     for node in [&a, &b] {
         until_brokers(extra_port(node, 1), &["a 1", "b 2", main[2]]);
-        until_brokers(extra_port(node, 0), &main);
-        until_brokers(extra_port(node, 2), &["tunnel 4", main[2]]);
-        until_brokers(main_port(node), &main);
+        assert_eq!(brokers(extra_port(node, 0)), main);
+        assert_eq!(brokers(extra_port(node, 2)), ["tunnel 4", main[2]]);
+        assert_eq!(brokers(main_port(node)), main);
     }
 
     c.signal("TERM");
@@ -187,7 +187,7 @@ fn a_cluster_names_client_ports_unless_nodes_advertise_other_addresses() {
 
 #[test]
 fn plain_text_is_closed_silently_if_tls_is_required() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = test_support::memory_dir().unwrap();
     run(hark(&["init", "--hosts", "localhost"]).current_dir(dir.path())).exits(0);
     let mut serve = hark_serve(&["--peer-address=127.0.0.1:0", "--output=json"]);
     serve.current_dir(dir.path()).args([
@@ -203,7 +203,7 @@ fn plain_text_is_closed_silently_if_tls_is_required() {
 
 #[test]
 fn a_node_that_waits_for_its_peers_reports_topics_without_a_leader() {
-    let data = tempfile::tempdir().unwrap();
+    let data = test_support::memory_dir().unwrap();
     let addresses = Vec::from_iter(free(3).iter().map(ToString::to_string));
     let mut serve = hark(&["serve", "--peer-address=127.0.0.1:0"]);
     for (option, address) in ["--http", "--kafka", "--peers"].iter().zip(&addresses) {

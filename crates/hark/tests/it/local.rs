@@ -3,15 +3,12 @@
 use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
 
 use test_support::eventually;
 
-use crate::kafka_ports::until_brokers;
-use crate::support::{Answer, Node, hark, run};
+use crate::kafka_ports::brokers;
+use crate::support::{Answer, FAILURE_TIMEOUT, Node, TIMEOUT, hark, run};
 
-/// Elections should finish within 3 s; the rest is slack for loaded machines.
-const DEADLINE: Duration = Duration::from_secs(30);
 /// The offset from a node's HTTP port to its peer port.
 const PEER_PORTS_ABOVE: u16 = 876;
 const BLOCKS: u32 = 800;
@@ -24,6 +21,7 @@ impl Local<'_> {
         let mut command = hark(&["local"]);
         // Tests run concurrently, so none may take the usual port.
         command.env("HARK_KAFKA", "127.0.0.1:0");
+        command.envs([FAILURE_TIMEOUT]);
         run(command.args(arguments).arg("--dir").arg(self.0))
     }
 }
@@ -55,7 +53,7 @@ pub(crate) fn free_base(nodes: u16) -> u16 {
 
 #[test]
 fn a_formed_cluster_survives_the_loss_of_its_first_node() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let local = Local(directory.path());
     let base = free_base(3);
     let up = local
@@ -67,11 +65,11 @@ fn a_formed_cluster_survives_the_loss_of_its_first_node() {
     let (_, kafka) = up.stdout.split_once("Kafka clients connect to ").unwrap();
     let (kafka, _) = kafka.split_once(".\n").unwrap();
     let http_ports = [0, 1, 2].map(|id| format!("127.0.0.1 {}", base + id));
-    until_brokers(kafka, &http_ports.each_ref().map(String::as_str));
+    assert_eq!(brokers(kafka), http_ports);
     local.run(&["status"]).prints(kafka);
     local.run(&["kill", "0"]).exits(0);
     let server = format!("127.0.0.1:{}", base + 1);
-    eventually("the remaining nodes create a topic", DEADLINE, || {
+    eventually("the remaining nodes create a topic", TIMEOUT, || {
         let created = run(&mut hark(&["--server", &server, "topic", "create", "t"]));
         // An attempt that reported failure may still have created the topic.
         created.code == Some(0) || created.stderr.contains("exists already")
@@ -80,7 +78,7 @@ fn a_formed_cluster_survives_the_loss_of_its_first_node() {
 
 #[test]
 fn a_cluster_starts_again_without_a_removed_node() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let local = Local(directory.path());
     let base = free_base(2).to_string();
     let up = ["up", "--nodes", "2", "--base-port", &base];
@@ -88,7 +86,7 @@ fn a_cluster_starts_again_without_a_removed_node() {
     let server = format!("127.0.0.1:{base}");
     let node = |args: &[&str]| run(hark(&["--server", &server, "node"]).args(args));
     assert_eq!(node(&["drain", "1"]).code, Some(0));
-    eventually("it is removed", DEADLINE, || {
+    eventually("it is removed", TIMEOUT, || {
         node(&["remove", "1", "--yes"]).code == Some(0)
     });
     assert_eq!(local.run(&["down"]).code, Some(0));
@@ -99,7 +97,7 @@ fn a_cluster_starts_again_without_a_removed_node() {
 
 #[test]
 fn a_node_that_ends_at_its_start_says_why() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let local = Local(directory.path());
     let base = free_base(1);
     local
@@ -122,7 +120,7 @@ fn a_node_that_ends_at_its_start_says_why() {
 
 #[test]
 fn no_setting_of_serve_is_dropped_silently() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let local = Local(directory.path());
     let (config, base) = (directory.path().join("hark.toml"), free_base(1).to_string());
     let up = |settings: &str, variables: &[(&str, &str)]| {
@@ -164,7 +162,7 @@ fn no_setting_of_serve_is_dropped_silently() {
 
 #[test]
 fn a_fleet_names_the_settings_that_do_not_reach_its_nodes() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let file = directory.path().join("fleet.toml");
     let text = "env.HARK_TLS_ONLY = true\n[hosts.service]\n[hosts.process]\ndir = 'hark'";
     std::fs::write(&file, text).unwrap();

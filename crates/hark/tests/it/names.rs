@@ -8,7 +8,7 @@ use crate::support::{Node, TIMEOUT, lines, node, run, run_with_input};
 
 /// Starts the nodes A, B and C, with the ids 0 to 2.
 pub(crate) fn cluster() -> (TempDir, Vec<Node>) {
-    let (directory, mut nodes) = (tempfile::tempdir().unwrap(), Vec::<Node>::new());
+    let (directory, mut nodes) = (test_support::memory_dir().unwrap(), Vec::<Node>::new());
     for (id, name) in [("0", "A"), ("1", "B"), ("2", "C")] {
         let peer = nodes.first().map(|first| first.banner["peer"].clone());
         let mut options = vec![

@@ -2,14 +2,13 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::time::Duration;
 
 use serde_json::json;
 use test_support::eventually;
 
-use crate::support::{Node, Process, hark, hark_serve, node, run, signal, unreachable_url};
-
-const TIMEOUT: Duration = Duration::from_secs(20);
+use crate::support::{
+    Node, Process, TIMEOUT, hark, hark_serve, node, run, signal, unreachable_url,
+};
 
 #[test]
 fn the_banner_says_where_it_is_and_what_to_type() {

@@ -7,12 +7,13 @@ use std::path::Path;
 use std::process::{Child, ChildStdin};
 
 use serde_json::Value;
+use tempfile::TempDir;
 use test_support::eventually;
 
 use crate::lossy::LossyProxy;
 use crate::support::{
-    Node, TIMEOUT, finish, lines, next_line, node, piped, run, run_with_input, signal,
-    until_acknowledged,
+    Node, TIMEOUT, finish, free_address, lines, next_line, node, piped, run, run_with_input,
+    signal, until_acknowledged,
 };
 
 const HALF: usize = 2000;
@@ -22,6 +23,13 @@ fn start_publisher(node: &Node, topic: &str, acks: &Path) -> (Child, ChildStdin)
     let mut publisher = node.begin(&args);
     let input = publisher.stdin.take().unwrap();
     (publisher, input)
+}
+
+/// Starts a node on a port that stays reserved while the node is down.
+fn restartable_node() -> (TempDir, Node) {
+    let data = test_support::memory_dir().unwrap();
+    let node = Node::start_at(&free_address().to_string(), &data.path().join("data"), &[]);
+    (data, node)
 }
 
 fn restart(node: Node, data: &Path) -> Node {
@@ -63,7 +71,7 @@ fn keyed(count: usize) -> (String, BTreeMap<String, Vec<String>>) {
 
 #[test]
 fn publisher_and_followers_survive_a_killed_node() {
-    let (data, mut node) = node();
+    let (data, mut node) = restartable_node();
     node.ok(&["topic", "create", "t"]);
     let (acks, count) = (data.path().join("acks"), (2 * HALF).to_string());
     let follow = ["sub", "t", "--from", "earliest", "-n", &count, "-t", "60"];
@@ -95,7 +103,7 @@ fn publisher_and_followers_survive_a_killed_node() {
 /// An explicit `--retry-for` also covers a node that is down when the command starts.
 #[test]
 fn retry_for_waits_for_a_node_that_is_down_at_the_start() {
-    let (data, node) = node();
+    let (data, node) = restartable_node();
     node.ok(&["topic", "create", "t"]);
     let address = node.banner["address"].as_str().unwrap().to_owned();
     let begin = |args: &[&str]| {
@@ -128,7 +136,7 @@ fn retry_for_waits_for_a_node_that_is_down_at_the_start() {
 #[test]
 fn lines_in_flight_at_a_kill_are_stored_once() {
     const PIECES: usize = 40;
-    let (data, mut node) = node();
+    let (data, mut node) = restartable_node();
     node.ok(&["topic", "create", "t"]);
     let acks = data.path().join("acks");
     let (publisher, mut input) = start_publisher(&node, "t", &acks);

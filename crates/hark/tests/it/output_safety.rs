@@ -6,12 +6,10 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 use std::thread;
-use std::time::Duration;
 
-use crate::support::{Process, hark, hark_serve, run, unreachable_url};
+use crate::support::{Process, TIMEOUT, hark, hark_serve, run, unreachable_url};
 
 const PASSWORD: &str = "PassWord1";
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// Two clear-screen sequences, a bell and a right-to-left override.
 const ESCAPES: &str = "a\u{1b}[2J\u{9b}2J\u{7}\u{202e}z";
 

@@ -23,7 +23,7 @@ impl Pair {
     fn new() -> Self {
         let addresses = free(4);
         Self {
-            directory: tempfile::tempdir().unwrap(),
+            directory: test_support::memory_dir().unwrap(),
             http: [0, 1].map(|it| addresses[it].to_string()),
             peer: [2, 3].map(|it| addresses[it].to_string()),
         }

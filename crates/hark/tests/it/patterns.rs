@@ -355,7 +355,7 @@ fn members_share_small_topics_and_miss_nothing_when_a_node_dies() {
             publish(&nodes[1], topic, round);
             expected.insert(format!("{topic}:{round}"));
         }
-        eventually(round, TIMEOUT * 2, || {
+        eventually(round, TIMEOUT, || {
             expected == members.iter().flat_map(Running::lines).collect()
         });
         if round == "before" {

@@ -19,7 +19,7 @@ struct Machines {
 impl Machines {
     fn new() -> Self {
         Self {
-            directory: tempfile::tempdir().unwrap(),
+            directory: test_support::memory_dir().unwrap(),
             addresses: free(5),
         }
     }

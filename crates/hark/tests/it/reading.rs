@@ -4,14 +4,10 @@ use std::io::{BufRead as _, BufReader, read_to_string};
 use std::process::Child;
 use std::sync::mpsc;
 use std::thread::spawn;
-use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::{Node, Process, hark, next_line, node, run, signal, unreachable_url};
-
-/// The timeout for commands that should exit on their own, with slack for loaded machines.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(8);
+use crate::support::{Node, Process, TIMEOUT, hark, next_line, node, run, signal, unreachable_url};
 
 /// Publishes the numbers `0..count`, each padded to `length` characters.
 fn numbers(node: &Node, topic: &str, count: usize, length: usize) {
@@ -28,7 +24,7 @@ fn end(child: Child) -> (Option<i32>, String) {
 }
 
 pub(crate) fn until(what: &str, holds: impl FnMut() -> bool) {
-    test_support::eventually(what, EXIT_TIMEOUT, holds);
+    test_support::eventually(what, TIMEOUT, holds);
 }
 
 fn count_to_end(node: &Node, more: &[&str]) -> usize {
@@ -123,7 +119,7 @@ fn a_signal_ends_it_and_it_leaves_its_group() {
             let (sender, lines) = mpsc::channel();
             let reader = spawn(move || output.lines().for_each(|line| sender.send(line).unwrap()));
             for _ in 0..3 {
-                lines.recv_timeout(EXIT_TIMEOUT).unwrap().unwrap();
+                lines.recv_timeout(TIMEOUT).unwrap().unwrap();
             }
             // Signal twice, as when both a terminal and a script forward the signal.
             signal(&sub, name);

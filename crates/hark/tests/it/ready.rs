@@ -9,7 +9,7 @@ use crate::support::{Node, Running, TIMEOUT, hark, run, unreachable_url};
 
 #[test]
 fn it_finds_the_node_by_its_settings_and_needs_no_login() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let node = Node::start(&directory.path().join("data"), &["--require-login"]);
     let (address, config) = (
         node.url.trim_start_matches("http://"),
@@ -94,7 +94,7 @@ fn a_node_that_returns_is_in_sync_only_when_it_has_caught_up() {
 
 #[test]
 fn clients_are_told_the_advertised_address() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let data = directory.path().join("data");
     let refused = run(hark(&["serve", "--advertise-http", "hark.example"])
         .arg("--data")
@@ -110,7 +110,7 @@ fn clients_are_told_the_advertised_address() {
 
 #[test]
 fn certificates_that_exist_stay_if_only_missing_ones_are_asked_for() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let init = |nodes| {
         run(
             hark(&["init", "--if-missing", "--hosts", "h", "--nodes", nodes])

@@ -89,7 +89,7 @@ impl Fixture {
     }
 
     fn until_logged(&self, lines: usize) {
-        eventually(&format!("{lines} lines are logged"), TIMEOUT * 2, || {
+        eventually(&format!("{lines} lines are logged"), TIMEOUT, || {
             self.log().lines().count() >= lines
         });
     }

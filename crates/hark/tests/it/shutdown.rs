@@ -1,13 +1,9 @@
 //! A node's warnings at shutdown.
 
-use std::time::Duration;
-
 use test_support::eventually;
 
 use crate::forming::free;
-use crate::support::{Node, node};
-
-const TIMEOUT: Duration = Duration::from_secs(20);
+use crate::support::{Node, TIMEOUT, node};
 
 fn use_it(node: &Node) {
     for (topic, mode) in [("spread", "gossip"), ("led", "leader")] {
@@ -36,7 +32,7 @@ fn a_single_node_stops_without_warnings() {
 
 #[test]
 fn a_node_warns_of_messages_that_no_other_node_has() {
-    let data = tempfile::tempdir().unwrap();
+    let data = test_support::memory_dir().unwrap();
     let peer = free(1)[0].to_string();
     let first = Node::start(&data.path().join("first"), &["--peer-address", &peer]);
     let joins = ["--peers", &peer, "--peer-address", "127.0.0.1:0"];

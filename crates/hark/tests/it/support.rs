@@ -1,6 +1,7 @@
 //! Helpers for running the binary.
 
 use std::io::{BufRead, BufReader, Write as _, read_to_string};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::sync::{Arc, Mutex, mpsc};
@@ -13,9 +14,11 @@ use serde_json::Value;
 use tempfile::TempDir;
 use test_support::eventually;
 
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// The timeout of every wait. It is generous for loaded machines; conditions are polled, so it costs nothing.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+/// Long enough that no node counts as failed because the machine is busy. A killed node is still detected at once.
+pub(crate) const FAILURE_TIMEOUT: (&str, &str) = ("HARK_FAILURE_TIMEOUT", "10s");
 
 /// Returns a `hark` command that ignores the developer's own settings.
 pub(crate) fn hark(args: &[&str]) -> Command {
@@ -25,6 +28,7 @@ pub(crate) fn hark(args: &[&str]) -> Command {
         .env("COLUMNS", "100")
         .args(args)
         .stdin(Stdio::null());
+    command.envs(args.contains(&"serve").then_some(FAILURE_TIMEOUT));
     command
 }
 
@@ -178,7 +182,7 @@ impl Node {
             // The receiver is gone if the start has timed out.
             let _ = sender.send((stdout, line));
         });
-        let Ok((stdout, line)) = receiver.recv_timeout(START_TIMEOUT) else {
+        let Ok((stdout, line)) = receiver.recv_timeout(TIMEOUT) else {
             panic!("the node printed no banner");
         };
         if line.is_empty() {
@@ -244,12 +248,16 @@ impl Node {
 }
 
 pub(crate) fn node() -> (TempDir, Node) {
-    let data = tempfile::tempdir().unwrap();
+    let data = test_support::memory_dir().unwrap();
     let node = Node::start(&data.path().join("data"), &[]);
     (data, node)
 }
 
 pub(crate) fn unreachable_url() -> String {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    format!("http://{}", listener.local_addr().unwrap())
+    format!("http://{}", free_address())
+}
+
+/// Returns an address that no other test gets, even while nothing listens on it.
+pub(crate) fn free_address() -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, 1], test_support::free_port().unwrap()))
 }

@@ -4,13 +4,13 @@ use serde_json::Value;
 use tempfile::TempDir;
 use test_support::eventually;
 
-use crate::cluster_commands::{cluster, until_formed};
+use crate::cluster_commands::{cluster_with, until_formed};
 use crate::support::{Node, TIMEOUT, hark, run};
 
 /// Starts three nodes and sends `signal` to node 2. `t` has one message in each of six partitions, two of which are now
 /// unavailable.
 fn without_one(signal: &str) -> (TempDir, Vec<Node>) {
-    let (directory, nodes) = cluster();
+    let (directory, nodes) = cluster_with(&["--failure-timeout", "300ms"]);
     until_formed(&nodes);
     nodes[0].ok(&["topic", "create", "t", "--partitions", "6", "--rf", "1"]);
     for partition in 0..6 {

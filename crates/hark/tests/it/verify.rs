@@ -1,16 +1,14 @@
 //! `hark verify`, against real nodes.
 
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use serde_json::Value;
 use test_support::eventually;
 
 use crate::local::{Local, free_base};
-use crate::support::{Node, Process, hark, node, run, signal, unreachable_url};
+use crate::support::{Node, Process, TIMEOUT, hark, node, run, signal, unreachable_url};
 
 /// Restarts are normally quick; this leaves slack for loaded machines.
-const DEADLINE: Duration = Duration::from_secs(30);
 
 fn text(bytes: Vec<u8>) -> String {
     String::from_utf8(bytes).unwrap()
@@ -74,7 +72,7 @@ fn a_healthy_queue_passes_and_is_deleted_with_its_topics() {
 
 #[test]
 fn lost_records_are_reported_and_their_topic_is_kept() {
-    let data = tempfile::tempdir().unwrap();
+    let data = test_support::memory_dir().unwrap();
     let options = ["--retention-interval", "100ms", "--segment-bytes", "64KiB"];
     let node = Node::start(&data.path().join("data"), &options);
     let args = [
@@ -89,7 +87,7 @@ fn lost_records_are_reported_and_their_topic_is_kept() {
     let mut command = node.hark(&args);
     let piped = command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let child = piped.spawn().unwrap();
-    eventually("the topic is there", DEADLINE, || {
+    eventually("the topic is there", TIMEOUT, || {
         let topics = node.json(&["topic", "list"])["topics"].clone();
         topics[0]["records"]
             .as_u64()
@@ -107,7 +105,7 @@ fn lost_records_are_reported_and_their_topic_is_kept() {
 
 #[test]
 fn nodes_are_killed_and_nothing_is_lost_and_all_of_them_run_afterwards() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let local = Local(directory.path());
     let base = free_base(3);
     local
@@ -134,7 +132,7 @@ fn nodes_are_killed_and_nothing_is_lost_and_all_of_them_run_afterwards() {
 
     let child = command(&kill).stderr(Stdio::null()).spawn().unwrap();
     let mut child = Process(child);
-    eventually("a node is killed", DEADLINE, || running() == 2);
+    eventually("a node is killed", TIMEOUT, || running() == 2);
     signal(&child.0, "INT");
     assert_eq!(child.0.wait().unwrap().code(), Some(130));
     assert_eq!(
@@ -149,7 +147,7 @@ fn nodes_are_killed_and_nothing_is_lost_and_all_of_them_run_afterwards() {
 
 #[test]
 fn invalid_options_are_rejected_at_once() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = test_support::memory_dir().unwrap();
     let cases: [(&[&str], i32, &str); 9] = [
         (&["--writers", "0"], 2, "--writers"),
         (&["--workers", "2"], 2, "--queue"),

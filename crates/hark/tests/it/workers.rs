@@ -12,14 +12,14 @@ use serde_json::Value;
 use crate::reading::until;
 use crate::support::{Node, Process, node, run, run_with_input, signal};
 
-/// The arguments of a group member, with a short session timeout for quick rebalances.
+/// The arguments of a group member, with a session timeout that is short, but outlasts a stall of the machine.
 const SUB: [&str; 6] = [
     "sub",
     "jobs",
     "--group",
     "workers",
     "--session-timeout",
-    "1s",
+    "3s",
 ];
 
 /// The processed messages as `(worker, message)`, in order.
@@ -127,8 +127,8 @@ fn a_slow_worker_gets_every_message_once() {
     let (_data, node) = node();
     publish(&node, 100);
     let handled = Handled::default();
-    // The whole backlog takes three session timeouts to process.
-    let slow = Worker::start(&node, "slow", Duration::from_millis(30), &handled);
+    // The whole backlog takes two session timeouts to process.
+    let slow = Worker::start(&node, "slow", Duration::from_millis(60), &handled);
     until("all is handled", || by_message(&handled).len() == 100);
     slow.stop();
     assert_eq!(handled.lock().unwrap().len(), 100);
@@ -160,7 +160,7 @@ fn the_last_message_is_finished_when_its_worker_asks_for_more_and_not_before() {
     let (_data, node) = node();
     publish(&node, 2);
     // The worker fails on the last job, after more than a session timeout.
-    let script = "while read -r _ job; do [ \"$job\" != 0 ] || n=$((n+1)); [ \"$n\" != 2 ] || { sleep 1.5; exit 1; }; done";
+    let script = "while read -r _ job; do [ \"$job\" != 0 ] || n=$((n+1)); [ \"$n\" != 2 ] || { sleep 3.5; exit 1; }; done";
     let (mut sub, mut worker) = pipeline(&node, script, &[]);
     until("all is committed while nothing follows", || {
         committed(&node) == Some(2)
@@ -169,7 +169,7 @@ fn the_last_message_is_finished_when_its_worker_asks_for_more_and_not_before() {
     assert_eq!(worker.wait().unwrap().code(), Some(1));
     assert_eq!(sub.0.wait().unwrap().code(), Some(0));
     assert_eq!(committed(&node), Some(2));
-    let next = node.ok(&["sub", "jobs", "--group", "workers", "-n", "1", "-t", "5"]);
+    let next = node.ok(&["sub", "jobs", "--group", "workers", "-n", "1", "-t", "60"]);
     assert_eq!(next, "job 0\n");
 }
 
@@ -218,8 +218,7 @@ fn a_member_without_partitions_prints_advice() {
             lines.for_each(|line| drop(sender.send(line)));
         });
     }
-    let timeout = Duration::from_secs(10);
-    let printed = [0, 1].map(|_| receiver.recv_timeout(timeout).unwrap());
+    let printed = [0, 1].map(|_| receiver.recv_timeout(crate::support::TIMEOUT).unwrap());
     assert!(
         printed[0].contains("'jobs' has 1 partition for 2 members"),
         "{printed:?}"

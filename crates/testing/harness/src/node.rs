@@ -28,6 +28,8 @@ pub struct Node {
     pub peer: SocketAddr,
     /// The file for standard output and error; see [`Process::start`].
     pub output: Option<PathBuf>,
+    /// The value of `--failure-timeout`, or `None` for the default. Requests to the node wait that much longer.
+    pub failure_timeout: Option<Duration>,
     options: Vec<String>,
     process: Option<Process>,
     client: Client,
@@ -35,13 +37,14 @@ pub struct Node {
 
 impl Node {
     pub fn new(program: Program, data: &Path, http: SocketAddr, peer: SocketAddr) -> Outcome<Self> {
-        let client = hark_client::plain_http().timeout(REQUEST_TIMEOUT).build();
+        let client = hark_client::plain_http().build();
         Ok(Self {
             program,
             data: data.to_owned(),
             http,
             peer,
             output: None,
+            failure_timeout: None,
             options: Vec::new(),
             process: None,
             client: client.while_doing("start the HTTP client")?,
@@ -66,6 +69,10 @@ impl Node {
             .args(["--http", &self.http.to_string()])
             .args(["--peer-address", &self.peer.to_string()])
             .args(&self.options);
+        if let Some(timeout) = self.failure_timeout {
+            // A variable, because earlier releases refuse the option.
+            serve.env("HARK_FAILURE_TIMEOUT", format!("{}ms", timeout.as_millis()));
+        }
         serve
     }
 
@@ -182,7 +189,8 @@ impl Node {
     }
 
     fn request(&self, method: Method, target: &str) -> RequestBuilder {
-        self.client.request(method, self.url() + target)
+        let request = self.client.request(method, self.url() + target);
+        request.timeout(REQUEST_TIMEOUT + self.failure_timeout.unwrap_or_default())
     }
 
     fn failure(&self, what: &str) -> Failure {

@@ -2,6 +2,7 @@
 //!
 //! Instead of sleeping for a fixed time, tests poll a condition with [`eventually`].
 
+mod port;
 mod probe;
 mod rights;
 mod signals;
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+pub use port::free_port;
 pub use probe::{has_programs, passes_probe, program, resolves_localhost, search_path};
 pub use rights::{RequiredRights, required_rights};
 pub use signals::reset_signals_for_children;
@@ -30,6 +32,17 @@ pub fn eventually(what: &str, deadline: Duration, mut condition: impl FnMut() ->
             "{what}: not within {deadline:?}"
         );
         std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
+/// Creates a temporary directory in memory if a large tmpfs exists, so that syncs cost nothing. Programs in it may not
+/// be executable, and its files count towards their writer's memory limit.
+pub fn memory_dir() -> std::io::Result<tempfile::TempDir> {
+    const TMPFS: &str = "/dev/shm";
+    let free_bytes = rustix::fs::statvfs(TMPFS).map_or(0, |it| it.f_bavail * it.f_frsize);
+    match free_bytes >= 4 << 30 {
+        true => tempfile::tempdir_in(TMPFS).or_else(|_| tempfile::tempdir()),
+        false => tempfile::tempdir(),
     }
 }
 

@@ -109,7 +109,9 @@ pub(super) fn net() -> Option<Net> {
 
 /// Configures five nodes. They need certificates, because they do not listen on loopback.
 pub(super) fn cluster(net: &Net) -> Cluster {
-    let mut cluster = Cluster::new(NODES.into()).unwrap();
+    let mut cluster = Cluster::new(NODES.into())
+        .unwrap()
+        .with_failure_timeout(None);
     let secrets = cluster.path("secrets");
     let init = command()
         .args(["init", "--nodes", &NODES.to_string(), "--dir"])

@@ -1,7 +1,5 @@
 //! Receipts, statistics and the progress of a topic on real nodes, one of which is killed and restarted.
 
-use std::time::{Duration, Instant};
-
 use serde_json::{Value, json};
 
 use super::{DEADLINE, hark_ok};
@@ -18,20 +16,13 @@ fn each(list: &Value, field: &str) -> Value {
         .collect()
 }
 
-/// Returns the first response that satisfies `holds`. Reports treat a node that is slow as unreachable.
-async fn get_until(node: &Node, target: &str, holds: impl Fn(&Value) -> bool) -> Value {
-    let started = Instant::now();
-    loop {
-        match node.get(target).await {
-            Ok(response) if holds(&response) => return response,
-            other => assert!(started.elapsed() < DEADLINE, "{target}: {other:?}"),
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
-
-fn is_converged(progress: &Value) -> bool {
-    progress["converged"] == true
+async fn until_converged(node: &Node) {
+    until("the topic converges", DEADLINE, async || {
+        node.get(PROGRESS)
+            .await
+            .is_ok_and(|it| it["converged"] == true)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -41,17 +32,13 @@ async fn a_killed_node_falls_behind_and_converges() {
     hark_ok(&server, &["topic", "create", "news", "--mode", "gossip"]);
     let message = || Some(json!({"topic": "news", "message": "m"}));
     for node in &cluster.nodes {
-        get_until(node, PROGRESS, is_converged).await;
+        until_converged(node).await;
     }
-    let first = cluster.nth(0).unwrap();
-    // A receipt omits a node that counts as down for a moment.
-    until("all nodes confirm a message", DEADLINE, async || {
-        let receipt = first.post("/publish?acks=all", message()).await;
-        receipt.is_ok_and(|it| it["nodes"] == json!([0, 1, 2]))
-    })
-    .await;
-    get_until(first, PROGRESS, is_converged).await;
-    let stats = get_until(first, "/admin/stats", |it| it["unavailable"].is_null()).await;
+    let first = cluster.node(0);
+    let receipt = first.post("/publish?acks=all", message()).await.unwrap();
+    assert_eq!(receipt["nodes"], json!([0, 1, 2]));
+    assert_eq!(first.get(PROGRESS).await.unwrap()["converged"], true);
+    let stats = first.get("/admin/stats").await.unwrap();
     assert_eq!(each(&stats["nodes"], "id"), json!([0, 1, 2]));
     assert_eq!(each(&stats["nodes"][1]["links"], "node"), json!([0, 2]));
     assert!(
@@ -60,15 +47,14 @@ async fn a_killed_node_falls_behind_and_converges() {
     );
 
     cluster.node(2).kill();
-    let first = cluster.nth(0).unwrap();
+    let first = cluster.node(0);
     first.post("/publish", message()).await.unwrap();
     let far = &first.get(PROGRESS).await.unwrap()["nodes"][2];
     assert_eq!(
         (&far["reachable"], each(&far["logs"], "behind")),
         (&json!(false), json!([1]))
     );
-    let has_survivors = |it: &Value| each(&it["nodes"], "id") == json!([0, 1]);
-    let stats = get_until(first, "/admin/stats", has_survivors).await;
+    let stats = first.get("/admin/stats").await.unwrap();
     assert_eq!(each(&stats["unavailable"], "node"), json!([2]));
     let table = hark_ok(&server, &["topic", "progress", "news"]);
     assert!(
@@ -78,7 +64,7 @@ async fn a_killed_node_falls_behind_and_converges() {
 
     cluster.node(2).up().await.unwrap();
     let first = cluster.nth(0).unwrap();
-    get_until(first, PROGRESS, is_converged).await;
+    until_converged(first).await;
     // The change needs a controller, which the killed node may have been.
     cluster.agreed().await.unwrap();
     hark_ok(&server, &["topic", "mode", "news", "leader"]);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use super::{examples, processed, root};
-use crate::login::DEADLINE;
+use crate::DEADLINE;
 use crate::until;
 
 const JOBS: usize = 30;

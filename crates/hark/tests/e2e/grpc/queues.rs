@@ -16,7 +16,8 @@ use tonic::{Code, Status, Streaming};
 
 use super::client::{Hark, code_of, message};
 use super::publish_all;
-use crate::login::{DEADLINE, Secured};
+use crate::DEADLINE;
+use crate::login::Secured;
 use crate::until;
 
 const HOUR_MS: Option<u64> = Some(3_600_000);

@@ -25,7 +25,7 @@ pub(crate) struct Run {
 impl Secured {
     /// Starts a node without users, and issues client certificates for alice and bob.
     pub(crate) async fn start(options: &[&str]) -> Self {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = test_support::memory_dir().unwrap();
         let node = crate::fixtures::node(&dir.path().join("node")).unwrap();
         let mut it = Self { node, dir };
         it.hark("init --hosts node.example --users alice,bob --dir pki")

@@ -1,15 +1,11 @@
 //! Advice for nodes that their cluster rejects, and for nodes that are lost permanently.
 
-use std::time::Duration;
-
 use serde_json::json;
 use test_support::eventually;
 
 use crate::advice::{Shell, between, serve, stop};
 use crate::forming::free;
-use crate::support::Node;
-
-const TIMEOUT: Duration = Duration::from_secs(20);
+use crate::support::{Node, TIMEOUT};
 
 /// A running node, certificates for two nodes, and the operator's shell.
 struct Pair {

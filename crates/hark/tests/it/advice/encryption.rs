@@ -67,7 +67,7 @@ fn node_add_prints_the_key_and_the_other_settings_of_the_cluster() {
     assert!(!holds_secret(&shell.at("hark-data-1")));
     assert_eq!(encrypted(&first), json!([true, true]));
     let settings = |node: &Node| node.json(&["status"])["shared_settings"].clone();
-    assert_eq!(settings(&first).as_array().unwrap().len(), 4);
+    assert_eq!(settings(&first).as_array().unwrap().len(), 5);
     assert_eq!(settings(&added), settings(&first));
 
     let remote = shell.ok("hark node add --host b.example");
