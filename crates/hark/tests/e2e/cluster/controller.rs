@@ -11,7 +11,9 @@ const PAUSE_DURATION: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn there_is_one_controller_whatever_happens_to_it() {
-    let cluster = Cluster::new(5).unwrap().with_failure_timeout(None);
+    let cluster = Cluster::new(5)
+        .unwrap()
+        .with_failure_timeout(Some(PAUSE_DURATION / 2));
     let mut cluster = cluster.started().await.unwrap();
     let first = cluster.agreed().await.unwrap();
     create_topic(cluster.node((first + 1) % 5), "before", 5).await;
