@@ -8,8 +8,6 @@ use test_support::eventually;
 use crate::local::{Local, free_base};
 use crate::support::{Node, Process, TIMEOUT, hark, node, run, signal, unreachable_url};
 
-/// Restarts are normally quick; this leaves slack for loaded machines.
-
 fn text(bytes: Vec<u8>) -> String {
     String::from_utf8(bytes).unwrap()
 }

@@ -47,7 +47,8 @@ impl Watchdog {
             None => {}
             // In a task, because the caller has other nodes to watch meanwhile.
             Some(Failure::Silent) if has_grace => {
-                if self.stalled.lock().insert(node) {
+                let is_new = self.stalled.lock().insert(node);
+                if is_new {
                     tokio::spawn(Arc::clone(self).report_after_grace(node, incarnation));
                 }
             }

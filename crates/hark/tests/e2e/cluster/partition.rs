@@ -1,7 +1,7 @@
 //! Network partitions: five nodes in network namespaces, two of them isolated from the rest.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 
@@ -111,7 +111,7 @@ pub(super) fn net() -> Option<Net> {
 pub(super) fn cluster(net: &Net) -> Cluster {
     let mut cluster = Cluster::new(NODES.into())
         .unwrap()
-        .with_failure_timeout(None);
+        .with_failure_timeout(Some(Duration::from_secs(2)));
     let secrets = cluster.path("secrets");
     let init = command()
         .args(["init", "--nodes", &NODES.to_string(), "--dir"])
