@@ -267,7 +267,7 @@ impl<C: Coordinator> Host<C> {
                 applied.changed().await;
             }
             coordinator.depose();
-            pending().await
+            pending::<()>().await;
         };
         tokio::select! {
             biased;

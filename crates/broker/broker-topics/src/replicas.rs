@@ -227,7 +227,7 @@ impl OpenPlan {
         metadata: &Metadata,
         prefill: Option<Prefill>,
     ) -> Result<BTreeMap<PartitionIndex, RecoveredState>, Failure> {
-        let noted = |error: rusqlite::Error| Failure::from(MetadataError::from(error));
+        let noted = |error| Failure::from(MetadataError::from(error));
         if self.is_configured {
             metadata
                 .configure_topic(self.row.id, &self.row.settings)

@@ -17,7 +17,7 @@ pub(crate) async fn supervise<T>(mut node: LocalBoxFuture<'_, T>) -> Outcome<T> 
         previous(panic);
         match system::panics::is_contained() {
             true => {
-                tracing::error!(panic = %describe(panic), "a request failed with a bug in Hark; please report it")
+                tracing::error!(panic = %describe(panic), "a request failed with a bug in Hark; please report it");
             }
             false => drop(report.try_send(describe(panic))),
         }
