@@ -6,7 +6,7 @@ use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use model::Timestamp;
 use wire::batch::size_of_first;
-use wire::{Batch, BatchHeader, EpochStart, Gap};
+use wire::{Batch, BatchHeader, CompactedRange, EpochStart};
 
 fuzz_target!(|input: &[u8]| {
     parse(Bytes::copy_from_slice(input));
@@ -28,9 +28,9 @@ fn parse(bytes: Bytes) {
         assert_eq!(decoded, Ok(batch.header()));
         assert_eq!(first.as_ref(), Ok(&batch));
         let _ = EpochStart::read(&batch);
-        if let Some(gap) = Gap::read(&batch) {
+        if let Some(gap) = CompactedRange::read(&batch) {
             assert!(gap.offsets.start <= gap.offsets.end);
-            reread(&Gap::rest(
+            reread(&CompactedRange::rest(
                 batch.clone(),
                 gap.offsets.start.saturating_add(1),
             ));

@@ -4,14 +4,14 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use peer::{Passed, Relayed};
+use peer::{ForwardedCall, RelayRequest};
 
 fuzz_target!(|input: &[u8]| {
     let input = Bytes::copy_from_slice(input);
-    if let Some(relayed) = Relayed::decode(input.clone()) {
-        assert_eq!(Relayed::decode(relayed.encode()), Some(relayed));
+    if let Some(relayed) = RelayRequest::decode(input.clone()) {
+        assert_eq!(RelayRequest::decode(relayed.encode()), Some(relayed));
     }
-    if let Some(passed) = Passed::decode(input) {
-        assert_eq!(Passed::decode(passed.encode()), Some(passed));
+    if let Some(passed) = ForwardedCall::decode(input) {
+        assert_eq!(ForwardedCall::decode(passed.encode()), Some(passed));
     }
 });

@@ -10,7 +10,7 @@
 mod messages;
 
 use catalog::{Addresses, Outcome, Registration};
-use control::NotJoined;
+use control::JoinFailure;
 use hark_fuzz::{begin_with, in_proportion};
 use http_api::PeerAddress;
 use libfuzzer_sys::fuzz_target;
@@ -47,7 +47,7 @@ begin_with!(|| {
         answer.encode(),
         encode_join(registration),
         encode_joined(&Ok(Ok(Outcome::Done))),
-        encode_joined(&Err(NotJoined::NotNow("nobody leads".to_owned()))),
+        encode_joined(&Err(JoinFailure::NotNow("nobody leads".to_owned()))),
     ];
     valid.map(Vec::from).into()
 });

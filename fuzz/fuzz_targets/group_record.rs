@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groups::{
-    Assigner, Assignment, Commit, Coordinator, CoordinatorLoader, GroupName, Input, Join,
-    MemberSubscription, Membership, Options, Output, Request, StateRecord, StoredMember, Token,
+    Assigner, Assignment, CallId, Commit, Coordinator, CoordinatorLoader, GroupName, Input, Join,
+    MemberSubscription, Membership, Options, Output, Request, StateRecord, StoredMember,
 };
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
@@ -149,7 +149,7 @@ fn work_with(record: StateRecord) {
         Request::List,
     ];
     for (request, token) in requests.into_iter().zip(0..) {
-        let token = Token(token);
+        let token = CallId(token);
         coordinator.handle(now, Input::Request { token, request });
         answered.extend(carry_out(&mut coordinator, now));
     }
@@ -166,11 +166,11 @@ fn work_with(record: StateRecord) {
         answered.windows(2).all(|pair| pair[0] < pair[1]),
         "{answered:?}"
     );
-    assert!(answered.ends_with(&[Token(1), Token(2)]), "{answered:?}");
+    assert!(answered.ends_with(&[CallId(1), CallId(2)]), "{answered:?}");
 }
 
 /// Completes all pending writes and returns the tokens of the requests that got a response.
-fn carry_out(coordinator: &mut Coordinator, now: Instant) -> Vec<Token> {
+fn carry_out(coordinator: &mut Coordinator, now: Instant) -> Vec<CallId> {
     let mut answered = Vec::new();
     while let Some(output) = coordinator.poll() {
         match output {

@@ -9,7 +9,7 @@ use door::forwarded_client;
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
 use listener_http::Protocol;
-use login::Proof;
+use login::LoginProof;
 
 begin_with!(|| {
     let token = format!("hark_{}YW5u", "A".repeat(44));
@@ -32,12 +32,15 @@ fuzz_target!(|input: &[u8]| {
     assert!(Protocol::of(input).is_some() || input.len() < Protocol::BYTES_MAX);
     for line in input.split(|byte| *byte == b'\n') {
         let header = line.strip_prefix(b"authorization:").unwrap_or(line);
-        let proof = in_proportion(input, || Proof::of_header(header));
-        if let Proof::Password { user, password } = &proof {
+        let proof = in_proportion(input, || LoginProof::of_header(header));
+        if let LoginProof::Password { user, password } = &proof {
             let again = STANDARD.encode(format!("{user}:{}", password.exposed()));
-            assert_eq!(Proof::of_header(format!("Basic {again}").as_bytes()), proof);
+            assert_eq!(
+                LoginProof::of_header(format!("Basic {again}").as_bytes()),
+                proof
+            );
         }
-        assert_ne!(proof, Proof::None, "a header is never taken for none");
+        assert_ne!(proof, LoginProof::None, "a header is never taken for none");
     }
     let (trusted, proxy) = (["10.0.0.0/8".parse().unwrap()], [10, 0, 0, 1].into());
     let lines = || input.split(|byte| *byte == b'\n');

@@ -9,14 +9,14 @@ use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use model::{BootId, Incarnation, Instant, NodeId};
 use peer::datagram::MESSAGE_BYTES_MAX;
-use peer::membership::{Input, Listed, MemberId, Output, Profile, Swim};
+use peer::membership::{Input, MemberId, Output, ResolvedMember, Swim, SwimTimings};
 
 const NODES: u16 = 4;
 
 fuzz_target!(|input: &[u8]| {
     let mut now = Instant::ZERO;
-    let mut swim = Swim::new(now, member(0), Profile::LAN, 1);
-    let listed = |node| Listed {
+    let mut swim = Swim::new(now, member(0), SwimTimings::LAN, 1);
+    let listed = |node| ResolvedMember {
         id: NodeId(node),
         address: Some(member(node).address),
         process: member(node).process(),

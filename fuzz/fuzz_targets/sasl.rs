@@ -4,7 +4,7 @@
 
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
-use login::{Proof, ScramCredential, ScramExchange, ScramMechanism, ScramStart};
+use login::{LoginProof, ScramCredential, ScramExchange, ScramMechanism, ScramStart};
 
 #[derive(Debug)]
 struct Zeros;
@@ -26,7 +26,7 @@ begin_with!(|| {
 });
 
 fuzz_target!(|input: &[u8]| {
-    let _ = in_proportion(input, || Proof::of_plain(input));
+    let _ = in_proportion(input, || LoginProof::of_plain(input));
     let mut messages = input.split(|byte| *byte == b'\n');
     let first = messages.next().unwrap_or_default();
     let Ok(start) = in_proportion(input, || ScramStart::parse(first)) else {

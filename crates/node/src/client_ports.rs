@@ -7,7 +7,7 @@ use door_kafka::{KafkaDoor, OwnHost, Port};
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use listener::SharedPort;
-use listener_http::{Handler, HttpService, Reuse};
+use listener_http::{ConnectionReuse, Handler, HttpService};
 use tokio::net::TcpListener;
 
 use crate::kafka::KafkaPorts;
@@ -39,7 +39,7 @@ impl ClientPorts {
     pub(crate) async fn serve(mut self, door: Door, shutdown: impl Future<Output = ()>) {
         let Some(last) = self.main.pop() else { return };
         let kafka = KafkaDoor::new(door.clone()).with_own_host(self.own_host);
-        let http = HttpService::new(self.handler, Reuse::KeepAlive);
+        let http = HttpService::new(self.handler, ConnectionReuse::KeepAlive);
         let service = SharedPort::new(http, kafka.service(Port::Main));
         let (listener, shared) = (door.listener().clone(), Arc::clone(&service));
         let (main, extra) = (self.main, self.kafka.into_sockets());

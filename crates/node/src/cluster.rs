@@ -15,8 +15,8 @@ use control::{Control, Status};
 use futures_util::future::BoxFuture;
 use model::{Clock as _, NodeId, Timestamp};
 use overlay::Cube;
-use peer::membership::{Liveness, MemberRow, MemberSeen, MemberView, Membership as _};
-use peer::{Delivery, Release, Service};
+use peer::membership::{Liveness, MemberRow, MemberView, Membership as _, ObservedMember};
+use peer::{DeliveryState, Release, Service};
 use system::SystemClock;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -203,7 +203,7 @@ impl NodeCluster {
     /// probes all the time.
     fn reported_liveness(&self, id: NodeId, view: &MemberView) -> environment::Liveness {
         let is_recent =
-            |seen: &MemberSeen| self.clock.now().since(seen.row.since) < self.failure_grace;
+            |seen: &ObservedMember| self.clock.now().since(seen.row.since) < self.failure_grace;
         match view.liveness(id) {
             _ if id == self.me => environment::Liveness::Alive,
             Liveness::Alive => environment::Liveness::Alive,
@@ -306,10 +306,10 @@ impl NodeCluster {
 
 fn call_error(error: &peer::CallError) -> CallError {
     match (error.delivery(), error) {
-        (Delivery::NotSent, error) => CallError::Unreachable(error.to_string()),
-        (Delivery::Unknown, peer::CallError::TimedOut { .. }) => CallError::TimedOut,
-        (Delivery::Unknown, peer::CallError::Rerouted) => CallError::Rerouted,
-        (Delivery::Unknown, error) => CallError::Broken(error.to_string()),
+        (DeliveryState::NotSent, error) => CallError::Unreachable(error.to_string()),
+        (DeliveryState::Unknown, peer::CallError::TimedOut { .. }) => CallError::TimedOut,
+        (DeliveryState::Unknown, peer::CallError::Rerouted) => CallError::Rerouted,
+        (DeliveryState::Unknown, error) => CallError::Broken(error.to_string()),
     }
 }
 

@@ -32,13 +32,13 @@ impl Resolve for NodeResolver {
 }
 
 #[derive(Clone)]
-pub struct Service {
+pub struct DiscoveryClient {
     http: reqwest::Client,
     /// May contain a password, which `Debug` masks.
     url: Url,
 }
 
-impl Service {
+impl DiscoveryClient {
     /// Builds the client from `http`, adding a timeout and the node's DNS resolver.
     pub fn new(url: Url, http: ClientBuilder) -> reqwest::Result<Self> {
         let http = http.timeout(TIMEOUT).dns_resolver(Arc::new(NodeResolver));
@@ -53,7 +53,7 @@ impl Service {
     }
 }
 
-impl fmt::Debug for Service {
+impl fmt::Debug for DiscoveryClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&redact::masked_urls(self.url.as_str()))
     }
@@ -61,12 +61,12 @@ impl fmt::Debug for Service {
 
 #[derive(Debug, Clone)]
 pub(crate) struct Client {
-    service: Service,
+    service: DiscoveryClient,
     me: BrokerEntry,
 }
 
 impl Client {
-    pub(crate) fn new(service: Service, own: &Addresses) -> Self {
+    pub(crate) fn new(service: DiscoveryClient, own: &Addresses) -> Self {
         let me = BrokerEntry {
             id: None,
             peer: own.peer.clone(),

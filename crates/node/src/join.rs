@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use catalog::{Catalog, Node, Refusal};
-use control::{Control, ControlError, Introduction};
+use control::{Control, ControlError, JoinSettings};
 use model::{ClusterId, NodeId};
 use peer::Target;
 use serde::Serialize;
@@ -67,7 +67,7 @@ pub(crate) struct Join {
     pub formation: Option<Arc<SharedFormation>>,
     pub progress: JoinProgress,
     pub sources: PeerSources,
-    introduction: Introduction,
+    introduction: JoinSettings,
     /// The node's name in the peers file, if the cluster may choose its id.
     name: Option<String>,
     /// The only id for which the node's certificate is valid.
@@ -102,7 +102,7 @@ impl Join {
             formation: None,
             progress: JoinProgress::default(),
             sources,
-            introduction: Introduction {
+            introduction: JoinSettings {
                 id: plan.wanted,
                 site: plan.site,
                 addresses: own.addresses.clone(),

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::{Catalog, Node};
-use control::{Control, Liveliness};
+use control::{Control, MemberLiveness};
 use model::{Entropy as _, NodeId};
 use peer::membership::{
-    GossipInbox, GossipOptions, Liveness, MemberId, MemberRow, Membership as _, Profile, Registered,
+    GossipInbox, GossipOptions, Liveness, MemberId, MemberRow, Membership as _, RegisteredMember,
+    SwimTimings,
 };
 use peer::{ClusterKeys, names};
 use system::{OsEntropy, SystemClock};
@@ -55,9 +56,9 @@ impl Membership {
             },
             cluster: member.cluster,
             keys: self.keys,
-            profile: Profile {
+            profile: SwimTimings {
                 failure_grace: self.failure_grace,
-                ..Profile::LAN
+                ..SwimTimings::LAN
             },
             seed: OsEntropy.u64(),
         };
@@ -76,11 +77,11 @@ impl Membership {
 }
 
 impl control::Liveness for Links {
-    fn members(&self) -> Vec<(NodeId, Liveliness)> {
+    fn members(&self) -> Vec<(NodeId, MemberLiveness)> {
         let view = self.gossip().view();
         let seen = view.members.iter().map(|seen| seen.row);
         let heard = seen.filter(|row| row.liveness != Liveness::NeverSeen);
-        let liveliness = |row: MemberRow| Liveliness {
+        let liveliness = |row: MemberRow| MemberLiveness {
             alive: row.liveness.is_up(),
             since: row.since,
         };
@@ -99,7 +100,7 @@ pub(crate) async fn follow_member_list(control: Control, links: Links) {
 fn update_member_list(catalog: &Catalog, links: &Links) {
     let (book, gossip) = (links.book(), links.gossip());
     let listed = |node: &Arc<Node>| {
-        Some(Registered {
+        Some(RegisteredMember {
             id: node.id,
             address: book.addresses(node.id, catalog).into_iter().next()?,
             process: (node.incarnation, node.boot),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::Broker;
-use control::{Control, ControlDeps, Loaded, Member};
+use control::{Control, ControlDeps, LoadedControl, Member};
 use door::Door;
 use door_http::{BrokerMapListener, ServerOptions};
 use futures_util::future::LocalBoxFuture;
@@ -209,7 +209,11 @@ impl fmt::Debug for Node {
     }
 }
 
-async fn start_control(loaded: Loaded, links: &Links, clock: SystemClock) -> Result<Control> {
+async fn start_control(
+    loaded: LoadedControl,
+    links: &Links,
+    clock: SystemClock,
+) -> Result<Control> {
     let deps = ControlDeps {
         network: Arc::new(links.clone()),
         liveness: Arc::new(links.clone()),

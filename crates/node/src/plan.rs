@@ -121,7 +121,7 @@ pub struct ClusterPlan {
     pub site: Site,
     /// The configured peers, not yet resolved.
     pub peers: Vec<PeerAddress>,
-    pub discovery: Option<discovery::Service>,
+    pub discovery: Option<discovery::DiscoveryClient>,
     pub bootstrap: bool,
     pub bind: ListenAddress,
     pub bind_source: BindSource,

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use broker::environment::Cluster;
 use broker::{Broker, StandaloneCluster};
 use catalog::{Catalog, Encryption, EncryptionRequired};
-use control::{Control, ControlOptions, Loaded, Timings};
+use control::{Control, ControlOptions, LoadedControl, Timings};
 use files::data_directory::{ENGINE_MARKER, NODE_LOCK};
 use futures_util::future::BoxFuture;
-use memory::Plan;
+use memory::MemoryPlan;
 use seglog::disk::{Disk as _, RealDisk};
 use seglog::log::{LogOptions, LogStore};
 use seglog::seal::KEY_CHECK_FILE;
@@ -60,7 +60,7 @@ pub fn lock(data: &Path) -> Result<Arc<RealDisk>> {
 }
 
 /// Reads this node's identity and its last known catalog from the `control.db` in `data`.
-pub(crate) async fn load_control(plan: &NodePlan, data: &Path) -> Result<Loaded> {
+pub(crate) async fn load_control(plan: &NodePlan, data: &Path) -> Result<LoadedControl> {
     let path = control::SqliteStore::path_in(data);
     let store = spawn_blocking(move || control::SqliteStore::open(&path)).await;
     let store = store.map_err(StartError::during("open the control database"))?;
@@ -187,7 +187,7 @@ fn open(
         Engine::Log => {
             let options = LogOptions {
                 open_files_max: FileBudget::now().segments,
-                unflushed_bytes_max: Plan::now().unflushed,
+                unflushed_bytes_max: MemoryPlan::now().unflushed,
                 ..LogOptions::default()
             };
             let store = LogStore::open(disk, options, sealer);

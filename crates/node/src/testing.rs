@@ -8,9 +8,9 @@ use crate::join::messages::{
 };
 
 /// Decodes one kind of message, and encodes it again.
-pub type Reread = fn(&[u8]) -> Option<Bytes>;
+pub type Reencoder = fn(&[u8]) -> Option<Bytes>;
 
-pub const JOIN_MESSAGES: [Reread; 6] = [
+pub const JOIN_MESSAGES: [Reencoder; 6] = [
     |bytes| Some(ProbeRequest::decode(bytes).ok()?.encode()),
     |bytes| Some(ProbeResponse::decode(bytes).ok()?.encode()),
     |bytes| Some(IdRequest::decode(bytes).ok()?.encode()),

@@ -9,15 +9,15 @@ use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::{Claim, Refusal};
+use catalog::{PeerIdentity, Refusal};
 use control::Observer;
 use futures_util::future::BoxFuture;
 use model::{Entropy as _, NodeId};
 use parking_lot::Mutex;
-use peer::membership::{Exchange, Gossip, Liveness, Membership as _};
+use peer::membership::{Gossip, Liveness, MemberSyncClient, Membership as _};
 use peer::{
-    Admission, CallError, Delivery, Direct, Dispatch, Lane, PeerOptions, Peers, Rejection,
-    RejectionCode, Routes, Security, Service, Side, Target,
+    Admission, CallError, DeliveryState, DirectLinks, Lane, PeerOptions, Peers, Rejection,
+    RejectionCode, Routes, Security, SentFlag, Service, Side, Target,
 };
 use redact::escape::escaped;
 use system::OsEntropy;
@@ -143,7 +143,7 @@ impl Links {
         on: (Lane, Service),
         body: Bytes,
         deadline: Duration,
-        dispatch: &Dispatch,
+        dispatch: &SentFlag,
     ) -> Result<Bytes, CallError> {
         let until = Instant::now() + deadline;
         let addresses = self.addresses(to);
@@ -161,7 +161,7 @@ impl Links {
                 .call_on(&target, on, body.clone(), share, dispatch)
                 .await;
             match &response {
-                Err(error) if error.delivery() == Delivery::NotSent => {}
+                Err(error) if error.delivery() == DeliveryState::NotSent => {}
                 _ => break,
             }
         }
@@ -179,7 +179,7 @@ impl Links {
         let mut last_errors = self.0.last_errors.lock();
         match &response {
             Err(CallError::TimedOut {
-                delivery: Delivery::NotSent,
+                delivery: DeliveryState::NotSent,
             }) => {
                 if let Some(last_error) = last_errors.get(&to) {
                     return Err(last_error.clone());
@@ -224,14 +224,14 @@ impl Links {
     }
 }
 
-impl Direct for Links {
+impl DirectLinks for Links {
     fn call<'a>(
         &'a self,
         to: NodeId,
         on: (Lane, Service),
         body: Bytes,
         deadline: Duration,
-        dispatch: &'a Dispatch,
+        dispatch: &'a SentFlag,
     ) -> BoxFuture<'a, Result<Bytes, CallError>> {
         Box::pin(self.call_directly(to, on, body, deadline, dispatch))
     }
@@ -270,7 +270,7 @@ impl Direct for Links {
     }
 }
 
-impl Exchange for Links {
+impl MemberSyncClient for Links {
     fn exchange(&self, with: NodeId, body: Bytes) -> BoxFuture<'static, Option<Bytes>> {
         let links = self.clone();
         Box::pin(async move {
@@ -281,11 +281,11 @@ impl Exchange for Links {
 }
 
 impl Admission for CatalogAdmission {
-    fn claim(&self) -> Claim {
+    fn claim(&self) -> PeerIdentity {
         self.0.claim()
     }
 
-    fn admit(&self, claim: &Claim) -> Result<(), Refusal> {
+    fn admit(&self, claim: &PeerIdentity) -> Result<(), Refusal> {
         self.0.view().admit(claim)
     }
 }

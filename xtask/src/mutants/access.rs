@@ -14,8 +14,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-guard-leaves-out-the-rules",
         file: "broker/broker-access/src/permit.rs",
-        find: "Basis::AccountAndRules(user.to_owned())",
-        replace: "Basis::Account(user.to_owned())",
+        find: "AuthorizationBasis::AccountAndRules(user.to_owned())",
+        replace: "AuthorizationBasis::Account(user.to_owned())",
         caught_by: &["A1"],
         why: "only deleting a user or revoking a token is taken to end a right",
     },

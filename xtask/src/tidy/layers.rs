@@ -38,7 +38,10 @@ const CONFINED: &[(&str, &str)] = &[
     ("proto-kafka", "door-kafka"),
     ("hyper", "listener-http door-http door-grpc"),
     ("h2", "listener-http"),
-    ("rusqlite", "statedb seglog control broker-api broker-partitions"),
+    (
+        "rusqlite",
+        "statedb seglog control broker-api broker-partitions",
+    ),
     ("seglog", "broker* node serve sim test-broker"),
     // Only `broker` checks rights, so nothing else may reach its services.
     ("broker-*", "broker*"),

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use memory::{Hold, expanded, hold_expanded};
+use memory::{Reservation, expanded, hold_expanded};
 use model::limits::BATCH_DECOMPRESSED_BYTES_MAX;
 use parking_lot::Mutex;
 use wire::Compression;
@@ -26,7 +26,7 @@ struct LargeBatch {
     codec: Compression,
     compressed: Bytes,
     records: Bytes,
-    _memory: Hold,
+    _memory: Reservation,
 }
 
 struct SharedRecords(Arc<LargeBatch>);
@@ -87,7 +87,7 @@ pub(crate) fn expand(codec: Compression, compressed: Bytes) -> Result<Bytes, Dec
 /// Unshared decompressed records with their memory reservation.
 struct CountedRecords(
     Bytes,
-    #[expect(dead_code, reason = "counts until it is dropped")] Hold,
+    #[expect(dead_code, reason = "counts until it is dropped")] Reservation,
 );
 
 impl AsRef<[u8]> for CountedRecords {

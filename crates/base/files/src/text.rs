@@ -17,9 +17,11 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 pub use directory::{OpenDirectory, close_to_others};
-pub use encoding::{IsUtf16, NotText, ascii, decoded, utf_8_text, without_byte_order_mark};
+pub use encoding::{
+    TextEncodingError, Utf16Error, ascii, decoded, utf_8_text, without_byte_order_mark,
+};
 pub use line_ends::{LineEndReader, LineEnds};
-pub use secret::Exposed;
+pub use secret::ExposedFileError;
 pub use stream::Utf8Reader;
 
 /// A file that may be binary.
@@ -93,9 +95,9 @@ pub enum TextFileError {
     #[error("the file is too long: at most {max} bytes are expected here")]
     TooLong { max: usize },
     #[error(transparent)]
-    NotText(#[from] NotText),
+    NotText(#[from] TextEncodingError),
     #[error(transparent)]
-    Exposed(#[from] Exposed),
+    Exposed(#[from] ExposedFileError),
 }
 
 #[cfg(test)]

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::pool::{Hold, Pool, Reclaimable};
+use crate::pool::{Pool, Reclaimable, Reservation};
 
 #[derive(Debug)]
 pub struct Evictable<T> {
-    value: Arc<Mutex<Option<(T, Hold)>>>,
+    value: Arc<Mutex<Option<(T, Reservation)>>>,
     entry: Option<Entry>,
 }
 
@@ -20,7 +20,7 @@ struct Entry {
     number: Option<u64>,
 }
 
-impl<T: Send> Reclaimable for Mutex<Option<(T, Hold)>> {
+impl<T: Send> Reclaimable for Mutex<Option<(T, Reservation)>> {
     fn reclaim(&self) {
         let value = self.lock().take();
         drop(value);
@@ -36,7 +36,7 @@ impl Pool {
     pub fn keep<T: Send + 'static>(
         &self,
         value: T,
-        memory: Hold,
+        memory: Reservation,
         tenure: Duration,
     ) -> Evictable<T> {
         let value = Arc::new(Mutex::new(Some((value, memory))));
@@ -79,7 +79,7 @@ impl<T> Evictable<T> {
     /// Wraps a value that is too small to count and is never evicted.
     pub fn small(value: T) -> Self {
         Self {
-            value: Arc::new(Mutex::new(Some((value, Hold::default())))),
+            value: Arc::new(Mutex::new(Some((value, Reservation::default())))),
             entry: None,
         }
     }

@@ -6,8 +6,8 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use crate::Plan;
-use crate::pool::{Hold, Pool, PoolRegistry};
+use crate::MemoryPlan;
+use crate::pool::{Pool, PoolRegistry, Reservation};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The attempts in five seconds. A reader then exceeds the pool's limit instead of stalling.
@@ -18,17 +18,17 @@ static RESPONSE_POOLS: PoolRegistry = PoolRegistry::new();
 
 /// Returns the pool for decompressed batches. The first [`Memory`](crate::Memory) of the process sets its size.
 pub fn expanded() -> &'static Pool {
-    POOL.get_or_init(|| Pool::new(Plan::default().expanded))
+    POOL.get_or_init(|| Pool::new(MemoryPlan::default().expanded))
 }
 
 /// Initializes the pool, and registers a response pool whose holders may pin decompressed batches.
-pub(crate) fn begin(plan: &Plan, answers: &Pool) {
+pub(crate) fn begin(plan: &MemoryPlan, answers: &Pool) {
     POOL.get_or_init(|| Pool::new(plan.expanded));
     RESPONSE_POOLS.add(answers);
 }
 
 /// Reserves `bytes` for a decompressed batch. Blocks the thread for up to five seconds, then exceeds the limit.
-pub fn hold_expanded(bytes: usize) -> Hold {
+pub fn hold_expanded(bytes: usize) -> Reservation {
     let pool = expanded();
     let reclaim = || {
         RESPONSE_POOLS.all().iter().for_each(Pool::take_back_oldest);

@@ -7,13 +7,13 @@ use system::os::NATIVE;
 
 /// The tightest memory limit that applies to the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Limit {
+pub struct MemoryLimit {
     pub bytes: u64,
-    pub source: Source,
+    pub source: LimitSource,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Source {
+pub enum LimitSource {
     /// The cgroup of a container or a systemd service.
     ControlGroup,
     /// `ulimit -v`, which also counts mapped but unused memory.
@@ -23,7 +23,7 @@ pub enum Source {
     Machine,
 }
 
-impl fmt::Display for Source {
+impl fmt::Display for LimitSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::ControlGroup => "control group",
@@ -34,23 +34,23 @@ impl fmt::Display for Source {
     }
 }
 
-impl Limit {
+impl MemoryLimit {
     pub const ALL: Self = Self {
         bytes: u64::MAX,
-        source: Source::Machine,
+        source: LimitSource::Machine,
     };
 
     /// Returns the current limit, or [`Self::ALL`] if the system reports none.
     pub fn now() -> Self {
         Self::smallest([
-            (NATIVE.control_group_memory(), Source::ControlGroup),
-            (getrlimit(Resource::As).current, Source::AddressSpace),
-            (getrlimit(Resource::Data).current, Source::Data),
-            (NATIVE.machine_memory(), Source::Machine),
+            (NATIVE.control_group_memory(), LimitSource::ControlGroup),
+            (getrlimit(Resource::As).current, LimitSource::AddressSpace),
+            (getrlimit(Resource::Data).current, LimitSource::Data),
+            (NATIVE.machine_memory(), LimitSource::Machine),
         ])
     }
 
-    fn smallest(found: impl IntoIterator<Item = (Option<u64>, Source)>) -> Self {
+    fn smallest(found: impl IntoIterator<Item = (Option<u64>, LimitSource)>) -> Self {
         let found = found
             .into_iter()
             .filter_map(|(bytes, source)| bytes.map(|bytes| Self { bytes, source }));
@@ -66,21 +66,24 @@ mod tests {
 
     #[test]
     fn the_smallest_limit_holds() {
-        let limit = Limit::smallest([
-            (None, Source::ControlGroup),
-            (Some(300 * MIB), Source::AddressSpace),
-            (Some(8192 * MIB), Source::Machine),
+        let limit = MemoryLimit::smallest([
+            (None, LimitSource::ControlGroup),
+            (Some(300 * MIB), LimitSource::AddressSpace),
+            (Some(8192 * MIB), LimitSource::Machine),
         ]);
         assert_eq!(
             (limit.bytes, limit.source),
-            (300 * MIB, Source::AddressSpace)
+            (300 * MIB, LimitSource::AddressSpace)
         );
-        assert_eq!(Limit::smallest([(None, Source::Data)]), Limit::ALL);
+        assert_eq!(
+            MemoryLimit::smallest([(None, LimitSource::Data)]),
+            MemoryLimit::ALL
+        );
     }
 
     #[test]
     fn this_process_has_a_limit() {
-        let limit = Limit::now();
+        let limit = MemoryLimit::now();
         assert!(limit.bytes > MIB && limit.bytes < u64::MAX, "{limit:?}");
     }
 }

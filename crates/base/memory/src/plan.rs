@@ -2,7 +2,7 @@
 
 use model::limits;
 
-use crate::{Limit, Pool, Source, expanded, pressure};
+use crate::{LimitSource, MemoryLimit, Pool, expanded, pressure};
 
 const MIB: usize = 1 << 20;
 
@@ -18,8 +18,8 @@ const MAPPED: u64 = 384 << 20;
 
 /// The memory budgets of a node's subsystems, in bytes unless noted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Plan {
-    pub limit: Limit,
+pub struct MemoryPlan {
+    pub limit: MemoryLimit,
     /// Client requests that are being received or handled.
     pub requests: usize,
     /// Responses that clients have not read yet.
@@ -45,12 +45,12 @@ pub struct Plan {
     pub unsent: usize,
 }
 
-impl Plan {
+impl MemoryPlan {
     pub fn now() -> Self {
-        Self::of(Limit::now())
+        Self::of(MemoryLimit::now())
     }
 
-    pub fn of(limit: Limit) -> Self {
+    pub fn of(limit: MemoryLimit) -> Self {
         let bytes = usable(limit).min(ALL);
         let part = |all: usize, least: usize| {
             let share = all as u128 * u128::from(bytes) / u128::from(ALL);
@@ -74,9 +74,9 @@ impl Plan {
     }
 
     pub fn shortage(&self) -> Option<String> {
-        let Limit { bytes, source } = self.limit;
+        let MemoryLimit { bytes, source } = self.limit;
         let needed = match source {
-            Source::AddressSpace | Source::Data => REQUIRED_BYTES + MAPPED,
+            LimitSource::AddressSpace | LimitSource::Data => REQUIRED_BYTES + MAPPED,
             _ => REQUIRED_BYTES,
         };
         (bytes < needed).then(|| {
@@ -91,29 +91,29 @@ impl Plan {
 }
 
 /// Returns the part of the limit that is available for data.
-pub(crate) const fn usable(limit: Limit) -> u64 {
+pub(crate) const fn usable(limit: MemoryLimit) -> u64 {
     match limit.source {
-        Source::AddressSpace | Source::Data => limit.bytes.saturating_sub(MAPPED),
+        LimitSource::AddressSpace | LimitSource::Data => limit.bytes.saturating_sub(MAPPED),
         _ => limit.bytes,
     }
 }
 
-impl Default for Plan {
+impl Default for MemoryPlan {
     fn default() -> Self {
-        Self::of(Limit::ALL)
+        Self::of(MemoryLimit::ALL)
     }
 }
 
 /// The memory pools of a running node. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Memory {
-    pub plan: Plan,
+    pub plan: MemoryPlan,
     pub requests: Pool,
     pub answers: Pool,
 }
 
 impl Memory {
-    pub fn new(plan: Plan) -> Self {
+    pub fn new(plan: MemoryPlan) -> Self {
         let (requests, answers) = (Pool::new(plan.requests), Pool::new(plan.answers));
         expanded::begin(&plan, &answers);
         pressure::add(&requests);
@@ -128,7 +128,7 @@ impl Memory {
 
 impl Default for Memory {
     fn default() -> Self {
-        Self::new(Plan::default())
+        Self::new(MemoryPlan::default())
     }
 }
 
@@ -138,8 +138,8 @@ mod tests {
 
     use super::*;
 
-    fn plan(mib: u64, source: Source) -> Plan {
-        Plan::of(Limit {
+    fn plan(mib: u64, source: LimitSource) -> MemoryPlan {
+        MemoryPlan::of(MemoryLimit {
             bytes: mib << 20,
             source,
         })
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn the_parts_follow_the_limit_and_hold_the_largest_of_each_kind() {
         for mib in [1, 512, 1024, 3000, 1 << 30] {
-            let plan = plan(mib, Source::Machine);
+            let plan = plan(mib, LimitSource::Machine);
             assert!(plan.requests >= 2 * HTTP_BODY_BYTES_MAX, "{plan:?}");
             // The largest batch must fit while other batches pin a quarter of the pool.
             assert!(
@@ -157,13 +157,13 @@ mod tests {
             );
             assert!(plan.peer_requests >= PEER_FRAME_BYTES_MAX, "{plan:?}");
         }
-        let [small, large] = [512, 1 << 30].map(|mib| plan(mib, Source::ControlGroup));
+        let [small, large] = [512, 1 << 30].map(|mib| plan(mib, LimitSource::ControlGroup));
         assert!(small.requests + small.answers + small.expanded < (512 << 20) / 2);
         assert_eq!(
             large,
-            Plan {
+            MemoryPlan {
                 limit: large.limit,
-                ..Plan::default()
+                ..MemoryPlan::default()
             }
         );
     }
@@ -171,12 +171,12 @@ mod tests {
     #[test]
     fn a_low_limit_yields_a_warning() {
         let rows = [
-            (511, Source::ControlGroup, true),
-            (512, Source::Machine, false),
-            (895, Source::AddressSpace, true),
-            (896, Source::AddressSpace, false),
-            (895, Source::Data, true),
-            (896, Source::Data, false),
+            (511, LimitSource::ControlGroup, true),
+            (512, LimitSource::Machine, false),
+            (895, LimitSource::AddressSpace, true),
+            (896, LimitSource::AddressSpace, false),
+            (895, LimitSource::Data, true),
+            (896, LimitSource::Data, false),
         ];
         for (mib, source, warns) in rows {
             let warning = plan(mib, source).shortage();

@@ -67,11 +67,11 @@ pub(crate) trait Reclaimable: Send + Sync {
 
 /// The error for memory that could not be reserved in time, or was reclaimed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Full;
+pub struct PoolFull;
 
 /// A memory reservation, released on drop. The default is empty.
 #[derive(Debug, Default)]
-pub struct Hold {
+pub struct Reservation {
     pool: Option<Pool>,
     bytes: usize,
 }
@@ -129,12 +129,12 @@ impl Pool {
 
     /// Reserves memory without waiting. Fails if the pool is full, or if a large reservation would overtake a waiter.
     #[must_use]
-    pub fn take_now(&self, bytes: usize) -> Option<Hold> {
+    pub fn take_now(&self, bytes: usize) -> Option<Reservation> {
         self.take_now_sparing(bytes, None)
     }
 
     /// Like [`Self::take_now`], but never evicts the holder `own`.
-    pub(crate) fn take_now_sparing(&self, bytes: usize, own: Option<u64>) -> Option<Hold> {
+    pub(crate) fn take_now_sparing(&self, bytes: usize, own: Option<u64>) -> Option<Reservation> {
         if bytes > SMALL_BYTES && self.0.queue.try_lock().is_err() {
             return None;
         }
@@ -143,29 +143,33 @@ impl Pool {
 
     /// Reserves memory even if that exceeds the limit.
     #[must_use]
-    pub fn take_anyway(&self, bytes: usize) -> Hold {
+    pub fn take_anyway(&self, bytes: usize) -> Reservation {
         self.0.bytes.fetch_add(bytes, Ordering::Relaxed);
-        Hold {
+        Reservation {
             pool: Some(self.clone()),
             bytes,
         }
     }
 
     /// Waits for memory in FIFO order. To avoid deadlock, the caller must not hold memory that cannot be reclaimed.
-    pub async fn take(&self, bytes: usize) -> Hold {
+    pub async fn take(&self, bytes: usize) -> Reservation {
         self.take_sparing(bytes, None).await
     }
 
-    pub async fn take_within(&self, bytes: usize, timeout: Duration) -> Result<Hold, Full> {
+    pub async fn take_within(
+        &self,
+        bytes: usize,
+        timeout: Duration,
+    ) -> Result<Reservation, PoolFull> {
         if let Some(hold) = self.take_now(bytes) {
             return Ok(hold);
         }
         let taken = tokio::time::timeout(timeout, self.take(bytes));
-        taken.await.map_err(|_| Full)
+        taken.await.map_err(|_| PoolFull)
     }
 
     /// Like [`Self::take`], but never evicts the holder `own`.
-    pub(crate) async fn take_sparing(&self, bytes: usize, own: Option<u64>) -> Hold {
+    pub(crate) async fn take_sparing(&self, bytes: usize, own: Option<u64>) -> Reservation {
         let _first = self.0.queue.lock().await;
         loop {
             if let Some(hold) = self.take_or_evict(bytes, own) {
@@ -177,13 +181,13 @@ impl Pool {
     }
 
     /// Evicts holders, oldest first, until the reservation fits or no holder is evictable.
-    fn take_or_evict(&self, bytes: usize, own: Option<u64>) -> Option<Hold> {
+    fn take_or_evict(&self, bytes: usize, own: Option<u64>) -> Option<Reservation> {
         let bytes = bytes.min(self.0.bytes_max);
         while !self.count(bytes) {
             let (number, oldest) = self.0.holders.lock().select_victim(bytes, self, own)?;
             self.evict(number, &*oldest);
         }
-        Some(Hold {
+        Some(Reservation {
             pool: Some(self.clone()),
             bytes,
         })
@@ -310,7 +314,7 @@ impl Holders {
     }
 }
 
-impl Hold {
+impl Reservation {
     pub const fn bytes(&self) -> usize {
         self.bytes
     }
@@ -337,7 +341,7 @@ impl Hold {
     }
 }
 
-impl Drop for Hold {
+impl Drop for Reservation {
     fn drop(&mut self) {
         if let Some(Pool(shared)) = &self.pool
             && self.bytes > 0
@@ -371,7 +375,7 @@ mod tests {
         let mut first = pool.take_now(6 * SMALL_BYTES).unwrap();
         let timeout = Duration::from_millis(1);
         let refused = pool.take_within(5 * SMALL_BYTES, timeout).await;
-        assert_eq!(refused.unwrap_err(), Full);
+        assert_eq!(refused.unwrap_err(), PoolFull);
         let mut waits = Box::pin(pool.take(5 * SMALL_BYTES));
         assert!(waits.as_mut().now_or_never().is_none());
         // Only small requests overtake a waiter.
@@ -386,14 +390,14 @@ mod tests {
         let pool = Pool::new(16 * SMALL_BYTES);
         let _all = pool.take_now(usize::MAX).unwrap();
         assert!(pool.take_now(SMALL_BYTES + 1).is_none());
-        let small: Vec<Hold> = std::iter::from_fn(|| pool.take_now(SMALL_BYTES)).collect();
+        let small: Vec<Reservation> = std::iter::from_fn(|| pool.take_now(SMALL_BYTES)).collect();
         assert_eq!(small.len(), 16 / SMALL_DIVISOR);
     }
 
     #[test]
     fn holds_are_joined_split_and_given_back() {
         let pool = Pool::new(100);
-        let mut hold = Hold::default();
+        let mut hold = Reservation::default();
         for bytes in [0, 30, 20] {
             hold.add(pool.take_now(bytes).unwrap());
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use system::os::NATIVE;
 
-use crate::limit::{Limit, Source};
+use crate::limit::{LimitSource, MemoryLimit};
 use crate::plan::{ALL, usable};
 use crate::pool::{Pool, PoolRegistry};
 
@@ -33,7 +33,7 @@ pub(crate) fn add(pool: &Pool) {
 }
 
 /// Starts the thread that samples memory usage, unless the limit is more than a node ever uses.
-pub fn watch(limit: Limit) {
+pub fn watch(limit: MemoryLimit) {
     if limit.bytes >= ALL {
         return;
     }
@@ -63,10 +63,10 @@ pub fn watch(limit: Limit) {
 }
 
 /// Returns the bytes that count against a limit of this kind.
-fn taken(source: Source) -> Option<u64> {
+fn taken(source: LimitSource) -> Option<u64> {
     let memory = NATIVE.process_memory(std::process::id())?;
     Some(match source {
-        Source::AddressSpace => memory.mapped,
+        LimitSource::AddressSpace => memory.mapped,
         // The kernel can evict file-backed pages, such as the executable.
         _ => memory.resident.saturating_sub(memory.file_backed),
     })
@@ -78,8 +78,8 @@ mod tests {
 
     #[test]
     fn this_process_takes_memory() {
-        let mapped = taken(Source::AddressSpace).unwrap();
-        let used = taken(Source::ControlGroup).unwrap();
+        let mapped = taken(LimitSource::AddressSpace).unwrap();
+        let used = taken(LimitSource::ControlGroup).unwrap();
         assert!(0 < used && used < mapped, "{used} of {mapped}");
     }
 }

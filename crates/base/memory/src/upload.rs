@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::pool::{Full, Hold, Pool, Reclaimable, SMALL_BYTES};
+use crate::pool::{Pool, PoolFull, Reclaimable, Reservation, SMALL_BYTES};
 
 /// The reservation of an upload in progress. When the pool runs out, the owner is asked to abort the upload.
 #[derive(Debug)]
-pub struct Upload {
+pub struct UploadReservation {
     pool: Pool,
     tenure: Duration,
-    memory: Hold,
+    memory: Reservation,
     /// The entry through which the pool can evict the upload. Small uploads have none.
     entry: Option<Entry>,
 }
@@ -44,30 +44,30 @@ impl Reclaimable for EvictionSignal {
 
 impl Pool {
     /// Starts an upload, which cannot be evicted before `tenure` has passed.
-    pub fn upload(&self, tenure: Duration) -> Upload {
-        Upload {
+    pub fn upload(&self, tenure: Duration) -> UploadReservation {
+        UploadReservation {
             pool: self.clone(),
             tenure,
-            memory: Hold::default(),
+            memory: Reservation::default(),
             entry: None,
         }
     }
 }
 
-impl Upload {
+impl UploadReservation {
     pub const fn bytes(&self) -> usize {
         self.memory.bytes()
     }
 
     /// Reserves `bytes` more bytes. Fails on timeout, or if the upload is evicted while it waits.
-    pub async fn grow(&mut self, bytes: usize, timeout: Duration) -> Result<(), Full> {
+    pub async fn grow(&mut self, bytes: usize, timeout: Duration) -> Result<(), PoolFull> {
         let own = self.entry.as_ref().map(|entry| entry.number);
         let more = match self.pool.take_now_sparing(bytes, own) {
             Some(more) => more,
             None => tokio::select! {
                 more = self.pool.take_sparing(bytes, own) => more,
-                () = self.is_wanted() => return Err(Full),
-                () = tokio::time::sleep(timeout) => return Err(Full),
+                () = self.is_wanted() => return Err(PoolFull),
+                () = tokio::time::sleep(timeout) => return Err(PoolFull),
             },
         };
         self.memory.add(more);
@@ -94,7 +94,7 @@ impl Upload {
 
     /// Splits off the reservation of a completely received message. The rest is again safe from eviction for `tenure`.
     #[must_use]
-    pub fn serve(&mut self, bytes: usize) -> Hold {
+    pub fn serve(&mut self, bytes: usize) -> Reservation {
         let served = self.memory.split(bytes);
         if let Some(entry) = &self.entry {
             self.pool.renew(entry.number);
@@ -104,7 +104,7 @@ impl Upload {
     }
 
     #[must_use]
-    pub fn finish(mut self) -> Hold {
+    pub fn finish(mut self) -> Reservation {
         std::mem::take(&mut self.memory)
     }
 
@@ -115,7 +115,7 @@ impl Upload {
     }
 }
 
-impl Drop for Upload {
+impl Drop for UploadReservation {
     fn drop(&mut self) {
         if let Some(entry) = &self.entry {
             self.pool.leave(entry.number);
@@ -159,7 +159,7 @@ mod tests {
         upload.grow(2 * PART, TIMEOUT).await.unwrap();
         assert_eq!(
             upload.grow(PART, Duration::from_millis(20)).await,
-            Err(Full)
+            Err(PoolFull)
         );
         assert!(upload.is_wanted().now_or_never().is_none());
         drop(others);

@@ -29,8 +29,10 @@ mod topic;
 pub use epoch::{OFFSETS_PER_EPOCH, OriginEpoch};
 pub use error_code::{ErrorClass, ErrorCode};
 pub use identity::{BootId, ClusterId, IdentityError, StorageId, TopicId, TopicIdError};
-pub use lineage::Lineage;
-pub use node::{Argument, Binary, Incarnation, NodeId, NodeIdError, Site, SiteError, Slot};
+pub use lineage::ClusterLineage;
+pub use node::{
+    BinaryNodeId, Incarnation, NodeId, NodeIdArgument, NodeIdError, Site, SiteError, Slot,
+};
 pub use offset::{LeaderEpoch, Offset};
 pub use producer::{ProducerEpoch, ProducerId, Sequence};
 pub use random::{Entropy, Rng, mix};

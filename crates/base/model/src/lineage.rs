@@ -8,7 +8,7 @@ use crate::ClusterId;
 
 /// The relation of another cluster to the local cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Lineage {
+pub enum ClusterLineage {
     Same,
     /// The same cluster after a later recovery.
     Later,
@@ -34,19 +34,19 @@ impl ClusterId {
         Self::from_bytes(bytes)
     }
 
-    pub fn lineage(self, other: Self) -> Lineage {
+    pub fn lineage(self, other: Self) -> ClusterLineage {
         let ((ours, our_count, _), (theirs, their_count, _)) = (parts(self), parts(other));
         if self == other {
-            return Lineage::Same;
+            return ClusterLineage::Same;
         }
         if ours != theirs {
-            return Lineage::Unrelated;
+            return ClusterLineage::Unrelated;
         }
         // The counter starts at a random value, so it may have wrapped.
         match their_count.wrapping_sub(our_count).cast_signed() {
-            0 => Lineage::Split,
-            1.. => Lineage::Later,
-            _ => Lineage::Earlier,
+            0 => ClusterLineage::Split,
+            1.. => ClusterLineage::Later,
+            _ => ClusterLineage::Earlier,
         }
     }
 }
@@ -67,14 +67,14 @@ mod tests {
         for first in [[7; 16], [0xFF; 16]].map(ClusterId::from_bytes) {
             let (one, other) = (first.recovered([1; 4]), first.recovered([2; 4]));
             let twice = one.recovered([1; 4]);
-            assert_eq!(first.lineage(first), Lineage::Same);
-            assert_eq!(first.lineage(one), Lineage::Later);
-            assert_eq!(first.lineage(twice), Lineage::Later);
-            assert_eq!(one.lineage(first), Lineage::Earlier);
-            assert_eq!(one.lineage(other), Lineage::Split);
-            assert_eq!(other.lineage(twice), Lineage::Later);
+            assert_eq!(first.lineage(first), ClusterLineage::Same);
+            assert_eq!(first.lineage(one), ClusterLineage::Later);
+            assert_eq!(first.lineage(twice), ClusterLineage::Later);
+            assert_eq!(one.lineage(first), ClusterLineage::Earlier);
+            assert_eq!(one.lineage(other), ClusterLineage::Split);
+            assert_eq!(other.lineage(twice), ClusterLineage::Later);
             let unrelated = ClusterId::from_bytes([8; 16]);
-            assert_eq!(first.lineage(unrelated), Lineage::Unrelated);
+            assert_eq!(first.lineage(unrelated), ClusterLineage::Unrelated);
         }
     }
 }

@@ -10,14 +10,14 @@ use thiserror::Error;
 pub struct NodeId(pub u16);
 
 impl NodeId {
-    pub const fn binary(self, width: usize) -> Binary {
-        Binary { id: self, width }
+    pub const fn binary(self, width: usize) -> BinaryNodeId {
+        BinaryNodeId { id: self, width }
     }
 
     /// Formats the id as a command-line argument that parses back to the same id. Plain decimal does not: `100` parses
     /// as binary 4.
-    pub const fn argument(self) -> Argument {
-        Argument(self)
+    pub const fn argument(self) -> NodeIdArgument {
+        NodeIdArgument(self)
     }
 }
 
@@ -28,22 +28,22 @@ impl fmt::Display for NodeId {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct Binary {
+pub struct BinaryNodeId {
     id: NodeId,
     width: usize,
 }
 
-impl fmt::Display for Binary {
+impl fmt::Display for BinaryNodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:0width$b}", self.id.0, width = self.width)
     }
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct Argument(NodeId);
+pub struct NodeIdArgument(NodeId);
 
 /// Writes decimal, with the prefix `0d` if the digits alone would parse as binary.
-impl fmt::Display for Argument {
+impl fmt::Display for NodeIdArgument {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut rest = self.0.0;
         let mut is_binary = rest >= 100;

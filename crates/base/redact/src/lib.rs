@@ -17,7 +17,7 @@ mod url;
 use std::borrow::Cow;
 
 pub use password::{is_plausible_path, is_secret_name};
-pub use registry::{Registry, redacted, register};
+pub use registry::{SecretRegistry, redacted, register};
 pub use shape::{contains_credential, group_name_contains_credential};
 pub use url::{ESCAPING_ADVICE, check_login, masked_urls, split_urls, without_passwords};
 

@@ -16,21 +16,21 @@ const SECRET_MIN: usize = 6;
 const WORD_MAX: usize = 11;
 
 /// The registry is process-wide, like the arguments and the environment that fill it.
-static PROCESS: RwLock<Registry> = RwLock::new(Registry {
+static PROCESS: RwLock<SecretRegistry> = RwLock::new(SecretRegistry {
     secrets: Vec::new(),
     phrases: Vec::new(),
 });
 
 /// Known secrets. They are stored in lower case, because error messages lower-case host names.
 #[derive(Default)]
-pub struct Registry {
+pub struct SecretRegistry {
     secrets: Vec<String>,
     /// Texts that contain a password or a part of one, each with its position. Their context makes even a short
     /// password safe to mask.
     phrases: Vec<(String, Range<usize>)>,
 }
 
-pub fn register(registry: Registry) {
+pub fn register(registry: SecretRegistry) {
     let mut process = PROCESS.write().unwrap_or_else(PoisonError::into_inner);
     process.secrets.extend(registry.secrets);
     process.phrases.extend(registry.phrases);
@@ -44,7 +44,7 @@ pub fn redacted(text: &str) -> Cow<'_, str> {
         .redact(text)
 }
 
-impl Registry {
+impl SecretRegistry {
     /// Adds the value of a variable, option or setting if its name says that it is a secret, or else the secrets in it.
     pub fn add(&mut self, name: &str, value: &str) {
         // Register tokens too: a message may repeat one in lower case, where `shape::find` no longer recognises it.
@@ -125,9 +125,9 @@ impl Registry {
     }
 }
 
-impl fmt::Debug for Registry {
+impl fmt::Debug for SecretRegistry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Registry").finish_non_exhaustive()
+        f.debug_struct("SecretRegistry").finish_non_exhaustive()
     }
 }
 

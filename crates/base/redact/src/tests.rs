@@ -111,7 +111,7 @@ fn passwords_in_arguments_are_masked_in_messages() {
         ("", "HARK_PASSWORD=two words", "HARK_PASSWORD=***"),
         ("server", "http://ann:a b,c/d@h", "http://ann:***@h"),
     ] {
-        let mut registry = Registry::default();
+        let mut registry = SecretRegistry::default();
         registry.add(name, value);
         assert_eq!(registry.redact(value), expected);
     }
@@ -122,7 +122,7 @@ fn passwords_in_arguments_are_masked_in_messages() {
         "2026-12-26T14:30:59Z",
         "broker::read=debug",
     ] {
-        let mut registry = Registry::default();
+        let mut registry = SecretRegistry::default();
         registry.add("", value);
         registry.add("HARK_PASSWORD", "password");
         let message = format!("wrong password for {value}");
@@ -132,7 +132,7 @@ fn passwords_in_arguments_are_masked_in_messages() {
 
 #[test]
 fn a_token_is_masked_as_a_host_name() {
-    let mut registry = Registry::default();
+    let mut registry = SecretRegistry::default();
     registry.add("server", TOKEN);
     assert_eq!(registry.redact(&TOKEN.to_lowercase()), MASK);
 }
@@ -175,7 +175,7 @@ proptest! {
         prop_assert!(!shows_password(&masked) && masked.contains("***@host"), "{masked}");
         prop_assert_eq!(Vec::from_iter(split_urls(&list)).join(","), list.as_str());
 
-        let mut registry = Registry::default();
+        let mut registry = SecretRegistry::default();
         registry.add("peers", &list);
         for part in list.split(',').chain(list.split([',', ' '])).chain([list.as_str()]) {
             let message = format!("'{part}' is invalid");

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::certificate::Certificate;
-use crate::contents::{Contents, Other};
+use crate::contents::{Other, PemContents};
 use crate::files::Identity;
 use crate::key::{PrivateKey, Unsupported};
 
@@ -18,7 +18,7 @@ pub(crate) enum ExpectedObject {
     Key,
 }
 
-pub(crate) fn missing(path: &Path, contents: &Contents, wanted: ExpectedObject) -> String {
+pub(crate) fn missing(path: &Path, contents: &PemContents, wanted: ExpectedObject) -> String {
     let (file, has) = (quoted(path), |other| contents.others.contains(&other));
     let noun = match wanted {
         ExpectedObject::Key => "private key",

@@ -24,7 +24,7 @@ pub struct Subject {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
+pub enum TlsRole {
     Server,
     Client,
 }
@@ -46,7 +46,7 @@ pub struct Certificate {
     pub(crate) key_algorithm: Vec<u8>,
     pub(crate) public_key: Vec<u8>,
     /// Purposes for which the trust settings of an OpenSSL `TRUSTED CERTIFICATE` rule it out.
-    pub(crate) distrusted_for: Vec<Purpose>,
+    pub(crate) distrusted_for: Vec<TlsRole>,
     extended_key_usage: Option<ExtendedKeyUsage>,
 }
 
@@ -95,7 +95,7 @@ impl Subject {
     }
 }
 
-impl Purpose {
+impl TlsRole {
     pub(crate) const fn oid(self) -> ObjectIdentifier {
         match self {
             Self::Server => ID_KP_SERVER_AUTH,
@@ -147,7 +147,7 @@ impl Certificate {
     }
 
     /// Returns whether the extended key usage, if there is one, includes `purpose`.
-    pub(crate) fn allows(&self, purpose: Purpose) -> bool {
+    pub(crate) fn allows(&self, purpose: TlsRole) -> bool {
         let usage = self.extended_key_usage.as_ref();
         usage.is_none_or(|usage| usage.0.contains(&purpose.oid()))
     }

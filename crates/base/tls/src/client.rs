@@ -11,10 +11,10 @@ use rustls_pki_types::UnixTime;
 
 use crate::files::about;
 use crate::verifier::{AnyCertificate, Verifier};
-use crate::{Authorities, Identity, Purpose, Report, TlsError, provider};
+use crate::{Authorities, CertificateReport, Identity, TlsError, TlsRole, provider};
 
 #[derive(Debug, Clone, Copy)]
-pub enum Trust<'a> {
+pub enum TrustRoots<'a> {
     /// No certificates: the client uses plain HTTP only.
     Nobody,
     /// Certificates signed by an authority in the system's trust store.
@@ -27,7 +27,7 @@ pub enum Trust<'a> {
 
 /// Builds the configuration of a client, which presents `identity` to servers that ask for a certificate.
 pub fn client_config(
-    trust: Trust<'_>,
+    trust: TrustRoots<'_>,
     identity: Option<&Identity>,
 ) -> Result<ClientConfig, TlsError> {
     let builder = ClientConfig::builder_with_provider(provider())
@@ -35,16 +35,16 @@ pub fn client_config(
         .map_err(|error| TlsError(error.to_string()))?;
     let mut roots = RootCertStore::empty();
     let builder = match trust {
-        Trust::Nobody => builder.with_root_certificates(roots),
+        TrustRoots::Nobody => builder.with_root_certificates(roots),
         // With an empty trust store, every server is rejected for an unknown issuer.
-        Trust::System => {
+        TrustRoots::System => {
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
             builder.with_root_certificates(roots)
         }
-        Trust::File(path) => builder
+        TrustRoots::File(path) => builder
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier(path)?)),
-        Trust::Anybody => builder
+        TrustRoots::Anybody => builder
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(AnyCertificate(provider()))),
     };
@@ -59,16 +59,16 @@ pub fn client_config(
 impl Identity {
     /// Returns the reasons for which a server may refuse this client certificate. A TLS alert does not carry them.
     pub fn problems_as_client(&self) -> Vec<String> {
-        let mut report = Report::default();
+        let mut report = CertificateReport::default();
         if let Ok(own) = self.read() {
-            report.add_chain("--client-cert", &own, &[Purpose::Client], "renew it");
+            report.add_chain("--client-cert", &own, &[TlsRole::Client], "renew it");
         }
         report.problems(Timestamp::default().after(Duration::from_secs(UnixTime::now().as_secs())))
     }
 }
 
 pub(crate) fn verifier(path: &Path) -> Result<Verifier, TlsError> {
-    let authorities = Authorities::read(path, Purpose::Server)?;
+    let authorities = Authorities::read(path, TlsRole::Server)?;
     authorities.check_keys()?;
     let roots = Arc::new(authorities.roots()?);
     let usual = WebPkiServerVerifier::builder_with_provider(roots, provider());

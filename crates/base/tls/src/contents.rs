@@ -9,7 +9,7 @@ use der::oid::db::rfc5280::ANY_EXTENDED_KEY_USAGE;
 use der::oid::db::rfc5911::ID_SIGNED_DATA;
 use der::{Decode as _, Encode as _, Tag, TagNumber, Tagged as _};
 
-use crate::certificate::{Certificate, Purpose, elements};
+use crate::certificate::{Certificate, TlsRole, elements};
 use crate::key::PrivateKey;
 use crate::pem::{self, Block};
 
@@ -19,7 +19,7 @@ const FIELD_0: Tag = Tag::ContextSpecific {
 };
 
 #[derive(Default)]
-pub struct Contents {
+pub struct PemContents {
     pub certificates: Vec<Certificate>,
     pub(crate) key: Option<PrivateKey>,
     /// Recognized objects that cannot be used.
@@ -42,7 +42,7 @@ pub(crate) enum Other {
     SshKey,
 }
 
-impl Contents {
+impl PemContents {
     /// Reads PEM in any text encoding, DER, or either of them in base64.
     pub fn of(bytes: &[u8]) -> Self {
         let (mut contents, text) = (Self::default(), files::text::ascii(bytes));
@@ -124,9 +124,9 @@ impl Contents {
 }
 
 /// Omits the key.
-impl fmt::Debug for Contents {
+impl fmt::Debug for PemContents {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut fields = f.debug_struct("Contents");
+        let mut fields = f.debug_struct("PemContents");
         fields.field("certificates", &self.certificates.len());
         fields.field("others", &self.others).finish_non_exhaustive()
     }
@@ -179,14 +179,14 @@ fn other_signed(body: AnyRef<'_>) -> Option<Other> {
 }
 
 /// Reads the lists of trusted and rejected purposes that OpenSSL appends to a `TRUSTED CERTIFICATE`.
-fn distrusted_for(settings: &[AnyRef<'_>]) -> Vec<Purpose> {
-    let lists = |tag: Tag, purpose: Purpose| {
+fn distrusted_for(settings: &[AnyRef<'_>]) -> Vec<TlsRole> {
+    let lists = |tag: Tag, purpose: TlsRole| {
         let list = settings.iter().find(|it| it.tag() == tag)?;
         let list = elements(list.value()).unwrap_or_default().into_iter();
         let mut list = list.filter_map(|it| it.decode_as::<ObjectIdentifier>().ok());
         Some(list.any(|it| it == purpose.oid() || it == ANY_EXTENDED_KEY_USAGE))
     };
-    let mut purposes = vec![Purpose::Server, Purpose::Client];
+    let mut purposes = vec![TlsRole::Server, TlsRole::Client];
     purposes
         .retain(|&it| lists(Tag::Sequence, it) == Some(false) || lists(FIELD_0, it) == Some(true));
     purposes

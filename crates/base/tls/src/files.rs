@@ -10,9 +10,9 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use thiserror::Error;
 
 use crate::advice::{self, ExpectedObject};
-use crate::certificate::{Certificate, Purpose};
+use crate::certificate::{Certificate, TlsRole};
 use crate::chain::Chain;
-use crate::contents::{Contents, Other};
+use crate::contents::{Other, PemContents};
 use crate::key::PrivateKey;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -95,7 +95,7 @@ impl KeyedChain {
 }
 
 impl Authorities {
-    pub fn read(path: &Path, purpose: Purpose) -> Result<Self, TlsError> {
+    pub fn read(path: &Path, purpose: TlsRole) -> Result<Self, TlsError> {
         let mut certificates = certificates(path, ExpectedObject::Authority)?;
         certificates.retain(|it| !it.distrusted_for.contains(&purpose));
         if certificates.is_empty() {
@@ -170,8 +170,8 @@ fn private_key(path: &Path) -> Result<PrivateKey, TlsError> {
     Ok(key)
 }
 
-fn intact(path: &Path, bytes: &[u8]) -> Result<Contents, TlsError> {
-    let contents = Contents::of(bytes);
+fn intact(path: &Path, bytes: &[u8]) -> Result<PemContents, TlsError> {
+    let contents = PemContents::of(bytes);
     match contents.damaged_line {
         None => Ok(contents),
         Some(line) => Err(about(path)(format!(

@@ -20,12 +20,12 @@ use std::sync::Arc;
 use rustls::crypto::CryptoProvider;
 
 pub use self::files::{Authorities, Fingerprint, Identity, KeyedChain, TlsError};
-pub use certificate::{Certificate, Purpose, Subject};
-pub use client::{Trust, client_config};
-pub use contents::Contents;
+pub use certificate::{Certificate, Subject, TlsRole};
+pub use client::{TrustRoots, client_config};
+pub use contents::PemContents;
 pub use explain::{describe, explain};
 pub use rejected::{RejectedCertificate, rejected_certificate};
-pub use report::Report;
+pub use report::CertificateReport;
 pub use server::{ServerFiles, ServerTls};
 
 fn provider() -> Arc<CryptoProvider> {

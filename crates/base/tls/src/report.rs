@@ -7,7 +7,7 @@ use der::DateTime;
 use model::Timestamp;
 
 use crate::advice::{reissue, unusable_authority};
-use crate::certificate::{Certificate, Purpose};
+use crate::certificate::{Certificate, TlsRole};
 use crate::files::{Authorities, KeyedChain};
 
 /// The time before a certificate's expiry at which warnings begin.
@@ -15,7 +15,7 @@ const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
 
 /// The validity periods and defects of a set of certificates.
 #[derive(Debug, Clone, Default)]
-pub struct Report {
+pub struct CertificateReport {
     periods: Vec<Period>,
     defects: Vec<String>,
 }
@@ -29,13 +29,13 @@ struct Period {
     remedy: &'static str,
 }
 
-impl Report {
+impl CertificateReport {
     /// Adds the chain in the file of `option`, which is presented for these `purposes`. `remedy` says how to renew it.
     pub fn add_chain(
         &mut self,
         option: &str,
         identity: &KeyedChain,
-        purposes: &[Purpose],
+        purposes: &[TlsRole],
         remedy: &'static str,
     ) {
         let (leaf, own) = (identity.leaf(), format!("the certificate of {option}"));
@@ -137,7 +137,7 @@ pub(crate) fn date(seconds: u64) -> String {
 }
 
 /// Returns each defect with the extension that corrects it.
-fn leaf_defects(leaf: &Certificate, purposes: &[Purpose]) -> Vec<(String, Option<String>)> {
+fn leaf_defects(leaf: &Certificate, purposes: &[TlsRole]) -> Vec<(String, Option<String>)> {
     let mut defects = Vec::from_iter(signature_defect(leaf).map(|defect| (defect, None)));
     let mut add = |defect: String, extension: String| defects.push((defect, Some(extension)));
     if let Some(lacking) = purposes.iter().find(|&&it| !leaf.allows(it)) {
@@ -147,7 +147,7 @@ fn leaf_defects(leaf: &Certificate, purposes: &[Purpose]) -> Vec<(String, Option
             format!("extendedKeyUsage={all}"),
         );
     }
-    if purposes.contains(&Purpose::Server) && leaf.hosts.is_empty() {
+    if purposes.contains(&TlsRole::Server) && leaf.hosts.is_empty() {
         add(
             "has no subject alternative name (SAN), and most clients ignore the common name"
                 .to_owned(),
@@ -155,7 +155,7 @@ fn leaf_defects(leaf: &Certificate, purposes: &[Purpose]) -> Vec<(String, Option
         );
     }
     // Clients accept a self-signed server certificate that they are given as their authority.
-    if leaf.is_authority && !(leaf.is_self_issued() && purposes == [Purpose::Server]) {
+    if leaf.is_authority && !(leaf.is_self_issued() && purposes == [TlsRole::Server]) {
         add(
             "is marked as an authority (CA:TRUE)".to_owned(),
             "basicConstraints=CA:FALSE".to_owned(),

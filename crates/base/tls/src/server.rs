@@ -11,7 +11,7 @@ use rustls::server::WebPkiClientVerifier;
 
 use crate::chain::Chain;
 use crate::files::about;
-use crate::{Authorities, Fingerprint, Identity, Purpose, Report, TlsError, provider};
+use crate::{Authorities, CertificateReport, Fingerprint, Identity, TlsError, TlsRole, provider};
 
 const REMEDY: &str =
     "replace the file; `hark init --hosts HOST --renew` renews a certificate that it has made";
@@ -46,7 +46,7 @@ struct LastRead {
 struct LoadedConfig {
     config: Arc<ServerConfig>,
     chain: Chain,
-    report: Arc<Report>,
+    report: Arc<CertificateReport>,
 }
 
 /// The share of clients that can accept a chain, ordered from none to all.
@@ -59,7 +59,7 @@ enum Usability {
 }
 
 impl ServerTls {
-    /// Reads the files. A certificate that clients will refuse is loaded too, and appears in the [`Report`].
+    /// Reads the files. A certificate that clients will refuse is loaded too, and appears in the [`CertificateReport`].
     pub fn load(files: ServerFiles) -> Result<Self, TlsError> {
         let last_read = LastRead {
             fingerprint: files.fingerprint(),
@@ -98,7 +98,7 @@ impl ServerTls {
         Arc::clone(&self.0.current.read().config)
     }
 
-    pub fn report(&self) -> Arc<Report> {
+    pub fn report(&self) -> Arc<CertificateReport> {
         Arc::clone(&self.0.current.read().report)
     }
 }
@@ -106,7 +106,7 @@ impl ServerTls {
 impl LoadedConfig {
     fn usability(&self, now: Timestamp) -> Usability {
         let Chain { leaf, issuers, .. } = &self.chain;
-        if !leaf.is_valid_at(now) || !leaf.allows(Purpose::Server) {
+        if !leaf.is_valid_at(now) || !leaf.allows(TlsRole::Server) {
             Usability::InvalidLeaf
         } else if issuers
             .iter()
@@ -121,15 +121,15 @@ impl LoadedConfig {
 
 impl ServerFiles {
     fn load(&self) -> Result<LoadedConfig, TlsError> {
-        let (own, mut report) = (self.identity.read()?, Report::default());
-        report.add_chain("--tls-cert", &own, &[Purpose::Server], REMEDY);
+        let (own, mut report) = (self.identity.read()?, CertificateReport::default());
+        report.add_chain("--tls-cert", &own, &[TlsRole::Server], REMEDY);
         let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(|error| TlsError(error.to_string()))?;
         let builder = match &self.client_authorities {
             None => builder.with_no_client_auth(),
             Some(path) => {
-                let authorities = Authorities::read(path, Purpose::Client)?;
+                let authorities = Authorities::read(path, TlsRole::Client)?;
                 report.add_authorities("--tls-client-ca", &authorities);
                 let roots = Arc::new(authorities.roots()?);
                 let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());

@@ -85,7 +85,7 @@ impl Batch {
     }
 
     /// Returns true for a Kafka control batch, whose record keys hold a version and a type below 100. Hark's control
-    /// batches ([`Gap`](crate::Gap), [`EpochStart`](crate::EpochStart)) have higher types.
+    /// batches ([`Gap`](crate::CompactedRange), [`EpochStart`](crate::EpochStart)) have higher types.
     pub fn is_kafka_control(&self) -> bool {
         let header = self.header;
         let span = header.last_offset.since(header.base_offset) + 1;

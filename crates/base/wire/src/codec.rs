@@ -49,11 +49,11 @@ pub trait Coded<F>: Sized {
 pub struct DecodeError {
     /// The position at or just after the invalid bytes.
     pub at: usize,
-    pub fault: Fault,
+    pub fault: DecodeFault,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-pub enum Fault {
+pub enum DecodeFault {
     #[error("the data ends too early")]
     Truncated,
     #[error("{0} bytes are left over")]

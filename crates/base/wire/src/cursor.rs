@@ -32,7 +32,7 @@ use model::limits::{CURSOR_IN_HEAD_BYTES_MAX, CURSOR_TEXT_BYTES_MAX, PARTITIONS_
 use model::{Offset, PartitionIndex, TopicId};
 use thiserror::Error;
 
-pub use self::browse::{BrowseCursor, BrowseKind, BrowsePosition, Generation};
+pub use self::browse::{BrowseCursor, BrowseKind, BrowsePosition, BrowsedTopic};
 pub use self::multi::{
     FOLLOWED_PARTITIONS_MAX, FOLLOWED_TOPICS_MAX, IdPrefix, MultiCursor, MultiCursorError, Origin,
 };

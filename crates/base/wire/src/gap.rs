@@ -14,13 +14,13 @@ const KEY: [u8; 4] = [0, 0, 0, 101];
 
 /// A range of offsets whose records were removed by compaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Gap {
+pub struct CompactedRange {
     pub offsets: Range<Offset>,
     /// The leader epoch in which all removed records were written.
     pub epoch: LeaderEpoch,
 }
 
-impl Gap {
+impl CompactedRange {
     pub const OFFSETS_MAX: u64 = 1 << 31;
 
     /// Encodes the gap as a control batch. Returns `None` if the range is empty or too long.
@@ -76,8 +76,8 @@ mod tests {
         Offset::new(value).unwrap()
     }
 
-    fn gap(from: u64, to: u64) -> Gap {
-        Gap {
+    fn gap(from: u64, to: u64) -> CompactedRange {
+        CompactedRange {
             offsets: offset(from)..offset(to),
             epoch: LeaderEpoch(7),
         }
@@ -89,11 +89,15 @@ mod tests {
 
     #[test]
     fn a_gap_reads_back_and_stays_when_its_bytes_are_parsed() {
-        for (from, to) in [(0, 1), (5, 9), (1 << 40, (1 << 40) + Gap::OFFSETS_MAX)] {
+        for (from, to) in [
+            (0, 1),
+            (5, 9),
+            (1 << 40, (1 << 40) + CompactedRange::OFFSETS_MAX),
+        ] {
             let batch = gap(from, to).to_batch().unwrap();
             let parsed = Batch::parse(batch.bytes().clone()).unwrap();
             assert_eq!(parsed, batch);
-            assert_eq!(Gap::read(&parsed), Some(gap(from, to)));
+            assert_eq!(CompactedRange::read(&parsed), Some(gap(from, to)));
             assert_eq!(parsed.header().last_offset, offset(to - 1));
         }
         // The encoding must match that of the first release with gaps.
@@ -104,15 +108,15 @@ mod tests {
             .collect();
         assert_eq!(hex, FIRST);
         assert_eq!(gap(5, 5).to_batch(), None);
-        assert_eq!(gap(0, Gap::OFFSETS_MAX + 1).to_batch(), None);
+        assert_eq!(gap(0, CompactedRange::OFFSETS_MAX + 1).to_batch(), None);
     }
 
     #[test]
     fn a_gap_is_trimmed_to_the_log_end() {
         let batch = gap(5, 9).to_batch().unwrap();
         for (from, left) in [(3, 5), (5, 5), (6, 6), (8, 8), (9, 5)] {
-            let rest = Gap::rest(batch.clone(), offset(from));
-            assert_eq!(Gap::read(&rest), Some(gap(left, 9)), "{from}");
+            let rest = CompactedRange::rest(batch.clone(), offset(from));
+            assert_eq!(CompactedRange::read(&rest), Some(gap(left, 9)), "{from}");
         }
     }
 }

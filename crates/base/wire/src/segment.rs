@@ -30,11 +30,11 @@ const CHECKSUM_BYTES: usize = 4;
 pub struct SegmentHeader {
     pub partition: PartitionId,
     pub base_offset: Offset,
-    pub seal: Seal,
+    pub seal: SegmentEncryption,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Seal {
+pub enum SegmentEncryption {
     Plain,
     /// Encrypted. Each batch's envelope names its own key.
     Sealed {
@@ -45,8 +45,8 @@ pub enum Seal {
 impl SegmentHeader {
     pub fn encode(&self) -> [u8; SEGMENT_HEADER_BYTES] {
         let (flags, key_id) = match self.seal {
-            Seal::Plain => (0, 0),
-            Seal::Sealed { key_id } => (SEALED_BIT, key_id),
+            SegmentEncryption::Plain => (0, 0),
+            SegmentEncryption::Sealed { key_id } => (SEALED_BIT, key_id),
         };
         let mut bytes = [0; SEGMENT_HEADER_BYTES];
         let mut out = bytes.as_mut_slice();
@@ -98,8 +98,8 @@ fn decode_content(head: &[u8; SEGMENT_HEADER_BYTES]) -> Result<SegmentHeader, Se
     let base_offset = Offset::from_wire(input.get_i64()).ok_or(SegmentHeaderError::Content)?;
     let key_id = input.get_u32();
     let seal = match (flags, key_id) {
-        (0, 0) => Seal::Plain,
-        (SEALED_BIT, key_id) => Seal::Sealed { key_id },
+        (0, 0) => SegmentEncryption::Plain,
+        (SEALED_BIT, key_id) => SegmentEncryption::Sealed { key_id },
         _ => return Err(SegmentHeaderError::Content),
     };
     if input.iter().take(RESERVED_BYTES).any(|byte| *byte != 0) {

@@ -9,14 +9,14 @@ const RUN_BYTES_MAX: usize = 512 * 1024;
 /// A round-robin partitioner that gets stickier with volume. The first records rotate one by one, so that readers share
 /// them evenly. Later records go to a partition in runs, which yields large batches.
 #[derive(Debug, Clone)]
-pub struct Spread {
+pub struct RoundRobinPartitioner {
     partitions: u32,
     current: u32,
     run_bytes: usize,
     total_bytes: usize,
 }
 
-impl Spread {
+impl RoundRobinPartitioner {
     /// Creates a partitioner that starts at partition `first % partitions`.
     pub fn new(partitions: u32, first: u64) -> Self {
         let partitions = partitions.max(1);
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     fn counts(partitions: u32, records: usize, bytes: usize) -> Vec<usize> {
-        let mut spread = Spread::new(partitions, 7);
+        let mut spread = RoundRobinPartitioner::new(partitions, 7);
         let mut counts = vec![0; partitions as usize];
         for _ in 0..records {
             counts[spread.place(bytes).0 as usize] += 1;
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn many_records_go_in_long_runs() {
-        let mut spread = Spread::new(4, 0);
+        let mut spread = RoundRobinPartitioner::new(4, 0);
         let placed: Vec<_> = (0..100_000).map(|_| spread.place(1_000)).collect();
         let changes = placed.windows(2).filter(|pair| pair[0] != pair[1]).count();
         assert!(changes < 500, "{changes} runs");
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn a_partition_is_skipped() {
-        let mut spread = Spread::new(3, 1);
+        let mut spread = RoundRobinPartitioner::new(3, 1);
         assert_eq!(spread.place(1), PartitionIndex(1));
         assert_eq!(spread.skip(), PartitionIndex(2));
         assert_eq!(spread.place(1), PartitionIndex(2));

@@ -23,7 +23,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::sleep;
 
 use self::log_in::Logins;
-pub use self::permit::{Claim, Permit, Right};
+pub use self::permit::{Permit, RequiredAccess, Right};
 use self::principal::Identity;
 pub use self::principal::Principal;
 

@@ -10,8 +10,8 @@ use broker_api::{LoginMode, LoginOptions};
 use broker_partitions::blocking::unblock;
 use catalog::Catalog;
 use login::{
-    Attempt, PasswordKeys, Proof, RejectedLogins, Rejection, ScramCredential, Throttle,
-    VerifiedLogins,
+    LoginAttempt, LoginProof, PasswordKeys, RejectedLogins, RejectionKind, ScramCredential,
+    Throttle, VerifiedLogins,
 };
 use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, sleep, timeout};
@@ -39,10 +39,10 @@ pub(super) struct Logins {
 }
 
 impl Logins {
-    const fn throttle(&self, proof: &Proof) -> &Mutex<Throttle> {
+    const fn throttle(&self, proof: &LoginProof) -> &Mutex<Throttle> {
         match proof {
-            Proof::Password { .. } => &self.password_throttle,
-            Proof::Scram(_) => &self.scram_throttle,
+            LoginProof::Password { .. } => &self.password_throttle,
+            LoginProof::Scram(_) => &self.scram_throttle,
             _ => &self.other_throttle,
         }
     }
@@ -53,10 +53,11 @@ impl Access {
     pub fn recognise(
         &self,
         options: &LoginOptions,
-        proof: &Proof,
+        proof: &LoginProof,
         client: Option<IpAddr>,
     ) -> Option<Principal> {
-        if matches!(proof, Proof::Token(token) if options.local_token.as_ref() == Some(token)) {
+        if matches!(proof, LoginProof::Token(token) if options.local_token.as_ref() == Some(token))
+        {
             return Some(Principal::OWNER);
         }
         let catalog = self.node.catalog();
@@ -66,8 +67,10 @@ impl Access {
         }
         let is_anonymous = match self.mode(options, &catalog) {
             // Ignore credentials while logins are off: a proxy may forward its own. SCRAM cannot succeed without keys.
-            LoginMode::Off => !matches!(proof, Proof::Scram(_)),
-            LoginMode::Optional => matches!(proof, Proof::None | Proof::Certificate { .. }),
+            LoginMode::Off => !matches!(proof, LoginProof::Scram(_)),
+            LoginMode::Optional => {
+                matches!(proof, LoginProof::None | LoginProof::Certificate { .. })
+            }
             LoginMode::Required => false,
         };
         is_anonymous.then(Principal::default)
@@ -76,13 +79,13 @@ impl Access {
     pub async fn log_in(
         self: &Arc<Self>,
         options: &LoginOptions,
-        proof: &Proof,
+        proof: &LoginProof,
         client: Option<IpAddr>,
     ) -> Result<Principal, AccessError> {
         if let Some(principal) = self.recognise(options, proof, client) {
             return Ok(principal);
         }
-        if *proof == Proof::None {
+        if *proof == LoginProof::None {
             self.has_all_rights(options, &Principal::default(), &self.node.catalog())
                 .inspect_err(|_| self.node.counts.logins_failed.add(1))?;
             return Ok(Principal::default());
@@ -142,7 +145,7 @@ impl Access {
     fn cached_outcome(
         &self,
         options: &LoginOptions,
-        proof: &Proof,
+        proof: &LoginProof,
         client: IpAddr,
     ) -> Option<Result<Principal, AccessError>> {
         if let Some(principal) = self.recognise(options, proof, Some(client)) {
@@ -150,7 +153,7 @@ impl Access {
         }
         let catalog = self.node.catalog();
         let keys = password_keys(&catalog, proof);
-        let attempt = Attempt {
+        let attempt = LoginAttempt {
             client,
             proof,
             keys: keys.as_ref(),
@@ -160,27 +163,27 @@ impl Access {
     }
 
     /// Returns the session for a proof that is valid without hashing a password. Does not check expiry.
-    fn session(&self, catalog: &Catalog, proof: &Proof, client: IpAddr) -> Option<Session> {
+    fn session(&self, catalog: &Catalog, proof: &LoginProof, client: IpAddr) -> Option<Session> {
         let user = catalog.user(proof.user()?)?;
         let account = account_of(user);
         let (method, expires) = match proof {
-            Proof::Password { password, .. } => {
+            LoginProof::Password { password, .. } => {
                 let mut credentials = account.password.as_ref()?.credentials().iter();
                 let secret = password.exposed().as_bytes();
                 let method = credentials.find_map(|it| self.verified_login(client, it, secret));
                 (method?, None)
             }
-            Proof::Scram(proof) => {
+            LoginProof::Scram(proof) => {
                 let credential = account.password.as_ref()?.credential(proof.mechanism())?;
                 let secret = proof.client_key(credential);
                 (self.verified_login(client, credential, &secret)?, None)
             }
-            Proof::Token(token) => (
+            LoginProof::Token(token) => (
                 LoginMethod::Token(token.hash),
                 account.token(&token.hash)?.expires,
             ),
-            Proof::Certificate { expires, .. } => (LoginMethod::Certificate, Some(*expires)),
-            Proof::None | Proof::Malformed(_) => return None,
+            LoginProof::Certificate { expires, .. } => (LoginMethod::Certificate, Some(*expires)),
+            LoginProof::None | LoginProof::Malformed(_) => return None,
         };
         Some(Session {
             user: Arc::clone(user),
@@ -202,14 +205,14 @@ impl Access {
     }
 
     /// Verifies a proof that is not cached. Hashing a password blocks for milliseconds.
-    fn verify(&self, proof: &Proof, client: IpAddr) -> Result<Principal, AccessError> {
+    fn verify(&self, proof: &LoginProof, client: IpAddr) -> Result<Principal, AccessError> {
         let catalog = self.node.catalog();
         let keys = password_keys(&catalog, proof);
         let keys = keys.as_ref();
         self.remember_if_right(client, keys, proof);
         self.conclude(
             &catalog,
-            Attempt {
+            LoginAttempt {
                 client,
                 proof,
                 keys,
@@ -218,57 +221,61 @@ impl Access {
     }
 
     /// Accepts or rejects a login. Any password must have been verified already.
-    fn conclude(&self, catalog: &Catalog, attempt: Attempt<'_>) -> Result<Principal, AccessError> {
-        let Attempt { client, proof, .. } = attempt;
+    fn conclude(
+        &self,
+        catalog: &Catalog,
+        attempt: LoginAttempt<'_>,
+    ) -> Result<Principal, AccessError> {
+        let LoginAttempt { client, proof, .. } = attempt;
         let why = match (self.session(catalog, proof, client), proof) {
             (Some(session), _) => match session.is_admin(catalog, self.node.time()) {
                 Ok(_) => return Ok(Principal(Identity::User(Arc::new(session)))),
                 Err(ended) => ended,
             },
-            (None, Proof::Token(_)) => LoginError::UnknownToken,
-            (None, Proof::Certificate { user, .. }) if user.is_empty() => {
+            (None, LoginProof::Token(_)) => LoginError::UnknownToken,
+            (None, LoginProof::Certificate { user, .. }) if user.is_empty() => {
                 LoginError::CertificateWithoutUser
             }
-            (None, Proof::Certificate { user, .. }) => LoginError::UnknownCertificateUser {
+            (None, LoginProof::Certificate { user, .. }) => LoginError::UnknownCertificateUser {
                 user: user.as_str().into(),
             },
-            (None, Proof::Malformed(why)) => LoginError::Malformed(why),
+            (None, LoginProof::Malformed(why)) => LoginError::Malformed(why),
             (None, _) => LoginError::WrongPassword,
         };
         self.record_failure(catalog, attempt, &why.to_string());
         Err(AccessError::NoLogin(why))
     }
 
-    fn record_failure(&self, catalog: &Catalog, attempt: Attempt<'_>, why: &str) {
-        let Attempt { client, proof, .. } = attempt;
+    fn record_failure(&self, catalog: &Catalog, attempt: LoginAttempt<'_>, why: &str) {
+        let LoginAttempt { client, proof, .. } = attempt;
         let (now, name) = (self.node.now(), proof.user().unwrap_or_default());
         self.node.counts.logins_failed.add(1);
         let rejection = (self.logins.rejected.lock())
             .get_or_insert_with(|| RejectedLogins::new(&*self.node.entropy))
             .record(now, attempt);
-        if rejection == Rejection::First {
+        if rejection == RejectionKind::First {
             self.logins.throttle(proof).lock().failed(now, client, name);
         }
-        if rejection != Rejection::Repeat {
+        if rejection != RejectionKind::Repeat {
             // Log only names of existing users: an unknown name may be a password typed in the wrong field.
             let user = catalog.user(name).map(|user| user.name.as_str());
             tracing::warn!(%client, user, why, "login failed");
         }
     }
 
-    fn remember_if_right(&self, client: IpAddr, keys: Option<&PasswordKeys>, proof: &Proof) {
+    fn remember_if_right(&self, client: IpAddr, keys: Option<&PasswordKeys>, proof: &LoginProof) {
         let remember = |credential: &ScramCredential, secret: &[u8]| {
             let mut verified = self.logins.verified.write();
             let verified = verified.get_or_insert_with(|| VerifiedLogins::new(&*self.node.entropy));
             verified.insert(client, credential, secret);
         };
         match proof {
-            Proof::Password { password, .. } => {
+            LoginProof::Password { password, .. } => {
                 if let Some(credential) = PasswordKeys::accept(keys, password.exposed()) {
                     remember(credential, password.exposed().as_bytes());
                 }
             }
-            Proof::Scram(proof) => {
+            LoginProof::Scram(proof) => {
                 let credential = keys.and_then(|keys| keys.credential(proof.mechanism()));
                 if let Some(credential) = credential.filter(|it| proof.is_valid_for(it)) {
                     remember(credential, &proof.client_key(credential));
@@ -278,7 +285,7 @@ impl Access {
         }
     }
 
-    fn throttle_delay(&self, proof: &Proof, client: IpAddr) -> Duration {
+    fn throttle_delay(&self, proof: &LoginProof, client: IpAddr) -> Duration {
         let (throttle, name) = (
             self.logins.throttle(proof),
             proof.user().unwrap_or_default(),
@@ -287,7 +294,7 @@ impl Access {
     }
 }
 
-fn password_keys(catalog: &Catalog, proof: &Proof) -> Option<PasswordKeys> {
+fn password_keys(catalog: &Catalog, proof: &LoginProof) -> Option<PasswordKeys> {
     account_of(catalog.user(proof.user()?)?).password
 }
 

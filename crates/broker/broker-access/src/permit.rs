@@ -7,7 +7,7 @@ use broker_api::environment::{ClusterError, ProposeError};
 use broker_api::error::Denied;
 use broker_partitions::node::Node;
 use broker_remote::version::VERSION_OF_GUARDS;
-use catalog::{Basis, Catalog, Command, Outcome, Refusal};
+use catalog::{AuthorizationBasis, Catalog, Command, Outcome, Refusal};
 use login::{Operation, Resource};
 use model::TopicName;
 
@@ -28,11 +28,11 @@ pub enum Permit<'a> {
     /// The node's own authority, which needs no check.
     Node,
     /// A client's authority, which is checked again when the change is applied.
-    Client(Claim<'a>),
+    Client(RequiredAccess<'a>),
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct Claim<'a> {
+pub struct RequiredAccess<'a> {
     pub access: &'a Access,
     pub options: &'a LoginOptions,
     pub principal: &'a Principal,
@@ -76,7 +76,7 @@ impl Permit<'_> {
     }
 }
 
-impl Claim<'_> {
+impl RequiredAccess<'_> {
     fn check(self, catalog: &Arc<Catalog>) -> Result<(), Denied> {
         self.access
             .check_in(catalog, self.options, self.principal, self.right)
@@ -121,15 +121,15 @@ impl Claim<'_> {
     }
 
     /// Returns the part of the catalog that the result of [`check`](Self::check) depends on.
-    fn basis(self, catalog: &Arc<Catalog>) -> Result<Basis, Denied> {
+    fn basis(self, catalog: &Arc<Catalog>) -> Result<AuthorizationBasis, Denied> {
         let has_all_rights = self
             .access
             .has_all_rights(self.options, self.principal, catalog)?;
         Ok(match (self.principal.user(), has_all_rights) {
-            (None, true) => Basis::Open,
-            (None, false) => Basis::Anonymous,
-            (Some(user), true) => Basis::Account(user.to_owned()),
-            (Some(user), false) => Basis::AccountAndRules(user.to_owned()),
+            (None, true) => AuthorizationBasis::Open,
+            (None, false) => AuthorizationBasis::Anonymous,
+            (Some(user), true) => AuthorizationBasis::Account(user.to_owned()),
+            (Some(user), false) => AuthorizationBasis::AccountAndRules(user.to_owned()),
         })
     }
 }

@@ -4,7 +4,8 @@ use broker_api::error::{AccessError, LoginError};
 use broker_api::{LoginMode, LoginOptions, ScramChange};
 use catalog::Catalog;
 use login::{
-    Account, Invalid, PasswordKeys, ScramCredential, ScramExchange, ScramMechanism, ScramStart,
+    Account, PasswordKeys, ScramCredential, ScramExchange, ScramMechanism, ScramStart,
+    ValidationError,
 };
 
 use super::principal::account_of;
@@ -77,7 +78,7 @@ fn refuse_without_users(name: &str, is_set: bool) -> AccessError {
     let why = "the first user turns logins on, and this one would have no rights, which locks everybody out; \
                add an administrator first, with `hark user add NAME --admin`";
     match is_set {
-        true => Invalid(why.to_owned()).into(),
+        true => ValidationError(why.to_owned()).into(),
         false => AccessError::UnknownUser {
             name: name.to_owned(),
         },

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::{Delivered, Header, PartitionIndex, Record, TopicId, TopicName};
 use wire::cursor::BrowseCursor;
 
-use super::{Gap, ReadMode, Search, Share, Unavailable};
+use super::{Gap, ReadAllowance, ReadMode, Search, Unavailable};
 
 /// A request for one page of a topic, or for the records after a head.
 #[derive(Debug, Clone)]
@@ -20,7 +20,7 @@ pub struct Browse {
     /// 1 to `BROWSE_RECORDS_MAX`.
     pub max_records: usize,
     /// A soft limit on the response size. The first record is always returned.
-    pub max_bytes: Share,
+    pub max_bytes: ReadAllowance,
     /// The maximum bytes of each key, message and header value.
     pub truncate: Option<usize>,
     /// The maximum time to wait for a record after a head.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use model::{Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 use wire::Batch;
 
-use super::Share;
+use super::ReadAllowance;
 
 /// A topic's name, or the id of its chain.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +25,7 @@ pub struct ChainRead {
     pub min_bytes: usize,
     /// The limit on the response. Only its first batch may exceed this limit, that of its partition, or the share.
     pub max_bytes: usize,
-    pub share: Share,
+    pub share: ReadAllowance,
     pub wait: Duration,
     /// True if the wait also ends when a position has moved over offsets without records.
     pub reports_skips: bool,

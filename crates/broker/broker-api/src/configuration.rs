@@ -22,7 +22,7 @@ pub const TOMBSTONE_RETENTION: &str = "delete.retention.ms";
 
 /// Whether a change is made, or only checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Intent {
+pub enum ChangeMode {
     Apply,
     Validate,
 }

@@ -29,7 +29,7 @@ mod totals;
 use std::time::Duration;
 
 pub use catalog::{ReplicationChanges, ReplicationSettings, TopicChanges, TopicSettings};
-use memory::Plan;
+use memory::MemoryPlan;
 pub use model::Delivered;
 use model::{
     ClusterId, LeaderEpoch, Mode, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId,
@@ -61,7 +61,7 @@ pub use self::routes::*;
 pub use self::scheduled::*;
 pub use self::search::{Search, SearchFields};
 pub use self::settings::check_settings;
-pub use self::share::Share;
+pub use self::share::ReadAllowance;
 pub use self::stats::{ClusterStats, Link, NodeStats};
 pub use self::totals::{Predecessor, Totals};
 use crate::error::{InvalidSetting, PublishError, TopicError};
@@ -88,7 +88,7 @@ pub struct BrokerOptions {
     /// The defaults for settings that a topic leaves unset. A change at restart also affects existing topics. To opt
     /// out of a default retention, a topic sets [`UNLIMITED`].
     pub topic_defaults: TopicSettings,
-    pub memory: Plan,
+    pub memory: MemoryPlan,
 }
 
 /// The defaults of `hark serve`, on a machine with ample memory.
@@ -107,7 +107,7 @@ impl Default for BrokerOptions {
             initial_rebalance_delay: Duration::from_millis(200),
             slow_leader_wait: Duration::from_millis(50),
             topic_defaults: TopicSettings::default(),
-            memory: Plan::default(),
+            memory: MemoryPlan::default(),
         }
     }
 }
@@ -442,7 +442,7 @@ pub struct Counters {
     pub bytes_in_flight: u64,
     pub commits: u64,
     pub logins_failed: u64,
-    pub calls: Calls,
+    pub calls: RpcCounters,
     /// Bytes of gossip batches received from other nodes.
     pub bytes_copied: u64,
     /// Bytes of received gossip batches that this node already had.
@@ -457,7 +457,7 @@ pub struct Traffic {
 
 /// Counts of calls between this broker and other brokers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Calls {
+pub struct RpcCounters {
     pub sent: u64,
     /// Sent calls that got no response.
     pub failed: u64,

@@ -9,7 +9,9 @@ use model::{Delivered, NodeId, TopicId, TopicName};
 use thiserror::Error;
 use wire::TopicSelector;
 
-use super::{Assignment, FOLLOWED_TOPICS_MAX, Gap, MultiCursor, Order, Share, Start, Unavailable};
+use super::{
+    Assignment, FOLLOWED_TOPICS_MAX, Gap, MultiCursor, Order, ReadAllowance, Start, Unavailable,
+};
 
 /// Maximum patterns and exclusions in one request. Each may be compared with the name of every topic.
 const PATTERNS_MAX: usize = 100;
@@ -18,7 +20,7 @@ const EXCLUDE: char = '!';
 
 /// The topics that a request asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Selection {
+pub enum TopicSelection {
     /// Exactly one name, without a pattern.
     One(TopicName),
     Several(TopicSet),
@@ -50,7 +52,7 @@ pub struct MultiPoll {
     /// The limit for all topics together. With 0, the poll only resolves its start position.
     pub max_records: usize,
     /// A soft limit for all topics together.
-    pub max_bytes: Share,
+    pub max_bytes: ReadAllowance,
     pub wait: Duration,
     /// The order within each topic.
     pub order: Order,
@@ -116,7 +118,7 @@ pub struct TopicRecords {
     pub gaps: Vec<Gap>,
 }
 
-impl Selection {
+impl TopicSelection {
     /// Parses texts that each hold names and patterns, separated by commas.
     pub fn parse<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Self, SelectionError> {
         let mut texts = texts.into_iter().flat_map(|text| text.split(','));

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use model::{Offset, PartitionIndex, Record, Timestamp, TopicName};
 pub use queue::{
-    Counts as QueueCounts, Lease, LeaseError, Settings as QueueSettings,
-    SettingsChange as QueueSettingsChange, State as MessageState, Totals as QueueTotals, Verdict,
+    Lease, LeaseError, Settings as QueueSettings, SettingsChange as QueueSettingsChange,
+    State as MessageState, StateCounts as QueueCounts, Totals as QueueTotals, Verdict,
 };
 
 use super::{Delivered, Gap, Start, Unavailable};

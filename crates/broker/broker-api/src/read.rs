@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use wire::Batch;
 use wire::cursor::Cursor;
 
-use super::Share;
+use super::ReadAllowance;
 use crate::error::FetchError;
 
 /// A long-polling read of one topic.
@@ -21,7 +21,7 @@ pub struct ReadRequest {
     /// The bytes of stored batches to wait for. A decoding read waits for one record instead.
     pub min_bytes: usize,
     /// A soft limit on the response size. The first batch or record is always returned whole.
-    pub max_bytes: Share,
+    pub max_bytes: ReadAllowance,
     pub wait: Duration,
     pub order: Order,
     /// The node whose replicas to read, up to the high watermark known there. Other partitions are read from their
@@ -160,14 +160,14 @@ pub struct FetchedPartition {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Batches {
     /// One for each partition that had batches, or for each of [`Positions::Exact`].
-    pub parts: Vec<Part>,
+    pub parts: Vec<PartitionBatches>,
     pub gaps: Vec<Gap>,
     pub unavailable: Vec<Unavailable>,
     pub cursor: Cursor,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub struct Part {
+pub struct PartitionBatches {
     pub index: PartitionIndex,
     /// The requested offset. The first batch may start before it.
     pub from: Offset,
@@ -195,7 +195,7 @@ impl ReadRequest {
             positions,
             max_records: POLL_RECORDS_MAX,
             min_bytes: 1,
-            max_bytes: Share::default(),
+            max_bytes: ReadAllowance::default(),
             wait,
             order: Order::Partition,
             copy: None,

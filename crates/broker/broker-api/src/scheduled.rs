@@ -11,7 +11,7 @@ pub const SCHEDULED_PAGE_DEFAULT: usize = 100;
 
 /// The time at which a message is to be published.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Due {
+pub enum DeliveryTime {
     After(Duration),
     /// A time in the past means now.
     At(Timestamp),
@@ -19,8 +19,8 @@ pub enum Due {
 
 /// A message to schedule. Its id is the record's [`ID_HEADER`](super::ID_HEADER), or else a random one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Delayed {
-    pub due: Due,
+pub struct DelayedMessage {
+    pub due: DeliveryTime,
     pub partition: Option<PartitionIndex>,
     pub record: Record,
 }

@@ -12,7 +12,7 @@ const READ_AT_ONCE_BYTES: usize = 4 * FETCH_BYTES_MAX;
 /// A byte limit per read, up to [`FETCH_BYTES_MAX`], shared by all clones. It is evaluated on every scan, so it can
 /// change while a reader waits.
 #[derive(Debug, Clone)]
-pub struct Share(Arc<Sizes>);
+pub struct ReadAllowance(Arc<Sizes>);
 
 #[derive(Debug)]
 struct Sizes {
@@ -31,7 +31,7 @@ impl Drop for ReadGuard {
     }
 }
 
-impl Share {
+impl ReadAllowance {
     pub fn new(bytes: usize) -> Self {
         Self(Arc::new(Sizes {
             bytes: bytes.min(FETCH_BYTES_MAX),
@@ -65,7 +65,7 @@ impl Share {
     }
 }
 
-impl Default for Share {
+impl Default for ReadAllowance {
     fn default() -> Self {
         Self::new(FETCH_BYTES_MAX)
     }
@@ -79,18 +79,18 @@ mod tests {
 
     #[test]
     fn concurrent_reads_share_the_limit() {
-        let share = Share::default();
+        let share = ReadAllowance::default();
         let readers: Vec<ReadGuard> = (0..8).map(|_| share.reading()).collect();
         assert_eq!(share.bytes(), FETCH_BYTES_MAX / 2);
         drop(readers);
         assert_eq!(share.bytes(), FETCH_BYTES_MAX);
-        assert_eq!(Share::new(7).bytes(), 7);
+        assert_eq!(ReadAllowance::new(7).bytes(), 7);
     }
 
     #[test]
     fn pending_responses_shrink_the_limit() {
         let answers = Pool::new(4 * FETCH_BYTES_MAX);
-        let share = Share::of(answers.clone());
+        let share = ReadAllowance::of(answers.clone());
         assert_eq!(share.bytes(), FETCH_BYTES_MAX);
         let keep = |_| answers.keep_now((), FETCH_BYTES_MAX / 2, Duration::ZERO);
         let kept: Vec<_> = (0..7).map(keep).collect();

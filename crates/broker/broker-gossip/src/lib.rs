@@ -6,7 +6,7 @@
 //!                                      └─► Spread ─► one member of each part of the cube ─► on its disk ─► …
 //! ```
 //!
-//! The [`Spread`] state machine decides which records go to which node, and this module performs its I/O. `interest`
+//! The [`Disseminator`] state machine decides which records go to which node, and this module performs its I/O. `interest`
 //! determines which nodes store a topic. Consumers read all origin logs from their local node.
 
 mod acks;
@@ -34,7 +34,7 @@ use broker_remote::Remote;
 use broker_topics::Topics;
 use broker_topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 use model::{Instant, NodeId, Offset, PartitionIndex};
-use overlay::spread::{Arrival, Heads, Input, Output, Spread, Timings, ahead_of};
+use overlay::spread::{Disseminator, Input, OriginEnds, Output, RecordSource, Timings, ahead_of};
 use overlay::{Members, Peer};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -62,7 +62,7 @@ pub struct Gossip {
     remote: Remote,
     topics: Arc<Topics>,
     directory: Arc<Directory>,
-    machine: Mutex<Spread>,
+    machine: Mutex<Disseminator>,
     grown: Arc<GrownLogs>,
     membership_inputs: Mutex<Option<MembershipInputs>>,
     /// Until this time, in nanoseconds, this node accepts publishes although it is drained, because all other nodes run
@@ -94,7 +94,7 @@ impl Gossip {
         data: &Path,
     ) -> Arc<Self> {
         Arc::new(Self {
-            machine: Mutex::new(Spread::new(node.id().into(), TIMINGS)),
+            machine: Mutex::new(Disseminator::new(node.id().into(), TIMINGS)),
             grown: Arc::clone(&topics.shared.grown),
             membership_inputs: Mutex::default(),
             only_old_peers_until: AtomicU64::new(0),
@@ -157,7 +157,7 @@ impl Gossip {
         topic: &GossipTopic,
         heads: &[(PartitionIndex, Offset)],
         is_all: bool,
-    ) -> Heads {
+    ) -> OriginEnds {
         let now = self.node.now();
         let mut machine = self.machine.lock();
         machine.handle_announcement(now, from, topic.id, heads, is_all);
@@ -228,7 +228,7 @@ impl Gossip {
                 let found = Input::Stored {
                     log: log.id,
                     end: log.synced_end(),
-                    arrival: Arrival::Found,
+                    arrival: RecordSource::Found,
                 };
                 machine.handle(now, found);
             }
@@ -244,7 +244,7 @@ impl Gossip {
                 self.feed_machine(Input::Stored {
                     log: id,
                     end: log.synced_end(),
-                    arrival: Arrival::Written,
+                    arrival: RecordSource::Written,
                 });
             }
         }

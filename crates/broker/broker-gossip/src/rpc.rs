@@ -16,7 +16,7 @@ use broker_remote::{
 use broker_topics::log_extent::LogExtent;
 use futures_util::future::BoxFuture;
 use model::{NodeId, Offset, PartitionId, TopicId, TopicName};
-use overlay::spread::Heads;
+use overlay::spread::OriginEnds;
 use tokio::time::Instant;
 use wire::Batch;
 
@@ -35,7 +35,7 @@ pub enum Request {
     /// Reports the caller's end offsets of a topic's origin logs: all of them if `is_all`, otherwise the changed ones.
     AnnounceHeads {
         topic: TopicId,
-        heads: Heads,
+        heads: OriginEnds,
         is_all: bool,
     },
     Pull {
@@ -73,7 +73,7 @@ pub enum Response {
     /// The durable end offset of each log; `None` for a log that the receiver did not accept.
     EndOffsets(Vec<Option<Offset>>),
     /// The origin logs in which the receiver is ahead, with their end offsets.
-    NewerHeads(Heads),
+    NewerHeads(OriginEnds),
     Logs(Vec<LogExtent>),
     /// The receiver's profile after the change, or the limit that prevented it.
     Profile(Result<Profile, Limit>),
@@ -196,9 +196,9 @@ pub fn exchange_heads(
     to: NodeId,
     topic: TopicId,
     revision: u64,
-    heads: Heads,
+    heads: OriginEnds,
     is_all: bool,
-) -> BoxFuture<'_, Result<Heads, Outage>> {
+) -> BoxFuture<'_, Result<OriginEnds, Outage>> {
     let request = Request::AnnounceHeads {
         topic,
         heads,

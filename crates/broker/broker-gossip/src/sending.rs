@@ -8,7 +8,7 @@ use broker_partitions::replica::{Replica, bytes_of};
 use broker_partitions::topic::GossipTopic;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use overlay::Peer;
-use overlay::spread::{Answer, Arrival, Heads, Input, Output, Part};
+use overlay::spread::{Input, OriginEnds, Output, PushReply, PushedRange, RecordSource};
 use seglog::Store;
 use tokio::time::sleep;
 use wire::Batch;
@@ -60,7 +60,7 @@ impl Gossip {
         }
     }
 
-    async fn push(&self, node: NodeId, peer: Peer, parts: Vec<Part>) -> Vec<Input> {
+    async fn push(&self, node: NodeId, peer: Peer, parts: Vec<PushedRange>) -> Vec<Input> {
         let revision = self.revision_of(parts.iter().map(|part| part.log.topic));
         let (mut pushed, mut kinds) = (Vec::new(), Vec::with_capacity(parts.len()));
         for found in self.read_parts(parts).await {
@@ -69,8 +69,8 @@ impl Gossip {
                     pushed.push(part);
                     None
                 }
-                PushPart::Deferred => Some(Answer::Unsent),
-                PushPart::Unavailable => Some(Answer::Refuses),
+                PushPart::Deferred => Some(PushReply::Unsent),
+                PushPart::Unavailable => Some(PushReply::Refuses),
             });
         }
         let logs: Vec<PartitionId> = pushed.iter().map(|part| part.log).collect();
@@ -88,7 +88,7 @@ impl Gossip {
                 return vec![Input::Silent(peer)];
             }
         };
-        let answer = |end: Option<Offset>| end.map_or(Answer::Refuses, Answer::Has);
+        let answer = |end: Option<Offset>| end.map_or(PushReply::Refuses, PushReply::Has);
         let answers = kinds
             .into_iter()
             .map(|kind| kind.unwrap_or_else(|| answer(ends.next().flatten())));
@@ -116,7 +116,7 @@ impl Gossip {
             .unwrap_or(0)
     }
 
-    async fn read_parts(&self, parts: Vec<Part>) -> Vec<PushPart> {
+    async fn read_parts(&self, parts: Vec<PushedRange>) -> Vec<PushPart> {
         let logs = parts.into_iter().map(|part| {
             let log = self.topics.replica(part.log);
             (part, log)
@@ -137,7 +137,7 @@ impl Gossip {
         node: NodeId,
         peer: Peer,
         topic: TopicId,
-        (heads, is_all): (Heads, bool),
+        (heads, is_all): (OriginEnds, bool),
     ) -> Vec<Input> {
         let revision = self.revision_of([topic].into_iter());
         match rpc::exchange_heads(&self.remote, node, topic, revision, heads, is_all).await {
@@ -160,7 +160,7 @@ impl Gossip {
         };
         match pulled {
             Ok(end) => {
-                let came = Arrival::Pulled;
+                let came = RecordSource::Pulled;
                 vec![
                     Input::Stored {
                         log: id,
@@ -219,7 +219,7 @@ impl Gossip {
             self.feed_machine(Input::Stored {
                 log: log.id,
                 end: log.synced_end(),
-                arrival: Arrival::Found,
+                arrival: RecordSource::Found,
             });
         }
         true
@@ -230,13 +230,13 @@ impl Gossip {
 /// one overloaded origin cannot starve the other logs.
 struct PushBuilder {
     /// The logs that remain to be read, with their indexes in `found`.
-    logs: Vec<(usize, Part, Arc<Replica>)>,
+    logs: Vec<(usize, PushedRange, Arc<Replica>)>,
     found: Vec<PushPart>,
     left: usize,
 }
 
 impl PushBuilder {
-    fn new(logs: Vec<(Part, Option<Arc<Replica>>)>, left: usize) -> Self {
+    fn new(logs: Vec<(PushedRange, Option<Arc<Replica>>)>, left: usize) -> Self {
         let found = logs.iter().map(|_| PushPart::Unavailable).collect();
         let logs = logs.into_iter().enumerate();
         let logs = logs.filter_map(|(place, (part, log))| Some((place, part, log?)));
@@ -275,7 +275,7 @@ impl PushBuilder {
     }
 }
 
-fn share_of(part: &Part, left: usize) -> usize {
+fn share_of(part: &PushedRange, left: usize) -> usize {
     if part.is_sure {
         left
     } else {
@@ -283,7 +283,7 @@ fn share_of(part: &Part, left: usize) -> usize {
     }
 }
 
-fn pushed(part: &Part, log: &Replica, batches: Vec<Batch>) -> PushPart {
+fn pushed(part: &PushedRange, log: &Replica, batches: Vec<Batch>) -> PushPart {
     PushPart::Batches(PushedBatches {
         log: part.log,
         scope: u8::try_from(part.scope).unwrap_or(u8::MAX),
@@ -303,7 +303,7 @@ mod tests {
     use super::*;
 
     /// Returns a log with this number of batches of about 1 KB each, all cached in memory.
-    fn log(index: u32, batches: u64) -> (Part, Option<Arc<Replica>>) {
+    fn log(index: u32, batches: u64) -> (PushedRange, Option<Arc<Replica>>) {
         let id = PartitionId {
             topic: TopicId::from_bytes([1; 16]),
             index: PartitionIndex(index),
@@ -323,7 +323,7 @@ mod tests {
                 .tail
                 .push(batch.placed_at(offset(base), LeaderEpoch(0)));
         }
-        let part = Part {
+        let part = PushedRange {
             log: id,
             from: Offset::ZERO,
             scope: 0,

@@ -9,7 +9,7 @@ use broker_partitions::replica::Replica;
 use broker_partitions::topic::lookup::read_failed;
 use model::limits::FETCH_BYTES_MAX;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
-use overlay::spread::{Arrival, Input};
+use overlay::spread::{Input, RecordSource};
 use wire::{Batch, BatchHeader};
 
 use super::Gossip;
@@ -23,7 +23,7 @@ impl Gossip {
             let (id, scope) = (part.log, part.scope);
             let end = match self.store_pushed_part(part).await {
                 Ok(end) => {
-                    let came = Arrival::Pushed(scope.into());
+                    let came = RecordSource::Pushed(scope.into());
                     self.feed_machine(Input::Stored {
                         log: id,
                         end,

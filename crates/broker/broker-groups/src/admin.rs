@@ -8,7 +8,7 @@ use broker_api::{GroupCommit, GroupDescription, GroupMember, ReadMode, Start};
 use broker_partitions::topic::Topic;
 use groups::consumer_protocol::decode_assignment;
 use groups::{
-    Answer, Assignment, GroupName, MemberDescription, MemberSubscription, Request, StateName,
+    Assignment, GroupName, GroupReply, MemberDescription, MemberSubscription, Request, StateName,
 };
 use model::{Mode, Offset, PartitionId, PartitionIndex, TopicName};
 
@@ -20,7 +20,7 @@ use super::member::{name, new_name};
 
 impl Coordinator {
     pub(super) fn names(&self) -> Vec<GroupName> {
-        let Some(Ok(Answer::List(list))) = self.call_now(Request::List) else {
+        let Some(Ok(GroupReply::List(list))) = self.call_now(Request::List) else {
             return Vec::new();
         };
         let queues = self.queues.all().into_iter().map(|it| it.name.clone());
@@ -101,7 +101,7 @@ impl Groups {
             return Ok(queue.describe());
         }
         let description = match coordinator.call_now(Request::Describe(group.clone())) {
-            Some(Ok(Answer::Description(description))) => description,
+            Some(Ok(GroupReply::Description(description))) => description,
             Some(Err(error)) => return Err(refused(&error, group.as_str(), "")),
             Some(Ok(_)) | None => return Err(stopping()),
         };

@@ -14,8 +14,8 @@ use broker_api::ClassicError;
 use broker_api::error::{GroupError, Outage};
 use groups::consumer_protocol::{TopicPartitions, encode_assignment, encode_subscription};
 use groups::{
-    Answer, Assignment, Description, Error, Fence, GroupName, InstanceId, Join, MemberSubscription,
-    Request, Summary, Synced,
+    Assignment, Description, Error, GroupName, GroupReply, InstanceId, Join, MemberFence,
+    MemberSubscription, Request, Summary, SyncReply,
 };
 use model::PartitionId;
 use tokio::time::{Instant, sleep};
@@ -64,7 +64,7 @@ impl Groups {
         let mut all = Vec::new();
         for coordinator in coordinators {
             match coordinator.call_now(Request::List) {
-                Some(Ok(Answer::List(groups))) => all.extend(groups),
+                Some(Ok(GroupReply::List(groups))) => all.extend(groups),
                 _ => return Err(stopping()),
             }
         }
@@ -116,13 +116,13 @@ impl Groups {
     async fn sync_classic(&self, coordinator: &Coordinator, sync: groups::Sync) -> Served {
         let (group, fence) = (sync.group.clone(), sync.fence.clone());
         let answer = coordinator.call(Request::Sync(sync)).await;
-        let Answer::Synced(synced) = answer.ok_or_else(stopping)?? else {
+        let GroupReply::Synced(synced) = answer.ok_or_else(stopping)?? else {
             return Err(unexpected_answer());
         };
         if let Some(partitions) = synced.assignment.partitions() {
             coordinator.await_handover(group, fence, partitions).await?;
         }
-        Ok(ClassicResponse::Synced(Synced {
+        Ok(ClassicResponse::Synced(SyncReply {
             assignment: self.encoded_assignment(synced.assignment),
             ..synced
         }))
@@ -179,7 +179,7 @@ impl Coordinator {
         let answer = self.request(Request::Join(join));
         self.slots.notify(&group);
         match answer.await.map_err(|_| stopping())?? {
-            Answer::Joined(mut joined) => {
+            GroupReply::Joined(mut joined) => {
                 // A classic member gets its partitions when it syncs.
                 joined.partitions = None;
                 Ok(ClassicResponse::Joined(joined))
@@ -190,7 +190,7 @@ impl Coordinator {
 
     fn leave_classic(&self, leave: groups::Leave) -> Served {
         let group = leave.group.clone();
-        let Answer::Left(results) = self.ask_now(Request::Leave(leave))? else {
+        let GroupReply::Left(results) = self.ask_now(Request::Leave(leave))? else {
             return Err(unexpected_answer());
         };
         self.slots.notify(&group);
@@ -203,7 +203,7 @@ impl Coordinator {
     async fn await_handover(
         &self,
         group: GroupName,
-        fence: Fence,
+        fence: MemberFence,
         partitions: &[PartitionId],
     ) -> Result<(), ClassicError> {
         let until = Instant::now() + HANDOVER_WAIT_MAX;
@@ -221,12 +221,12 @@ impl Coordinator {
 
     fn description(&self, group: &GroupName) -> Result<Description, ClassicError> {
         match self.ask_now(Request::Describe(group.clone()))? {
-            Answer::Description(description) => Ok(description),
+            GroupReply::Description(description) => Ok(description),
             _ => Err(unexpected_answer()),
         }
     }
 
-    fn ask_now(&self, request: Request) -> Result<Answer, ClassicError> {
+    fn ask_now(&self, request: Request) -> Result<GroupReply, ClassicError> {
         Ok(self.call_now(request).ok_or_else(stopping)??)
     }
 }

@@ -8,7 +8,8 @@ use broker_api::{Commit, is_unresolved};
 use broker_partitions::topic::Topic;
 use broker_read::check_cursor;
 use groups::{
-    Answer, Commit as GroupsCommit, CommitRequest, Error, Fence, FetchCommits, GroupName, Request,
+    Commit as GroupsCommit, CommitRequest, Error, FetchCommits, GroupName, GroupReply, MemberFence,
+    Request,
 };
 use model::{Offset, PartitionId};
 use wire::cursor::Cursor;
@@ -26,7 +27,7 @@ impl Coordinator {
     pub(super) async fn commit(
         &self,
         group: &GroupName,
-        fence: Option<Fence>,
+        fence: Option<MemberFence>,
         positions: Positions,
     ) -> Result<(), Error> {
         self.commit_by(Request::Commit, group, fence, positions)
@@ -59,7 +60,7 @@ impl Coordinator {
         &self,
         request: impl FnOnce(CommitRequest) -> Request,
         group: &GroupName,
-        fence: Option<Fence>,
+        fence: Option<MemberFence>,
         positions: Positions,
     ) -> Result<(), Error> {
         if positions.is_empty() {
@@ -80,7 +81,7 @@ impl Coordinator {
             offsets: offsets.collect(),
         });
         match self.call_with_permits(request, count).await {
-            Some(Ok(Answer::Committed(results))) => {
+            Some(Ok(GroupReply::Committed(results))) => {
                 results.into_iter().try_for_each(|(_, result)| result)
             }
             Some(Err(error)) => Err(error),
@@ -129,7 +130,7 @@ impl Coordinator {
             partitions: partitions.clone(),
         };
         let mut known = match self.call_now(Request::FetchCommits(fetch)) {
-            Some(Ok(Answer::Commits(commits))) => {
+            Some(Ok(GroupReply::Commits(commits))) => {
                 let known = |(partition, commit): (_, Option<GroupsCommit>)| {
                     commit.map(|commit| (partition, commit.offset))
                 };
@@ -165,7 +166,7 @@ impl Coordinator {
 
     fn described(&self, slot: &ConsumerSlot) -> Option<Arc<Membership>> {
         let described = self.call_now(Request::Describe(slot.group.clone()));
-        let Some(Ok(Answer::Description(group))) = described else {
+        let Some(Ok(GroupReply::Description(group))) = described else {
             return None;
         };
         let generation = group.generation;

@@ -10,7 +10,9 @@ use std::sync::Arc;
 use broker_api::error::QueueError;
 use broker_partitions::node::Node;
 use broker_partitions::topic::Topic;
-use groups::{Answer, CommitRequest, Input, Join, Output, Request, StateRecord, Ticket, Token};
+use groups::{
+    CallId, CommitRequest, GroupReply, Input, Join, Output, Request, StateRecord, WriteId,
+};
 use model::limits::COMMIT_POSITIONS_IN_FLIGHT_MAX;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
@@ -53,12 +55,12 @@ pub(super) struct TaskInputs {
 #[derive(Debug)]
 pub(super) struct Machine {
     pub(super) coordinator: groups::Coordinator,
-    answers: BTreeMap<Token, PendingRequest>,
+    answers: BTreeMap<CallId, PendingRequest>,
     last_token: u64,
     /// Number of submitted writes whose outcome the state machine has not seen yet.
     pub(super) in_flight: usize,
     /// Writes that are held back during a log rewrite; `None` at other times.
-    pub(super) held: Option<VecDeque<(Ticket, Vec<StateRecord>)>>,
+    pub(super) held: Option<VecDeque<(WriteId, Vec<StateRecord>)>>,
     writes: mpsc::UnboundedSender<SubmittedWrite>,
     is_stopped: bool,
 }
@@ -73,11 +75,11 @@ struct PendingRequest {
 /// A write submitted to the log. It succeeds if all its batches are committed.
 #[derive(Debug)]
 pub(crate) struct SubmittedWrite {
-    pub(super) ticket: Ticket,
+    pub(super) ticket: WriteId,
     pub(super) batches: Vec<PendingBatch>,
 }
 
-type MachineResponse = Result<Answer, groups::Error>;
+type MachineResponse = Result<GroupReply, groups::Error>;
 
 impl Coordinator {
     pub(super) fn new(
@@ -203,7 +205,7 @@ impl Coordinator {
             return receiver;
         }
         machine.last_token += 1;
-        let token = Token(machine.last_token);
+        let token = CallId(machine.last_token);
         let pending = PendingRequest {
             answer,
             _permit: permits,
@@ -236,7 +238,7 @@ impl Coordinator {
         }
     }
 
-    fn persist(&self, machine: &mut Machine, ticket: Ticket, records: Vec<StateRecord>) {
+    fn persist(&self, machine: &mut Machine, ticket: WriteId, records: Vec<StateRecord>) {
         match &mut machine.held {
             Some(held) => held.push_back((ticket, records)),
             None => self.write(machine, ticket, records),
@@ -244,7 +246,7 @@ impl Coordinator {
     }
 
     /// Submits a write to the log. Immediate failures are reported through the same queue as later ones.
-    pub(super) fn write(&self, machine: &mut Machine, ticket: Ticket, records: Vec<StateRecord>) {
+    pub(super) fn write(&self, machine: &mut Machine, ticket: WriteId, records: Vec<StateRecord>) {
         let batches = self
             .log
             .append(self.node.clock.wall(), records.iter().map(encode));

@@ -1,4 +1,4 @@
-//! Connects polls to the [`Deliveries`] of their group, so that a partition has one reader at a time.
+//! Connects polls to the [`DeliveryTracker`] of their group, so that a partition has one reader at a time.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use broker_api::Polled;
 use groups::{
-    Answer, Claim, Deliveries, Delivery, Grant, GroupName, GroupState, InstanceId, Request, Stall,
+    Delivery, DeliveryAllowance, DeliveryRequest, DeliveryTracker, GroupName, GroupReply,
+    GroupState, InstanceId, PartitionStall, Request,
 };
 use model::{Instant, Offset, PartitionId, TopicId};
 use parking_lot::Mutex;
@@ -23,7 +24,7 @@ pub(super) struct Ledgers(Mutex<BTreeMap<GroupName, Arc<Ledger>>>);
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     /// Locked before the coordinator's machine, never after it.
-    deliveries: Mutex<Deliveries>,
+    deliveries: Mutex<DeliveryTracker>,
     /// Orders commits, which are invisible until stored. Partition owners share the lock, because their partitions
     /// differ. Late commits and resets take it exclusively, so that no commit undoes another.
     pub(super) commits: RwLock<()>,
@@ -53,7 +54,7 @@ impl Ledgers {
 impl Ledger {
     /// Forgets all deliveries, so that earlier cursors can no longer be committed late.
     pub(super) fn clear(&self) {
-        *self.deliveries.lock() = Deliveries::default();
+        *self.deliveries.lock() = DeliveryTracker::default();
     }
 }
 
@@ -62,7 +63,7 @@ impl Coordinator {
     pub(super) fn with_deliveries<T>(
         &self,
         slot: &ConsumerSlot,
-        change: impl FnOnce(&mut Deliveries, Instant) -> T,
+        change: impl FnOnce(&mut DeliveryTracker, Instant) -> T,
     ) -> T {
         let ledger = self.ledgers.of(&slot.group);
         let mut deliveries = ledger.deliveries.lock();
@@ -73,12 +74,16 @@ impl Coordinator {
         result
     }
 
-    pub(super) fn stalls(&self, group: &GroupName, age_min: Duration) -> Vec<Stall> {
+    pub(super) fn stalls(&self, group: &GroupName, age_min: Duration) -> Vec<PartitionStall> {
         let ledger = self.ledgers.of(group);
         ledger.deliveries.lock().stalls(self.node.now(), age_min)
     }
 
-    pub(super) fn claim(&self, slot: &ConsumerSlot, claim: &Claim<'_>) -> Grant {
+    pub(super) fn claim(
+        &self,
+        slot: &ConsumerSlot,
+        claim: &DeliveryRequest<'_>,
+    ) -> DeliveryAllowance {
         // The clone keeps a new ledger from being pruned before it has its first consumer.
         let _ledger = Arc::clone(self.ledgers.0.lock().entry(slot.group.clone()).or_default());
         let view = View {
@@ -114,7 +119,7 @@ impl Coordinator {
     pub(super) fn deliver(
         &self,
         slot: &ConsumerSlot,
-        (claim, grant): (&Claim<'_>, &Grant),
+        (claim, grant): (&DeliveryRequest<'_>, &DeliveryAllowance),
         polled: &mut Polled,
         will_commit: bool,
     ) -> bool {
@@ -152,7 +157,7 @@ impl GroupState for View<'_> {
                 .coordinator
                 .call_now(Request::Describe(self.group.clone()))
             {
-                Some(Ok(Answer::Description(group))) => {
+                Some(Ok(GroupReply::Description(group))) => {
                     let members = group.members.into_iter();
                     members.filter_map(|member| member.instance).collect()
                 }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use broker_api::error::GroupError;
 use broker_api::{Assignment, GroupSubscribe};
 use groups::{
-    Alive, Answer, Departure, Error, GroupName, InstanceId, Join, Leave, MemberSubscription,
-    Request,
+    Error, GroupName, GroupReply, HeartbeatReply, InstanceId, Join, Leave, LeavingMember,
+    MemberSubscription, Request,
 };
 use model::limits::{SESSION_TIMEOUT_MAX, SESSION_TIMEOUT_MIN};
 use model::{PartitionId, TopicName};
@@ -55,7 +55,7 @@ impl Coordinator {
             fence: slot.fence(membership),
         };
         match self.call(beat).await.ok_or_else(stopping)? {
-            Ok(Answer::Alive(alive)) => Ok(Some(updated(slot, membership, alive))),
+            Ok(GroupReply::Alive(alive)) => Ok(Some(updated(slot, membership, alive))),
             Ok(_) | Err(Error::RebalanceInProgress) => Ok(None),
             Err(Error::UnknownMember | Error::IllegalGeneration | Error::FencedInstance) => {
                 slot.forget(membership);
@@ -117,7 +117,7 @@ impl Coordinator {
         // Wake the other members' polls, so that they rejoin now and not at their next heartbeat.
         slot.changed.notify_waiters();
         match answer.await.map_err(|_| stopping())? {
-            Ok(Answer::Joined(joined)) => Ok(slot.remember(Membership {
+            Ok(GroupReply::Joined(joined)) => Ok(slot.remember(Membership {
                 member: joined.member,
                 generation: joined.generation,
                 session_timeout,
@@ -135,7 +135,7 @@ impl Coordinator {
     async fn leave(&self, slot: &ConsumerSlot) -> Result<(), GroupError> {
         let leave = Request::Leave(Leave {
             group: slot.group.clone(),
-            members: vec![Departure {
+            members: vec![LeavingMember {
                 member: None,
                 instance: Some(slot.consumer.clone()),
             }],
@@ -147,7 +147,7 @@ impl Coordinator {
         let answer = self.call(leave).await.ok_or_else(stopping)?;
         slot.changed.notify_waiters();
         match answer {
-            Ok(Answer::Left(results)) => {
+            Ok(GroupReply::Left(results)) => {
                 let refusal = results.into_iter().find_map(|(_, result)| result.err());
                 refusal.map_or(Ok(()), |error| Err(slot.refused(&error)))
             }
@@ -267,7 +267,11 @@ pub(super) fn check_session_timeout(timeout: Duration) -> Result<(), GroupError>
     }
 }
 
-fn updated(slot: &ConsumerSlot, membership: &Arc<Membership>, alive: Alive) -> Arc<Membership> {
+fn updated(
+    slot: &ConsumerSlot,
+    membership: &Arc<Membership>,
+    alive: HeartbeatReply,
+) -> Arc<Membership> {
     let partitions = alive.partitions.unwrap_or_default();
     if alive.generation == membership.generation && partitions == membership.partitions {
         return Arc::clone(membership);

@@ -15,13 +15,13 @@ use std::time::Duration;
 
 use broker_api::error::{FetchError, GroupError};
 use broker_api::{
-    Assignment, GroupPoll, GroupPolled, MemberOptions, Order, Polled, ReadMode, Share, Start,
-    deadline,
+    Assignment, GroupPoll, GroupPolled, MemberOptions, Order, Polled, ReadAllowance, ReadMode,
+    Start, deadline,
 };
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
-use broker_read::{Decoder, Purpose, Read, Scan};
-use groups::{Claim, Grant};
+use broker_read::{Decoder, Read, ReadPurpose, Scan};
+use groups::{DeliveryAllowance, DeliveryRequest};
 use model::{PartitionId, TopicId, TopicName};
 use tokio::time::{Instant, timeout_at};
 use wire::cursor::Cursor;
@@ -44,8 +44,8 @@ struct PollAttempt<'a> {
     topic: &'a Arc<Topic>,
     poll: &'a GroupPoll,
     options: &'a MemberOptions,
-    claim: Claim<'a>,
-    grant: Grant,
+    claim: DeliveryRequest<'a>,
+    grant: DeliveryAllowance,
     /// The end of the wait for records; `None` to respond without waiting.
     deadline: Option<Instant>,
 }
@@ -142,7 +142,7 @@ impl Groups {
                 .iter()
                 .filter(|id| id.topic == topic.id);
             let assigned: Vec<PartitionId> = assigned.copied().collect();
-            let claim = Claim {
+            let claim = DeliveryRequest {
                 consumer: &slot.consumer,
                 topic: topic.id,
                 assigned: &assigned,
@@ -230,8 +230,8 @@ impl Groups {
         let scan = Scan::new(
             Arc::clone(topic),
             positions,
-            Purpose::Group,
-            Share::default(),
+            ReadPurpose::Group,
+            ReadAllowance::default(),
             output,
         );
         let read = Read::new(scan, attempt.deadline.unwrap_or_else(Instant::now));

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use broker_api::Origin;
 use broker_api::error::GroupError;
-use groups::{Error, Fence, GroupName, InstanceId, MemberId};
+use groups::{Error, GroupName, InstanceId, MemberFence, MemberId};
 use model::limits::SESSION_TIMEOUT_MAX;
 use model::{Instant, PartitionId, TopicName};
 use parking_lot::Mutex;
@@ -248,8 +248,8 @@ impl ConsumerSlot {
         membership
     }
 
-    pub(super) fn fence(&self, membership: &Membership) -> Fence {
-        Fence {
+    pub(super) fn fence(&self, membership: &Membership) -> MemberFence {
+        MemberFence {
             member: membership.member.clone(),
             instance: Some(self.consumer.clone()),
             generation: membership.generation,

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use groups::{Input, Ticket};
+use groups::{Input, WriteId};
 use model::Offset;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -99,7 +99,7 @@ impl Coordinator {
         self.log.growth.begin_rewrite();
         let live = machine.coordinator.live_records().map(|it| encode(&it));
         let pending = self.log.append(self.node.clock.wall(), live);
-        let held: Vec<(Ticket, _)> = machine.held.take().into_iter().flatten().collect();
+        let held: Vec<(WriteId, _)> = machine.held.take().into_iter().flatten().collect();
         for (ticket, records) in held {
             self.write(&mut machine, ticket, records);
         }

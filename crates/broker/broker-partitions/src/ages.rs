@@ -14,13 +14,13 @@ use parking_lot::Mutex;
 use seglog::Bounds;
 
 pub(crate) use self::lifetime::Lifetime;
-pub use self::lifetime::Moment;
+pub use self::lifetime::RunTimePoint;
 pub use self::marks::AgeMarks;
 use crate::metadata::rows::SavedAges;
 
 /// The node-wide state for record ages. Each replica holds its own [`AgeMarks`].
 #[derive(Debug)]
-pub struct Ages {
+pub struct RecordAges {
     pub lifetime: Mutex<Lifetime>,
     /// True if no lifetime was saved: the node is new, or an older release that tracked no ages ran here.
     is_first: bool,
@@ -28,10 +28,10 @@ pub struct Ages {
     saved: Mutex<BTreeMap<PartitionId, Vec<u8>>>,
     /// Logs written by an older release that kept no age marks, with their end offsets at startup.
     pub unknown: Mutex<Vec<(PartitionId, Offset)>>,
-    pub last_saved: Mutex<Option<Moment>>,
+    pub last_saved: Mutex<Option<RunTimePoint>>,
 }
 
-impl Ages {
+impl RecordAges {
     pub fn new(saved: SavedAges) -> Self {
         let lifetime = saved.lifetime.as_deref().and_then(Lifetime::resume);
         Self {

@@ -150,7 +150,7 @@ pub fn batch_at(
 #[cfg(test)]
 mod tests {
     use model::{LeaderEpoch, PartitionIndex, Record, Timestamp, TopicId};
-    use wire::{BatchBuilder, Gap};
+    use wire::{BatchBuilder, CompactedRange};
 
     use super::*;
 
@@ -192,7 +192,7 @@ mod tests {
 
     fn marker(at: Offset) -> Batch {
         let (offsets, epoch) = (at..at.saturating_add(1), LeaderEpoch(0));
-        Gap { offsets, epoch }.to_batch().unwrap()
+        CompactedRange { offsets, epoch }.to_batch().unwrap()
     }
 
     #[test]

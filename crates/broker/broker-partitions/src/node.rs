@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 use self::budget::Budget;
 use self::counts::Counts;
-use self::provisional::Provisional;
+use self::provisional::ProvisionalTopics;
 use self::registration::Registration;
 use crate::blocking::unblock;
 use crate::metadata::Metadata;
@@ -36,7 +36,7 @@ pub struct Node {
     pub metadata: Metadata,
     pub options: BrokerOptions,
     pub registration: Registration,
-    pub provisional: Provisional,
+    pub provisional: ProvisionalTopics,
     pub budget: Budget,
     pub counts: Arc<Counts>,
     state: State,
@@ -71,7 +71,7 @@ impl Node {
             clock: environment.clock,
             entropy: environment.entropy,
             budget: Budget::new(&options.memory),
-            provisional: Provisional::default(),
+            provisional: ProvisionalTopics::default(),
             counts: Arc::default(),
             state: State::default(),
             metadata,

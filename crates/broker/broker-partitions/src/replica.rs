@@ -53,9 +53,9 @@ use crate::waiters::Waiters;
 #[derive(Debug)]
 pub struct Replica {
     pub id: PartitionId,
-    pub cache: Cache,
+    pub cache: ReplicaCaches,
     pub marks: Mutex<AgeMarks>,
-    context: Context,
+    context: ReplicaContext,
     log: Mutex<Log>,
     outcomes: Mutex<Outcomes>,
     role: Role,
@@ -66,7 +66,7 @@ pub struct Replica {
 
 /// The caches that let readers bypass the store.
 #[derive(Debug)]
-pub struct Cache {
+pub struct ReplicaCaches {
     pub tail: TailCache,
     pub partial: PartialBatchCache,
 }
@@ -117,7 +117,7 @@ pub struct RecoveredState {
 }
 
 #[derive(Debug)]
-pub struct Context {
+pub struct ReplicaContext {
     pub me: NodeId,
     pub waiters: Arc<Waiters>,
     pub counts: Arc<Counts>,
@@ -154,7 +154,12 @@ type Appending = Result<oneshot::Receiver<AppendOutcome>, AppendError>;
 
 impl Replica {
     /// Creates a replica from its recovered state. It accepts no appends until [`Self::agree`] sets its role.
-    pub fn new(id: PartitionId, held: RecoveredState, cache: Cache, context: Context) -> Self {
+    pub fn new(
+        id: PartitionId,
+        held: RecoveredState,
+        cache: ReplicaCaches,
+        context: ReplicaContext,
+    ) -> Self {
         let mut replica = replica::Replica::new(context.me, held.bounds.end);
         // Only committed records are ever deleted.
         replica.advance_committed(held.bounds.start);

@@ -11,7 +11,7 @@ use broker_api::environment::{
 };
 use broker_api::error::{Corruption, OpenError};
 use bytes::Bytes;
-use catalog::{Addresses, Catalog, Claim, Command, Outcome, Registration};
+use catalog::{Addresses, Catalog, Command, Outcome, PeerIdentity, Registration};
 use futures_util::future::BoxFuture;
 use model::{ClusterId, Incarnation, NodeId, Site, StorageId, Timestamp};
 use parking_lot::Mutex;
@@ -170,7 +170,7 @@ fn bootstrap(data: &Path, entropy: &dyn Entropy, at: Timestamp) -> Result<Catalo
     for command in &commands {
         catalog.apply(command).map_err(corrupt)?;
     }
-    let never_registered = Claim {
+    let never_registered = PeerIdentity {
         incarnation: Incarnation(0),
         ..claim(&catalog)?
     };
@@ -180,10 +180,10 @@ fn bootstrap(data: &Path, entropy: &dyn Entropy, at: Timestamp) -> Result<Catalo
 }
 
 /// Returns the identity of a standalone node, which keeps the same boot id across restarts.
-fn claim(catalog: &Catalog) -> Result<Claim, OpenError> {
+fn claim(catalog: &Catalog) -> Result<PeerIdentity, OpenError> {
     let me = catalog.node(ME);
     let me = me.ok_or_else(|| corrupt("it does not hold its own node"))?;
-    Ok(Claim {
+    Ok(PeerIdentity {
         cluster: catalog.cluster(),
         id: Some(ME),
         storage: me.storage,

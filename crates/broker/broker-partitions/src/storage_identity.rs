@@ -7,7 +7,7 @@
 use std::path::Path;
 
 use broker_api::error::{ForeignData, OpenError};
-use catalog::Claim;
+use catalog::PeerIdentity;
 use model::ClusterId;
 
 use crate::metadata::{DatabaseOwner, Metadata};
@@ -21,7 +21,7 @@ pub(crate) const STANDALONE_CLUSTER: ClusterId = ClusterId::from_bytes([0; 16]);
 ///
 /// # Errors
 /// [`OpenError::Foreign`] if the file is missing, stale or from another data directory. Nothing is changed then.
-pub fn bind(data: &Path, start: &Claim) -> Result<(), OpenError> {
+pub fn bind(data: &Path, start: &PeerIdentity) -> Result<(), OpenError> {
     let was_registered = start.incarnation.0 > 0;
     let new_identity = (!was_registered).then(|| *start.storage.as_bytes());
     let metadata = Metadata::open(data, new_identity)?;
@@ -35,7 +35,7 @@ pub fn bind(data: &Path, start: &Claim) -> Result<(), OpenError> {
     noted.map_err(read("noting the start"))
 }
 
-fn check(owner: &DatabaseOwner, start: &Claim) -> Result<(), OpenError> {
+fn check(owner: &DatabaseOwner, start: &PeerIdentity) -> Result<(), OpenError> {
     let knows = |boot| boot == start.boot || start.known_boots.contains(&boot);
     let is_known = owner.boot.is_some_and(knows);
     if owner.storage == start.storage && is_known {

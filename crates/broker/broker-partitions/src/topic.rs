@@ -16,10 +16,10 @@ use broker_api::{EffectiveSettings, TopicDescription, TopicSettings};
 use catalog::ReplicationSettings;
 use model::{Instant, NodeId, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
 use parking_lot::RwLock;
-use wire::Spread;
+use wire::RoundRobinPartitioner;
 
 pub use self::gossiped::GossipTopic;
-use self::mode::Kind;
+use self::mode::TopicKind;
 use crate::partition::Partition;
 use crate::partition::list::Partitions;
 use crate::replica::Replica;
@@ -33,7 +33,7 @@ pub struct Topic {
     /// The time at which this node opened the topic.
     pub opened: tokio::time::Instant,
     pub partitions: Partitions,
-    kind: Kind,
+    kind: TopicKind,
     me: NodeId,
     pub waiters: Arc<Waiters>,
     config: Config,
@@ -65,7 +65,7 @@ impl Topic {
     pub fn new(
         agreed: Arc<catalog::Topic>,
         name: TopicName,
-        kind: Kind,
+        kind: TopicKind,
         me: NodeId,
         defaults: TopicSettings,
         waiters: Arc<Waiters>,
@@ -221,9 +221,9 @@ impl Topic {
     }
 
     /// Returns the partitioner for the keyless records of the next publish.
-    pub fn spread(&self) -> Spread {
+    pub fn spread(&self) -> RoundRobinPartitioner {
         let first = self.state.publishes.fetch_add(1, Ordering::Relaxed);
-        Spread::new(self.partition_count(), first)
+        RoundRobinPartitioner::new(self.partition_count(), first)
     }
 
     /// Returns the index, below `of`, of the partition to read first. Uses no plain rotation, which would give two

@@ -18,7 +18,7 @@ use std::time::Duration;
 use broker_access::Permit;
 use broker_api::environment::ProposeError;
 use broker_api::error::{Outage, PublishError, TopicError};
-use broker_partitions::metadata::provisional::{Entry, Stage};
+use broker_partitions::metadata::provisional::{AdoptionStage, Entry};
 use broker_partitions::node::Node;
 use broker_partitions::revision::RevisionWatcher;
 use broker_remote::Remote;
@@ -110,7 +110,9 @@ impl Adoption {
             return Ok(false);
         }
         if !agreed.is_deleted(topic.id) {
-            self.topics.set_stage(topic.clone(), Stage::Adopted).await?;
+            self.topics
+                .set_stage(topic.clone(), AdoptionStage::Adopted)
+                .await?;
             tracing::info!(topic = %topic.name, id = %topic.id, "the cluster adopted a topic that was created without a majority");
             return Ok(true);
         }
@@ -144,11 +146,13 @@ impl Adoption {
         drop(inventory);
         let is_own = |log: &PartitionId| self.node.own_slot() == Some(log.index);
         let (own, others): (Vec<_>, Vec<_>) = logs.into_iter().flatten().partition(is_own);
-        if entry.stage == Stage::Open {
+        if entry.stage == AdoptionStage::Open {
             for log in own {
                 self.republish(topic, log).await?;
             }
-            self.topics.set_stage(topic.clone(), Stage::Merged).await?;
+            self.topics
+                .set_stage(topic.clone(), AdoptionStage::Merged)
+                .await?;
         }
         for log in &others {
             if !progress.settled.contains(log) && self.settle_replica(topic, *log).await? {
@@ -170,8 +174,8 @@ impl Adoption {
         if let Some(origin) = origin.filter(|node| !node.awaits_disk) {
             let request = rpc::announce(&self.remote, origin.id, catalog.revision(), topic);
             match request.await {
-                Err(_) | Ok(Some(Stage::Open)) => return Ok(false),
-                Ok(Some(Stage::Adopted | Stage::Merged)) => return Ok(true),
+                Err(_) | Ok(Some(AdoptionStage::Open)) => return Ok(false),
+                Ok(Some(AdoptionStage::Adopted | AdoptionStage::Merged)) => return Ok(true),
                 Ok(None) => {}
             }
         }

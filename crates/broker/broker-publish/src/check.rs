@@ -12,7 +12,7 @@ use broker_partitions::topic::{GossipTopic, Topic};
 use model::{PartitionIndex, Record, Timestamp};
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use wire::{Batch, BatchError, Spread};
+use wire::{Batch, BatchError, RoundRobinPartitioner};
 
 use super::PublishService;
 
@@ -151,7 +151,7 @@ impl<'a> CheckedPublish<'a> {
         &self,
         requested: Option<PartitionIndex>,
         record: &Record,
-        spread: &mut Spread,
+        spread: &mut RoundRobinPartitioner,
     ) -> Result<PartitionIndex, PublishError> {
         let (topic, key) = (self.topic, record.key.as_ref().or_else(|| id_of(record)));
         Ok(match (&self.route, requested, key) {

@@ -12,7 +12,7 @@ use broker_api::{Acks, Receipt};
 use broker_partitions::replica::AppendOutcome;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::{GossipTopic, Topic};
-use catalog::Succession;
+use catalog::SuccessorLink;
 use model::{Offset, PartitionIndex};
 use tokio::time::Instant;
 use wire::Batch;
@@ -139,7 +139,7 @@ impl PublishService {
     async fn ask_origins(
         &self,
         link: &GossipTopic,
-        succession: &Succession,
+        succession: &SuccessorLink,
         batch: &Batch,
     ) -> Lookup {
         let catalog = self.node.cluster.catalog();

@@ -22,7 +22,7 @@ const AGENT_CHARS_MAX: usize = 64;
 const FORGOTTEN_SHARE: usize = 10;
 
 #[derive(Debug, Clone, Copy)]
-pub struct Source<'a> {
+pub struct PublishSource<'a> {
     pub client: IpAddr,
     pub agent: Option<&'a str>,
     pub producer: Option<ProducerId>,
@@ -47,14 +47,20 @@ struct PublisherEntry {
 }
 
 impl PublisherEntry {
-    fn is(&self, source: &Source<'_>) -> bool {
+    fn is(&self, source: &PublishSource<'_>) -> bool {
         let agent = shortened(source.agent.unwrap_or_default());
         self.client == source.client && *self.agent == *agent
     }
 }
 
 impl Publishers {
-    pub(crate) fn note(&self, topic: TopicId, source: &Source<'_>, records: u64, now: Instant) {
+    pub(crate) fn note(
+        &self,
+        topic: TopicId,
+        source: &PublishSource<'_>,
+        records: u64,
+        now: Instant,
+    ) {
         let mut known = self.0.lock();
         let PublisherTable { topics, count } = &mut *known;
         let heard = topics.entry(topic).or_default();
@@ -127,7 +133,7 @@ impl PublisherTable {
 }
 
 impl PublishService {
-    pub fn note_publisher(&self, topic: &TopicName, source: &Source<'_>, records: u64) {
+    pub fn note_publisher(&self, topic: &TopicName, source: &PublishSource<'_>, records: u64) {
         if let Some(topic) = self.topics.by_name(topic) {
             let now = self.node.now();
             self.publishers.note(topic.id, source, records, now);
@@ -198,8 +204,8 @@ mod tests {
         Instant::ZERO.after(Duration::from_secs(seconds))
     }
 
-    fn source(client: u32) -> Source<'static> {
-        Source {
+    fn source(client: u32) -> PublishSource<'static> {
+        PublishSource {
             client: IpAddr::from(client.to_be_bytes()),
             agent: Some("test/1"),
             producer: None,

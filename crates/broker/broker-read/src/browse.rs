@@ -23,7 +23,7 @@ use broker_api::error::FetchError;
 use broker_api::{Browse, Browsed, ReadMode, Start};
 use broker_partitions::topic::{Topic, partition_in};
 use model::{Offset, PartitionIndex, StartAt};
-use wire::cursor::{BrowseCursor, BrowseKind, BrowsePosition, Generation};
+use wire::cursor::{BrowseCursor, BrowseKind, BrowsePosition, BrowsedTopic};
 
 use self::lane::Lane;
 use self::merge::Page;
@@ -32,7 +32,7 @@ use super::ReadService;
 
 /// The result of reading one generation for a page.
 struct Visit {
-    generation: Generation,
+    generation: BrowsedTopic,
     has_unread: bool,
     has_unavailable: bool,
     /// True if later pages need the positions, even if nothing is unread.
@@ -116,7 +116,7 @@ impl ReadService {
         page: &mut Page<'_>,
         topic: &Arc<Topic>,
         mut survey: Survey,
-        before: Option<&Generation>,
+        before: Option<&BrowsedTopic>,
     ) -> Result<Visit, FetchError> {
         let BrowseCursor { kind, from, .. } = page.request.cursor;
         let saved = |index| before.and_then(|it| it.position(index));
@@ -191,7 +191,7 @@ impl ReadService {
     }
 
     /// Returns true if a predecessor is closed, and has no records at or after these positions.
-    fn is_finished(&self, request: &Browse, topic: &Topic, generation: &Generation) -> bool {
+    fn is_finished(&self, request: &Browse, topic: &Topic, generation: &BrowsedTopic) -> bool {
         let at = |index| generation.position(index).map(|it| it.offset);
         let positions = selected(request, topic).into_iter();
         let positions = positions.map(|index| (index, at(index).unwrap_or_default()));
@@ -201,7 +201,7 @@ impl ReadService {
 }
 
 impl Visit {
-    const fn postponed(generation: Generation) -> Self {
+    const fn postponed(generation: BrowsedTopic) -> Self {
         Self {
             generation,
             has_unread: true,
@@ -229,7 +229,7 @@ impl Page<'_> {
 fn unfinished<'a>(
     chain: &'a [Arc<Topic>],
     cursor: &'a BrowseCursor,
-) -> Vec<(&'a Arc<Topic>, Option<&'a Generation>)> {
+) -> Vec<(&'a Arc<Topic>, Option<&'a BrowsedTopic>)> {
     let last = cursor.generations.last().map(|it| it.topic);
     let first_new = match chain.iter().position(|topic| Some(topic.id) == last) {
         Some(at) => at + 1,
@@ -262,13 +262,13 @@ fn next_cursor(cursor: &BrowseCursor, current: &Topic, visits: Vec<Visit>) -> Op
 /// Returns the positions of `before`, replaced or extended by `changed`.
 fn updated(
     topic: &Topic,
-    before: Option<&Generation>,
+    before: Option<&BrowsedTopic>,
     changed: impl IntoIterator<Item = BrowsePosition>,
-) -> Generation {
+) -> BrowsedTopic {
     let before = before.into_iter().flat_map(|it| &it.positions).copied();
     let mut positions = BTreeMap::new();
     positions.extend(before.chain(changed).map(|it| (it.partition, it)));
-    Generation {
+    BrowsedTopic {
         topic: topic.id,
         positions: positions.into_values().collect(),
     }

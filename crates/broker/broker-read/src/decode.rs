@@ -13,7 +13,7 @@ use model::{Offset, PartitionIndex, Record, Timestamp};
 use wire::Compression;
 use wire::cursor::Cursor;
 
-use super::output::{Output, Source};
+use super::output::{BatchSource, Output};
 use super::scan::{Scan, Span};
 use super::{Read, by_time};
 use crate::FetchSize;
@@ -83,7 +83,7 @@ impl Output for Decoder {
         &mut self,
         span: &mut Span<'_>,
         batches: &[impl Borrow<DecodedBatch>],
-        source: Source<'_>,
+        source: BatchSource<'_>,
     ) {
         let (before, mut held) = (self.size(), 0);
         for decoded in batches.iter().map(Borrow::borrow) {
@@ -91,7 +91,7 @@ impl Output for Decoder {
             let is_next = self.has_share() && header.base_offset < span.end;
             if is_next && !span.skips(decoded.batch()) {
                 held += self.decode_batch(span, decoded, source);
-            } else if !is_next && matches!(source, Source::TailCache) {
+            } else if !is_next && matches!(source, BatchSource::TailCache) {
                 break;
             }
             held += header.size;
@@ -109,7 +109,7 @@ impl Output for Decoder {
             return false;
         };
         let (before, held) = (self.size(), partial_batch.records.payload_len());
-        self.decode_records(span, partial_batch, Source::Store(replica, version));
+        self.decode_records(span, partial_batch, BatchSource::Store(replica, version));
         self.detach_few(before, held);
         true
     }
@@ -190,7 +190,7 @@ impl Decoder {
         &mut self,
         span: &mut Span<'_>,
         decoded: &DecodedBatch,
-        source: Source<'_>,
+        source: BatchSource<'_>,
     ) -> usize {
         let header = decoded.batch().header();
         let mut records = match decoded.records() {
@@ -219,7 +219,7 @@ impl Decoder {
         &mut self,
         span: &mut Span<'_>,
         partial_batch: PartialBatch,
-        source: Source<'_>,
+        source: BatchSource<'_>,
     ) {
         let mut records = partial_batch.records.clone();
         while self.has_share() {
@@ -241,7 +241,7 @@ impl Decoder {
             });
             span.pass(offset);
         }
-        if let Source::Store(replica, version) = source
+        if let BatchSource::Store(replica, version) = source
             && span.next <= partial_batch.last
         {
             replica

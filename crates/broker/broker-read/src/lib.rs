@@ -51,7 +51,7 @@ pub use self::output::Output;
 pub use self::progress::Read;
 use self::progress::next_response;
 use self::scan::ScanOutcome;
-pub use self::scan::{Purpose, Scan};
+pub use self::scan::{ReadPurpose, Scan};
 pub use self::start::check_cursor;
 use self::stored::BatchCollector;
 
@@ -200,7 +200,7 @@ impl ReadService {
     ) -> Result<Box<Read<O>>, FetchError> {
         loop {
             let remote = read.scan.remote_partitions();
-            if read.scan.purpose == Purpose::Peer && !remote.is_empty() {
+            if read.scan.purpose == ReadPurpose::Peer && !remote.is_empty() {
                 return Ok(read);
             }
             if read.follow_leaders(&self.remote, remote) {
@@ -263,7 +263,7 @@ impl ReadService {
             _ => *deadline,
         };
         // A group member stays in a superseded topic until the other members have finished it too.
-        let is_finished = scan.purpose != Purpose::Group
+        let is_finished = scan.purpose != ReadPurpose::Group
             && self
                 .topics
                 .next_after(&scan.topic, &scan.positions)

@@ -28,7 +28,7 @@ use tokio::time::{Instant, timeout_at};
 use wire::cursor::Cursor;
 
 pub use self::ready::Lane;
-pub use self::round::{Backoff, Outages, Round};
+pub use self::round::{Backoff, Round, UnavailablePartitions};
 use super::ReadService;
 
 /// The time for the leaders to report start offsets. The topics of slower leaders are left for the next attempt.
@@ -156,7 +156,7 @@ impl ReadService {
         cursor: &mut MultiCursor,
         mode: ReadMode,
         is_first: bool,
-    ) -> Result<(Vec<Lane>, Outages), GroupError> {
+    ) -> Result<(Vec<Lane>, UnavailablePartitions), GroupError> {
         let (before, mut reading) = (cursor.topics.len(), BTreeMap::<TopicName, _>::new());
         cursor.topics.retain(|key, _| {
             let topic = self
@@ -188,7 +188,7 @@ impl ReadService {
         for (topic, _) in starts.extract_if(.., |(_, start)| *start == Start::Earliest) {
             cursor.insert(&Cursor::new(topic.id, []));
         }
-        let mut outages = Outages::default();
+        let mut outages = UnavailablePartitions::default();
         for (topic, located) in self.locate_all(starts).await {
             match located {
                 Ok(located) => cursor.insert(&located),

@@ -28,7 +28,7 @@ pub trait Output: Sized + Send + 'static {
         &mut self,
         span: &mut Span<'_>,
         batches: &[impl Borrow<DecodedBatch>],
-        source: Source<'_>,
+        source: BatchSource<'_>,
     );
     /// Continues in a batch that an earlier read decoded only partly. Returns false if none is cached.
     fn resume(&mut self, _span: &mut Span<'_>, _partition: &Replica) -> bool {
@@ -52,7 +52,7 @@ pub trait Output: Sized + Send + 'static {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub enum Source<'a> {
+pub enum BatchSource<'a> {
     TailCache,
     /// The local store, with the version that the cache of partly read batches had before the read.
     Store(&'a Replica, u64),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{FetchedPartition, Part, Share, deadline};
+use broker_api::{FetchedPartition, PartitionBatches, ReadAllowance, deadline};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
 use futures_util::FutureExt as _;
@@ -19,7 +19,7 @@ use wire::{Batch, BatchBuilder};
 
 use super::scan::resolved;
 use super::stored::BatchCollector;
-use super::{Purpose, Read, ReadService, Scan};
+use super::{Read, ReadPurpose, ReadService, Scan};
 use crate::FetchSize;
 
 /// Parts up to this size are never trimmed.
@@ -45,16 +45,17 @@ impl ReadService {
             *next = resolved(*next, start, end).max(start);
         }
         let (max_bytes, output) = (
-            Share::new(size.max_bytes),
+            ReadAllowance::new(size.max_bytes),
             BatchCollector::new(1, Arc::default()),
         );
-        let scan = Scan::new(topic, positions, Purpose::Peer, max_bytes, output);
+        let scan = Scan::new(topic, positions, ReadPurpose::Peer, max_bytes, output);
         let read = Read::new(scan, deadline(wait.min(PEER_FETCH_WAIT_MAX)));
         let never = pin!(pending().fuse());
         let parts = self.wait(read, memory, never).await?.take_parts();
 
         let records = size.max_records.and_then(|it| u32::try_from(it).ok());
-        let trim_to = move |part: &Part| records.filter(|it| is_worth_trimming(part, *it));
+        let trim_to =
+            move |part: &PartitionBatches| records.filter(|it| is_worth_trimming(part, *it));
         let must_decode = parts.iter().any(|part| trim_to(part).is_some());
         let parts = parts.into_iter().map(move |part| FetchedPartition {
             index: part.index,
@@ -73,7 +74,7 @@ impl ReadService {
 }
 
 /// Returns true if the part is large and the reader needs at most half of its records.
-fn is_worth_trimming(part: &Part, records: u32) -> bool {
+fn is_worth_trimming(part: &PartitionBatches, records: u32) -> bool {
     let headers = || part.batches.iter().flatten().map(Batch::header);
     let bytes: usize = headers().map(|it| it.size).sum();
     let all: u64 = headers().map(|it| u64::from(it.record_count)).sum();

@@ -14,7 +14,7 @@ use model::PartitionIndex;
 use tokio::time::{Instant, timeout_at};
 
 use super::output::Output;
-use super::scan::{Purpose, Scan};
+use super::scan::{ReadPurpose, Scan};
 use crate::fetches::Fetches;
 
 /// The wait for the first responses of all leaders, if the deadline leaves time to receive them later.
@@ -55,7 +55,7 @@ impl<O: Output> Read<O> {
     /// Returns true if partitions were added in place since a cursor's read began. The next read includes them.
     pub(super) fn lacks_partitions(&self) -> bool {
         let Scan { topic, purpose, .. } = &self.scan;
-        *purpose == Purpose::Cursor
+        *purpose == ReadPurpose::Cursor
             && topic.needs_leaders()
             && topic.partition_count() > self.partitions
     }

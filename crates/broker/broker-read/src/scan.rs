@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use broker_api::error::{FetchError, StoreFailure};
 use broker_api::{
-    FetchedPartition, Gap, GapReason, Share, UNRESOLVED_END, UNRESOLVED_START, is_unresolved,
+    FetchedPartition, Gap, GapReason, ReadAllowance, UNRESOLVED_END, UNRESOLVED_START,
+    is_unresolved,
 };
 use broker_partitions::log_reader::Visibility;
 use broker_partitions::replica::Replica;
@@ -21,10 +22,10 @@ use seglog::{ReadError, Reader};
 use wire::Batch;
 use wire::cursor::Cursor;
 
-use super::output::{Output, Source};
+use super::output::{BatchSource, Output};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
+pub enum ReadPurpose {
     /// A client that resumes by cursor. It skips control batches and duplicates, and sees missing records as gaps.
     Cursor,
     /// Like `Cursor`, for a group member that reads only some of the partitions.
@@ -44,8 +45,8 @@ pub struct Scan<O> {
     /// Sorted by partition, except for exact reads of stored batches.
     pub positions: Vec<(PartitionIndex, Offset)>,
     pub output: O,
-    pub(super) purpose: Purpose,
-    pub(super) max_bytes: Share,
+    pub(super) purpose: ReadPurpose,
+    pub(super) max_bytes: ReadAllowance,
     /// Reads local follower replicas up to their high watermark, instead of fetching from the leaders.
     pub(super) reads_followers: bool,
     /// Partitions with damage that no other replica could repair.
@@ -71,7 +72,7 @@ pub struct Span<'a> {
     pub(super) next: Offset,
     /// The high watermark when the pass reached the partition.
     pub(super) end: Offset,
-    purpose: Purpose,
+    purpose: ReadPurpose,
     topic: &'a Topic,
     positions: &'a [(PartitionIndex, Offset)],
 }
@@ -82,7 +83,7 @@ enum Stop {
     Failed(FetchError),
 }
 
-impl Purpose {
+impl ReadPurpose {
     pub(super) const fn is_exact(self) -> bool {
         matches!(self, Self::Exact | Self::Peer | Self::Chain)
     }
@@ -92,8 +93,8 @@ impl<O: Output> Scan<O> {
     pub fn new(
         topic: Arc<Topic>,
         positions: Vec<(PartitionIndex, Offset)>,
-        purpose: Purpose,
-        max_bytes: Share,
+        purpose: ReadPurpose,
+        max_bytes: ReadAllowance,
         output: O,
     ) -> Self {
         Self {
@@ -290,12 +291,14 @@ impl Span<'_> {
         let at = (self.partition, header.base_offset);
         let duplicates = self.topic.duplicates();
         let skips = match self.purpose {
-            Purpose::Exact | Purpose::Peer => false,
+            ReadPurpose::Exact | ReadPurpose::Peer => false,
             _ if !Visibility::Published.includes(&header) => true,
             // A partly read batch is always finished.
             _ if self.next > header.base_offset => false,
-            Purpose::Group | Purpose::Chain => duplicates.is_some_and(|it| it.is_second(at)),
-            Purpose::Cursor => duplicates.is_some_and(|it| it.is_passed(at, self.positions)),
+            ReadPurpose::Group | ReadPurpose::Chain => {
+                duplicates.is_some_and(|it| it.is_second(at))
+            }
+            ReadPurpose::Cursor => duplicates.is_some_and(|it| it.is_passed(at, self.positions)),
         };
         if skips {
             self.pass(header.last_offset);
@@ -332,9 +335,9 @@ impl Span<'_> {
                 return Err(Stop::NeedsStore);
             }
             if !tail.is_empty() {
-                output.take(self, &tail, Source::TailCache);
+                output.take(self, &tail, BatchSource::TailCache);
             } else if !output.resume(self, replica) {
-                let source = Source::Store(replica, replica.cache.partial.version());
+                let source = BatchSource::Store(replica, replica.cache.partial.version());
                 match store
                     .ok_or(Stop::NeedsStore)?
                     .read(replica.id, self.next, bytes)
@@ -367,7 +370,7 @@ impl Span<'_> {
         };
         let ahead = batches.filter(|batch| batch.header().last_offset >= self.next);
         let ahead: Vec<_> = ahead.cloned().map(DecodedBatch::once).collect();
-        output.take(self, &ahead, Source::Leader);
+        output.take(self, &ahead, BatchSource::Leader);
         Ok(())
     }
 

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep_until};
 use wire::cursor::Cursor;
 
 use super::scan::resolved;
-use super::{Output, Purpose, Read, ReadService, Scan};
+use super::{Output, Read, ReadPurpose, ReadService, Scan};
 use crate::rpc;
 
 type Position = Result<Offset, FetchError>;
@@ -48,7 +48,7 @@ impl ReadService {
                     positions.extend(partitions.iter().map(|index| (*index, UNRESOLVED_START)));
                     positions = each_once(positions);
                 }
-                (topic, positions, Purpose::Cursor)
+                (topic, positions, ReadPurpose::Cursor)
             }
             Positions::Exact(positions) => {
                 let topic = self.topic_to_read(&request.topic, request.mode).await?;
@@ -58,8 +58,8 @@ impl ReadService {
                     }
                 }
                 match O::DECODES {
-                    true => (topic, each_once(positions.clone()), Purpose::Cursor),
-                    false => (topic, positions.clone(), Purpose::Exact),
+                    true => (topic, each_once(positions.clone()), ReadPurpose::Cursor),
+                    false => (topic, positions.clone(), ReadPurpose::Exact),
                 }
             }
         };

@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{Batches, FetchedPartition, Gap, GapReason, Part};
+use broker_api::{Batches, FetchedPartition, Gap, GapReason, PartitionBatches};
 use broker_partitions::replica::tail::DecodedBatch;
 use broker_partitions::topic::Topic;
 use model::{Offset, PartitionIndex};
@@ -15,7 +15,7 @@ use wire::Batch;
 use wire::cursor::Cursor;
 
 use super::Read;
-use super::output::{Output, Source};
+use super::output::{BatchSource, Output};
 use super::scan::Span;
 use crate::FetchSize;
 
@@ -88,7 +88,7 @@ impl Output for BatchCollector {
         &mut self,
         span: &mut Span<'_>,
         batches: &[impl Borrow<DecodedBatch>],
-        source: Source<'_>,
+        source: BatchSource<'_>,
     ) {
         let (from, end, left) = (span.next, span.end, self.bytes_left());
         let batches = batches.iter().map(|it| it.borrow().batch());
@@ -108,7 +108,7 @@ impl Output for BatchCollector {
             span.pass(header.last_offset);
         }
         // Stop reading this partition if this read took half of the remaining bytes: the next would probably not fit.
-        let has_more = span.next < end && !matches!(source, Source::Leader);
+        let has_more = span.next < end && !matches!(source, BatchSource::Leader);
         if has_more && read >= left / 2 && self.runs.contains_key(&span.slot) {
             self.closed.insert(span.slot);
         }
@@ -149,7 +149,7 @@ impl Output for BatchCollector {
 
 impl Read<BatchCollector> {
     /// Ends the read. Returns a part for each position, in their order.
-    pub(super) fn take_parts(&mut self) -> Vec<Part> {
+    pub(super) fn take_parts(&mut self) -> Vec<PartitionBatches> {
         let failed = self.stop();
         let scan = &mut self.scan;
         let mut parts = Vec::with_capacity(scan.positions.len());
@@ -167,7 +167,7 @@ impl Read<BatchCollector> {
                 None => (next, error.map_or(Ok(Vec::new()), Err)),
             };
             let (start, end) = bounds.unwrap_or_default();
-            parts.push(Part {
+            parts.push(PartitionBatches {
                 index,
                 from,
                 start,
@@ -181,7 +181,7 @@ impl Read<BatchCollector> {
     /// Builds the response to a client. A read by cursor fails if none of its partitions can be read.
     pub(super) fn into_batches(
         self,
-        mut parts: Vec<Part>,
+        mut parts: Vec<PartitionBatches>,
         before: Option<&Cursor>,
     ) -> Result<Batches, FetchError> {
         let scan = self.scan;

@@ -25,7 +25,7 @@ use broker_partitions::replica::bytes_of;
 use bytes::Bytes;
 use model::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
 use wire::Batch;
-use wire::codec::{Coded, DecodeError, Fault};
+use wire::codec::{Coded, DecodeError, DecodeFault};
 
 use super::codec::{Reader, Rpc, Writer};
 
@@ -162,7 +162,7 @@ pub fn response_body(response: &Bytes) -> Result<Reader<'_>, DecodeError> {
 /// Returns true if the codec table of the enum `T` has `tag`.
 pub fn has_tag<T: Coded<Rpc>>(tag: u8) -> bool {
     let decoded = Reader::new(&[tag]).get::<T>();
-    !decoded.is_err_and(|error| matches!(error.fault, Fault::Tag(..)))
+    !decoded.is_err_and(|error| matches!(error.fault, DecodeFault::Tag(..)))
 }
 
 /// Returns the encoded size of these batches.

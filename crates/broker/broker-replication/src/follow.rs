@@ -18,7 +18,7 @@ use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
 use broker_remote::PartitionEpoch;
 use model::{LeaderEpoch, NodeId, Offset, PartitionId};
-use replica::Tip;
+use replica::LogEnd;
 use seglog::{Health, ReadError, StoreError};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -336,7 +336,7 @@ impl Replication {
         replicas: &Arc<Vec<FollowerReplica>>,
         places: &BTreeSet<usize>,
     ) -> Result<Vec<(usize, FollowerLog)>, String> {
-        let extent = |copy: &FollowerReplica, Tip { end, epoch }| FollowerLog {
+        let extent = |copy: &FollowerReplica, LogEnd { end, epoch }| FollowerLog {
             start: copy.replica.start(),
             end,
             last_epoch: epoch,

@@ -7,7 +7,7 @@ use broker_partitions::replica::bytes_of;
 use broker_remote::PartitionEpoch;
 use broker_remote::codec::Rpc;
 use model::{LeaderEpoch, Offset, PartitionId, TopicId};
-use replica::{LogMatch, Tip};
+use replica::{LogEnd, LogMatch};
 use wire::Batch;
 
 /// A sequence of incremental fetches. The leader keeps the latest session per follower and lane.
@@ -83,8 +83,8 @@ pub enum NextStep {
 }
 
 impl FollowerLog {
-    pub const fn tip(&self) -> Tip {
-        Tip {
+    pub const fn tip(&self) -> LogEnd {
+        LogEnd {
             end: self.end,
             epoch: self.last_epoch,
         }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use broker_access::Permit;
 use broker_api::error::{InvalidSetting, Outage, PublishError, ScheduleError, TopicError};
 use broker_api::{
-    Acks, DELAY_DAYS_MAX, Delayed, Due, ID_HEADER, ScheduleReceipt, ScheduledMessage, check_id,
-    id_of,
+    Acks, DELAY_DAYS_MAX, DelayedMessage, DeliveryTime, ID_HEADER, ScheduleReceipt,
+    ScheduledMessage, check_id, id_of,
 };
 use broker_partitions::topic::Topic;
 use broker_publish::batches::unfit;
@@ -31,7 +31,7 @@ impl Scheduler {
     pub async fn schedule(
         &self,
         name: &TopicName,
-        messages: Vec<Delayed>,
+        messages: Vec<DelayedMessage>,
         acks: Acks,
         permit: Permit<'_>,
     ) -> Result<Vec<ScheduleReceipt>, ScheduleError> {
@@ -66,22 +66,22 @@ impl Scheduler {
     fn check(
         &self,
         topic: &Topic,
-        message: Delayed,
+        message: DelayedMessage,
         now: Bounds,
         new_id: impl FnOnce() -> String,
     ) -> Result<ScheduledMessage, ScheduleError> {
-        let Delayed {
+        let DelayedMessage {
             due,
             partition,
             mut record,
         } = message;
         let deliver_at = match due {
-            Due::After(delay) if delay <= DELAY_MAX => now.latest.after(delay),
-            Due::At(time) if TIMES_IN_SECONDS.contains(&time.as_millis()) => {
+            DeliveryTime::After(delay) if delay <= DELAY_MAX => now.latest.after(delay),
+            DeliveryTime::At(time) if TIMES_IN_SECONDS.contains(&time.as_millis()) => {
                 return Err(ScheduleError::Seconds);
             }
-            Due::At(time) if time <= now.latest.after(DELAY_MAX) => time.max(now.earliest),
-            Due::After(_) | Due::At(_) => return Err(ScheduleError::TooFar),
+            DeliveryTime::At(time) if time <= now.latest.after(DELAY_MAX) => time.max(now.earliest),
+            DeliveryTime::After(_) | DeliveryTime::At(_) => return Err(ScheduleError::TooFar),
         };
         let id = take_id(&mut record)?.unwrap_or_else(new_id);
         let message = ScheduledMessage {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use broker_access::Permit;
 use broker_api::error::{Outage, PublishError, ScheduleError, TopicError};
 use broker_api::{Acks, Publish, ScheduledMessage};
-use broker_partitions::metadata::provisional::Stage;
+use broker_partitions::metadata::provisional::AdoptionStage;
 use broker_partitions::topic::Topic;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -286,7 +286,10 @@ impl Scheduler {
         // A provisional topic may have lost its name to another topic, which then gets its messages.
         let id = target.id;
         let stage = self.node.metadata.run(move |db| db.provisional_stage(id));
-        if !matches!(stage.await?, Some(Stage::Open | Stage::Merged)) {
+        if !matches!(
+            stage.await?,
+            Some(AdoptionStage::Open | AdoptionStage::Merged)
+        ) {
             return Ok(None);
         }
         let topic = self.topics.topic_to_publish(&target.name, Permit::Node);

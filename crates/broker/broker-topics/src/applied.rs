@@ -11,7 +11,7 @@ use model::{Offset, PartitionId, TopicId};
 use parking_lot::Mutex;
 
 use super::Topics;
-use super::replicas::Failure;
+use super::replicas::ReplicaOpenError;
 
 /// A revision that no catalog reaches. Set at shutdown to release all waiters.
 const NEVER_AGAIN: u64 = u64::MAX;
@@ -25,7 +25,7 @@ pub struct AppliedCatalog {
     /// Advanced when a topic changes in which this node is a follower.
     pub copies: Revision,
     /// Topics whose local replicas could not be opened, with the cause.
-    pub failures: Mutex<BTreeMap<TopicId, Failure>>,
+    pub failures: Mutex<BTreeMap<TopicId, ReplicaOpenError>>,
 }
 
 /// The contents of the store according to `hark.db`.
@@ -128,8 +128,8 @@ impl AppliedCatalog {
     pub fn check(&self) -> Result<(), OpenError> {
         let failures = self.failures.lock();
         let mut unreadable = failures.values().filter_map(|failure| match failure {
-            Failure::Unreadable(why) => Some(why.clone()),
-            Failure::Topic(_) => None,
+            ReplicaOpenError::Unreadable(why) => Some(why.clone()),
+            ReplicaOpenError::Topic(_) => None,
         });
         unreadable.next().map_or(Ok(()), |why| {
             Err(OpenError::Corrupt(Corruption::Unreadable(why)))

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use broker_api::error::{FetchError, Outage};
 use broker_partitions::topic::Topic;
-use catalog::{Catalog, Succession};
+use catalog::{Catalog, SuccessorLink};
 use model::{Mode, Offset, OriginEpoch, PartitionId, PartitionIndex, TopicId};
 
 use super::Topics;
@@ -125,7 +125,7 @@ impl Chain {
         }
     }
 
-    pub fn succession(&self, link: &Topic) -> Option<&Arc<Succession>> {
+    pub fn succession(&self, link: &Topic) -> Option<&Arc<SuccessorLink>> {
         self.catalog.succession(link.id)
     }
 }

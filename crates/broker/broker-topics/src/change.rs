@@ -411,12 +411,12 @@ mod tests {
         };
         let topics = "a cluster has at most 100000 topics; delete some that are no longer needed";
         assert_eq!(
-            refused_with(catalog::Limit::Topics(topics.into())),
+            refused_with(catalog::ExceededLimit::Topics(topics.into())),
             "too_many_topics"
         );
         let partitions = "each holds at most 200000; add a node, or delete topics";
         assert_eq!(
-            refused_with(catalog::Limit::Other(partitions.into())),
+            refused_with(catalog::ExceededLimit::Other(partitions.into())),
             "too_many_partitions"
         );
         let store = seglog::StoreError::TooMany("a node stores at most 9 partitions".to_owned());

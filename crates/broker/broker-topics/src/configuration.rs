@@ -9,7 +9,7 @@ use broker_access::Permit;
 use broker_api::environment::ProposeError;
 use broker_api::error::{InvalidGrowth, InvalidSetting, TopicError};
 use broker_api::{
-    ConfigurationEdit, ConfiguredTopic, Intent, NewTopic, Properties, ReplicationChanges,
+    ChangeMode, ConfigurationEdit, ConfiguredTopic, NewTopic, Properties, ReplicationChanges,
     TopicChanges, TopicConfiguration, TopicDefinition, TopicKind, check_settings, settings,
 };
 use broker_partitions::topic::Topic;
@@ -55,11 +55,11 @@ impl Topics {
     pub async fn define_topic(
         &self,
         mut definition: TopicDefinition,
-        intent: Intent,
+        intent: ChangeMode,
         permit: Permit<'_>,
     ) -> Result<ConfiguredTopic, TopicError> {
         let (id, name) = (self.new_topic_id(), definition.name.clone());
-        if intent == Intent::Validate || self.by_name(&name).is_some() {
+        if intent == ChangeMode::Validate || self.by_name(&name).is_some() {
             self.refresh().await?;
         }
         if self.by_name(&name).is_some() {
@@ -67,7 +67,7 @@ impl Topics {
         }
         let assignment = std::mem::take(&mut definition.assignment);
         let (new, mut expected) = self.check_definition(id, definition)?;
-        if intent == Intent::Validate {
+        if intent == ChangeMode::Validate {
             return Ok(expected);
         }
         let properties = expected.configuration.properties.clone();
@@ -184,7 +184,7 @@ impl Topics {
         name: &TopicName,
         count: u32,
         assignment: &[Vec<NodeId>],
-        intent: Intent,
+        intent: ChangeMode,
         permit: Permit<'_>,
     ) -> Result<(), TopicError> {
         self.refresh().await?;
@@ -205,7 +205,7 @@ impl Topics {
         let copies = self.placeable(topic.copies().copies);
         let places = self.node.catalog().preview_range(id, first..count, copies);
         let places = places.map_err(|refusal| refused(ProposeError::Refused(refusal), name))?;
-        if intent == Intent::Validate {
+        if intent == ChangeMode::Validate {
             return Ok(());
         }
         self.remote.require_version(VERSION_OF_KAFKA).await?;

@@ -28,7 +28,7 @@ use std::time::Duration;
 use broker_api::TopicDescription;
 use broker_api::environment::ClusterError;
 use broker_api::error::{Outage, TopicError};
-use broker_partitions::ages::Ages;
+use broker_partitions::ages::RecordAges;
 use broker_partitions::metadata::rows::SavedAges;
 use broker_partitions::node::Node;
 use broker_partitions::replica::Replica;
@@ -59,7 +59,7 @@ pub struct Topics {
     /// Topics that do not exist yet, but have waiting readers.
     pub expected: AwaitedTopics,
     pub applied: AppliedCatalog,
-    pub(crate) ages: Ages,
+    pub(crate) ages: RecordAges,
     pub last_known: LastKnown,
     pub shared: ReplicaResources,
     snapshots: Snapshots,
@@ -97,7 +97,7 @@ impl Topics {
             inserted: Revision::default(),
             expected: AwaitedTopics::default(),
             applied: AppliedCatalog::new(inventory),
-            ages: Ages::new(ages),
+            ages: RecordAges::new(ages),
             last_known: LastKnown::default(),
             shared: ReplicaResources::new(&node),
             snapshots: Snapshots::default(),

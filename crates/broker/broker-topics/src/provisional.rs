@@ -10,7 +10,7 @@ use std::time::Duration;
 use broker_access::Permit;
 use broker_api::NewTopic;
 use broker_api::error::{Outage, TopicError};
-use broker_partitions::metadata::provisional::{Entry, Stage};
+use broker_partitions::metadata::provisional::{AdoptionStage, Entry};
 use broker_partitions::topic::Topic;
 use catalog::{Catalog, ProvisionalTopic};
 use model::limits::PROVISIONAL_TOPICS_MAX;
@@ -102,13 +102,17 @@ impl Topics {
             name: name.clone(),
             created: self.node.time(),
         };
-        self.set_stage(topic, Stage::Open).await?;
+        self.set_stage(topic, AdoptionStage::Open).await?;
         tracing::info!(topic = %name, %id, "created a gossip topic without a majority; it is provisional until the cluster adopts it");
         Ok(true)
     }
 
     /// Records the stage of a provisional topic, on disk first.
-    pub async fn set_stage(&self, topic: ProvisionalTopic, stage: Stage) -> Result<(), TopicError> {
+    pub async fn set_stage(
+        &self,
+        topic: ProvisionalTopic,
+        stage: AdoptionStage,
+    ) -> Result<(), TopicError> {
         let entry = Entry { topic, stage };
         let stored = entry.clone();
         let metadata = &self.node.metadata;
@@ -123,7 +127,10 @@ impl Topics {
             return false;
         }
         let stage = self.node.metadata.run(move |db| db.provisional_stage(id));
-        matches!(stage.await, Ok(Some(Stage::Open | Stage::Merged)))
+        matches!(
+            stage.await,
+            Ok(Some(AdoptionStage::Open | AdoptionStage::Merged))
+        )
     }
 
     pub async fn until_opened(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {

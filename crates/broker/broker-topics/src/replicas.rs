@@ -16,7 +16,9 @@ use broker_partitions::replica::origin::GrownLogs;
 use broker_partitions::replica::partial::{NodeBatchCache, PartialBatchCache};
 use broker_partitions::replica::producers::ProducerTable;
 use broker_partitions::replica::tail::TailCache;
-use broker_partitions::replica::{Cache, Context, RecoveredState, Replica, SkippedOffsets};
+use broker_partitions::replica::{
+    RecoveredState, Replica, ReplicaCaches, ReplicaContext, SkippedOffsets,
+};
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::duplicates::Duplicates;
 use broker_partitions::waiters::Waiters;
@@ -49,7 +51,7 @@ pub struct ReplicaResources {
 }
 
 #[derive(Debug, Clone, thiserror::Error)]
-pub enum Failure {
+pub enum ReplicaOpenError {
     /// A write to the store or to `hark.db` failed.
     #[error("{0}")]
     Topic(TopicError),
@@ -85,7 +87,7 @@ impl Topics {
         mine: &[PartitionIndex],
         inventory: &mut Inventory,
         prefill: Option<Prefill>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ReplicaOpenError> {
         let Some(work) = self.work(topic, agreed, mine, inventory) else {
             return Ok(());
         };
@@ -183,7 +185,7 @@ impl Topics {
         held.marks = self.ages.of(id, held.bounds);
         let shared = &self.shared;
         let is_own = !topic.needs_leaders() && self.node.own_slot() == Some(id.index);
-        let context = Context {
+        let context = ReplicaContext {
             me: self.node.id(),
             mode: topic.mode(),
             waiters: Arc::clone(&topic.waiters),
@@ -197,7 +199,7 @@ impl Topics {
             closed: Arc::clone(&topic.state.superseded),
             follows_others: self.begins_after_others(topic).is_some(),
         };
-        let cache = Cache {
+        let cache = ReplicaCaches {
             tail: TailCache::new(Arc::clone(&shared.fresh_bytes)),
             partial: PartialBatchCache::new(Arc::clone(&shared.partial)),
         };
@@ -226,8 +228,8 @@ impl OpenPlan {
         store: &dyn Store,
         metadata: &Metadata,
         prefill: Option<Prefill>,
-    ) -> Result<BTreeMap<PartitionIndex, RecoveredState>, Failure> {
-        let noted = |error| Failure::from(MetadataError::from(error));
+    ) -> Result<BTreeMap<PartitionIndex, RecoveredState>, ReplicaOpenError> {
+        let noted = |error| ReplicaOpenError::from(MetadataError::from(error));
         if self.is_configured {
             metadata
                 .configure_topic(self.row.id, &self.row.settings)
@@ -278,7 +280,7 @@ fn find(
     saved: Option<SavedProducers>,
     (mut ids, id_window_start): (IdTable, Option<Offset>),
     duplicates: Option<&Duplicates>,
-) -> Result<RecoveredState, Failure> {
+) -> Result<RecoveredState, ReplicaOpenError> {
     let bounds = store.bounds(id).map_err(|error| unreadable(id, &error))?;
     let bytes = store.size(id).map_err(|error| unreadable(id, &error))?;
     let producers = match saved {
@@ -314,7 +316,7 @@ fn replay(
     store: &dyn Store,
     bounds: Bounds,
     saved: &SavedProducers,
-) -> Result<ProducerTable, Failure> {
+) -> Result<ProducerTable, ReplicaOpenError> {
     let id = saved.partition;
     // A snapshot beyond the log's end belongs to another log, for example after a backup was restored.
     let table = (saved.up_to <= bounds.end).then(|| ProducerTable::decode(&saved.table));
@@ -335,33 +337,33 @@ fn replay(
     Ok(table)
 }
 
-fn unreadable(id: PartitionId, error: &ReadError) -> Failure {
-    Failure::Unreadable(format!("partition {id} cannot be read: {error}"))
+fn unreadable(id: PartitionId, error: &ReadError) -> ReplicaOpenError {
+    ReplicaOpenError::Unreadable(format!("partition {id} cannot be read: {error}"))
 }
 
-impl From<TopicError> for Failure {
+impl From<TopicError> for ReplicaOpenError {
     fn from(error: TopicError) -> Self {
         Self::Topic(error)
     }
 }
 
-impl From<StoreError> for Failure {
+impl From<StoreError> for ReplicaOpenError {
     fn from(error: StoreError) -> Self {
         Self::Topic(error.into())
     }
 }
 
-impl From<MetadataError> for Failure {
+impl From<MetadataError> for ReplicaOpenError {
     fn from(error: MetadataError) -> Self {
         Self::Topic(error.into())
     }
 }
 
-impl From<Failure> for TopicError {
-    fn from(failure: Failure) -> Self {
+impl From<ReplicaOpenError> for TopicError {
+    fn from(failure: ReplicaOpenError) -> Self {
         match failure {
-            Failure::Topic(error) => error,
-            Failure::Unreadable(why) => Self::Stopped(StoreFailure::reported(why)),
+            ReplicaOpenError::Topic(error) => error,
+            ReplicaOpenError::Unreadable(why) => Self::Stopped(StoreFailure::reported(why)),
         }
     }
 }

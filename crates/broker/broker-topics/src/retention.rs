@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use broker_api::environment::Uptime;
 use broker_nodes::watchdog::Watchdog;
-use broker_partitions::ages::Moment;
+use broker_partitions::ages::RunTimePoint;
 use broker_partitions::ages::lifetime::ClockReading;
-use broker_partitions::ages::marks::{AgeMark, Spacing, millis_of};
+use broker_partitions::ages::marks::{AgeMark, MarkSpacing, millis_of};
 use broker_partitions::blocking::unblock;
 use broker_partitions::node::Node;
 use broker_partitions::replica::Replica;
@@ -45,9 +45,9 @@ struct AgeScan {
 }
 
 struct AgeLimits {
-    spacing: Spacing,
+    spacing: MarkSpacing,
     /// Two cutoffs: records stored before the first have expired; those before the second roll their segment.
-    oldest: Option<(Moment, Moment)>,
+    oldest: Option<(RunTimePoint, RunTimePoint)>,
 }
 
 impl Retention {
@@ -185,12 +185,12 @@ impl Retention {
         ages.collect()
     }
 
-    fn limits_of(&self, topic: &Topic, now: Moment) -> AgeLimits {
+    fn limits_of(&self, topic: &Topic, now: RunTimePoint) -> AgeLimits {
         let retention = topic.effective().retention;
         let lifetime = self.topics.ages.lifetime.lock();
         let before = |time| lifetime.before(millis_of(time), now);
         AgeLimits {
-            spacing: Spacing::of(retention),
+            spacing: MarkSpacing::of(retention),
             oldest: retention.map(|time| (before(time), before(time / SEGMENT_AGE_DIVISOR))),
         }
     }
@@ -205,7 +205,7 @@ impl Retention {
     async fn save_ages(&self, unsaved: Vec<(PartitionId, Vec<u8>)>) {
         let now = self.topics.ages.lifetime.lock().at(self.node.now());
         let last = *self.topics.ages.last_saved.lock();
-        let is_due = |last: Moment| now.0.saturating_sub(last.0) >= SAVE_INTERVAL_MS;
+        let is_due = |last: RunTimePoint| now.0.saturating_sub(last.0) >= SAVE_INTERVAL_MS;
         if unsaved.is_empty() && !last.is_none_or(is_due) {
             return;
         }
@@ -249,7 +249,7 @@ impl Retention {
     }
 
     /// Derives age marks from the store's write times, for logs inherited from a release without marks.
-    fn import_write_times(&self, now: Moment) {
+    fn import_write_times(&self, now: RunTimePoint) {
         let unknown = std::mem::take(&mut *self.topics.ages.unknown.lock());
         let wall = self.node.clock.wall();
         for (id, end) in unknown {

@@ -9,7 +9,7 @@ use broker_api::error::{InvalidSetting, Outage, PublishError, TopicError};
 use broker_api::{Start, TopicDescription, is_unresolved};
 use broker_partitions::topic::{GossipTopic, Topic};
 use broker_remote::version::{VERSION_OF_REPARTITIONING, VERSION_OF_SWITCHING};
-use catalog::{Command, ReplicationChanges, Succession};
+use catalog::{Command, ReplicationChanges, SuccessorLink};
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{Mode, Offset, OriginEpoch, PartitionIndex, Timestamp, TopicId, TopicName};
 use tokio::time::{Instant, sleep, timeout};
@@ -123,7 +123,7 @@ impl Topics {
         before.find(|topic| topic.mode == Mode::Leader)
     }
 
-    pub fn succession(&self, topic: &Topic) -> Option<Arc<Succession>> {
+    pub fn succession(&self, topic: &Topic) -> Option<Arc<SuccessorLink>> {
         if !topic.is_superseded() {
             return None;
         }

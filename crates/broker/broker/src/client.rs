@@ -31,7 +31,7 @@ use login::{Operation, Resource};
 use tokio::time::Instant;
 
 pub use self::cluster::Monitor;
-pub use self::gate::{Client, Obstacle, Readiness};
+pub use self::gate::{Client, NotReadyCause, Readiness};
 pub use self::publish::TopicProducer;
 pub use self::writer::TopicWriter;
 

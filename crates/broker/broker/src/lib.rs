@@ -36,4 +36,4 @@ pub use login::{Operation, Resource};
 pub use rpc::Rpc;
 #[cfg(any(test, feature = "testing"))]
 pub use rpc::reread::reread;
-pub use seglog::{DiskSpace, Health, Wait, Waits};
+pub use seglog::{AppendWaits, DiskSpace, Health, WaitStats};

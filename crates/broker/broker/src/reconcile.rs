@@ -23,13 +23,13 @@ use broker_partitions::node::Node;
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::duplicates::{Duplicates, duplicates_id};
 use broker_partitions::topic::gossiped::GossipState;
-use broker_partitions::topic::mode::Kind;
+use broker_partitions::topic::mode::TopicKind;
 use broker_partitions::topic::{GossipTopic, Topic};
 use broker_schedule::LOCAL_LOG;
 use broker_topics::Topics;
 use broker_topics::applied::Inventory;
 use broker_topics::internal::{GROUPS_ID, defaults_of};
-use broker_topics::replicas::{Failure, Prefill};
+use broker_topics::replicas::{Prefill, ReplicaOpenError};
 use catalog::Catalog;
 use model::{NodeId, PartitionIndex, TopicId};
 use tokio::time::sleep;
@@ -127,7 +127,7 @@ impl Reconciler {
         topics.any(is_followed)
     }
 
-    fn record_outcome(&self, agreed: &catalog::Topic, applied: Result<(), Failure>) {
+    fn record_outcome(&self, agreed: &catalog::Topic, applied: Result<(), ReplicaOpenError>) {
         let mut failures = self.topics.applied.failures.lock();
         match applied {
             Ok(()) => {
@@ -251,7 +251,7 @@ impl Reconciler {
         &self,
         agreed: &Arc<catalog::Topic>,
         inventory: &mut Inventory,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ReplicaOpenError> {
         let known = self.topics.any_by_id(agreed.id);
         if let Some(topic) = &known
             && (Arc::ptr_eq(&topic.agreed(), agreed) || topic.agreed() == *agreed)
@@ -320,7 +320,7 @@ impl Reconciler {
         Arc::new(Topic::new(
             Arc::clone(agreed),
             name,
-            Kind::new(agreed.mode, gossip),
+            TopicKind::new(agreed.mode, gossip),
             self.node.id(),
             defaults_of(&agreed.name, &self.node.options),
             self.topics.shared.waiters(),

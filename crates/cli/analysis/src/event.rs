@@ -35,7 +35,7 @@ pub enum Event {
     /// A receiver got consecutively numbered messages from one sender.
     Received(Received),
     /// A receiver got corrupted messages, or messages from another program.
-    Strange(Strange),
+    Strange(UnexpectedMessages),
     /// A receiver stopped, because it reached the end of the topic or timed out.
     Stopped {
         /// Time of the receiver's last poll.
@@ -127,7 +127,7 @@ pub struct Received {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Strange {
+pub struct UnexpectedMessages {
     pub receiver: u32,
     /// True if the messages have the test prefix but fail validation, and false if another program published them.
     pub is_corrupted: bool,

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::Ranges;
 use crate::delivery::Delivery;
-use crate::event::Strange;
+use crate::event::UnexpectedMessages;
 use crate::latency::{LatencyHistogram, Percentiles};
 use crate::tally::{Id, Receiver, Sender, Tally};
 use crate::timeline::Point;
@@ -30,7 +30,7 @@ pub struct Report {
     pub(crate) deliveries: Vec<Delivery>,
     pub(crate) problems: Vec<String>,
     pub(crate) unchecked: Vec<String>,
-    pub(crate) strange: Vec<Strange>,
+    pub(crate) strange: Vec<UnexpectedMessages>,
     pub(crate) step_ms: u64,
     pub(crate) timeline: Vec<Point>,
     /// Acknowledgement and delivery latencies, for the percentile plot.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::event::{Acknowledged, Duty, Event, FORMAT, Received, Start, Strange};
+use crate::event::{Acknowledged, Duty, Event, FORMAT, Received, Start, UnexpectedMessages};
 use crate::latency::LatencyHistogram;
 use crate::timeline::Timeline;
 use crate::{LogError, OUTAGE_MIN, Ranges};
@@ -32,7 +32,7 @@ pub struct Tally {
     pub(crate) faults: Vec<(u64, String)>,
     pub(crate) problems: Vec<String>,
     /// Examples of corrupted (index 0) and foreign (index 1) messages, keyed by partition and offset.
-    pub(crate) strange: [BTreeMap<(u32, u64), Strange>; 2],
+    pub(crate) strange: [BTreeMap<(u32, u64), UnexpectedMessages>; 2],
 }
 
 #[derive(Debug)]
@@ -226,7 +226,7 @@ impl Tally {
         add(&mut from_sender.duplicated, end - first - late - timely);
     }
 
-    fn on_strange(&mut self, run: u32, messages: &Strange) {
+    fn on_strange(&mut self, run: u32, messages: &UnexpectedMessages) {
         let receiver = self.receiver(run, messages.receiver);
         match messages.is_corrupted {
             true => add(&mut receiver.corrupted, messages.count),

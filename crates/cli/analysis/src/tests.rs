@@ -1,7 +1,9 @@
 use expect_test::expect;
 use serde_json::{Value, json};
 
-use super::event::{Acknowledged, Duty, Event, FORMAT, Received, Receiver, Start, Strange};
+use super::event::{
+    Acknowledged, Duty, Event, FORMAT, Received, Receiver, Start, UnexpectedMessages,
+};
 use super::*;
 
 const SECOND: u64 = 1_000_000;
@@ -337,7 +339,7 @@ fn a_log_is_read_or_refused_with_its_cause() {
 #[test]
 fn no_text_of_a_log_becomes_markup() {
     let markup = || "\"'></title></style></svg><script>alert(1)</script>".to_owned();
-    let strange = Strange {
+    let strange = UnexpectedMessages {
         receiver: 0,
         is_corrupted: true,
         count: 1,

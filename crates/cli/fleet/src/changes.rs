@@ -5,7 +5,7 @@ use std::io::{IsTerminal as _, Read as _, stderr, stdin};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
 use terminal::output::note;
 use terminal::prompt::prompt;
 use terminal::text::counted;

@@ -8,7 +8,7 @@ use std::mem::take;
 use std::path::Path;
 
 use serde_json::json;
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Table, note};
 use terminal::text::quoted;
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 use std::{fs, io};
 
 use files::data_directory::is_data_directory;
-use harness::{Detached, Node, Program, Signal};
+use harness::{DetachedProcess, Node, Program, Signal};
 use model::NodeId;
 use serde::{Deserialize, Serialize};
-use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
 use terminal::output::note;
 use terminal::text::{counted, quoted};
 
@@ -46,7 +46,7 @@ pub struct LocalNode {
     pub(crate) peer: SocketAddr,
     /// The data directory, relative to the cluster's directory.
     pub(crate) data: PathBuf,
-    process: Option<Detached>,
+    process: Option<DetachedProcess>,
     /// True if the node was removed from the cluster. The entry stays, so that `--wipe` deletes its data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     removed: bool,
@@ -149,7 +149,7 @@ impl LocalCluster {
             } = &self.content;
             serve.options(kafka::default_options(nodes, options, &inherited));
         }
-        let process = Detached::start(&mut serve.command(), &self.output_file(node))?;
+        let process = DetachedProcess::start(&mut serve.command(), &self.output_file(node))?;
         if let Some(node) = self.content.nodes.iter_mut().find(|node| node.id() == id) {
             node.variables = inherited;
         }
@@ -209,7 +209,7 @@ impl LocalCluster {
             .while_doing(format_args!("write {}", path.display()))
     }
 
-    fn set_process(&mut self, id: NodeId, process: Option<Detached>) -> Outcome {
+    fn set_process(&mut self, id: NodeId, process: Option<DetachedProcess>) -> Outcome {
         let unknown = self.unknown(id);
         let node = self.content.nodes.iter_mut().find(|node| node.id() == id);
         node.ok_or(unknown)?.process = process;
@@ -287,7 +287,9 @@ impl LocalNode {
     }
 
     pub fn is_running(&self) -> bool {
-        self.process.as_ref().is_some_and(Detached::is_running)
+        self.process
+            .as_ref()
+            .is_some_and(DetachedProcess::is_running)
     }
 
     pub fn signal(&self, signal: Signal) -> Outcome {

@@ -16,7 +16,7 @@ use clap::{Args, Subcommand};
 use harness::Signal;
 use model::NodeId;
 use terminal::context::Settings;
-use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
 use terminal::output::{Out, note};
 use terminal::units::Span;
 

@@ -11,7 +11,7 @@ use http_api::{NodeAnswer, StatusAnswer};
 use model::NodeId;
 use serde::Serialize;
 use terminal::access::read_secret;
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Out, Table};
 use terminal::text::counted;
 

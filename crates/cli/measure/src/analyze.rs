@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use analysis::{LogError, Report, Tally, Verdict};
 use clap::Args;
 use files::text::Utf8Reader;
-use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Out, Table, note};
 use terminal::text::escaped;
 

@@ -29,7 +29,7 @@ use clap::builder::RangedU64ValueParser;
 use clap::{Args, Subcommand};
 use hark_client::url::ServerUrl;
 use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS, Settings};
-use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
 use terminal::output::{Out, note};
 use terminal::stop::StopSignal;
 use terminal::units::{Size, Span};

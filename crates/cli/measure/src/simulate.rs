@@ -10,10 +10,10 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use overlay::Peer;
 use overlay::spread::Timings;
-use overlay::swarm::{Options, Outcome as Spreading, Swarm};
+use overlay::swarm::{GossipSimulation, Options, Outcome as Spreading};
 use serde::Serialize;
 use terminal::context::Settings;
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Out, Table, note};
 use terminal::units::Span;
 
@@ -129,7 +129,7 @@ struct Message {
 pub fn run(args: &SimulateArgs, settings: &Settings) -> Outcome {
     args.check()?;
     let seed = args.seed.unwrap_or_else(super::verify::any_seed);
-    let mut swarm = Swarm::new(args.options(seed));
+    let mut swarm = GossipSimulation::new(args.options(seed));
     let first = Peer(args.origin(seed, 0));
     swarm.kill(args.kill, first);
     let alive = (0..args.nodes).filter(|id| swarm.is_up(Peer(*id))).count() as u64;
@@ -239,7 +239,7 @@ impl SimulateArgs {
         ((mixed >> 32) % u64::from(self.nodes)) as u32
     }
 
-    fn next_alive(&self, swarm: &Swarm, from: u32) -> Peer {
+    fn next_alive(&self, swarm: &GossipSimulation, from: u32) -> Peer {
         let mut all = (from..self.nodes).chain(0..from).map(Peer);
         all.find(|peer| swarm.is_up(*peer)).unwrap_or(Peer(from))
     }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use envelope::{PublicKey, SecretKey};
 use serde_json::json;
-use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Out, Table};
 use terminal::text::quoted;
 use terminal::time::{now, rfc3339};

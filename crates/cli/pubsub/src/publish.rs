@@ -31,7 +31,7 @@ use model::limits::BATCH_BYTES_MAX;
 use model::{Header, Record, TopicName};
 use terminal::advice;
 use terminal::context::{Context, block_on};
-use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
 use terminal::output::Table;
 use terminal::prompt::prompt;
 use tokio::sync::mpsc::{self, Receiver};

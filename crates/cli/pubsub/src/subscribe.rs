@@ -50,10 +50,10 @@ pub use self::args::SubscribeArgs;
 pub(crate) use self::args::checked_start;
 use self::args::{Order, Until, absolute_start, is_relative};
 use self::denied::Bookmark;
-pub use self::end_offsets::Ends;
+pub use self::end_offsets::EndOffsets;
 use self::end_offsets::EndsByTopic;
 use self::exec::JobSlots;
-pub use self::idle::Crowd;
+pub use self::idle::OversubscribedTopic;
 use self::missing_topic::MissingTopic;
 pub(crate) use self::per_topic::names_once as topic_names;
 pub(crate) use self::printer::{Output, Printer, Style};
@@ -146,7 +146,7 @@ impl Subscription {
             return Ok(None);
         };
         let backoff = initial_backoff(self.args.retry_for);
-        let ends = Ends::ask(&self.client, backoff, topic, &self.args.partition);
+        let ends = EndOffsets::ask(&self.client, backoff, topic, &self.args.partition);
         Ok(Some(EndsByTopic::of(topic, ends.await?)))
     }
 

@@ -7,7 +7,7 @@ use std::env;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-use memory::{Limit, Source};
+use memory::{LimitSource, MemoryLimit};
 
 /// Publishing a small message makes dozens of small allocations across threads. The allocator is declared here because
 /// the crate `hark` is not optimised.
@@ -30,8 +30,8 @@ pub fn limit_malloc_arenas() {
     if !cfg!(target_env = "gnu") || is_decided.contains(&true) {
         return;
     }
-    let limit = Limit::now();
-    if limit.bytes >= AMPLE_BYTES && limit.source != Source::AddressSpace {
+    let limit = MemoryLimit::now();
+    if limit.bytes >= AMPLE_BYTES && limit.source != LimitSource::AddressSpace {
         return;
     }
     let mut arguments = env::args_os();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker::Broker;
 use node::storage;
 use seglog::disk::RealDisk;
-use terminal::exit::{Outcome, While as _};
+use terminal::exit::{FailureContext as _, Outcome};
 use terminal::output;
 
 use crate::ServeOptions;

@@ -21,7 +21,7 @@ use door_http::{HostName, Registry as _};
 use futures_util::future::join_all;
 use node::listen::{BoundPort, ListenAddress};
 use serde_json::json;
-use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
 use terminal::list::{self, List};
 use terminal::output::{Format, Out};
 use terminal::stop::StopSignal;

@@ -5,7 +5,7 @@ use std::path::Path;
 use broker::OpenError;
 use catalog::Refusal;
 use control::ControlError;
-use model::Lineage;
+use model::ClusterLineage;
 use node::StartError;
 use node::listen::ListenError;
 use peer::RejectionCode;
@@ -85,7 +85,10 @@ fn invites_wipe(error: &StartError) -> bool {
     use {Refusal::*, StartError::*};
     match error {
         Refused(OtherCluster { theirs, ours }) => {
-            matches!(ours.lineage(*theirs), Lineage::Same | Lineage::Unrelated)
+            matches!(
+                ours.lineage(*theirs),
+                ClusterLineage::Same | ClusterLineage::Unrelated
+            )
         }
         Refused(OldCopy(_) | AlreadyRunning(..) | Removed(_) | DiskForgotten(_))
         | Registration(ControlError::Abandoned(_))

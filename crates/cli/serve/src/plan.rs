@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use broker::BrokerOptions;
 use http_api::PeerAddress;
-use memory::Plan;
+use memory::MemoryPlan;
 use node::storage::Engine;
 use node::{FAILURE_TIMEOUT_DEFAULT, ListenAddress, NodePlan};
 use seglog::Sealer;
@@ -117,7 +117,7 @@ fn broker_options(options: &ServeOptions) -> Outcome<BrokerOptions> {
             .map_or(defaults.initial_rebalance_delay, |span| span.0),
         slow_leader_wait: defaults.slow_leader_wait,
         topic_defaults,
-        memory: Plan::now(),
+        memory: MemoryPlan::now(),
     })
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use model::limits::DISK_READS_MAX;
 use node::{Event, Node, NodePlan, StartError};
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, note};
 use terminal::stop::StopSignal;
 

@@ -6,7 +6,7 @@ use hark_client::url::UrlText;
 
 use crate::access::AccessOptions;
 use crate::advice;
-use crate::exit::{Outcome, While as _};
+use crate::exit::{FailureContext as _, Outcome};
 use crate::output::{Format, Out};
 
 pub const SERVER_DEFAULT: &str = "http://127.0.0.1:7070";

@@ -91,12 +91,12 @@ impl fmt::Display for Failure {
 impl std::error::Error for Failure {}
 
 /// Converts an error into a [`Failure`] that names the attempted action.
-pub trait While<T> {
+pub trait FailureContext<T> {
     /// `what` is a verb phrase: `"read the config file"`.
     fn while_doing(self, what: impl fmt::Display) -> Outcome<T>;
 }
 
-impl<T, E: fmt::Display> While<T> for Result<T, E> {
+impl<T, E: fmt::Display> FailureContext<T> for Result<T, E> {
     fn while_doing(self, what: impl fmt::Display) -> Outcome<T> {
         self.map_err(|error| Failure::failed(format!("cannot {what}: {error}")))
     }

@@ -6,7 +6,7 @@
 use std::fmt;
 use std::path::Path;
 
-use redact::Registry;
+use redact::SecretRegistry;
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
@@ -57,7 +57,7 @@ pub fn plain_json(text: &str) -> Result<String, String> {
 /// Parses TOML into `T` and into a table, and registers the passwords in it for redaction.
 pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<(T, Table), String> {
     let table: Table = toml::from_str(text).map_err(|error| located(&error, text, false))?;
-    let mut registry = Registry::default();
+    let mut registry = SecretRegistry::default();
     for (key, value) in strings(&table) {
         registry.add(key, value);
     }

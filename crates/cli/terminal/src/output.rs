@@ -9,7 +9,7 @@ use hark_client::producer::Notice;
 use serde::{Deserialize, Serialize};
 
 use crate::advice;
-use crate::exit::{Outcome, While as _};
+use crate::exit::{FailureContext as _, Outcome};
 use crate::text::{counted, escaped, escaped_json, harmless};
 
 /// Small, because the command cannot handle signals while a write blocks on a slow reader.

@@ -7,7 +7,7 @@ use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, timeout};
 
-use crate::exit::{Exit, Outcome, While as _};
+use crate::exit::{Exit, FailureContext as _, Outcome};
 
 /// Signals within this window count as one, because a terminal and a wrapper script may both deliver the same Ctrl-C.
 const DUPLICATE_WINDOW: Duration = Duration::from_millis(500);

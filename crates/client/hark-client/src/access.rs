@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use http_api::SecretText;
 use reqwest::{ClientBuilder, RequestBuilder, Url};
-use tls::{Fingerprint, Identity, TlsError, Trust};
+use tls::{Fingerprint, Identity, TlsError, TrustRoots};
 
 /// A login and TLS settings. The default has no login and trusts the system's certificate authorities.
 #[derive(Debug, Clone, Default)]
@@ -62,9 +62,9 @@ impl Access {
             return Ok(plain_http());
         }
         let trust = match &self.authorities {
-            _ if self.accepts_any_certificate => Trust::Anybody,
-            Some(file) => Trust::File(file),
-            None => Trust::System,
+            _ if self.accepts_any_certificate => TrustRoots::Anybody,
+            Some(file) => TrustRoots::File(file),
+            None => TrustRoots::System,
         };
         let config = tls::client_config(trust, self.identity.as_ref())?;
         Ok(builder().tls_backend_preconfigured(config))
@@ -83,7 +83,7 @@ impl Login {
 /// Returns a builder for an HTTP client without TLS. reqwest's default builder needs a crypto provider that is not
 /// installed.
 pub fn plain_http() -> ClientBuilder {
-    match tls::client_config(Trust::Nobody, None) {
+    match tls::client_config(TrustRoots::Nobody, None) {
         Ok(config) => builder().tls_backend_preconfigured(config),
         // Not reached: this configuration reads no files.
         Err(_) => builder(),

@@ -16,7 +16,7 @@ use model::limits::PRODUCER_BATCHES_REMEMBERED;
 use model::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence};
 use thiserror::Error;
 use wire::batch::Producer;
-use wire::{BatchBuilder, BatchError, Spread};
+use wire::{BatchBuilder, BatchError, RoundRobinPartitioner};
 
 pub(crate) use self::with_id::{line_of, publish_body};
 use super::ranges::Ranges;
@@ -69,7 +69,7 @@ pub struct Batcher {
     settings: BatchSettings,
     /// The partition for all records, regardless of their keys.
     fixed: Option<PartitionIndex>,
-    spread: Spread,
+    spread: RoundRobinPartitioner,
     recipients: Option<Recipients>,
     queues: BTreeMap<PartitionIndex, PartitionQueue>,
     /// The partition of the last batch sent, for round-robin.
@@ -122,7 +122,7 @@ impl Batcher {
             settings,
             fixed,
             // Fibonacci hashing of the producer id, so that short-lived producers start on different partitions.
-            spread: Spread::new(
+            spread: RoundRobinPartitioner::new(
                 settings.partitions,
                 settings.producer.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32,
             ),

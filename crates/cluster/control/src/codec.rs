@@ -16,7 +16,7 @@
 mod raft;
 
 use bytes::Bytes;
-use wire::codec::{Coded, DecodeError, Fault, Format};
+use wire::codec::{Coded, DecodeError, DecodeFault, Format};
 
 #[derive(Debug)]
 pub(crate) struct RaftFormat;
@@ -47,7 +47,7 @@ pub(crate) fn seal(mut bytes: Vec<u8>) -> Vec<u8> {
 pub(crate) fn unseal(sealed: Vec<u8>) -> Result<Bytes, DecodeError> {
     let damaged = DecodeError {
         at: sealed.len(),
-        fault: Fault::Invalid("checksum"),
+        fault: DecodeFault::Invalid("checksum"),
     };
     let (bytes, sum) = sealed.split_last_chunk::<4>().ok_or(damaged)?;
     if crc32c::crc32c(bytes) != u32::from_be_bytes(*sum) {

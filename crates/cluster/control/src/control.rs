@@ -7,12 +7,12 @@ use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use catalog::{Catalog, Claim, RaftId};
+use catalog::{Catalog, PeerIdentity, RaftId};
 use model::{BootId, Instant};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-pub use self::loaded::{Loaded, Observer};
+pub use self::loaded::{LoadedControl, Observer};
 use crate::duplicate::DuplicateChecks;
 use crate::heartbeat::RaftMembers;
 use crate::identity::{Identity, Member};
@@ -104,7 +104,7 @@ impl Control {
     }
 
     /// Returns the identity that this process presents in handshakes.
-    pub fn claim(&self) -> Claim {
+    pub fn claim(&self) -> PeerIdentity {
         self.inner.identity.lock().claim(self.inner.boot)
     }
 

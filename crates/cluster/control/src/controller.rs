@@ -11,7 +11,7 @@ use openraft::impls::EmptyNode;
 use tokio::task::JoinHandle;
 
 use crate::control::{Inner, RaftNode};
-use crate::decide::{Action, Facts, Leading, Memory, NodeFacts, decide};
+use crate::decide::{Action, ControllerInput, ControllerState, LeaderProgress, NodeFacts, decide};
 use crate::install_snapshot::SnapshotReceiver;
 use crate::rpc_client::INSTALL_TIMEOUT_FACTOR;
 use crate::status::{heard, is_half_done, is_stable, quorum_heard};
@@ -28,7 +28,7 @@ const ACTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs until the [`Control`] is dropped or Raft stops.
 pub(crate) async fn run(inner: Weak<Inner>) {
-    let mut memory = Memory::default();
+    let mut memory = ControllerState::default();
     let mut work: Option<JoinHandle<bool>> = None;
     loop {
         let Some(look) = inner.upgrade().map(|inner| inner.timings().look) else {
@@ -79,19 +79,19 @@ async fn next(work: &mut Option<JoinHandle<bool>>, look: Duration) -> Event {
 
 impl Inner {
     /// Collects the input for [`decide`]. Returns `None` once Raft has stopped.
-    fn facts(&self) -> Option<Facts> {
+    fn facts(&self) -> Option<ControllerInput> {
         let running = self.engine.get()?;
         let metrics = running.raft.metrics().borrow_watched().clone();
         metrics.running_state.as_ref().ok()?;
         let membership = metrics.membership_config.membership();
-        let leading = metrics.state.is_leader().then(|| Leading {
+        let leading = metrics.state.is_leader().then(|| LeaderProgress {
             term: metrics.current_term,
             quorum_heard: quorum_heard(running.me, &metrics),
             last: metrics.last_log_index.unwrap_or_default(),
             matched: matched(metrics.replication.as_ref()),
             heard: heard(&metrics),
         });
-        Some(Facts {
+        Some(ControllerInput {
             now: self.deps.clock.now(),
             me: running.me,
             leading,

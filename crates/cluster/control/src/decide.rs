@@ -22,20 +22,20 @@ use catalog::{NodeState, RaftId};
 use model::{Incarnation, Instant, NodeId};
 
 use crate::decide::evaluate::Evaluation;
-use crate::{Liveliness, Timings};
+use crate::{MemberLiveness, Timings};
 
 /// The number of entries by which a node may lag and still count as caught up.
 pub(crate) const LAG_MAX: u64 = 512;
 
 /// The input to [`decide`]: the cluster state as one node sees it.
 #[derive(Debug, Clone, Default)]
-pub struct Facts {
+pub struct ControllerInput {
     pub now: Instant,
     pub me: RaftId,
     /// `Some` only on the leader.
-    pub leading: Option<Leading>,
+    pub leading: Option<LeaderProgress>,
     pub nodes: Vec<NodeFacts>,
-    pub members: BTreeMap<NodeId, Liveliness>,
+    pub members: BTreeMap<NodeId, MemberLiveness>,
     /// The voters. In a joint configuration, the union of the old and new sets.
     pub voters: BTreeSet<RaftId>,
     pub learners: BTreeSet<RaftId>,
@@ -48,7 +48,7 @@ pub struct Facts {
 
 /// The replication state that only the leader has.
 #[derive(Debug, Clone, Default)]
-pub struct Leading {
+pub struct LeaderProgress {
     pub term: u64,
     /// The time since a quorum last acknowledged this leader; `None` if none has in this term.
     pub quorum_heard: Option<Duration>,
@@ -93,7 +93,7 @@ pub enum Action {
 
 /// The state that [`decide`] keeps between ticks.
 #[derive(Debug, Default)]
-pub struct Memory {
+pub struct ControllerState {
     /// The term in which this node leads, and the time at which it became leader.
     led: Option<(u64, Instant)>,
     transfer_started: Option<Instant>,
@@ -108,7 +108,12 @@ pub struct Memory {
 }
 
 /// Returns the actions to perform now. Set `busy` while earlier actions are still running.
-pub fn decide(memory: &mut Memory, timings: &Timings, facts: &Facts, busy: bool) -> Vec<Action> {
+pub fn decide(
+    memory: &mut ControllerState,
+    timings: &Timings,
+    facts: &ControllerInput,
+    busy: bool,
+) -> Vec<Action> {
     memory.note(timings, facts);
     let Some(leading) = &facts.leading else {
         return vec![Action::Silence(false)];
@@ -162,8 +167,8 @@ impl fmt::Display for Action {
     }
 }
 
-impl Memory {
-    fn note(&mut self, timings: &Timings, facts: &Facts) {
+impl ControllerState {
+    fn note(&mut self, timings: &Timings, facts: &ControllerInput) {
         self.last_transfer = self.last_transfer.max(facts.transfer_seen);
         let term = facts.leading.as_ref().map(|leading| leading.term);
         if self.led.map(|(term, _)| term) != term {
@@ -190,7 +195,7 @@ impl Memory {
         }
     }
 
-    fn record_incarnations(&mut self, facts: &Facts) {
+    fn record_incarnations(&mut self, facts: &ControllerInput) {
         let known: BTreeSet<NodeId> = facts.nodes.iter().map(|node| node.id).collect();
         self.seen.retain(|id, _| known.contains(id));
         let is_fenced = |id: &NodeId| facts.nodes.iter().any(|node| node.id == *id && node.fenced);

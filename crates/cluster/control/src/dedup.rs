@@ -152,7 +152,7 @@ mod tests {
         for n in 0..9 {
             dedup.remember(
                 id(n),
-                &Err(Refusal::Limit(catalog::Limit::Other(large.clone()))),
+                &Err(Refusal::Limit(catalog::ExceededLimit::Other(large.clone()))),
             );
         }
         assert!(dedup.order.len() < 4 && dedup.bytes <= limits::PROPOSALS_REMEMBERED_BYTES_MAX);

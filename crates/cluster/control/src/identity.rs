@@ -1,6 +1,6 @@
 //! A node's persistent identity and boot history.
 
-use catalog::{Claim, RaftId};
+use catalog::{PeerIdentity, RaftId};
 use model::{BootId, ClusterId, Incarnation, NodeId, StorageId, limits};
 use wire::codec::DecodeError;
 
@@ -20,7 +20,7 @@ pub struct Identity {
     /// True while this node is founding a cluster, so that founding resumes after a crash.
     pub(crate) founding: bool,
     /// The last boot that the cluster is known to have registered.
-    pub confirmed: Option<Confirmed>,
+    pub confirmed: Option<ConfirmedBoot>,
     /// Later boots whose registration has an unknown outcome, oldest first.
     pub(crate) tried: Vec<BootId>,
 }
@@ -32,7 +32,7 @@ pub struct Member {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Confirmed {
+pub struct ConfirmedBoot {
     pub boot: BootId,
     pub incarnation: Incarnation,
 }
@@ -53,8 +53,8 @@ impl Identity {
     }
 
     /// Returns the identity that the process of `boot` presents in handshakes.
-    pub(crate) fn claim(&self, boot: BootId) -> Claim {
-        Claim {
+    pub(crate) fn claim(&self, boot: BootId) -> PeerIdentity {
+        PeerIdentity {
             cluster: self.member.map(|member| member.cluster),
             id: self.node(),
             storage: self.storage,
@@ -88,7 +88,7 @@ impl Identity {
     }
 
     pub(crate) fn confirm(&mut self, boot: BootId, incarnation: Incarnation) {
-        self.confirmed = Some(Confirmed { boot, incarnation });
+        self.confirmed = Some(ConfirmedBoot { boot, incarnation });
         self.tried.clear();
     }
 
@@ -151,7 +151,7 @@ const TRIED_MAX: usize = limits::KNOWN_BOOTS_MAX - 1;
 
 wire::coded! { RaftFormat:
     struct Member { cluster, raft_id }
-    struct Confirmed { boot, incarnation }
+    struct ConfirmedBoot { boot, incarnation }
 }
 
 #[cfg(test)]

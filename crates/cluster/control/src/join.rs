@@ -1,24 +1,24 @@
 //! Handles the registration requests that other nodes send through this member.
 
-use catalog::{Claim, Command, Outcome, Refusal, Registration};
+use catalog::{Command, Outcome, PeerIdentity, Refusal, Registration};
 use thiserror::Error;
 
 use crate::{Control, ProposeError};
 
 /// The authenticated sender of a join request.
 #[derive(Debug)]
-pub struct Newcomer<'a> {
-    pub claim: &'a Claim,
+pub struct JoiningNode<'a> {
+    pub claim: &'a PeerIdentity,
     /// True if the sender's certificate is valid for the requested node id (for any id, if it requests none), or if no
     /// certificate is required.
     pub is_named: bool,
 }
 
 /// The catalog's verdict on a registration, or the reason why there is none.
-pub type Joined = Result<Result<Outcome, Refusal>, NotJoined>;
+pub type JoinResult = Result<Result<Outcome, Refusal>, JoinFailure>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum NotJoined {
+pub enum JoinFailure {
     #[error("{0}")]
     NotNow(String),
     #[error("{0}")]
@@ -30,19 +30,23 @@ impl Control {
     /// only under an id that its certificate allows. A new node must encrypt its records if a member does.
     ///
     /// # Errors
-    /// After [`NotJoined::NotNow`] the registration may still take effect. Retrying is safe.
-    pub async fn handle_join(&self, who: &Newcomer<'_>, registration: Registration) -> Joined {
-        check(who, &registration).map_err(NotJoined::Never)?;
+    /// After [`JoinFailure::NotNow`] the registration may still take effect. Retrying is safe.
+    pub async fn handle_join(
+        &self,
+        who: &JoiningNode<'_>,
+        registration: Registration,
+    ) -> JoinResult {
+        check(who, &registration).map_err(JoinFailure::Never)?;
         if !self.is_registered() {
             let why = "the node that was asked is about to become a member itself";
-            return Err(NotJoined::NotNow(why.to_owned()));
+            return Err(JoinFailure::NotNow(why.to_owned()));
         }
         let encrypts = self.view().check_encryption(&registration);
-        encrypts.map_err(|why| NotJoined::Never(why.to_string()))?;
+        encrypts.map_err(|why| JoinFailure::Never(why.to_string()))?;
         match self.propose(Command::Register(registration)).await {
             Ok(outcome) => Ok(Ok(outcome)),
             Err(ProposeError::Refused(refusal)) => Ok(Err(refusal)),
-            Err(ProposeError::Unavailable(why)) => Err(NotJoined::NotNow(why)),
+            Err(ProposeError::Unavailable(why)) => Err(JoinFailure::NotNow(why)),
         }
     }
 
@@ -56,7 +60,7 @@ impl Control {
     }
 }
 
-fn check(who: &Newcomer<'_>, registration: &Registration) -> Result<(), String> {
+fn check(who: &JoiningNode<'_>, registration: &Registration) -> Result<(), String> {
     let claim = who.claim;
     if (claim.storage, claim.boot) != (registration.storage, registration.boot) {
         return Err("a node can register only itself".to_owned());

@@ -17,7 +17,7 @@ use wire::codec::Coded;
 use crate::codec::{RaftFormat, sealed, unsealed};
 use crate::raft_types::{Entry, Position, TypeConfig, Vote};
 use crate::writer::Writer;
-use crate::{Change, Key, Saved, StoreError};
+use crate::{Change, Key, SavedState, StoreError};
 
 /// openraft's log storage. Clones share the state.
 #[derive(Debug, Clone)]
@@ -38,7 +38,7 @@ struct LogCache {
 }
 
 impl LogStore {
-    pub(crate) fn new(saved: &Saved, writer: Writer) -> Result<Self, StoreError> {
+    pub(crate) fn new(saved: &SavedState, writer: Writer) -> Result<Self, StoreError> {
         let cache = LogCache {
             vote: read(saved, Key::Vote)?,
             committed: read(saved, Key::Committed)?.flatten(),
@@ -207,7 +207,7 @@ fn inclusive_bounds(range: &impl RangeBounds<u64>) -> Option<(Bound<u64>, Bound<
     (first <= last).then_some((Bound::Included(first), Bound::Included(last)))
 }
 
-fn read_entries(saved: &Saved) -> Result<BTreeMap<u64, Entry>, StoreError> {
+fn read_entries(saved: &SavedState) -> Result<BTreeMap<u64, Entry>, StoreError> {
     let entries = saved.log.iter().map(|(index, bytes)| {
         let damaged = || StoreError::Damaged(format!("log entry {index}"));
         let entry: Entry = unsealed(bytes.clone()).map_err(|_| damaged())?;
@@ -219,7 +219,7 @@ fn read_entries(saved: &Saved) -> Result<BTreeMap<u64, Entry>, StoreError> {
     entries.collect()
 }
 
-fn read<T: Coded<RaftFormat>>(saved: &Saved, key: Key) -> Result<Option<T>, StoreError> {
+fn read<T: Coded<RaftFormat>>(saved: &SavedState, key: Key) -> Result<Option<T>, StoreError> {
     let value = saved.values.get(&key).cloned();
     let damaged = |_| StoreError::Damaged(format!("value '{}'", key.as_str()));
     value.map(unsealed).transpose().map_err(damaged)

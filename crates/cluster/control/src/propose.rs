@@ -30,7 +30,7 @@ impl Control {
                 encoded.len()
             );
             return Err(ProposeError::Refused(Refusal::Limit(
-                catalog::Limit::Other(why),
+                catalog::ExceededLimit::Other(why),
             )));
         }
         let request = Request::Propose(Proposal {

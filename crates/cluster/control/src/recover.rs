@@ -2,11 +2,11 @@
 //!
 //! Recovery works on the store of a stopped node. The survivor keeps its whole log, including entries that it does not
 //! know to be committed, because the lost nodes may have committed them. It becomes the only voter of a cluster with a
-//! new [id](model::Lineage).
+//! new [id](model::ClusterLineage).
 //!
 //! **Safety.** Another survivor, or a lost node that reappears, may hold entries that conflict with the recovered log.
 //! Nodes with different cluster ids refuse each other's connections, so such a node can neither vote nor replicate
-//! until it has [rejoined](Survivor::rejoin), which erases its Raft state. It may then keep its Raft id, because that
+//! until it has [rejoined](StoppedNode::rejoin), which erases its Raft state. It may then keep its Raft id, because that
 //! id has never voted in the recovered cluster.
 
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::{Catalog, Command, RaftId};
-use model::{BootId, ClusterId, Lineage};
+use model::{BootId, ClusterId, ClusterLineage};
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{EntryPayload, RaftLogReader};
 use thiserror::Error;
@@ -27,11 +27,11 @@ use crate::raft_types::{Entry, Membership, Position, Snapshot, SnapshotMeta, Sto
 use crate::runtime::Scope;
 use crate::state_machine::{StateMachine, Views};
 use crate::writer::Writer;
-use crate::{Change, Key, Saved, Store, StoreError, snapshot};
+use crate::{Change, Key, SavedState, Store, StoreError, snapshot};
 
 /// The Raft state of a stopped node.
 #[derive(Debug)]
-pub struct Survivor {
+pub struct StoppedNode {
     store: Arc<dyn Store>,
     identity: Identity,
     member: Member,
@@ -74,7 +74,7 @@ pub enum RecoverError {
     },
 }
 
-impl Survivor {
+impl StoppedNode {
     pub async fn read(store: Arc<dyn Store>) -> Result<Self, RecoverError> {
         let scope = Scope::new(0);
         let read = Self::read_in(&scope, store).await;
@@ -204,9 +204,9 @@ impl Survivor {
     pub fn check_rejoin(&self, wanted: ClusterId) -> Result<(), RecoverError> {
         let mine = self.member.cluster;
         match mine.lineage(wanted) {
-            Lineage::Later | Lineage::Split => Ok(()),
-            Lineage::Same => Err(RecoverError::Rejoined(mine)),
-            Lineage::Earlier | Lineage::Unrelated => {
+            ClusterLineage::Later | ClusterLineage::Split => Ok(()),
+            ClusterLineage::Same => Err(RecoverError::Rejoined(mine)),
+            ClusterLineage::Earlier | ClusterLineage::Unrelated => {
                 Err(RecoverError::OtherCluster { wanted, mine })
             }
         }
@@ -220,7 +220,7 @@ fn alone(me: RaftId, since: Position) -> Result<StoredMembership, StoreError> {
     Ok(StoredMembership::new(Some(since), membership))
 }
 
-fn read_identity(saved: &Saved) -> Result<Identity, RecoverError> {
+fn read_identity(saved: &SavedState) -> Result<Identity, RecoverError> {
     let bytes = saved.values.get(&Key::Identity);
     let bytes = bytes.ok_or(RecoverError::NeverJoined)?;
     let damaged = |_| StoreError::Damaged("the identity".to_owned());

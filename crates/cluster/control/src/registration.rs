@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use catalog::{Addresses, Claim, Command, Outcome, RaftId, Registration};
+use catalog::{Addresses, Command, Outcome, PeerIdentity, RaftId, Registration};
 use model::{ClusterId, NodeId, Site};
 
 use crate::identity::{Identity, Member};
 use crate::{Change, Control, ControlError, Key, StoreError};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Introduction {
+pub struct JoinSettings {
     /// The requested node id. A member keeps its id, so requesting another is an error.
     pub id: Option<NodeId>,
     /// The site whose id range is used if `id` is `None`.
@@ -20,7 +20,7 @@ pub struct Introduction {
 
 impl Control {
     /// Creates a cluster with this node as its only member. The data directory must be new.
-    pub async fn found(&self, introduction: &Introduction) -> Result<Outcome, ControlError> {
+    pub async fn found(&self, introduction: &JoinSettings) -> Result<Outcome, ControlError> {
         let _guard = self.inner.registration_lock.lock().await;
         let mut identity = self.identity();
         if identity.member.is_some() {
@@ -40,7 +40,7 @@ impl Control {
 
     /// Persists this boot's id in the identity, and returns the claim. Call it before writing the boot id to any other
     /// file, or after a crash that file would seem to come from another data directory.
-    pub async fn begin(&self) -> Result<Claim, ControlError> {
+    pub async fn begin(&self) -> Result<PeerIdentity, ControlError> {
         let _guard = self.inner.registration_lock.lock().await;
         self.begin_boot().await?;
         Ok(self.claim())
@@ -49,7 +49,7 @@ impl Control {
     /// Persists this boot as tried, and returns the registration to send to a member.
     pub async fn registration(
         &self,
-        introduction: &Introduction,
+        introduction: &JoinSettings,
     ) -> Result<Registration, ControlError> {
         let _guard = self.inner.registration_lock.lock().await;
         self.prepare_registration(introduction).await
@@ -62,7 +62,7 @@ impl Control {
     }
 
     /// Registers this boot of an existing member. Resumes an interrupted founding.
-    pub async fn register(&self, introduction: &Introduction) -> Result<Outcome, ControlError> {
+    pub async fn register(&self, introduction: &JoinSettings) -> Result<Outcome, ControlError> {
         let _guard = self.inner.registration_lock.lock().await;
         let identity = self.identity();
         let member = identity.member.ok_or(ControlError::NotMember)?;
@@ -76,7 +76,7 @@ impl Control {
     async fn finish_founding(
         &self,
         member: Member,
-        introduction: &Introduction,
+        introduction: &JoinSettings,
     ) -> Result<Outcome, ControlError> {
         let running = self.inner.engine.get().ok_or(ControlError::NotMember)?;
         let initialized = running.raft.is_initialized().await;
@@ -90,7 +90,7 @@ impl Control {
             let cluster = member.cluster;
             self.propose(Command::Found { cluster }).await?;
         }
-        let introduction = Introduction {
+        let introduction = JoinSettings {
             id: Some(member.raft_id.node()),
             ..introduction.clone()
         };
@@ -101,7 +101,7 @@ impl Control {
         Ok(outcome)
     }
 
-    async fn register_here(&self, introduction: &Introduction) -> Result<Outcome, ControlError> {
+    async fn register_here(&self, introduction: &JoinSettings) -> Result<Outcome, ControlError> {
         let registration = self.prepare_registration(introduction).await?;
         let outcome = self.propose(Command::Register(registration)).await?;
         self.confirm(&outcome).await?;
@@ -110,7 +110,7 @@ impl Control {
 
     async fn prepare_registration(
         &self,
-        introduction: &Introduction,
+        introduction: &JoinSettings,
     ) -> Result<Registration, ControlError> {
         let (boot, identity) = (self.inner.boot, self.begin_boot().await?);
         Ok(Registration {

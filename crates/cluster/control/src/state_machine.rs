@@ -19,7 +19,7 @@ use crate::raft_types::{
 };
 use crate::runtime::{self, compute};
 use crate::writer::Writer;
-use crate::{Change, Key, Saved, StoreError, snapshot};
+use crate::{Change, Key, SavedState, StoreError, snapshot};
 
 #[derive(Debug)]
 pub(crate) struct StateMachine {
@@ -60,7 +60,11 @@ impl Default for Views {
 }
 
 impl StateMachine {
-    pub(crate) fn new(saved: &Saved, views: Views, writer: Writer) -> Result<Self, StoreError> {
+    pub(crate) fn new(
+        saved: &SavedState,
+        views: Views,
+        writer: Writer,
+    ) -> Result<Self, StoreError> {
         let mut machine = Self {
             catalog: Catalog::default(),
             dedup: DedupCache::default(),

@@ -16,7 +16,7 @@ pub use sqlite::SqliteStore;
 /// Durable storage for the Raft state and the node's identity.
 pub trait Store: fmt::Debug + Send + Sync + 'static {
     /// Reads the whole contents. Called once, before the first commit.
-    fn load(&self) -> BoxFuture<'_, Result<Saved, StoreError>>;
+    fn load(&self) -> BoxFuture<'_, Result<SavedState, StoreError>>;
 
     /// Applies the changes in order and atomically, and returns once they are synced. Never called concurrently, or
     /// after any error other than [`StoreError::Full`].
@@ -77,12 +77,12 @@ impl Key {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Saved {
+pub struct SavedState {
     pub values: std::collections::BTreeMap<Key, Vec<u8>>,
     pub log: std::collections::BTreeMap<u64, Vec<u8>>,
 }
 
-impl Saved {
+impl SavedState {
     pub fn apply(&mut self, change: Change) {
         match change {
             Change::Put(key, value) => {

@@ -12,7 +12,7 @@ use crate::codec::{seal, unseal};
 use crate::identity::Identity;
 use crate::rpc::{Request, Response};
 use crate::snapshot::{decode_contents, encode_contents};
-use crate::{BoxFuture, Change, Saved, Store, StoreError};
+use crate::{BoxFuture, Change, SavedState, Store, StoreError};
 
 pub use pause::Pause;
 
@@ -22,7 +22,7 @@ pub struct MemoryDisk(Arc<Mutex<Disk>>);
 
 #[derive(Debug, Default)]
 struct Disk {
-    synced: Saved,
+    synced: SavedState,
     /// The transaction being synced. Transactions are atomic, so a power failure keeps all of it or none.
     pending: Option<Vec<Change>>,
     /// A generation counter that invalidates the stores of earlier processes.
@@ -84,7 +84,7 @@ impl MemoryDisk {
         disk.good_commits = None;
     }
 
-    pub fn saved(&self) -> Saved {
+    pub fn saved(&self) -> SavedState {
         self.0.lock().synced.clone()
     }
 
@@ -133,7 +133,7 @@ impl Disk {
 }
 
 impl Store for MemoryStore {
-    fn load(&self) -> BoxFuture<'_, Result<Saved, StoreError>> {
+    fn load(&self) -> BoxFuture<'_, Result<SavedState, StoreError>> {
         Box::pin(async {
             self.check()?;
             Ok(self.disk.saved())

@@ -49,12 +49,12 @@ pub enum NetworkError {
 /// The failure detector. It is advisory; only the controller acts on it.
 pub trait Liveness: fmt::Debug + Send + Sync + 'static {
     /// Returns the liveness of every known node. This node may be omitted.
-    fn members(&self) -> Vec<(NodeId, Liveliness)>;
+    fn members(&self) -> Vec<(NodeId, MemberLiveness)>;
 }
 
 /// The failure detector's opinion of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Liveliness {
+pub struct MemberLiveness {
     /// True if the node is alive or only suspected.
     pub alive: bool,
     /// The time at which `alive` last changed.

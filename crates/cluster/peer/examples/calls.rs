@@ -12,11 +12,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use catalog::{Claim, Refusal};
+use catalog::{PeerIdentity, Refusal};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use model::{BootId, Incarnation, NodeId, StorageId};
-use peer::pki::{Authority, Holder};
+use peer::pki::{Authority, CertHolder};
 use peer::{
     Admission, Caller, ClusterKey, ClusterKeys, PeerOptions, Peers, Security, Service, Services,
     Target,
@@ -132,7 +132,7 @@ async fn call(client: &Peers, target: &Target, body: Bytes) {
 }
 
 fn security(authority: &Authority, id: NodeId) -> Security {
-    let identity = authority.issue(Holder::Node(id)).unwrap();
+    let identity = authority.issue(CertHolder::Node(id)).unwrap();
     let certificate = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
     let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).unwrap();
     let chain = vec![certificate(&identity.certificate)];
@@ -156,8 +156,8 @@ impl Services for Echo {
 struct Member(NodeId);
 
 impl Admission for Member {
-    fn claim(&self) -> Claim {
-        Claim {
+    fn claim(&self) -> PeerIdentity {
+        PeerIdentity {
             cluster: None,
             id: Some(self.0),
             storage: StorageId::from_bytes([1; 16]),
@@ -167,7 +167,7 @@ impl Admission for Member {
         }
     }
 
-    fn admit(&self, _: &Claim) -> Result<(), Refusal> {
+    fn admit(&self, _: &PeerIdentity) -> Result<(), Refusal> {
         Ok(())
     }
 }

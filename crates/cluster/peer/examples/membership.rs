@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use model::NodeId;
 use net::Net;
-use peer::membership::{Liveness, Profile};
+use peer::membership::{Liveness, SwimTimings};
 
 const WATCHED: Duration = Duration::from_secs(120);
 
@@ -59,7 +59,7 @@ struct Run {
 }
 
 fn run(nodes: u16, seed: u64) -> Run {
-    let mut net = Net::new(nodes, Profile::LAN, seed);
+    let mut net = Net::new(nodes, SwimTimings::LAN, seed);
     let forming = run_until(&mut net, Net::all_see_all);
     net.run(Duration::from_secs(30));
     let before: Vec<net::Traffic> = (0..usize::from(nodes)).map(|n| net.traffic(n)).collect();

@@ -58,7 +58,7 @@ pub struct Sealer {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Opened {
+pub struct OpenedDatagram {
     pub sender: BootId,
     pub message: Vec<u8>,
 }
@@ -79,7 +79,7 @@ pub struct DatagramCounters {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("a message of {0} bytes is longer than a datagram takes ({MESSAGE_BYTES_MAX})")]
-pub struct TooLong(pub usize);
+pub struct DatagramTooLong(pub usize);
 
 struct Key {
     id: [u8; KEY_ID_BYTES],
@@ -109,9 +109,13 @@ impl Sealer {
         clippy::indexing_slicing,
         reason = "a ring has at least one key, and the buffer was just filled to this length"
     )]
-    pub fn seal(&mut self, nonce: [u8; NONCE_BYTES], message: &[u8]) -> Result<Vec<u8>, TooLong> {
+    pub fn seal(
+        &mut self,
+        nonce: [u8; NONCE_BYTES],
+        message: &[u8],
+    ) -> Result<Vec<u8>, DatagramTooLong> {
         if message.len() > MESSAGE_BYTES_MAX {
-            return Err(TooLong(message.len()));
+            return Err(DatagramTooLong(message.len()));
         }
         self.sequence += 1;
         let key = &self.keys[0];
@@ -131,14 +135,14 @@ impl Sealer {
                 &associated,
                 (&mut datagram[HEAD_BYTES..]).into(),
             )
-            .map_err(|_| TooLong(message.len()))?;
+            .map_err(|_| DatagramTooLong(message.len()))?;
         datagram.extend_from_slice(&tag);
         self.counters.sealed += 1;
         Ok(datagram)
     }
 
     /// Decrypts a datagram. Returns `None` if it is invalid or a replay.
-    pub fn open(&mut self, datagram: &[u8]) -> Option<Opened> {
+    pub fn open(&mut self, datagram: &[u8]) -> Option<OpenedDatagram> {
         let Some(parts) = Parts::split(datagram) else {
             self.counters.foreign += 1;
             return None;
@@ -156,7 +160,7 @@ impl Sealer {
             return None;
         }
         self.counters.opened += 1;
-        Some(Opened { sender, message })
+        Some(OpenedDatagram { sender, message })
     }
 
     pub const fn counters(&self) -> DatagramCounters {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use catalog::Refusal;
-use model::{Lineage, limits};
+use model::{ClusterLineage, limits};
 use thiserror::Error;
 
 use crate::SecurityError;
@@ -18,9 +18,12 @@ pub enum CallError {
     #[error(transparent)]
     Refused(#[from] Rejection),
     #[error("no answer in time")]
-    TimedOut { delivery: Delivery },
+    TimedOut { delivery: DeliveryState },
     #[error("the connection was lost: {reason}")]
-    Lost { reason: String, delivery: Delivery },
+    Lost {
+        reason: String,
+        delivery: DeliveryState,
+    },
     /// The link failed after the request was sent, and another route works. A retry uses that route.
     #[error("the link was cut before the answer came")]
     Rerouted,
@@ -43,22 +46,22 @@ pub enum CallError {
 }
 
 impl CallError {
-    pub const fn delivery(&self) -> Delivery {
+    pub const fn delivery(&self) -> DeliveryState {
         match self {
             Self::TimedOut { delivery } | Self::Lost { delivery, .. } => *delivery,
-            Self::Failed(_) | Self::Rerouted => Delivery::Unknown,
+            Self::Failed(_) | Self::Rerouted => DeliveryState::Unknown,
             Self::Unreachable { .. }
             | Self::Refused(_)
             | Self::TooLarge(_)
             | Self::NotTaken(_)
             | Self::UnknownService
-            | Self::Closed => Delivery::NotSent,
+            | Self::Closed => DeliveryState::NotSent,
         }
     }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Delivery {
+pub enum DeliveryState {
     /// The request was never sent, or was rejected unprocessed. It is safe to retry on any node.
     NotSent,
     /// The request may have been processed.
@@ -67,19 +70,19 @@ pub enum Delivery {
 
 /// Records whether a call in progress may have sent its request, for a caller that drops the call.
 #[derive(Debug, Default)]
-pub struct Dispatch(AtomicBool);
+pub struct SentFlag(AtomicBool);
 
-impl Dispatch {
-    pub fn delivery(&self) -> Delivery {
+impl SentFlag {
+    pub fn delivery(&self) -> DeliveryState {
         match self.0.load(Ordering::Acquire) {
-            true => Delivery::Unknown,
-            false => Delivery::NotSent,
+            true => DeliveryState::Unknown,
+            false => DeliveryState::NotSent,
         }
     }
 
-    pub(crate) fn set(&self, delivery: Delivery) {
+    pub(crate) fn set(&self, delivery: DeliveryState) {
         self.0
-            .store(delivery == Delivery::Unknown, Ordering::Release);
+            .store(delivery == DeliveryState::Unknown, Ordering::Release);
     }
 }
 
@@ -124,9 +127,9 @@ impl From<Refusal> for Rejection {
     fn from(refusal: Refusal) -> Self {
         let code = match refusal {
             Refusal::OtherCluster { theirs, ours } => match ours.lineage(theirs) {
-                Lineage::Same | Lineage::Unrelated => RejectionCode::OtherCluster,
-                Lineage::Later | Lineage::Split => RejectionCode::Recovered,
-                Lineage::Earlier => RejectionCode::NotAdmitted,
+                ClusterLineage::Same | ClusterLineage::Unrelated => RejectionCode::OtherCluster,
+                ClusterLineage::Later | ClusterLineage::Split => RejectionCode::Recovered,
+                ClusterLineage::Earlier => RejectionCode::NotAdmitted,
             },
             Refusal::OldCopy(_) | Refusal::AlreadyRunning(..) => RejectionCode::OldCopy,
             Refusal::Removed(_) => RejectionCode::Removed,

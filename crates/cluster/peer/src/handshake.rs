@@ -24,7 +24,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::{Claim, Refusal};
+use catalog::{PeerIdentity, Refusal};
 use model::{NodeId, limits};
 use rustls_pki_types::CertificateDer;
 use thiserror::Error;
@@ -58,9 +58,9 @@ pub(crate) struct LocalSide<'a> {
 #[derive(Debug)]
 pub(crate) struct Session {
     /// The identity that this node presented.
-    pub(crate) we: Claim,
+    pub(crate) we: PeerIdentity,
     /// The identity that the peer presented.
-    pub(crate) they: Claim,
+    pub(crate) they: PeerIdentity,
     pub(crate) release: Option<Release>,
     pub(crate) lane: Lane,
 }
@@ -154,7 +154,7 @@ async fn run_server<S: Duplex>(
 }
 
 impl LocalSide<'_> {
-    fn hello(&self, lane: Lane) -> Result<(Claim, Bytes), HandshakeError> {
+    fn hello(&self, lane: Lane) -> Result<(PeerIdentity, Bytes), HandshakeError> {
         let claim = self.admission.claim();
         let hello = Hello {
             newest: NEWEST_VERSION,
@@ -168,7 +168,7 @@ impl LocalSide<'_> {
         Ok((claim, Message::Hello(hello).encode()))
     }
 
-    fn check_certificate(&self, claim: &Claim) -> Result<(), Rejection> {
+    fn check_certificate(&self, claim: &PeerIdentity) -> Result<(), Rejection> {
         let Some(certificate) = self.their_certificate else {
             return Ok(());
         };
@@ -185,7 +185,7 @@ impl LocalSide<'_> {
     }
 
     /// Checks the peer with [`Admission`], and compares the cluster ids, because an empty catalog admits every node.
-    fn admit(&self, we: &Claim, they: &Claim) -> Result<(), Rejection> {
+    fn admit(&self, we: &PeerIdentity, they: &PeerIdentity) -> Result<(), Rejection> {
         check_clusters(we, they)?;
         self.admission.admit(they)?;
         Ok(())
@@ -212,7 +212,7 @@ fn distrust_refusal(error: HandshakeError) -> HandshakeError {
     }
 }
 
-fn check_clusters(we: &Claim, they: &Claim) -> Result<(), Refusal> {
+fn check_clusters(we: &PeerIdentity, they: &PeerIdentity) -> Result<(), Refusal> {
     match (we.cluster, they.cluster) {
         (Some(ours), Some(theirs)) if ours != theirs => Err(Refusal::OtherCluster { theirs, ours }),
         _ => Ok(()),

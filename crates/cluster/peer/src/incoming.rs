@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use memory::Plan;
+use memory::MemoryPlan;
 use model::limits;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -48,7 +48,7 @@ impl Server {
         services: Arc<dyn Services>,
         closing: watch::Receiver<bool>,
     ) -> Arc<Self> {
-        let requests = Plan::now().peer_requests;
+        let requests = MemoryPlan::now().peer_requests;
         Arc::new(Self {
             shared,
             services,

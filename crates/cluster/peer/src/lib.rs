@@ -34,10 +34,10 @@ mod sources;
 mod traits;
 mod transport;
 
-pub use error::{CallError, Delivery, Dispatch, Rejection, RejectionCode, Side, StartError};
+pub use error::{CallError, DeliveryState, Rejection, RejectionCode, SentFlag, Side, StartError};
 pub use key::{ClusterKey, ClusterKeys, KeyError};
 pub use peers::{PeerOptions, PeerTimings, Peers, Target};
-pub use relay::{Direct, Passed, Relayed, Routes, answer_passed};
+pub use relay::{DirectLinks, ForwardedCall, RelayRequest, Routes, answer_passed};
 pub use release::Release;
 pub use security::{Security, SecurityError};
 pub use service::{Lane, Service};

@@ -24,16 +24,16 @@ use std::sync::Arc;
 use model::{BootId, Incarnation, NodeId};
 use tokio::sync::watch;
 
-pub use fixed::Fixed;
-pub use gossip::{Exchange, Gossip, GossipCounters, GossipInbox, GossipOptions};
+pub use fixed::FixedMembership;
+pub use gossip::{Gossip, GossipCounters, GossipInbox, GossipOptions, MemberSyncClient};
 pub use identity::MemberId;
 pub use model::Clock;
-pub use profile::Profile;
-pub use swim::{Input, Listed, Output, Swim, SwimCounters};
-pub use view::{Liveness, MemberRow, MemberSeen, MemberView};
+pub use profile::SwimTimings;
+pub use swim::{Input, Output, ResolvedMember, Swim, SwimCounters};
+pub use view::{Liveness, MemberRow, MemberView, ObservedMember};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Registered {
+pub struct RegisteredMember {
     pub id: NodeId,
     /// The node's peer address, as `host:port`.
     pub address: String,
@@ -49,7 +49,7 @@ pub trait Membership: Debug + Send + Sync + 'static {
     fn watch(&self) -> watch::Receiver<Arc<MemberView>>;
 
     /// Sets the nodes of the cluster; this node may be omitted. Messages from unlisted nodes are ignored.
-    fn set_member_list(&self, member_list: Vec<Registered>);
+    fn set_member_list(&self, member_list: Vec<RegisteredMember>);
 
     /// Reports that a connection to `node` failed or works again. The report is not gossiped, and expires.
     fn report_link(&self, node: NodeId, works: bool);

@@ -14,7 +14,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc};
 use tokio::task::{JoinHandle, unconstrained};
 use tokio::time::timeout;
 
-use crate::Delivery;
+use crate::DeliveryState;
 use crate::activity::Activity;
 use crate::protocol::Frame;
 
@@ -270,10 +270,10 @@ impl Ticket {
     }
 
     /// Cancels the request if it is still queued, and returns whether it may have arrived.
-    pub(crate) fn cancel(&self) -> Delivery {
+    pub(crate) fn cancel(&self) -> DeliveryState {
         match self.transition(CANCELLED) {
-            STARTED => Delivery::Unknown,
-            _ => Delivery::NotSent,
+            STARTED => DeliveryState::Unknown,
+            _ => DeliveryState::NotSent,
         }
     }
 

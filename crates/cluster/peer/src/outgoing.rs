@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::Claim;
+use catalog::PeerIdentity;
 use model::{Rng, limits};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
@@ -20,7 +20,7 @@ use self::link::Link;
 use crate::error::CallError;
 use crate::peers::PeerContext;
 use crate::protocol::FRAME_HEADER_BYTES;
-use crate::{Delivery, Dispatch, Lane, Service, Target};
+use crate::{DeliveryState, Lane, SentFlag, Service, Target};
 
 pub(crate) struct Outgoing {
     shared: Arc<PeerContext>,
@@ -45,7 +45,7 @@ impl Outgoing {
         (lane, service): (Lane, Service),
         body: Bytes,
         deadline: Instant,
-        dispatch: &Dispatch,
+        dispatch: &SentFlag,
     ) -> Result<Bytes, CallError> {
         if body.len() > limits::PEER_FRAME_BYTES_MAX - FRAME_HEADER_BYTES {
             return Err(CallError::TooLarge(body.len()));
@@ -57,7 +57,7 @@ impl Outgoing {
         match outcome {
             // The connection was already dead and the request was not sent, so retry once.
             Err(CallError::Lost {
-                delivery: Delivery::NotSent,
+                delivery: DeliveryState::NotSent,
                 ..
             }) => {}
             outcome => return outcome,
@@ -66,7 +66,11 @@ impl Outgoing {
         connection.call(service, body, deadline, dispatch).await
     }
 
-    pub(crate) async fn who(&self, to: &Target, deadline: Instant) -> Result<Claim, CallError> {
+    pub(crate) async fn who(
+        &self,
+        to: &Target,
+        deadline: Instant,
+    ) -> Result<PeerIdentity, CallError> {
         let connection = self.connection(to, Lane::Control, deadline).await?;
         Ok(connection.they().clone())
     }
@@ -117,7 +121,7 @@ impl Outgoing {
         let link = self.link(&to.address, lane)?;
         let connected = timeout_at(deadline, link.connection(to.expect)).await;
         connected.unwrap_or(Err(CallError::TimedOut {
-            delivery: Delivery::NotSent,
+            delivery: DeliveryState::NotSent,
         }))
     }
 

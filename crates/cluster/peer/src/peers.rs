@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::Claim;
+use catalog::PeerIdentity;
 use model::{NodeId, limits};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use crate::error::{CallError, Dispatch, StartError};
+use crate::error::{CallError, SentFlag, StartError};
 use crate::handshake::Session;
 use crate::incoming::{self, Server};
 use crate::outgoing::Outgoing;
@@ -192,7 +192,7 @@ impl Peers {
         deadline: Duration,
     ) -> Result<Bytes, CallError> {
         let on = (service.lane(), service);
-        self.call_on(to, on, body, deadline, &Dispatch::default())
+        self.call_on(to, on, body, deadline, &SentFlag::default())
             .await
     }
 
@@ -203,14 +203,14 @@ impl Peers {
         on: (Lane, Service),
         body: Bytes,
         deadline: Duration,
-        dispatch: &Dispatch,
+        dispatch: &SentFlag,
     ) -> Result<Bytes, CallError> {
         let deadline = Instant::now() + deadline;
         self.0.outgoing.call(to, on, body, deadline, dispatch).await
     }
 
     /// Connects if necessary, and returns the identity that the peer presented in the handshake.
-    pub async fn who(&self, to: &Target, deadline: Duration) -> Result<Claim, CallError> {
+    pub async fn who(&self, to: &Target, deadline: Duration) -> Result<PeerIdentity, CallError> {
         let deadline = Instant::now() + deadline;
         self.0.outgoing.who(to, deadline).await
     }

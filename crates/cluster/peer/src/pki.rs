@@ -28,7 +28,7 @@ use rcgen::{
 
 use ::files::text::OpenDirectory;
 
-pub use self::clients::{ClientSide, make_for_clients, renew_server};
+pub use self::clients::{ClientPortHolder, make_for_clients, renew_server};
 use self::files::FileAccess;
 
 use crate::ClusterKey;
@@ -46,13 +46,13 @@ const AUTHORITY_NAME: &str = "Hark cluster authority";
 const VALID_YEARS: i32 = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Holder {
+pub enum CertHolder {
     Node(NodeId),
     /// Valid for any node id. Easier to distribute, but a compromised node can impersonate any other.
     Any,
 }
 
-impl Holder {
+impl CertHolder {
     pub fn dir_name(self) -> String {
         match self {
             Self::Node(id) => format!("node-{id}"),
@@ -69,17 +69,17 @@ impl Holder {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Made {
+pub struct IssuedCertificates {
     /// False if an existing CA signed the certificates.
     pub authority_is_new: bool,
-    pub nodes: Vec<(Holder, PathBuf)>,
+    pub nodes: Vec<(CertHolder, PathBuf)>,
     /// Set if the directory already existed, was not empty, and is accessible to other users.
     pub is_open: Option<OpenDirectory>,
 }
 
 /// Creates the CA and cluster key in `dir` if they are missing, and a directory for each holder. Fails before writing
 /// anything if a holder's directory exists.
-pub fn make(dir: &Path, holders: &[Holder]) -> Result<Made, SecurityError> {
+pub fn make(dir: &Path, holders: &[CertHolder]) -> Result<IssuedCertificates, SecurityError> {
     let nodes: Vec<_> = holders
         .iter()
         .map(|holder| (*holder, dir.join(holder.dir_name())))
@@ -92,7 +92,7 @@ pub fn make(dir: &Path, holders: &[Holder]) -> Result<Made, SecurityError> {
     make_dirs(&nodes, |holder, draft| {
         make_node(&authority, &keys, *holder, draft)
     })?;
-    Ok(Made {
+    Ok(IssuedCertificates {
         authority_is_new,
         nodes,
         is_open,
@@ -145,7 +145,7 @@ fn make_dirs<H>(
 fn make_node(
     authority: &Authority,
     keys: &str,
-    holder: Holder,
+    holder: CertHolder,
     dir: &Path,
 ) -> Result<(), SecurityError> {
     let node = authority.issue(holder)?;
@@ -198,7 +198,7 @@ impl Authority {
         let path = dir.join(AUTHORITY_CERTIFICATE);
         // New certificates use `AUTHORITY_NAME` as their issuer, so they would not verify under a foreign CA.
         let is_ours = |it: &tls::Certificate| it.subject.name.as_deref() == Some(AUTHORITY_NAME);
-        let authorities = tls::Authorities::read(&path, tls::Purpose::Server)?;
+        let authorities = tls::Authorities::read(&path, tls::TlsRole::Server)?;
         if !authorities.certificates().iter().any(is_ours) {
             let reason = "`hark init` signs only with an authority that it has made; use another directory, or issue the \
                           certificates with the tool that made this one";
@@ -217,14 +217,14 @@ impl Authority {
     }
 
     /// Issues a node certificate for both client and server authentication.
-    pub fn issue(&self, holder: Holder) -> Result<Identity, SecurityError> {
+    pub fn issue(&self, holder: CertHolder) -> Result<Identity, SecurityError> {
         self.issue_between(holder, years())
     }
 
     /// Issues a node certificate that is valid from 1 January of `years.0` to 1 January of `years.1`.
     pub fn issue_between(
         &self,
-        holder: Holder,
+        holder: CertHolder,
         years: (i32, i32),
     ) -> Result<Identity, SecurityError> {
         let names = vec![security::NODE_NAME.to_owned(), holder.dns_name()];
@@ -282,7 +282,10 @@ pub(crate) fn node_dir(dir: &Path, id: Option<NodeId>) -> Result<PathBuf, Securi
     if is_there {
         return Ok(dir.to_owned());
     }
-    let holders = id.map(Holder::Node).into_iter().chain([Holder::Any]);
+    let holders = id
+        .map(CertHolder::Node)
+        .into_iter()
+        .chain([CertHolder::Any]);
     let mut found = holders
         .map(|holder| dir.join(holder.dir_name()))
         .filter(|path| path.join(NODE_CERTIFICATE).exists());

@@ -24,24 +24,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::Claim;
+use catalog::PeerIdentity;
 use futures_util::future::BoxFuture;
 use model::{NodeId, limits};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-pub use self::message::{Passed, Relayed};
+pub use self::message::{ForwardedCall, RelayRequest};
 use self::message::{decode_response, encode_failure, encode_response};
 use self::path::{InFlight, Path, Route};
-use crate::{Admission, CallError, Caller, Delivery, Dispatch, Lane, Service, Services};
+use crate::{Admission, CallError, Caller, DeliveryState, Lane, SentFlag, Service, Services};
 
 /// A direct call that fails sooner than this was refused by the target's host, so the process has exited.
 const REFUSED_WITHIN: Duration = Duration::from_millis(100);
 const ATTEMPTS_MAX: usize = 3;
 
 /// The direct connections to other nodes.
-pub trait Direct: Clone + Send + Sync + 'static {
+pub trait DirectLinks: Clone + Send + Sync + 'static {
     /// Calls a node on the given lane without a relay, and records in `dispatch` whether the request may have been
     /// sent.
     fn call<'a>(
@@ -50,7 +50,7 @@ pub trait Direct: Clone + Send + Sync + 'static {
         on: (Lane, Service),
         body: Bytes,
         timeout: Duration,
-        dispatch: &'a Dispatch,
+        dispatch: &'a SentFlag,
     ) -> BoxFuture<'a, Result<Bytes, CallError>>;
 
     /// Returns the nodes that could relay calls to `to`, the best first.
@@ -100,7 +100,7 @@ impl Routes {
     /// As [`crate::Peers::call`], and [`CallError::Rerouted`].
     pub async fn call(
         &self,
-        direct: &impl Direct,
+        direct: &impl DirectLinks,
         to: NodeId,
         service: Service,
         body: Bytes,
@@ -126,7 +126,8 @@ impl Routes {
             };
             // If the target's process may have exited, return the error without waiting for a probe, for fast failover.
             let may_have_ended = relay.is_none()
-                && (error.delivery() == Delivery::Unknown || started.elapsed() < REFUSED_WITHIN);
+                && (error.delivery() == DeliveryState::Unknown
+                    || started.elapsed() < REFUSED_WITHIN);
             let path = in_flight.path();
             if let Some(probed) = path.report_failure(relay)
                 && !may_have_ended
@@ -137,7 +138,7 @@ impl Routes {
             if path.route().relay() == relay || call.time_left().is_zero() {
                 return Err(error);
             }
-            if error.delivery() == Delivery::Unknown {
+            if error.delivery() == DeliveryState::Unknown {
                 return Err(CallError::Rerouted);
             }
             if attempts == ATTEMPTS_MAX {
@@ -147,7 +148,7 @@ impl Routes {
     }
 
     /// Returns whether a node answers a ping in time, directly or through a relay.
-    pub async fn answers(&self, direct: &impl Direct, to: NodeId, timeout: Duration) -> bool {
+    pub async fn answers(&self, direct: &impl DirectLinks, to: NodeId, timeout: Duration) -> bool {
         // Tracking the ping as a call starts the monitor, which probes the link if it stays silent.
         let in_flight = self.track(direct, to);
         let head_start = match in_flight.path().route() {
@@ -162,19 +163,24 @@ impl Routes {
     }
 
     /// Handles [`Service::Relay`]: forwards a call from the node `from` to its target.
-    pub async fn pass_on(&self, direct: &impl Direct, from: Claim, body: Bytes) -> Bytes {
-        let refused = |why: &str| encode_failure(Delivery::NotSent, why);
-        let Some(relayed) = Relayed::decode(body) else {
+    pub async fn pass_on(
+        &self,
+        direct: &impl DirectLinks,
+        from: PeerIdentity,
+        body: Bytes,
+    ) -> Bytes {
+        let refused = |why: &str| encode_failure(DeliveryState::NotSent, why);
+        let Some(relayed) = RelayRequest::decode(body) else {
             return refused("a call that cannot be passed on");
         };
-        let Relayed { to, service, .. } = relayed;
+        let RelayRequest { to, service, .. } = relayed;
         if self.relay_for(to).is_some() {
             return refused("it is not reached from here either");
         }
         let Ok(_permit) = self.0.relayed_calls.try_acquire() else {
             return refused("too many calls are passed on here");
         };
-        let passed = Passed {
+        let passed = ForwardedCall {
             from,
             service,
             body: relayed.body,
@@ -188,7 +194,7 @@ impl Routes {
         let lane = service.lane();
         let answer = match service {
             // A relayed ping must not start probes, or the probes for a dead node would trigger each other endlessly.
-            Service::Ping => call.send(direct, lane, &Dispatch::default()).await,
+            Service::Ping => call.send(direct, lane, &SentFlag::default()).await,
             _ => call_directly(direct, &mut self.track(direct, to), lane, call).await,
         };
         answer.unwrap_or_else(|error| encode_failure(error.delivery(), &error.to_string()))
@@ -198,12 +204,12 @@ impl Routes {
     /// link recovers.
     async fn call_via(
         &self,
-        direct: &impl Direct,
+        direct: &impl DirectLinks,
         relay: NodeId,
         path: &Path,
         call: &Call,
     ) -> Result<Bytes, CallError> {
-        let (mut first_hop, dispatch) = (self.track(direct, relay), Dispatch::default());
+        let (mut first_hop, dispatch) = (self.track(direct, relay), SentFlag::default());
         let is_replaced = |route: Route| route.relay().is_some_and(|next| next != relay);
         let answer = tokio::select! {
             biased;
@@ -219,12 +225,12 @@ impl Routes {
 
     async fn send_via(
         &self,
-        direct: &impl Direct,
+        direct: &impl DirectLinks,
         relay: NodeId,
         call: &Call,
-        dispatch: &Dispatch,
+        dispatch: &SentFlag,
     ) -> Result<Bytes, CallError> {
-        let relayed = Relayed {
+        let relayed = RelayRequest {
             to: call.to,
             service: call.service,
             timeout: call.time_left(),
@@ -242,7 +248,7 @@ impl Routes {
     }
 
     /// Registers a call in flight, and starts the link's monitor if it is not running.
-    fn track(&self, direct: &impl Direct, to: NodeId) -> InFlight {
+    fn track(&self, direct: &impl DirectLinks, to: NodeId) -> InFlight {
         let (in_flight, needs_monitor) = InFlight::new(self.path(to));
         if needs_monitor {
             tokio::spawn(self.clone().monitor(direct.clone(), to));
@@ -262,9 +268,9 @@ impl Call {
 
     fn send<'a>(
         self,
-        direct: &'a impl Direct,
+        direct: &'a impl DirectLinks,
         lane: Lane,
-        dispatch: &'a Dispatch,
+        dispatch: &'a SentFlag,
     ) -> BoxFuture<'a, Result<Bytes, CallError>> {
         let (on, timeout) = ((lane, self.service), self.time_left());
         direct.call(self.to, on, self.body, timeout, dispatch)
@@ -278,11 +284,11 @@ pub async fn answer_passed(
     by: Caller,
     body: Bytes,
 ) -> Bytes {
-    let Some(passed) = Passed::decode(body) else {
-        return encode_failure(Delivery::NotSent, "a call that cannot be read");
+    let Some(passed) = ForwardedCall::decode(body) else {
+        return encode_failure(DeliveryState::NotSent, "a call that cannot be read");
     };
     if let Err(refusal) = admission.admit(&passed.from) {
-        return encode_failure(Delivery::NotSent, &refusal.to_string());
+        return encode_failure(DeliveryState::NotSent, &refusal.to_string());
     }
     if passed.service == Service::Ping {
         return encode_response(&passed.body);
@@ -297,12 +303,12 @@ pub async fn answer_passed(
 
 /// Calls on the direct link. Aborts if the route switches to a relay.
 async fn call_directly(
-    direct: &impl Direct,
+    direct: &impl DirectLinks,
     in_flight: &mut InFlight,
     lane: Lane,
     call: Call,
 ) -> Result<Bytes, CallError> {
-    let dispatch = Dispatch::default();
+    let dispatch = SentFlag::default();
     let answer = tokio::select! {
         biased;
         answer = call.send(direct, lane, &dispatch) => answer,
@@ -325,7 +331,7 @@ fn blames_route(error: &CallError, relay: Option<NodeId>) -> bool {
     }
 }
 
-fn abandoned(dispatch: &Dispatch) -> CallError {
+fn abandoned(dispatch: &SentFlag) -> CallError {
     CallError::Lost {
         reason: "the link is cut".to_owned(),
         delivery: dispatch.delivery(),

@@ -12,7 +12,7 @@ use rustls::version::TLS13;
 use rustls::{CertificateError, ClientConfig, Error, RootCertStore, ServerConfig};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use thiserror::Error;
-use tls::{Authorities, Identity, KeyedChain, Purpose, Report, TlsError};
+use tls::{Authorities, CertificateReport, Identity, KeyedChain, TlsError, TlsRole};
 
 use crate::pki::{self, files};
 use crate::{ClusterKeys, KeyError};
@@ -30,7 +30,7 @@ pub struct Security {
     plain_anywhere: bool,
     /// The node id, if the certificate is valid for exactly one.
     node: Option<NodeId>,
-    report: Option<Arc<Report>>,
+    report: Option<Arc<CertificateReport>>,
 }
 
 /// The configuration for mutual TLS 1.3.
@@ -72,7 +72,7 @@ impl Security {
     pub fn load(dir: &Path, id: Option<NodeId>) -> Result<Self, SecurityError> {
         let dir = pki::node_dir(dir, id)?;
         let authorities =
-            Authorities::read(&dir.join(pki::AUTHORITY_CERTIFICATE), Purpose::Server)?;
+            Authorities::read(&dir.join(pki::AUTHORITY_CERTIFICATE), TlsRole::Server)?;
         let identity = Identity {
             certificate: dir.join(pki::NODE_CERTIFICATE),
             key: dir.join(pki::NODE_KEY),
@@ -122,7 +122,7 @@ impl Security {
     }
 
     /// Returns the expiry dates and defects of the certificates that were loaded from files.
-    pub fn report(&self) -> Arc<Report> {
+    pub fn report(&self) -> Arc<CertificateReport> {
         self.report.clone().unwrap_or_default()
     }
 
@@ -188,9 +188,12 @@ impl Tls {
     }
 }
 
-fn report(own: &KeyedChain, authorities: &Authorities) -> Report {
-    let (mut report, remedy) = (Report::default(), "replace node.crt, and restart the node");
-    let purposes = [Purpose::Server, Purpose::Client];
+fn report(own: &KeyedChain, authorities: &Authorities) -> CertificateReport {
+    let (mut report, remedy) = (
+        CertificateReport::default(),
+        "replace node.crt, and restart the node",
+    );
+    let purposes = [TlsRole::Server, TlsRole::Client];
     report.add_chain("--cluster-dir", own, &purposes, remedy);
     report.add_authorities("ca.crt of --cluster-dir", authorities);
     let hosts = &own.leaf().hosts;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use catalog::{Claim, Refusal};
+use catalog::{PeerIdentity, Refusal};
 use futures_util::future::BoxFuture;
 use model::NodeId;
 use rustls_pki_types::CertificateDer;
@@ -24,17 +24,17 @@ pub trait Services: Send + Sync + 'static {
 pub trait Admission: Send + Sync + 'static {
     /// Returns this node's identity. It may change, for example when the node joins and gets an id. Outgoing
     /// connections with an outdated identity are replaced at the next call.
-    fn claim(&self) -> Claim;
+    fn claim(&self) -> PeerIdentity;
 
     /// Checks whether a peer is allowed. Runs in the handshake and again for each call, so that a removed or replaced
     /// node is cut off.
-    fn admit(&self, claim: &Claim) -> Result<(), Refusal>;
+    fn admit(&self, claim: &PeerIdentity) -> Result<(), Refusal>;
 }
 
 #[derive(Debug, Clone)]
 pub struct Caller {
     /// The caller's identity. It is authenticated only if a certificate or a cluster key is in use.
-    pub claim: Claim,
+    pub claim: PeerIdentity,
     pub release: Option<Release>,
     pub address: SocketAddr,
     pub(crate) certificate: Option<CertificateDer<'static>>,

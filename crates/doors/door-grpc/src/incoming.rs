@@ -6,7 +6,7 @@ use futures_util::FutureExt as _;
 use hyper::HeaderMap;
 use listener::{Budget, LimitError};
 use listener_http::{BodyReader, gunzip};
-use memory::Hold;
+use memory::Reservation;
 use model::ErrorCode;
 use model::limits::CURSOR_TEXT_BYTES_MAX;
 use prost::Message;
@@ -41,7 +41,7 @@ pub(crate) struct Incoming<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Messages {
     pub(crate) all: Vec<Bytes>,
-    pub(crate) memory: Hold,
+    pub(crate) memory: Reservation,
 }
 
 impl Payload {
@@ -83,7 +83,7 @@ impl Payload {
         self,
         budget: &Budget,
         limit: usize,
-    ) -> Result<(M, Hold), GrpcError> {
+    ) -> Result<(M, Reservation), GrpcError> {
         let (bytes, memory) = Box::pin(self.one_undecoded(budget, limit)).await?;
         Ok((frames::decode(bytes)?, memory))
     }
@@ -92,7 +92,7 @@ impl Payload {
         self,
         budget: &Budget,
         limit: usize,
-    ) -> Result<(Bytes, Hold), GrpcError> {
+    ) -> Result<(Bytes, Reservation), GrpcError> {
         let mut incoming = self.read(budget, limit);
         let why = "this method takes exactly one message";
         let not_one = || GrpcError::request(why).with_status(Status::Unimplemented);
@@ -205,9 +205,9 @@ impl Incoming<'_> {
     }
 
     /// Decompresses a message. On failure, ends the body with that error and returns `None`.
-    async fn expand(&mut self, packed: Bytes, memory: &mut Hold) -> Option<Bytes> {
+    async fn expand(&mut self, packed: Bytes, memory: &mut Reservation) -> Option<Bytes> {
         let expanded = match self.is_gzip {
-            true => gunzip((packed, Hold::default()), self.budget, self.limit).await,
+            true => gunzip((packed, Reservation::default()), self.budget, self.limit).await,
             false => Err(LimitError::InvalidGzip),
         };
         let failed = |error| (self.end, self.buffer) = (Some(Err(error)), BytesMut::new());

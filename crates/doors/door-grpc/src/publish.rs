@@ -6,7 +6,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use broker::{Acks, Due, Publish};
+use broker::{Acks, DeliveryTime, Publish};
 use bytes::{Bytes, BytesMut};
 use door::Door;
 use door::round::{self, Message, MessageReceipt, no_receipt};
@@ -146,8 +146,10 @@ pub(crate) fn message_of(request: PublishRequest) -> Result<Message, GrpcError> 
         .map(|it| Timestamp::from_millis(it).ok_or_else(negative));
     let due = match (request.delay_ms, request.deliver_at) {
         (None, None) => None,
-        (Some(millis), None) => Some(Due::After(Duration::from_millis(millis))),
-        (None, Some(time)) => Some(Due::At(Timestamp::from_millis(time).ok_or_else(negative)?)),
+        (Some(millis), None) => Some(DeliveryTime::After(Duration::from_millis(millis))),
+        (None, Some(time)) => Some(DeliveryTime::At(
+            Timestamp::from_millis(time).ok_or_else(negative)?,
+        )),
         _ => {
             return Err(GrpcError::request(
                 "give 'delay_ms' or 'deliver_at', not both",

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum_core::body::Body;
 use bytes::Bytes;
-use door::{Door, RequestCounter, Visitor};
+use door::{Door, IncomingClient, RequestCounter};
 use futures_util::future::BoxFuture;
 use hyper::{HeaderMap, Request, Response, Version};
 use listener::LimitError;
@@ -172,7 +172,7 @@ impl Handler for Methods {
 async fn call(
     door: &Door,
     calls: &Arc<RequestCounter>,
-    visitor: &Visitor,
+    visitor: &IncomingClient,
     path: &'static str,
     method: Method,
     request: Request<Body>,

@@ -3,8 +3,8 @@
 use std::pin::pin;
 
 use broker::{
-    Delivered, GapReason, MemberOptions, MultiCursor, MultiStart, Operation, Resource, Selection,
-    Start,
+    Delivered, GapReason, MemberOptions, MultiCursor, MultiStart, Operation, Resource, Start,
+    TopicSelection,
 };
 use door::{Delivery, Door, MemberSettings, ReadOptions, Subscription};
 use grpc_api::{Gap, Header, Record, SubscribeRequest, SubscribeResponse, Unavailable};
@@ -41,8 +41,8 @@ pub(crate) async fn subscribe(
     };
     drop(memory);
     let may_read = || match &topics {
-        Selection::One(topic) => door.client().check(Operation::Read, Resource::Topic(topic)),
-        Selection::Several(topics) => door.client().check_topics(topics),
+        TopicSelection::One(topic) => door.client().check(Operation::Read, Resource::Topic(topic)),
+        TopicSelection::Several(topics) => door.client().check_topics(topics),
     };
     let mut denied = pin!(door.client().until_denied(may_read));
     let mut closing = pin!(door.listener().closing());
@@ -90,7 +90,7 @@ pub(crate) async fn subscribe(
 async fn alone(
     door: &Door,
     request: SubscribeRequest,
-) -> Result<(Selection, Subscription), GrpcError> {
+) -> Result<(TopicSelection, Subscription), GrpcError> {
     if non_empty(&request.consumer).is_some() || request.session_timeout_ms.is_some() {
         return Err(GrpcError::request(
             "'consumer' and 'session_timeout_ms' need a 'group'",
@@ -115,16 +115,16 @@ async fn alone(
     let options = ReadOptions::new(prefer, by_time).map_err(GrpcError::request)?;
     let (slot, partitions) = (door.readers().slot()?, partitions(request.partitions)?);
     let subscription = match topics.clone() {
-        Selection::One(topic) => {
+        TopicSelection::One(topic) => {
             let cursor = cursor.map(door::parse_cursor).transpose()?;
             let start = cursor.map_or(start, Start::Cursor);
             Subscription::to_topic(door, slot, topic, partitions, start, options).await?
         }
-        Selection::Several(_) if partitions.is_some() => {
+        TopicSelection::Several(_) if partitions.is_some() => {
             let why = "'partitions' needs one topic, without a pattern";
             return Err(GrpcError::request(why));
         }
-        Selection::Several(topics) => {
+        TopicSelection::Several(topics) => {
             let cursor = cursor.map(str::parse::<MultiCursor>).transpose()?;
             let start = cursor.map_or(MultiStart::At(start), MultiStart::After);
             Subscription::to_topics(door, slot, topics, start, options).await?
@@ -133,15 +133,18 @@ async fn alone(
     Ok((topics, subscription))
 }
 
-fn selection(request: &SubscribeRequest) -> Result<Selection, GrpcError> {
+fn selection(request: &SubscribeRequest) -> Result<TopicSelection, GrpcError> {
     match (request.topic.as_str(), request.topics.as_slice()) {
-        (topic, []) => Ok(Selection::parse([topic])?),
-        ("", topics) => Ok(Selection::parse(topics.iter().map(String::as_str))?),
+        (topic, []) => Ok(TopicSelection::parse([topic])?),
+        ("", topics) => Ok(TopicSelection::parse(topics.iter().map(String::as_str))?),
         _ => Err(GrpcError::request("give 'topic' or 'topics', not both")),
     }
 }
 
-fn member(door: &Door, request: SubscribeRequest) -> Result<(Selection, Subscription), GrpcError> {
+fn member(
+    door: &Door,
+    request: SubscribeRequest,
+) -> Result<(TopicSelection, Subscription), GrpcError> {
     let of_others = [
         ("cursor", !request.cursor.is_empty()),
         ("partitions", !request.partitions.is_empty()),

@@ -1,6 +1,6 @@
 //! `/topics/{topic}/browse`: pages of a topic in either direction, searching, and following.
 
-use broker::{Browse, Browsed, BrowsedRecord, ReadMode, Search, SearchFields, Share};
+use broker::{Browse, Browsed, BrowsedRecord, ReadAllowance, ReadMode, Search, SearchFields};
 use http_api::{
     BrowseAnswer, BrowsedRecordAnswer, Partitions, list_text_or_null, owned_text_or_null,
     record_answer,
@@ -115,7 +115,7 @@ pub(crate) fn request(
             text => text.map(|text| Search::new(&text, fields.unwrap_or(SearchFields::ALL))),
         },
         max_records: max_records.min(BROWSE_RECORDS_MAX),
-        max_bytes: Share::default(),
+        max_bytes: ReadAllowance::default(),
         truncate: query.truncate,
         wait: door::wait_time(query.timeout_ms),
         mode: match query.subscribe {

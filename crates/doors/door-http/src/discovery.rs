@@ -15,7 +15,7 @@ use bytes::Bytes;
 use files::text::decoded;
 use futures_util::future::BoxFuture;
 use http_api::{BrokerEntry, BrokerMap, read_json};
-use listener::Unavailable;
+use listener::ClosingService;
 use model::limits::BROKER_MAP_BYTES_MAX;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
@@ -57,7 +57,7 @@ pub async fn serve_discovery(
     shutdown: impl Future<Output = ()>,
 ) {
     tokio::select! {
-        () = serve_short_requests(&listener, None, handler_of(router(registry, names)), Arc::new(Unavailable)) => {}
+        () = serve_short_requests(&listener, None, handler_of(router(registry, names)), Arc::new(ClosingService)) => {}
         () = shutdown => {}
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use door::{Details, Refusal};
+use door::{Refusal, RefusalDetails};
 use http_api::{ErrorAnswer, ErrorBody};
 use model::{ErrorClass, ErrorCode};
 
@@ -137,7 +137,7 @@ impl<E: Into<Refusal>> From<E> for HttpError {
             ..ErrorBody::default()
         };
         match refusal.details() {
-            Some(Details::OutOfRange {
+            Some(RefusalDetails::OutOfRange {
                 partition,
                 start,
                 end,
@@ -146,7 +146,7 @@ impl<E: Into<Refusal>> From<E> for HttpError {
                 body.start = Some(start.get());
                 body.end = Some(end.get());
             }
-            Some(Details::Damaged {
+            Some(RefusalDetails::Damaged {
                 partition,
                 resume_at,
             }) => {

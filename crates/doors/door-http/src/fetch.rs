@@ -4,7 +4,7 @@
 //! The response is one line of JSON, [`BatchesAnswer`], followed by the batches as they are stored.
 
 use axum::http::{HeaderValue, StatusCode, header};
-use broker::{Batches, Part, Poll};
+use broker::{Batches, PartitionBatches, Poll};
 use door::ReadOptions;
 use http_api::{BatchesAnswer, BatchesPart, Partitions, list_text_or_null, owned_text_or_null};
 use model::TopicName;
@@ -89,7 +89,7 @@ fn respond(door: &Door, topic: TopicName, polled: Batches) -> Reply {
     Ok(response)
 }
 
-fn part(part: &Part) -> BatchesPart {
+fn part(part: &PartitionBatches) -> BatchesPart {
     let sizes = part
         .batches
         .iter()

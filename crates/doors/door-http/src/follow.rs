@@ -1,6 +1,6 @@
 //! Starts the subscription of an SSE or WebSocket request.
 
-use broker::Selection;
+use broker::TopicSelection;
 use door::Subscription;
 use http_api::{NodeRef, Partitions, list_text_or_null, owned_text_or_null};
 use serde::Deserialize;
@@ -31,13 +31,13 @@ pub(crate) struct FollowQuery {
 
 pub(crate) async fn follow(
     door: &Door,
-    topics: Selection,
+    topics: TopicSelection,
     query: FollowQuery,
 ) -> Result<Subscription, HttpError> {
     let (slot, now) = (door.readers().slot()?, door.client().now());
     let topic = match topics {
-        Selection::One(topic) => topic,
-        Selection::Several(topics) => {
+        TopicSelection::One(topic) => topic,
+        TopicSelection::Several(topics) => {
             multi_topic::refuse_partitions(query.partition.as_deref())?;
             let start = multi_topic::start(now, query.cursor.as_deref(), query.from.as_deref())?;
             let options = read_options(door, query.prefer.as_ref(), query.order)?;

@@ -2,7 +2,7 @@
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use broker::{GroupSubscribe, Resource, Selection};
+use broker::{GroupSubscribe, Resource, TopicSelection};
 use http_api::{
     AssignmentAnswer, CommitAnswer, CommitRequest, DeletedAnswer, NodeRef, ResetRequest,
     SubscribeRequest, UnsubscribeRequest,
@@ -29,9 +29,9 @@ pub(crate) async fn subscribe(
         let topics = topics_named(texts)?;
         return subscriptions::change(&door, request.node.as_ref(), topics, true).await;
     };
-    let topics = match Selection::parse(texts.iter().map(String::as_str))? {
-        Selection::One(topic) => vec![topic],
-        Selection::Several(topics) => door.client().names_in(&topics)?,
+    let topics = match TopicSelection::parse(texts.iter().map(String::as_str))? {
+        TopicSelection::One(topic) => vec![topic],
+        TopicSelection::Several(topics) => door.client().names_in(&topics)?,
     };
     let subscribe = GroupSubscribe {
         group: group.clone(),

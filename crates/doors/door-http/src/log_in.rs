@@ -3,10 +3,10 @@
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::Response;
-use door::{Door, Visitor};
+use door::{Door, IncomingClient};
 use listener_http::Connection;
 use listener_http::client_headers::{forwarded_for, proof, user_agent};
-use login::Proof;
+use login::LoginProof;
 
 use crate::error::TOKEN_CHALLENGE;
 use crate::route::HEALTH_PATHS;
@@ -21,7 +21,7 @@ pub(crate) fn visitor(
     request: &mut Parts,
     route: &str,
     from: &Connection,
-) -> Option<Visitor> {
+) -> Option<IncomingClient> {
     // CORS preflight requests carry no credentials. No route handles OPTIONS, so this exposes nothing.
     if HEALTH_PATHS.contains(&route) || request.method == Method::OPTIONS {
         return None;
@@ -41,13 +41,13 @@ pub(crate) fn visitor(
     Some(visitor)
 }
 
-pub(crate) fn take_token(uri: &mut Uri) -> Option<Proof> {
+pub(crate) fn take_token(uri: &mut Uri) -> Option<LoginProof> {
     let parameters = uri.query()?.split('&');
     let (tokens, others): (Vec<&str>, _) = parameters.partition(|it| it.starts_with(PARAMETER));
     let proof = match tokens[..] {
         [] => return None,
-        [token] => Proof::of_token(token.strip_prefix(PARAMETER)?),
-        _ => Proof::Malformed("a request has one 'access_token'"),
+        [token] => LoginProof::of_token(token.strip_prefix(PARAMETER)?),
+        _ => LoginProof::Malformed("a request has one 'access_token'"),
     };
     *uri = format!("{}?{}", uri.path(), others.join("&"))
         .parse()

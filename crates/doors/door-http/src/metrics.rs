@@ -9,7 +9,7 @@ mod queues;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode};
-use broker::{Counters, Health, LoginMode, Monitor, NodeStatus, Waits};
+use broker::{AppendWaits, Counters, Health, LoginMode, Monitor, NodeStatus};
 use memory::{Memory, Pool, expanded};
 
 pub(crate) use self::groups::GroupMetricsCache;
@@ -93,7 +93,7 @@ fn logins(page: &mut Page, door: &Door, counters: &Counters) {
     }
 }
 
-fn store_waits(page: &mut Page, waits: &Waits) {
+fn store_waits(page: &mut Page, waits: &AppendWaits) {
     let waits = [
         ("disk", waits.disk),
         ("flush", waits.flushing),

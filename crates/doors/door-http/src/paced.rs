@@ -15,7 +15,8 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::StatusCode;
 use broker::{
-    BrowsedRecord, Delivered, FetchError, Part, Poll, ReadMode, ReadRequest, Share, Start,
+    BrowsedRecord, Delivered, FetchError, PartitionBatches, Poll, ReadAllowance, ReadMode,
+    ReadRequest, Start,
 };
 use bytes::Bytes;
 use door::{Subscription, memory_cost};
@@ -349,7 +350,7 @@ fn after_records(rest: &impl Serialize) -> Result<Vec<u8>, HttpError> {
 }
 
 impl Item {
-    pub(crate) fn batches(parts: Vec<Part>) -> impl Iterator<Item = Self> {
+    pub(crate) fn batches(parts: Vec<PartitionBatches>) -> impl Iterator<Item = Self> {
         parts.into_iter().flat_map(|part| {
             let batches = part.batches.into_iter().flatten();
             batches.map(move |batch| Self::Batch(part.index, batch))
@@ -399,7 +400,7 @@ impl Items {
 
 async fn read_items(door: &Door, poll: Poll, form: Form) -> Result<Vec<Item>, FetchError> {
     let request = ReadRequest {
-        max_bytes: Share::new(HTTP_ANSWER_SHARE_MIN),
+        max_bytes: ReadAllowance::new(HTTP_ANSWER_SHARE_MIN),
         is_repeated: true,
         // The request for a page may have forbidden subscribing.
         mode: match form {

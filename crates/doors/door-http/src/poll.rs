@@ -3,7 +3,7 @@
 pub(crate) mod multi_topic;
 
 use axum::response::Response;
-use broker::{GroupPoll, MemberOptions, Poll, Polled, Selection, Start};
+use broker::{GroupPoll, MemberOptions, Poll, Polled, Start, TopicSelection};
 use door::{ReadOptions, session_timeout, wait_time};
 use http_api::{
     NodeRef, Partitions, PollAnswer, TopicTexts, list_text_or_null, owned_text_or_null,
@@ -100,8 +100,8 @@ pub(crate) fn read_options(
 pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQuery>) -> Reply {
     // Thousands of polls may wait at once. To keep their futures small, box them and consume the query first.
     let topic = match query.selection()? {
-        Selection::One(topic) => topic,
-        Selection::Several(topics) => {
+        TopicSelection::One(topic) => topic,
+        TopicSelection::Several(topics) => {
             return Box::pin(multi_topic::poll(&door, &reader, topics, query)).await;
         }
     };
@@ -136,10 +136,10 @@ async fn head(door: &Door, topic: &TopicName) -> Reply {
 }
 
 impl PollQuery {
-    pub(crate) fn selection(&self) -> Result<Selection, HttpError> {
+    pub(crate) fn selection(&self) -> Result<TopicSelection, HttpError> {
         match (&self.topic, &self.topics) {
-            (Some(topic), None) => Ok(Selection::parse([topic.as_str()])?),
-            (None, Some(topics)) => Ok(Selection::parse(topics.0.iter().map(String::as_str))?),
+            (Some(topic), None) => Ok(TopicSelection::parse([topic.as_str()])?),
+            (None, Some(topics)) => Ok(TopicSelection::parse(topics.0.iter().map(String::as_str))?),
             (Some(_), Some(_)) => Err(invalid("give 'topic' or 'topics', not both")),
             (None, None) => Err(invalid("missing field `topic`")),
         }

@@ -15,11 +15,11 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
-use broker::{Acks, Delayed, Due, Publish, set_id};
+use broker::{Acks, DelayedMessage, DeliveryTime, Publish, set_id};
 use door::round::MessageReceipt;
 use http_api::{BulkReceipt, DeliverAt, PublishRequest, ScheduleReceipt};
 use listener_http::BodyReader;
-use memory::Hold;
+use memory::Reservation;
 use model::{ErrorCode, PartitionIndex, Record, TopicName};
 use serde::Deserialize;
 
@@ -64,7 +64,7 @@ impl From<AcksName> for Acks {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Placement {
     pub(crate) partition: Option<PartitionIndex>,
-    pub(crate) due: Option<Due>,
+    pub(crate) due: Option<DeliveryTime>,
 }
 
 /// The acknowledgement of one message.
@@ -85,10 +85,10 @@ impl Placement {
             let message = "give 'delay_ms' or 'deliver_at', not both";
             return Err(HttpError::new(ErrorCode::InvalidRequest, message));
         }
-        let after = delay_ms.map(|millis| Due::After(Duration::from_millis(millis)));
+        let after = delay_ms.map(|millis| DeliveryTime::After(Duration::from_millis(millis)));
         Ok(Self {
             partition: partition.map(PartitionIndex),
-            due: after.or_else(|| Some(Due::At(deliver_at?.timestamp()))),
+            due: after.or_else(|| Some(DeliveryTime::At(deliver_at?.timestamp()))),
         })
     }
 }
@@ -172,7 +172,7 @@ async fn respond_to_one(
     topic: TopicName,
     placement: Placement,
     record: Record,
-    memory: Hold,
+    memory: Reservation,
     acks: Acks,
 ) -> Reply {
     let published = publish_one(door, &topic, placement, record, memory, acks);
@@ -199,13 +199,13 @@ async fn publish_one(
     topic: &TopicName,
     placement: Placement,
     record: Record,
-    mut memory: Hold,
+    mut memory: Reservation,
     acks: Acks,
 ) -> Result<Option<AnyReceipt>, HttpError> {
     door.budget().grow(&mut memory, record.size()).await?;
     let Placement { partition, due } = placement;
     if let Some(due) = due {
-        let message = Delayed {
+        let message = DelayedMessage {
             due,
             partition,
             record,

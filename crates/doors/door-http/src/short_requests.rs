@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use listener::{LimitError, Limits, Listener, Service, SharedPort, Tls};
-use listener_http::{Connection, Handler, HttpService, Reuse};
+use listener_http::{Connection, ConnectionReuse, Handler, HttpService};
 use model::limits::DISCOVERY_CONNECTIONS_MAX;
 use tokio::net::TcpListener;
 
@@ -29,7 +29,7 @@ pub async fn serve_short_requests(
         ..Limits::default()
     };
     let listener = Listener::new(limits, tls);
-    let http = HttpService::new(handler, Reuse::SingleRequest);
+    let http = HttpService::new(handler, ConnectionReuse::SingleRequest);
     listener.accept(port, SharedPort::new(http, kafka)).await;
 }
 

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use axum::http::header::HOST;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, StatusCode, Uri};
-use broker::{Condition, Counters, Health, Obstacle, PublishError};
+use broker::{Condition, Counters, Health, NotReadyCause, PublishError};
 use http_api::{ClockAnswer, CountersAnswer, HealthAnswer, StatusAnswer};
 use model::{ErrorCode, NodeId};
 use serde::Deserialize;
@@ -88,14 +88,14 @@ pub(crate) async fn healthz(_: NoQuery) -> Reply {
 pub(crate) async fn readyz(door: Door, Query(query): Query<ReadyQuery>) -> Reply {
     let status = door.client().readiness();
     match status.obstacle() {
-        Some(Obstacle::StoreFailed(why)) => {
+        Some(NotReadyCause::StoreFailed(why)) => {
             let stopped = HttpError::from(PublishError::Stopped(broker::StoreFailure::Reported(
                 why.into(),
             )));
             Err(stopped.with_status(StatusCode::SERVICE_UNAVAILABLE))
         }
-        Some(Obstacle::NotRegistered(what)) => Err(HttpError::not_registered(what)),
-        Some(Obstacle::NoMajority) => Err(HttpError::new(
+        Some(NotReadyCause::NotRegistered(what)) => Err(HttpError::not_registered(what)),
+        Some(NotReadyCause::NoMajority) => Err(HttpError::new(
             ErrorCode::ClusterUnavailable,
             "not ready: no majority of the voters answers this node; see /status",
         )),

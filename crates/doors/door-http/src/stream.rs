@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use broker::{GroupError, Selection};
+use broker::{GroupError, TopicSelection};
 use bytes::Bytes;
 use door::{Delivery, Subscription};
 use futures_util::stream;
@@ -48,16 +48,16 @@ pub(crate) async fn stream(
     drop(headers);
     let mut response = if reader.is_head() {
         match &topics {
-            Selection::One(topic) => {
+            TopicSelection::One(topic) => {
                 door.client().check_readable(topic).await?;
                 reply::head(EVENTS)
             }
-            Selection::Several(topics) => multi_topic::head(&door, topics, EVENTS).await?,
+            TopicSelection::Several(topics) => multi_topic::head(&door, topics, EVENTS).await?,
         }
     } else {
         match &topics {
-            Selection::One(topic) => reader.check_stored_locally(&door, topic)?,
-            Selection::Several(topics) => reader.check_named_stored_locally(&door, topics)?,
+            TopicSelection::One(topic) => reader.check_stored_locally(&door, topic)?,
+            TopicSelection::Several(topics) => reader.check_named_stored_locally(&door, topics)?,
         }
         let subscription = follow(&door, topics, query).await?;
         let client = Client {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use broker::{Delivered, GroupError, Operation, Resource, Selection};
+use broker::{Delivered, GroupError, Operation, Resource, TopicSelection};
 use door::{Delivery, Subscription};
 use futures_util::future::maybe_done;
 use http_api::SocketFrame;
@@ -65,8 +65,8 @@ pub(crate) async fn socket(
     handshake: Handshake,
 ) -> Reply {
     let topic = match &topics {
-        Selection::One(topic) => Some(topic.clone()),
-        Selection::Several(_) => None,
+        TopicSelection::One(topic) => Some(topic.clone()),
+        TopicSelection::Several(_) => None,
     };
     let subscription = match (&query.cursor, query.from.as_deref()) {
         (None, Some(PUBLISH_ONLY)) => {

@@ -10,7 +10,7 @@ use broker::AccessError;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::protocol::StrBytes;
-use login::{ANONYMOUS, AclEntry, Effect, Operation, Pattern, Scope};
+use login::{ANONYMOUS, AclEntry, Effect, NameScope, Operation, Pattern};
 
 use crate::convert::operation_code;
 use crate::error::KafkaError;
@@ -122,12 +122,12 @@ pub(crate) fn bindings(rule: &AclEntry) -> Vec<(Operation, Binding)> {
         Pattern::Group(pattern) => (GROUP, pattern.as_str()),
         Pattern::TransactionalId(pattern) => (TRANSACTIONAL_ID, pattern.as_str()),
     };
-    let (pattern_type, name) = match Scope::of(pattern) {
-        Scope::Prefix("") => (LITERAL, WILDCARD.to_owned()),
-        Scope::Prefix(prefix) => (PREFIXED, prefix.to_owned()),
+    let (pattern_type, name) = match NameScope::of(pattern) {
+        NameScope::Prefix("") => (LITERAL, WILDCARD.to_owned()),
+        NameScope::Prefix(prefix) => (PREFIXED, prefix.to_owned()),
         // Kafka cannot express a name that is one star. It must not look like the wildcard.
-        Scope::Exact(name) if name == WILDCARD => (LITERAL, pattern.to_owned()),
-        Scope::Exact(name) => (LITERAL, name.into_owned()),
+        NameScope::Exact(name) if name == WILDCARD => (LITERAL, pattern.to_owned()),
+        NameScope::Exact(name) => (LITERAL, name.into_owned()),
     };
     let user = match rule.principal.as_str() {
         ANONYMOUS => KAFKA_ANONYMOUS,
@@ -228,9 +228,9 @@ pub(crate) fn status(result: Result<(), KafkaError>) -> (i16, Option<StrBytes>) 
 fn resource(acl: &AclCreation) -> Result<Pattern, KafkaError> {
     let scope = match (acl.resource_pattern_type, acl.resource_name.as_str()) {
         (_, "") => return Err(invalid("the resource name is empty")),
-        (LITERAL, WILDCARD) => Scope::Prefix(""),
-        (LITERAL, name) => Scope::Exact(name.into()),
-        (PREFIXED, prefix) => Scope::Prefix(prefix),
+        (LITERAL, WILDCARD) => NameScope::Prefix(""),
+        (LITERAL, name) => NameScope::Exact(name.into()),
+        (PREFIXED, prefix) => NameScope::Prefix(prefix),
         _ => return Err(invalid("the pattern type must be LITERAL or PREFIXED")),
     };
     let pattern = scope.pattern();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use broker::{Intent, TopicError};
+use broker::{ChangeMode, TopicError};
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use model::TopicName;
@@ -65,10 +65,10 @@ pub(crate) fn existing_name(name: &str) -> Result<TopicName, KafkaError> {
     }
 }
 
-pub(crate) const fn intent(validate_only: bool) -> Intent {
+pub(crate) const fn intent(validate_only: bool) -> ChangeMode {
     match validate_only {
-        true => Intent::Validate,
-        false => Intent::Apply,
+        true => ChangeMode::Validate,
+        false => ChangeMode::Apply,
     }
 }
 

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::buf::{ByteBuf, NotEnoughBytesError};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, SegmentedBuf};
 use listener::Budget;
-use memory::Hold;
+use memory::Reservation;
 
 use crate::error::Close;
 use crate::limits::REQUEST_FIELDS_MAX;
@@ -25,7 +25,7 @@ const FIXED_FIELD_BYTES_MAX: usize = 16;
 #[derive(Debug)]
 pub(crate) struct Frame {
     pub(crate) bytes: Bytes,
-    pub(crate) memory: Hold,
+    pub(crate) memory: Reservation,
 }
 
 /// The first fields of a request header, which are the same in all versions.

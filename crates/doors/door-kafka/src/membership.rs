@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use broker::{ClassicError, GroupError, OffsetError, PartitionMap, PartitionSet};
 use bytes::Bytes;
-use groups::{Assignment, Error, Fence, GroupName, InstanceId, MemberId};
+use groups::{Assignment, Error, GroupName, InstanceId, MemberFence, MemberId};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::GroupId;
 use kafka_protocol::protocol::StrBytes;
@@ -36,9 +36,9 @@ pub(crate) fn fence(
     member: &str,
     instance: Option<&StrBytes>,
     generation: i32,
-) -> Result<Fence, ResponseError> {
+) -> Result<MemberFence, ResponseError> {
     let member = member_id(member).or_else(|| member_id(NO_SUCH_ID));
-    Ok(Fence {
+    Ok(MemberFence {
         member: member.ok_or(ResponseError::UnknownMemberId)?,
         instance: instance_id(instance),
         // A negative generation becomes one that no group reaches.

@@ -1,6 +1,6 @@
 //! The protocol-neutral part of all doors: the listener and its budgets, authentication, subscriptions and errors.
 //!
-//! A door turns a request into a [`Visitor`], authenticates it, and gets a [`Door`] with that client's rights. It
+//! A door turns a request into a [`IncomingClient`], authenticates it, and gets a [`Door`] with that client's rights. It
 //! reports failures as a [`Refusal`].
 
 mod counters;
@@ -18,22 +18,22 @@ use std::sync::{Arc, OnceLock};
 
 use broker::{
     AccessError, Caller, Client, Commit, LeaseAnswer, LeaseResult, LoginMode, MultiCommit,
-    MultiCursor, Principal, ReadMode, Share,
+    MultiCursor, Principal, ReadAllowance, ReadMode,
 };
 use futures_util::future::BoxFuture;
-use listener::{Budget, LimitError, Limits, Listener, Readers, Service, Tls};
+use listener::{Budget, LimitError, Limits, Listener, ReaderSlots, Service, Tls};
 use model::Timestamp;
 use parking_lot::Mutex;
-use tls::Report;
+use tls::CertificateReport;
 use tokio::net::TcpListener;
 
 pub use counters::RequestCounter;
 pub use fields::{millis, parse_cursor, parse_start, session_timeout, take_limit, wait_time};
 pub use forwarded::{TrustedProxy, forwarded_client};
 pub use read_options::ReadOptions;
-pub use refusal::{Details, Refusal};
+pub use refusal::{Refusal, RefusalDetails};
 pub use subscription::{Delivery, MemberSettings, Subscription, memory_cost};
-pub use visitor::Visitor;
+pub use visitor::IncomingClient;
 
 /// A handle to the node, with the rights of one client. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -55,11 +55,11 @@ struct DoorState {
     name: String,
     address: SocketAddr,
     listener: Listener,
-    node_certificates: OnceLock<Arc<Report>>,
+    node_certificates: OnceLock<Arc<CertificateReport>>,
     extra_ports: OnceLock<ExtraPorts>,
     budget: Budget,
-    readers: Readers,
-    share: Share,
+    readers: ReaderSlots,
+    share: ReadAllowance,
     request_counters: Mutex<Vec<Arc<RequestCounter>>>,
     trusted_proxies: Vec<TrustedProxy>,
     logins_missing: AtomicU64,
@@ -80,8 +80,8 @@ impl Door {
     ) -> Self {
         let budget = Budget::new(&listener);
         let shared = Arc::new(DoorState {
-            readers: Readers::new(listener.limits().connections_max),
-            share: Share::of(budget.memory().answers.clone()),
+            readers: ReaderSlots::new(listener.limits().connections_max),
+            share: ReadAllowance::of(budget.memory().answers.clone()),
             request_counters: Mutex::default(),
             logins_missing: AtomicU64::new(0),
             trusted_proxies,
@@ -98,7 +98,7 @@ impl Door {
 
     /// Includes the node-to-node certificates in [`Self::warnings`] and [`Self::certificates_expire`].
     #[must_use]
-    pub fn with_node_certificates(self, report: Arc<Report>) -> Self {
+    pub fn with_node_certificates(self, report: Arc<CertificateReport>) -> Self {
         self.shared.node_certificates.get_or_init(|| report);
         self
     }
@@ -130,14 +130,14 @@ impl Door {
     }
 
     /// Authenticates a client without waiting. Returns `None` if that needs [`Self::authenticate`], which is rare.
-    pub fn authenticate_now(&self, visitor: &Visitor) -> Option<Self> {
+    pub fn authenticate_now(&self, visitor: &IncomingClient) -> Option<Self> {
         let principal = self
             .client
             .recognise(&visitor.proof, Some(visitor.address.ip()))?;
         Some(self.of(visitor, principal))
     }
 
-    pub async fn authenticate(&self, visitor: &Visitor) -> Result<Self, AccessError> {
+    pub async fn authenticate(&self, visitor: &IncomingClient) -> Result<Self, AccessError> {
         let principal = self
             .client
             .log_in(&visitor.proof, Some(visitor.address.ip()));
@@ -146,7 +146,7 @@ impl Door {
 
     /// Returns a door for a client that has not logged in, for protocols that log in after the connection has opened.
     #[must_use]
-    pub fn anonymous(&self, visitor: &Visitor) -> Self {
+    pub fn anonymous(&self, visitor: &IncomingClient) -> Self {
         self.of(visitor, Principal::default())
     }
 
@@ -200,12 +200,12 @@ impl Door {
         &self.shared.budget
     }
 
-    pub fn readers(&self) -> &Readers {
+    pub fn readers(&self) -> &ReaderSlots {
         &self.shared.readers
     }
 
     /// Returns the approximate byte limit of one read. It shrinks while many responses wait for slow clients.
-    pub fn share(&self) -> &Share {
+    pub fn share(&self) -> &ReadAllowance {
         &self.shared.share
     }
 
@@ -292,13 +292,13 @@ impl Door {
         }
     }
 
-    fn certificates(&self) -> impl Iterator<Item = Arc<Report>> {
+    fn certificates(&self) -> impl Iterator<Item = Arc<CertificateReport>> {
         let for_clients = self.listener().tls().map(|tls| tls.server.report());
         let for_nodes = self.shared.node_certificates.get().cloned();
         for_clients.into_iter().chain(for_nodes)
     }
 
-    fn of(&self, visitor: &Visitor, principal: Principal) -> Self {
+    fn of(&self, visitor: &IncomingClient, principal: Principal) -> Self {
         self.for_caller(Caller {
             principal,
             address: Some(visitor.address),

@@ -14,11 +14,11 @@ const MESSAGE_CHARS_MAX: usize = 400;
 pub struct Refusal {
     code: ErrorCode,
     message: String,
-    details: Option<Details>,
+    details: Option<RefusalDetails>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Details {
+pub enum RefusalDetails {
     /// The partition holds the offsets `start..end`.
     OutOfRange {
         partition: PartitionIndex,
@@ -51,7 +51,7 @@ impl Refusal {
         &self.message
     }
 
-    pub const fn details(&self) -> Option<Details> {
+    pub const fn details(&self) -> Option<RefusalDetails> {
         self.details
     }
 }
@@ -109,7 +109,7 @@ impl From<FetchError> for Refusal {
                 start,
                 end,
                 ..
-            } => Some(Details::OutOfRange {
+            } => Some(RefusalDetails::OutOfRange {
                 partition,
                 start,
                 end,
@@ -118,7 +118,7 @@ impl From<FetchError> for Refusal {
                 partition,
                 resume_at,
                 ..
-            } => Some(Details::Damaged {
+            } => Some(RefusalDetails::Damaged {
                 partition,
                 resume_at,
             }),

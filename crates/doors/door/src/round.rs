@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use broker::{Acks, Client, Delayed, Due, Publish, Published, Receipt, ScheduleReceipt};
+use broker::{
+    Acks, Client, DelayedMessage, DeliveryTime, Publish, Published, Receipt, ScheduleReceipt,
+};
 use futures_util::future::{BoxFuture, join, join_all};
 use model::{ErrorCode, Header, PartitionIndex, Record, TopicName};
 
@@ -15,7 +17,7 @@ pub struct Message {
     pub partition: Option<PartitionIndex>,
     /// Never [`Acks::None`], because each message gets a receipt.
     pub acks: Acks,
-    pub due: Option<Due>,
+    pub due: Option<DeliveryTime>,
     pub record: Record,
 }
 
@@ -37,7 +39,7 @@ struct TopicLanes {
     acks: Acks,
     lanes: BTreeMap<Option<PartitionIndex>, Lane>,
     /// The delayed messages, each with its index within the round.
-    delayed: Vec<(usize, Delayed)>,
+    delayed: Vec<(usize, DelayedMessage)>,
 }
 
 #[derive(Debug, Default)]
@@ -100,7 +102,7 @@ impl Wave {
             delayed: Vec::new(),
         });
         if let Some(due) = message.due {
-            let delayed = Delayed {
+            let delayed = DelayedMessage {
                 due,
                 partition: message.partition,
                 record: message.record,
@@ -181,7 +183,7 @@ impl Lane {
 async fn schedule(
     client: &Client,
     topic: &TopicName,
-    messages: &[(usize, Delayed)],
+    messages: &[(usize, DelayedMessage)],
     acks: Acks,
 ) -> Vec<(usize, Outcome)> {
     use ErrorCode::{IdReused, InvalidBatch, InvalidRequest, MessageTooLarge, UnknownPartition};

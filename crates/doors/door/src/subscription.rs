@@ -8,12 +8,12 @@ use std::future::pending;
 use std::time::Duration;
 
 use broker::{
-    Assignment, Delivered, FetchError, Gap, GroupError, MemberOptions, MultiStart, Poll, Selection,
-    Start, TopicSet, Unavailable,
+    Assignment, Delivered, FetchError, Gap, GroupError, MemberOptions, MultiStart, Poll, Start,
+    TopicSelection, TopicSet, Unavailable,
 };
 use futures_util::future::BoxFuture;
 use listener::{ReaderSlot, UNCOUNTED_BYTES};
-use memory::{Evictable, Hold};
+use memory::{Evictable, Reservation};
 use model::limits::{BATCH_BYTES_MAX, HEARTBEAT_INTERVAL_MAX};
 use model::{PartitionIndex, TopicId, TopicName};
 use tokio::time::{Instant, sleep_until};
@@ -122,12 +122,12 @@ impl Subscription {
     pub fn in_group(
         door: &Door,
         slot: ReaderSlot,
-        topics: Selection,
+        topics: TopicSelection,
         member: MemberSettings,
     ) -> Self {
         let cursor = match topics {
-            Selection::One(_) => Position::One(Cursor::awaiting()),
-            Selection::Several(_) => Position::Unknown,
+            TopicSelection::One(_) => Position::One(Cursor::awaiting()),
+            TopicSelection::Several(_) => Position::Unknown,
         };
         Self::new(door, slot, Source::member(topics, member), cursor)
     }
@@ -263,7 +263,9 @@ impl Subscription {
                     let page = poll.await?;
                     let bytes = page.memory_cost();
                     let enough = bytes.min(budget.memory().answers.bytes_max());
-                    let taken = memory.take().filter(|it: &Hold| it.bytes() >= enough);
+                    let taken = memory
+                        .take()
+                        .filter(|it: &Reservation| it.bytes() >= enough);
                     if let Some(memory) = taken.or_else(|| budget.response_memory_now(bytes)) {
                         self.accept(page, memory);
                         return Ok(());
@@ -276,7 +278,7 @@ impl Subscription {
     }
 
     /// Buffers a page, and moves the cursor to the position before its items.
-    fn accept(&mut self, page: Page, memory: Hold) {
+    fn accept(&mut self, page: Page, memory: Reservation) {
         self.polled = Instant::now();
         if page.awaits_assignment() {
             if matches!(self.cursor, Position::Unknown) {

@@ -4,15 +4,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use listener::Connection;
-use login::Proof;
+use login::LoginProof;
 
 use crate::Door;
 use crate::forwarded::{forwarded_client, is_trusted};
 
 #[derive(Debug)]
-pub struct Visitor {
+pub struct IncomingClient {
     /// Credentials in the request take precedence over the connection's client certificate.
-    pub proof: Proof,
+    pub proof: LoginProof,
     pub(crate) address: SocketAddr,
     pub(crate) agent: Option<Arc<str>>,
 }
@@ -23,10 +23,10 @@ impl Door {
     pub fn visitor<'a>(
         &self,
         connection: &Connection,
-        proof: Option<Proof>,
+        proof: Option<LoginProof>,
         agent: Option<&str>,
         forwarded_for: impl DoubleEndedIterator<Item = &'a [u8]>,
-    ) -> Visitor {
+    ) -> IncomingClient {
         let (trusted, peer) = (&self.shared.trusted_proxies, connection.client);
         let mut forwarded_for = forwarded_for.peekable();
         // The certificate of a proxy's connection must not log in every client that the proxy forwards.
@@ -34,13 +34,13 @@ impl Door {
         let certificate = connection.certificate.as_ref().filter(|_| !is_proxy);
         let proof = match (proof, certificate) {
             (Some(proof), _) => proof,
-            (None, Some(subject)) => Proof::Certificate {
+            (None, Some(subject)) => LoginProof::Certificate {
                 user: subject.name.clone().unwrap_or_default(),
                 expires: subject.expires,
             },
-            (None, None) => Proof::None,
+            (None, None) => LoginProof::None,
         };
-        Visitor {
+        IncomingClient {
             proof,
             address: forwarded_client(trusted, peer.ip(), forwarded_for).unwrap_or(peer),
             agent: agent.map(Arc::from),

@@ -9,15 +9,15 @@ use compress::DecompressError;
 use futures_util::stream;
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
-use listener::{Blocks, Budget, LimitError};
-use memory::{Full, Hold, Upload};
+use listener::{BlockBuffer, Budget, LimitError};
+use memory::{PoolFull, Reservation, UploadReservation};
 use model::limits::HTTP_BODY_RATE_MIN;
 use wire::Compression;
 
 const PIECE_BYTES: usize = 64 * 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Coding {
+pub enum ContentCoding {
     Plain,
     Gzip,
 }
@@ -28,7 +28,7 @@ pub struct BodyReader<'a> {
     body: Body,
     budget: &'a Budget,
     /// The reservation for received bytes that [`Self::serve`] has not yet handed to the caller.
-    memory: Upload,
+    memory: UploadReservation,
     /// A chunk that was received but has no reservation yet.
     waiting: Option<Bytes>,
 }
@@ -37,24 +37,24 @@ impl<'a> BodyReader<'a> {
     /// Returns the whole body and its memory reservation. `limit` applies before and after decompression.
     pub async fn whole(
         body: Body,
-        coding: Coding,
+        coding: ContentCoding,
         budget: &'a Budget,
         limit: usize,
-    ) -> Result<(Bytes, Hold), LimitError> {
+    ) -> Result<(Bytes, Reservation), LimitError> {
         let received = Self::new(body, budget).all(limit).await?;
         match coding {
-            Coding::Plain => Ok(received),
-            Coding::Gzip => gunzip(received, budget, limit).await,
+            ContentCoding::Plain => Ok(received),
+            ContentCoding::Gzip => gunzip(received, budget, limit).await,
         }
     }
 
     /// Creates a reader of decompressed chunks. A compressed body is received in full first.
     pub async fn pieces(
         body: Body,
-        coding: Coding,
+        coding: ContentCoding,
         budget: &'a Budget,
     ) -> Result<Self, LimitError> {
-        if coding == Coding::Plain {
+        if coding == ContentCoding::Plain {
             return Ok(Self::new(body, budget));
         }
         let limit = budget.limits().body_bytes_max;
@@ -98,7 +98,7 @@ impl<'a> BodyReader<'a> {
     }
 
     /// Splits off the reservation for `bytes` that the caller now processes, and restarts the slow-upload timer.
-    pub fn serve(&mut self, bytes: usize) -> Hold {
+    pub fn serve(&mut self, bytes: usize) -> Reservation {
         let served = self.memory.serve(bytes);
         if self.memory.bytes() == 0 {
             // Start a new reservation, so that a client that holds no memory is not evicted.
@@ -107,7 +107,7 @@ impl<'a> BodyReader<'a> {
         served
     }
 
-    async fn all(mut self, limit: usize) -> Result<(Bytes, Hold), LimitError> {
+    async fn all(mut self, limit: usize) -> Result<(Bytes, Reservation), LimitError> {
         let announced = usize::try_from(self.body.size_hint().lower()).unwrap_or(usize::MAX);
         if announced > limit {
             return Err(LimitError::BodyTooLarge(limit));
@@ -131,7 +131,7 @@ impl<'a> BodyReader<'a> {
             self.grow(first.len()).await?;
             return Ok(first);
         }
-        let (mut whole, mut next) = (Blocks::default(), Some(first));
+        let (mut whole, mut next) = (BlockBuffer::default(), Some(first));
         while let Some(piece) = next {
             if whole.len() + piece.len() > limit {
                 return Err(LimitError::BodyTooLarge(limit));
@@ -148,7 +148,7 @@ impl<'a> BodyReader<'a> {
     async fn grow(&mut self, bytes: usize) -> Result<(), LimitError> {
         let timeout = self.budget.limits().memory_timeout;
         let grown = self.memory.grow(bytes, timeout).await;
-        grown.map_err(|Full| self.budget.exhausted())
+        grown.map_err(|PoolFull| self.budget.exhausted())
     }
 
     async fn next_piece(&mut self) -> Result<Option<Bytes>, LimitError> {
@@ -174,10 +174,10 @@ impl<'a> BodyReader<'a> {
 
 /// Decompresses gzip to at most `limit` bytes. Exchanges the input's memory reservation for the output's.
 pub async fn gunzip(
-    (packed, packed_memory): (Bytes, Hold),
+    (packed, packed_memory): (Bytes, Reservation),
     budget: &Budget,
     limit: usize,
-) -> Result<(Bytes, Hold), LimitError> {
+) -> Result<(Bytes, Reservation), LimitError> {
     // Reserve the limit: the output size is unknown, and can be a thousand times that of the input.
     let mut memory = budget.reserve(limit).await?;
     let unpack = move || {

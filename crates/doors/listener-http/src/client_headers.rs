@@ -2,15 +2,15 @@
 
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue, USER_AGENT};
-use login::Proof;
+use login::LoginProof;
 
 const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
-pub fn proof(headers: &HeaderMap) -> Option<Proof> {
+pub fn proof(headers: &HeaderMap) -> Option<LoginProof> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
     Some(match (values.next()?, values.next()) {
-        (value, None) => Proof::of_header(value.as_bytes()),
-        _ => Proof::Malformed("a request has one 'authorization' header"),
+        (value, None) => LoginProof::of_header(value.as_bytes()),
+        _ => LoginProof::Malformed("a request has one 'authorization' header"),
     })
 }
 

@@ -24,12 +24,16 @@ use tokio::io::AsyncWriteExt as _;
 use crate::connection::Phase;
 use crate::parking::Exchange;
 use crate::socket::Socket;
-use crate::{Connection, Handler, Reuse};
+use crate::{Connection, ConnectionReuse, Handler};
 
 /// Maximum size of hyper's read buffer. It must hold a request head, and it bounds the chunks of a body.
 const BUFFER_BYTES_MAX: usize = 64 * 1024;
 
-pub(crate) async fn serve(mut socket: Box<Socket>, handler: Arc<dyn Handler>, reuse: Reuse) {
+pub(crate) async fn serve(
+    mut socket: Box<Socket>,
+    handler: Arc<dyn Handler>,
+    reuse: ConnectionReuse,
+) {
     let exchange = Arc::new(Exchange::default());
     while let Some(parked) = start_hyper(socket, &exchange, &handler, reuse).await {
         socket = parked;
@@ -48,7 +52,7 @@ fn start_hyper<'a>(
     socket: Box<Socket>,
     exchange: &'a Arc<Exchange>,
     handler: &'a Arc<dyn Handler>,
-    reuse: Reuse,
+    reuse: ConnectionReuse,
 ) -> BoxFuture<'a, Option<Box<Socket>>> {
     Box::pin(run_hyper(socket, exchange, handler, reuse))
 }
@@ -58,7 +62,7 @@ async fn run_hyper(
     socket: Box<Socket>,
     exchange: &Arc<Exchange>,
     handler: &Arc<dyn Handler>,
-    reuse: Reuse,
+    reuse: ConnectionReuse,
 ) -> Option<Box<Socket>> {
     let connection = Arc::clone(&socket.connection);
     let service = service_fn(|request: Request<Incoming>| {
@@ -67,7 +71,7 @@ async fn run_hyper(
         poll_fn(|cx| exchange.poll_response(cx))
             .map(|response| Ok::<_, Infallible>(TrackedBody::of(response, &connection)))
     });
-    let keeps_alive = reuse == Reuse::KeepAlive && !connection.listener.is_closing();
+    let keeps_alive = reuse == ConnectionReuse::KeepAlive && !connection.listener.is_closing();
     let http = builder(keeps_alive).serve_connection(TokioIo::new(socket), service);
     let mut http = http.with_upgrades();
     let ended = poll_fn(|cx| match http.poll_unpin(cx) {

@@ -35,7 +35,7 @@ use self::transport::{FRAMES_PER_TURN, Meter, Transport};
 use self::upload::Upload;
 use crate::connection::Phase;
 use crate::socket::Socket;
-use crate::{Connection, Handler, Reuse};
+use crate::{Connection, ConnectionReuse, Handler};
 
 /// Number of ping intervals in which a client must respond. Short, so that a dead consumer leaves its group soon.
 const PING_TIMEOUT_INTERVALS: u64 = 2;
@@ -48,7 +48,7 @@ const STREAM_ERRORS_MAX: usize = 16_384;
 pub(crate) fn serve(
     socket: Box<Socket>,
     handler: Arc<dyn Handler>,
-    reuse: Reuse,
+    reuse: ConnectionReuse,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         if let Err(error) = run(socket, handler, reuse).await {
@@ -60,7 +60,7 @@ pub(crate) fn serve(
 async fn run(
     socket: Box<Socket>,
     handler: Arc<dyn Handler>,
-    reuse: Reuse,
+    reuse: ConnectionReuse,
 ) -> Result<(), h2::Error> {
     let connection = Arc::clone(&socket.connection);
     connection.enter(Phase::Upgraded);
@@ -82,8 +82,8 @@ async fn run(
     };
     let is_spent = async {
         match reuse {
-            Reuse::KeepAlive => requests.idle_for(limits.idle_timeout).await,
-            Reuse::SingleRequest => requests.first(limits.header_timeout).await,
+            ConnectionReuse::KeepAlive => requests.idle_for(limits.idle_timeout).await,
+            ConnectionReuse::SingleRequest => requests.first(limits.header_timeout).await,
         }
     };
     tokio::select! {

@@ -15,9 +15,9 @@ mod protocol;
 mod service;
 mod socket;
 
-pub use body::{BodyReader, Coding, gunzip};
+pub use body::{BodyReader, ContentCoding, gunzip};
 pub use connection::Connection;
 pub use handler::Handler;
 pub use http2::{FrameFilter, StreamingSlot};
 pub use protocol::Protocol;
-pub use service::{HttpService, Reuse};
+pub use service::{ConnectionReuse, HttpService};

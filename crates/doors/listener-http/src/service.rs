@@ -24,11 +24,11 @@ const REFUSED_BYTES: usize = 16 * 1024;
 
 pub struct HttpService {
     handler: Arc<dyn Handler>,
-    reuse: Reuse,
+    reuse: ConnectionReuse,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reuse {
+pub enum ConnectionReuse {
     /// A connection serves any number of requests. Clients beyond the connection limit are refused.
     KeepAlive,
     /// A connection serves one short request. Clients beyond the connection limit wait.
@@ -36,7 +36,7 @@ pub enum Reuse {
 }
 
 impl HttpService {
-    pub fn new(handler: Arc<dyn Handler>, reuse: Reuse) -> Arc<Self> {
+    pub fn new(handler: Arc<dyn Handler>, reuse: ConnectionReuse) -> Arc<Self> {
         Arc::new(Self { handler, reuse })
     }
 
@@ -60,7 +60,7 @@ impl HttpService {
                 Protocol::Http2 => self.refusing(why, self.handler.health_paths(Version::HTTP_2)),
                 _ => self.refusing(why, paths),
             };
-            let served = serve_protocol(socket, protocol, handler, Reuse::SingleRequest);
+            let served = serve_protocol(socket, protocol, handler, ConnectionReuse::SingleRequest);
             let _ = timeout(2 * HEALTH_CHECK_TIMEOUT, served).await;
             return;
         }
@@ -107,7 +107,7 @@ impl Service for HttpService {
                 self.serve_health_check(socket, why).await;
             } else if let Some(protocol) = socket.look_ahead(Protocol::of).await {
                 let handler = self.refusing(why, Vec::new());
-                serve_protocol(socket, protocol, handler, Reuse::SingleRequest).await;
+                serve_protocol(socket, protocol, handler, ConnectionReuse::SingleRequest).await;
             }
         };
         refused.boxed()
@@ -118,7 +118,7 @@ impl Service for HttpService {
     }
 
     fn lifetime_max(&self) -> Option<Duration> {
-        (self.reuse == Reuse::SingleRequest).then_some(SINGLE_REQUEST_TIMEOUT)
+        (self.reuse == ConnectionReuse::SingleRequest).then_some(SINGLE_REQUEST_TIMEOUT)
     }
 }
 
@@ -126,7 +126,7 @@ async fn serve_protocol(
     mut socket: Box<Socket>,
     protocol: Protocol,
     handler: Arc<dyn Handler>,
-    reuse: Reuse,
+    reuse: ConnectionReuse,
 ) {
     match protocol {
         Protocol::Http1 => http1::serve(socket, handler, reuse).await,

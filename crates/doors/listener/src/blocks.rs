@@ -6,12 +6,12 @@ use bytes::{Bytes, BytesMut};
 const BLOCK_BYTES: usize = 64 * 1024;
 
 #[derive(Debug, Default)]
-pub struct Blocks {
+pub struct BlockBuffer {
     blocks: Vec<Vec<u8>>,
     length: usize,
 }
 
-impl Blocks {
+impl BlockBuffer {
     pub const fn is_empty(&self) -> bool {
         self.length == 0
     }
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn pushed_bytes_are_returned_in_order() {
-        let mut blocks = Blocks::default();
+        let mut blocks = BlockBuffer::default();
         let mut expected = Vec::new();
         for size in [0, 1, 40_000, 20_000, 70_000, BLOCK_BYTES, 5, 200_000] {
             let piece: Vec<u8> = (0..size).map(|at| (at * 7 + size) as u8).collect();
@@ -81,6 +81,6 @@ mod tests {
             assert!(blocks.held() >= blocks.len() && blocks.held() - blocks.len() < BLOCK_BYTES);
         }
         assert!(blocks.into_bytes() == expected);
-        assert!(Blocks::default().into_bytes().is_empty());
+        assert!(BlockBuffer::default().into_bytes().is_empty());
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use memory::{Evictable, Full, Hold, Memory, Upload};
+use memory::{Evictable, Memory, PoolFull, Reservation, UploadReservation};
 use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 
@@ -50,14 +50,14 @@ impl Budget {
     }
 
     /// Reserves memory for a request, waiting up to the memory timeout.
-    pub async fn reserve(&self, bytes: usize) -> Result<Hold, LimitError> {
+    pub async fn reserve(&self, bytes: usize) -> Result<Reservation, LimitError> {
         let timeout = self.limits().memory_timeout;
         let taken = self.memory.requests.take_within(bytes, timeout).await;
-        taken.map_err(|Full| self.exhausted())
+        taken.map_err(|PoolFull| self.exhausted())
     }
 
     /// Grows a reservation to at least `bytes`: a parsed request can be larger than its text.
-    pub async fn grow(&self, hold: &mut Hold, bytes: usize) -> Result<(), LimitError> {
+    pub async fn grow(&self, hold: &mut Reservation, bytes: usize) -> Result<(), LimitError> {
         if bytes > hold.bytes() {
             hold.add(self.reserve(bytes - hold.bytes()).await?);
         }
@@ -65,7 +65,7 @@ impl Budget {
     }
 
     /// Starts an empty reservation for a request that arrives in chunks.
-    pub fn upload(&self) -> Upload {
+    pub fn upload(&self) -> UploadReservation {
         self.memory.requests.upload(self.limits().slow_timeout)
     }
 
@@ -91,7 +91,7 @@ impl Budget {
     }
 
     /// Works like [`Self::keep`], with memory that the caller has already reserved.
-    pub fn keep_in<T: Send + 'static>(&self, memory: Hold, value: T) -> Evictable<T> {
+    pub fn keep_in<T: Send + 'static>(&self, memory: Reservation, value: T) -> Evictable<T> {
         match memory.bytes() {
             0 => Evictable::small(value),
             _ => self.memory.answers.keep(value, memory, EVICTION_DELAY),
@@ -99,17 +99,17 @@ impl Budget {
     }
 
     /// Reserves memory for a response, or returns `None` if that would require waiting.
-    pub fn response_memory_now(&self, bytes: usize) -> Option<Hold> {
+    pub fn response_memory_now(&self, bytes: usize) -> Option<Reservation> {
         match bytes {
-            ..=UNCOUNTED_BYTES => Some(Hold::default()),
+            ..=UNCOUNTED_BYTES => Some(Reservation::default()),
             _ => self.memory.answers.take_now(bytes),
         }
     }
 
     /// Waits for memory for a response. To avoid deadlock, all response memory that the caller holds must be evictable.
-    pub async fn response_memory(&self, bytes: usize) -> Hold {
+    pub async fn response_memory(&self, bytes: usize) -> Reservation {
         match bytes {
-            ..=UNCOUNTED_BYTES => Hold::default(),
+            ..=UNCOUNTED_BYTES => Reservation::default(),
             _ => self.memory.answers.take(bytes).await,
         }
     }
@@ -157,7 +157,7 @@ impl Budget {
         self.listener.limits()
     }
 
-    async fn finished_response_memory(&self, bytes: usize) -> Result<Hold, LimitError> {
+    async fn finished_response_memory(&self, bytes: usize) -> Result<Reservation, LimitError> {
         let pool = &self.memory.answers;
         let mut memory = pool.take_now(bytes);
         if memory.is_none()
@@ -171,7 +171,7 @@ impl Budget {
     fn pieces(
         &self,
         response: Bytes,
-        memory: Hold,
+        memory: Reservation,
     ) -> impl Iterator<Item = io::Result<Bytes>> + use<> {
         let (pool, length) = (&self.memory.answers, response.len());
         let kept = pool.keep(response, memory, self.limits().slow_timeout);

@@ -18,13 +18,13 @@ mod timer;
 mod transport;
 
 pub use accept::Listener;
-pub use blocks::Blocks;
+pub use blocks::BlockBuffer;
 pub use budget::{Budget, PIECE_BYTES, UNCOUNTED_BYTES};
 pub use keepalive::Keepalive;
 pub use limits::{LimitError, Limits};
-pub use readers::{ReaderSlot, Readers};
+pub use readers::{ReaderSlot, ReaderSlots};
 pub use service::{Connection, Service};
-pub use shared_port::{SharedPort, Unavailable};
+pub use shared_port::{ClosingService, SharedPort};
 pub use stream::{LINGER, Stream};
 pub use timer::Timer;
 pub use transport::{TLS_HANDSHAKE, Tls};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use memory::Plan;
+use memory::MemoryPlan;
 use model::limits::{HTTP_BODY_BYTES_MAX, HTTP_CONNECTIONS_MAX, HTTP_HEADER_TIMEOUT};
 use thiserror::Error;
 
@@ -30,7 +30,7 @@ pub struct Limits {
     pub body_bytes_max: usize,
     /// At least 1.
     pub connections_max: usize,
-    pub memory: Plan,
+    pub memory: MemoryPlan,
 }
 
 /// A request or connection that the listener's limits reject. Doors map it to their own status.
@@ -113,7 +113,7 @@ impl Default for Limits {
             drain_timeout: Duration::from_secs(10),
             body_bytes_max: HTTP_BODY_BYTES_MAX,
             connections_max: HTTP_CONNECTIONS_MAX,
-            memory: Plan::default(),
+            memory: MemoryPlan::default(),
         }
     }
 }

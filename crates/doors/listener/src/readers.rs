@@ -14,7 +14,7 @@ use crate::LimitError;
 const SLOTLESS_READ_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
-pub struct Readers {
+pub struct ReaderSlots {
     slots: Arc<Semaphore>,
     max: usize,
 }
@@ -24,7 +24,7 @@ pub struct ReaderSlot {
     _permit: OwnedSemaphorePermit,
 }
 
-impl Readers {
+impl ReaderSlots {
     pub fn new(connections_max: usize) -> Self {
         let max = http_readers_among(connections_max);
         Self {

@@ -24,7 +24,7 @@ pub struct SharedPort<T, B> {
 
 /// A service that closes every connection without a response.
 #[derive(Debug)]
-pub struct Unavailable;
+pub struct ClosingService;
 
 impl<T: Service, B: Service> SharedPort<T, B> {
     pub fn new(text: Arc<T>, binary: Arc<B>) -> Arc<Self> {
@@ -86,7 +86,7 @@ impl<T: Service, B: Service> Service for SharedPort<T, B> {
     }
 }
 
-impl Service for Unavailable {
+impl Service for ClosingService {
     fn serve(self: Arc<Self>, _: Stream, _: Connection) -> impl Future<Output = ()> {
         ready(())
     }

@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use clap::builder::Styles;
 use clap::error::{ContextKind, ContextValue};
 use hark_client::url::UrlText;
-use redact::{MASK, Registry};
+use redact::{MASK, SecretRegistry};
 use terminal::exit::Outcome;
 use terminal::output::{Format, Out, note};
 use terminal::text::harmless;
@@ -37,7 +37,7 @@ pub(super) fn redacted(error: &clap::Error, arguments: &[OsString]) -> String {
     if let Some(word) = word_after_user(error, &arguments) {
         text = text.replace(&format!("'{word}'"), &format!("'{MASK}'"));
     }
-    let mut registry = Registry::default();
+    let mut registry = SecretRegistry::default();
     let variables = Vec::from_iter(secrets::variables());
     let values = arguments.iter().map(|it| without_option(it));
     let values = values.chain(variables.iter().map(|(_, value)| value.as_str()));

@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::path::Path;
 
 use clap::{Arg, ArgMatches, Command};
-use redact::Registry;
+use redact::SecretRegistry;
 use terminal::exit::{Failure, Outcome};
 
 /// Options that name the file of a secret, and so are often given the secret itself.
@@ -81,8 +81,8 @@ impl Values {
         }
     }
 
-    pub(crate) fn passwords(&self) -> Registry {
-        let mut registry = Registry::default();
+    pub(crate) fn passwords(&self) -> SecretRegistry {
+        let mut registry = SecretRegistry::default();
         for value in self.other_than(&[&DATA[..], &WITH_COLONS].concat()) {
             registry.add(&value.name, &value.text);
         }
@@ -155,8 +155,8 @@ impl std::fmt::Debug for Values {
 }
 
 /// Returns the secrets in `HARK_PASSWORD`, `HARK_TOKEN` and `HARK_STORAGE_KEY`.
-pub(crate) fn in_environment() -> Registry {
-    let mut registry = Registry::default();
+pub(crate) fn in_environment() -> SecretRegistry {
+    let mut registry = SecretRegistry::default();
     for (_, value) in variables().filter(|(name, _)| redact::is_secret_name(name)) {
         registry.add_secret(&value);
     }

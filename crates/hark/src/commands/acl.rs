@@ -196,7 +196,7 @@ impl RuleArgs {
     }
 }
 
-fn operations(text: &str) -> Result<Operations, login::Invalid> {
+fn operations(text: &str) -> Result<Operations, login::ValidationError> {
     let all = text
         .split(',')
         .map(|word| login::parse_operation(word.trim()));

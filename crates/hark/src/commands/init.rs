@@ -6,7 +6,7 @@ use clap::Args;
 use clap::builder::BoolishValueParser;
 use model::NodeId;
 use peer::SecurityError;
-use peer::pki::{self, ClientSide, Holder, Made};
+use peer::pki::{self, CertHolder, ClientPortHolder, IssuedCertificates};
 use serde_json::json;
 use terminal::context::Settings;
 use terminal::exit::{Exit, Failure, Outcome};
@@ -125,19 +125,19 @@ fn renew(args: &InitArgs, settings: &Settings) -> Outcome {
 }
 
 impl InitArgs {
-    fn sides(&self) -> Outcome<Vec<(ClientSide, PathBuf)>> {
-        let mut sides = Vec::<(ClientSide, PathBuf)>::new();
+    fn sides(&self) -> Outcome<Vec<(ClientPortHolder, PathBuf)>> {
+        let mut sides = Vec::<(ClientPortHolder, PathBuf)>::new();
         let hosts = list::elements(&self.hosts);
         if hosts.is_empty() && !self.hosts.is_empty() {
             return Err(Failure::usage("--hosts names no host"));
         }
-        let server = (!hosts.is_empty()).then_some(ClientSide::Server(hosts));
+        let server = (!hosts.is_empty()).then_some(ClientPortHolder::Server(hosts));
         for name in &self.users {
             login::check_user_name(name).map_err(|why| Failure::usage(why.0))?;
         }
         for side in server
             .into_iter()
-            .chain(self.users.iter().cloned().map(ClientSide::User))
+            .chain(self.users.iter().cloned().map(ClientPortHolder::User))
         {
             let path = match side.place(&self.dir) {
                 Ok(path) => path,
@@ -153,9 +153,9 @@ impl InitArgs {
         Ok(sides)
     }
 
-    fn holders(&self) -> Outcome<Vec<Holder>> {
+    fn holders(&self) -> Outcome<Vec<CertHolder>> {
         if self.any {
-            return Ok(vec![Holder::Any]);
+            return Ok(vec![CertHolder::Any]);
         }
         let counted = self
             .nodes
@@ -172,7 +172,7 @@ impl InitArgs {
             let why = format!("--ids takes at most {NODES_MAX} ids");
             return Err(Failure::usage(why));
         }
-        Ok(ids.into_iter().map(Holder::Node).collect())
+        Ok(ids.into_iter().map(CertHolder::Node).collect())
     }
 }
 
@@ -183,7 +183,11 @@ fn refused(error: SecurityError) -> Failure {
     }
 }
 
-fn text(dir: &std::path::Path, made: &Made, sides: &[(ClientSide, PathBuf)]) -> String {
+fn text(
+    dir: &std::path::Path,
+    made: &IssuedCertificates,
+    sides: &[(ClientPortHolder, PathBuf)],
+) -> String {
     let authority = if made.authority_is_new {
         "A new authority and cluster key are in"
     } else {
@@ -195,8 +199,8 @@ fn text(dir: &std::path::Path, made: &Made, sides: &[(ClientSide, PathBuf)]) -> 
     }
     for (holder, path) in &made.nodes {
         let (whose, id) = match holder {
-            Holder::Node(id) => (format!("node {id}"), format!(" --id {}", id.argument())),
-            Holder::Any => ("any node".to_owned(), String::new()),
+            CertHolder::Node(id) => (format!("node {id}"), format!(" --id {}", id.argument())),
+            CertHolder::Any => ("any node".to_owned(), String::new()),
         };
         text.push_str(&format!(
             "  {:<9} {}\n            hark serve{id} --cluster-dir {} --http 0.0.0.0:7070 \
@@ -218,17 +222,17 @@ fn text(dir: &std::path::Path, made: &Made, sides: &[(ClientSide, PathBuf)]) -> 
     text + "\nKeep ca.key offline: anyone who has it can add nodes to this cluster, and issue certificates for users."
 }
 
-fn usage(side: &ClientSide, dir: &std::path::Path) -> String {
+fn usage(side: &ClientPortHolder, dir: &std::path::Path) -> String {
     let file = |name: String| quoted(&dir.join(name).to_string_lossy());
     let [certificate, key] = ["crt", "key"].map(|end| file(format!("{}.{end}", side.stem())));
     let ca = file("ca.crt".to_owned());
     match side {
-        ClientSide::Server(_) => format!(
+        ClientPortHolder::Server(_) => format!(
             "\nTLS for clients; give them ca.crt:\n  hark serve --tls-cert {certificate} --tls-key {key} \
              --tls-client-ca {ca}\n  hark --ca {ca} status\n\
              The certificate is valid for 790 days; --renew renews it.\n"
         ),
-        ClientSide::User(name) => format!(
+        ClientPortHolder::User(name) => format!(
             "\nUser {name} logs in with:\n  hark --ca {ca} --client-cert {certificate} --client-key {key} user list\n"
         ),
     }
@@ -242,11 +246,11 @@ mod tests {
     #[test]
     fn each_printed_command_starts_the_right_node() {
         let ids = (0..=300).map(NodeId);
-        let made = Made {
+        let made = IssuedCertificates {
             authority_is_new: true,
             nodes: ids
                 .clone()
-                .map(|id| (Holder::Node(id), PathBuf::from(format!("my d/{id}"))))
+                .map(|id| (CertHolder::Node(id), PathBuf::from(format!("my d/{id}"))))
                 .collect(),
             is_open: None,
         };

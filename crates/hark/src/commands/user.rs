@@ -257,7 +257,7 @@ pub(super) fn with_users<T>(answer: Result<T, CallError>) -> Outcome<T> {
     }
 }
 
-pub(super) fn user_name(text: &str) -> Result<String, login::Invalid> {
+pub(super) fn user_name(text: &str) -> Result<String, login::ValidationError> {
     login::check_user_name(text).map(|()| text.to_owned())
 }
 

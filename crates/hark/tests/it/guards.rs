@@ -12,7 +12,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use model::{BootId, Incarnation, NodeId};
 use peer::membership::{
-    Exchange, Gossip, GossipOptions, MemberId, Membership as _, Profile, Registered,
+    Gossip, GossipOptions, MemberId, MemberSyncClient, Membership as _, RegisteredMember,
+    SwimTimings,
 };
 use test_support::eventually;
 
@@ -21,7 +22,7 @@ use crate::support::{Node, Process, TIMEOUT, hark, hark_serve, next_line, run};
 
 struct NoCalls;
 
-impl Exchange for NoCalls {
+impl MemberSyncClient for NoCalls {
     fn exchange(&self, _: NodeId, _: Bytes) -> BoxFuture<'static, Option<Bytes>> {
         Box::pin(std::future::ready(None))
     }
@@ -42,14 +43,14 @@ fn forge_gossip(cluster: &str, to: [&Node; 2]) -> Gossip {
         },
         cluster: cluster.parse().unwrap(),
         keys: None,
-        profile: Profile::FAST,
+        profile: SwimTimings::FAST,
         seed: 1,
     };
     let socket = tokio::net::UdpSocket::from_std(socket).unwrap();
     let clocks = Arc::new(broker::environment::SystemClock::new());
     let gossip = Gossip::start(options, socket, clocks, Arc::new(NoCalls));
     // Register the targets as nodes 1 and 2, because a node does not gossip to its own id.
-    let registered = |(id, node): (u16, &Node)| Registered {
+    let registered = |(id, node): (u16, &Node)| RegisteredMember {
         id: NodeId(id),
         address: node.banner["peer"].as_str().unwrap().to_owned(),
         process: (Incarnation(1), BootId::from_bytes([1; 16])),

@@ -9,7 +9,7 @@ use crate::{Catalog, Node, Refusal};
 
 /// The identity that a peer sends at the start of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Claim {
+pub struct PeerIdentity {
     /// `None` until the peer has joined a cluster.
     pub cluster: Option<ClusterId>,
     /// `None` until the peer has joined a cluster.
@@ -28,7 +28,7 @@ impl Catalog {
     /// Rejects only claims that are certainly wrong. An unknown peer is accepted, because a newly registered node has
     /// an empty catalog. So is a peer with a newer incarnation than the catalog's, because that peer may be the one
     /// that brings this node up to date.
-    pub fn admit(&self, claim: &Claim) -> Result<(), Refusal> {
+    pub fn admit(&self, claim: &PeerIdentity) -> Result<(), Refusal> {
         let Some(ours) = self.cluster else {
             return Ok(());
         };
@@ -58,7 +58,7 @@ impl Catalog {
             .map(Arc::as_ref)
     }
 
-    fn admit_as(&self, id: NodeId, claim: &Claim) -> Result<(), Refusal> {
+    fn admit_as(&self, id: NodeId, claim: &PeerIdentity) -> Result<(), Refusal> {
         let Some(node) = self.node(id) else {
             return Ok(());
         };

@@ -15,7 +15,7 @@ use alloc::{format, string::ToString};
 
 use model::{ClusterId, TopicId};
 
-use crate::{Catalog, Command, Limit, Outcome, Refusal, Set};
+use crate::{Catalog, Command, ExceededLimit, Outcome, Refusal, Set};
 use switching::Successor;
 use topics::{NewTopic, Placement};
 
@@ -219,7 +219,7 @@ fn too_many(what: &str, max: usize) -> String {
 }
 
 const fn limit(message: String) -> Refusal {
-    Refusal::Limit(Limit::Other(message))
+    Refusal::Limit(ExceededLimit::Other(message))
 }
 
 #[cfg(test)]
@@ -228,7 +228,7 @@ mod tests {
 
     #[test]
     fn a_refusal_names_the_limit_that_was_reached() {
-        let topics = Refusal::Limit(Limit::Topics(too_many("topics", 7)));
+        let topics = Refusal::Limit(ExceededLimit::Topics(too_many("topics", 7)));
         let nodes = check_count("nodes", 7, 7).unwrap_err();
         for (what, refusal) in [("topics", topics), ("nodes", nodes)] {
             let received = crate::decode_result(&crate::encode_result(&Err(refusal)));

@@ -11,8 +11,8 @@ use model::{
 };
 
 use crate::{
-    AclEntry, Addresses, Guarded, NodeState, Properties, PublicKey, RaftId, ReplicationChanges,
-    ReplicationSettings, Topic, TopicChanges, TopicSettings, User,
+    AclEntry, Addresses, GuardedCommand, NodeState, Properties, PublicKey, RaftId,
+    ReplicationChanges, ReplicationSettings, Topic, TopicChanges, TopicSettings, User,
 };
 
 /// An entry of the Raft log. It carries all nondeterministic input: timestamps, random ids and observed state.
@@ -163,7 +163,7 @@ pub enum Command {
     PutAcl(AclEntry),
     DeleteAcl(AclEntry),
     /// A client's command, which is refused if the users or rules that authorized it have changed.
-    Guarded(Guarded),
+    Guarded(GuardedCommand),
     /// Creates a topic with its whole configuration, so that no node sees it half configured.
     DefineTopic(Box<TopicDefinition>),
     /// Changes several kinds of a topic's settings at once.

@@ -15,7 +15,7 @@ use crate::{Operation, Outcome, Refusal, Resource};
 
 /// The part of the users and rules that an authorization depends on.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Basis {
+pub enum AuthorizationBasis {
     /// The fact that the cluster has no users, which lets every client in.
     Open,
     /// The rules for [`ANONYMOUS`].
@@ -26,10 +26,10 @@ pub enum Basis {
     AccountAndRules(String),
 }
 
-/// A command that applies only while its [`Basis`] is unchanged. See [`Catalog::guard`].
+/// A command that applies only while its [`AuthorizationBasis`] is unchanged. See [`Catalog::guard`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Guarded {
-    pub(crate) basis: Basis,
+pub struct GuardedCommand {
+    pub(crate) basis: AuthorizationBasis,
     pub(crate) digest: [u8; 32],
     /// Never another [`Command::Guarded`].
     pub(crate) command: Box<Command>,
@@ -48,15 +48,15 @@ impl Catalog {
     /// Returns a command that has the effect of `command` in a catalog where `basis` is as in this one. Other catalogs
     /// refuse it with [`Refusal::AccessChanged`].
     #[must_use]
-    pub fn guard(&self, basis: Basis, command: &Command) -> Command {
-        Command::Guarded(Guarded {
+    pub fn guard(&self, basis: AuthorizationBasis, command: &Command) -> Command {
+        Command::Guarded(GuardedCommand {
             digest: self.digest(&basis),
             basis,
             command: Box::new(command.unguarded().clone()),
         })
     }
 
-    pub(crate) fn apply_guarded(&mut self, guarded: &Guarded) -> Result<Outcome, Refusal> {
+    pub(crate) fn apply_guarded(&mut self, guarded: &GuardedCommand) -> Result<Outcome, Refusal> {
         if self.digest(&guarded.basis) != guarded.digest {
             return Err(Refusal::AccessChanged);
         }
@@ -64,13 +64,13 @@ impl Catalog {
     }
 
     /// Returns the SHA-256 of the basis in the catalog's encoding. Logs contain it, so it must never change.
-    fn digest(&self, basis: &Basis) -> [u8; 32] {
+    fn digest(&self, basis: &AuthorizationBasis) -> [u8; 32] {
         let mut bytes = Writer::default();
         let (user, principals): (_, &[&str]) = match basis {
-            Basis::Open => return Sha256::digest([u8::from(self.has_users())]).into(),
-            Basis::Anonymous => (None, &[ANONYMOUS]),
-            Basis::Account(user) => (self.user(user), &[]),
-            Basis::AccountAndRules(user) => (self.user(user), &[user, EVERYBODY]),
+            AuthorizationBasis::Open => return Sha256::digest([u8::from(self.has_users())]).into(),
+            AuthorizationBasis::Anonymous => (None, &[ANONYMOUS]),
+            AuthorizationBasis::Account(user) => (self.user(user), &[]),
+            AuthorizationBasis::AccountAndRules(user) => (self.user(user), &[user, EVERYBODY]),
         };
         bytes.put(&user.cloned());
         for rule in principals.iter().flat_map(|name| self.rules_of(name)) {

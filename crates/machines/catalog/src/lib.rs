@@ -38,17 +38,17 @@ use properties::PropertyTable;
 use touched::RecentChanges;
 
 pub use access::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Resource, User};
-pub use admit::Claim;
+pub use admit::PeerIdentity;
 pub use codec::{decode_result, encode_result};
 pub use command::{Command, Outcome, PartitionChange, Registration, TopicDefinition, TopicUpdate};
 pub use encryption::{Encryption, EncryptionRequired, UnencryptedNodes};
-pub use guard::{Basis, Guarded};
-pub use load::Load;
+pub use guard::{AuthorizationBasis, GuardedCommand};
+pub use load::ReplicaLoad;
 pub use node::{Addresses, Node, NodeState, RaftId};
 pub use properties::Properties;
 pub use provisional::ProvisionalTopic;
-pub use refusal::{Limit, Refusal};
-pub use succession::Succession;
+pub use refusal::{ExceededLimit, Refusal};
+pub use succession::SuccessorLink;
 pub use topic::{
     PartitionState, ReplicationChanges, ReplicationSettings, Topic, TopicChanges, TopicSettings,
 };
@@ -82,7 +82,7 @@ pub struct Catalog {
     version: u8,
     /// Replication settings, only for topics that override a default.
     copies: Map<TopicId, ReplicationSettings>,
-    successions: Map<TopicId, Arc<Succession>>,
+    successions: Map<TopicId, Arc<SuccessorLink>>,
     /// The inverse of `successions`: each topic's predecessor.
     preceded: Map<TopicId, TopicId>,
     /// Topics that keep only the newest record of each key.

@@ -8,7 +8,7 @@ use model::NodeId;
 use crate::Topic;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Load {
+pub struct ReplicaLoad {
     /// Partitions whose preferred leader is this node.
     pub preferred_leads: usize,
     pub leads: usize,
@@ -18,12 +18,12 @@ pub struct Load {
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Loads {
-    nodes: BTreeMap<NodeId, Load>,
+    nodes: BTreeMap<NodeId, ReplicaLoad>,
     partitions: usize,
 }
 
 impl Loads {
-    pub(crate) fn of(&self, node: NodeId) -> Load {
+    pub(crate) fn of(&self, node: NodeId) -> ReplicaLoad {
         self.nodes.get(&node).copied().unwrap_or_default()
     }
 
@@ -39,7 +39,7 @@ impl Loads {
     pub(crate) fn remove(&mut self, topic: &Topic) {
         self.partitions -= topic.partitions.len();
         self.count(topic, |count| *count -= 1);
-        self.nodes.retain(|_, load| *load != Load::default());
+        self.nodes.retain(|_, load| *load != ReplicaLoad::default());
     }
 
     fn count(&mut self, topic: &Topic, change: impl Fn(&mut usize)) {

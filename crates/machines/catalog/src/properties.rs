@@ -7,7 +7,7 @@ use alloc::sync::Arc;
 
 use model::TopicId;
 
-use crate::{Catalog, Limit, Map, Refusal};
+use crate::{Catalog, ExceededLimit, Map, Refusal};
 
 /// The maximum size of one topic's property names and values.
 const TOPIC_BYTES_MAX: usize = 2 << 10;
@@ -42,7 +42,7 @@ impl PropertyTable {
         }
         let replaced = self.by_topic.get(&topic).map_or(0, |it| size(it));
         if self.bytes - replaced + bytes > CLUSTER_BYTES_MAX {
-            return Err(Refusal::Limit(Limit::Other(format!(
+            return Err(Refusal::Limit(ExceededLimit::Other(format!(
                 "the further settings of a cluster have at most {CLUSTER_BYTES_MAX} bytes; remove some"
             ))));
         }

@@ -6,7 +6,8 @@ use alloc::vec::Vec;
 use model::{ClusterId, NodeId, PartitionId, PartitionIndex, Slot, StorageId, TopicId, TopicName};
 
 use crate::{
-    AclEntry, Catalog, Load, Node, PartitionState, PublicKey, ReplicationSettings, Topic, User,
+    AclEntry, Catalog, Node, PartitionState, PublicKey, ReplicaLoad, ReplicationSettings, Topic,
+    User,
 };
 
 impl Catalog {
@@ -81,12 +82,12 @@ impl Catalog {
             .filter(move |(_, _, state)| state.is_held_by(node))
     }
 
-    pub fn load(&self, node: NodeId) -> Load {
+    pub fn load(&self, node: NodeId) -> ReplicaLoad {
         self.loads.of(node)
     }
 
     /// Returns the load of every node, including idle ones, ordered by id.
-    pub fn loads(&self) -> impl Iterator<Item = (NodeId, Load)> {
+    pub fn loads(&self) -> impl Iterator<Item = (NodeId, ReplicaLoad)> {
         self.nodes.keys().map(|id| (*id, self.load(*id)))
     }
 

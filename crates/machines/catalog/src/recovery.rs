@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use model::{ClusterId, LeaderEpoch, Lineage, NodeId};
+use model::{ClusterId, ClusterLineage, LeaderEpoch, NodeId};
 
 use crate::{Catalog, PartitionState, Topic};
 
@@ -56,15 +56,15 @@ impl Catalog {
 /// Explains why a node of cluster `theirs` cannot join `ours`. The text must make sense on both sides.
 pub(crate) fn other_cluster(theirs: ClusterId, ours: ClusterId) -> String {
     let (before, after) = match ours.lineage(theirs) {
-        Lineage::Later => (ours, theirs),
-        Lineage::Earlier => (theirs, ours),
-        Lineage::Split => {
+        ClusterLineage::Later => (ours, theirs),
+        ClusterLineage::Earlier => (theirs, ours),
+        ClusterLineage::Split => {
             return format!(
                 "one cluster was recovered from two of its nodes, as {ours} and as {theirs}; keep one of \
                  the two, and on each node of the other run `hark node recover --rejoin` with its id"
             );
         }
-        Lineage::Same | Lineage::Unrelated => {
+        ClusterLineage::Same | ClusterLineage::Unrelated => {
             return format!(
                 "this node belongs to cluster {theirs}, not to {ours}; start it with the peers of its own \
                  cluster, or with an empty data directory"

@@ -96,12 +96,12 @@ pub enum Refusal {
     #[error("{0}")]
     Invalid(String),
     #[error("{0}")]
-    Limit(Limit),
+    Limit(ExceededLimit),
 }
 
 /// A limit that a command would exceed, with the message for the user.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum Limit {
+pub enum ExceededLimit {
     /// The limit on existing topics, or on topics ever created.
     #[error("{0}")]
     Topics(String),
@@ -111,6 +111,6 @@ pub enum Limit {
 
 impl Refusal {
     pub const fn is_topic_limit(&self) -> bool {
-        matches!(self, Self::Limit(Limit::Topics(_)))
+        matches!(self, Self::Limit(ExceededLimit::Topics(_)))
     }
 }

@@ -14,7 +14,7 @@ use crate::{Catalog, Topic};
 
 /// The link from a superseded topic to its successor.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Succession {
+pub struct SuccessorLink {
     /// The direct successor, which may itself be superseded.
     pub next: TopicId,
     pub since: Timestamp,
@@ -24,7 +24,7 @@ pub struct Succession {
     pub ends: Vec<(PartitionIndex, Offset)>,
 }
 
-impl Succession {
+impl SuccessorLink {
     /// Returns the final end offset of a partition, or `None` until it is closed.
     pub fn end_of(&self, partition: PartitionIndex) -> Option<Offset> {
         let at = self
@@ -39,11 +39,11 @@ impl Succession {
 }
 
 impl Catalog {
-    pub fn succession(&self, topic: TopicId) -> Option<&Arc<Succession>> {
+    pub fn succession(&self, topic: TopicId) -> Option<&Arc<SuccessorLink>> {
         self.successions.get(&topic)
     }
 
-    pub fn successions(&self) -> impl Iterator<Item = (TopicId, &Arc<Succession>)> {
+    pub fn successions(&self) -> impl Iterator<Item = (TopicId, &Arc<SuccessorLink>)> {
         self.successions.iter().map(|(id, after)| (*id, after))
     }
 

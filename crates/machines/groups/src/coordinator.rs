@@ -11,8 +11,8 @@ use crate::outbox::Outbox;
 use crate::restore::StoredGroup;
 use crate::topics::Topics;
 use crate::{
-    Answer, CommitRequest, Error, GroupName, Input, Join, Leave, Options, Output, Request,
-    StateRecord, Ticket, Token,
+    CallId, CommitRequest, Error, GroupName, GroupReply, Input, Join, Leave, Options, Output,
+    Request, StateRecord, WriteId,
 };
 
 /// The coordinator of a node's groups. Created by [`CoordinatorLoader`](crate::CoordinatorLoader).
@@ -107,7 +107,7 @@ impl Coordinator {
         }
     }
 
-    fn on_request(&mut self, token: Token, request: Request) {
+    fn on_request(&mut self, token: CallId, request: Request) {
         match request {
             Request::Join(join) => self.on_join(token, join),
             Request::Sync(sync) => {
@@ -151,11 +151,12 @@ impl Coordinator {
             Request::Describe(name) => {
                 let described = self.groups.get(&name).map(Group::describe);
                 let described = described.ok_or(Error::GroupNotFound);
-                self.out.reply(token, described.map(Answer::Description));
+                self.out
+                    .reply(token, described.map(GroupReply::Description));
             }
             Request::List => {
                 let list = self.groups.values().map(Group::summary).collect();
-                self.out.reply(token, Ok(Answer::List(list)));
+                self.out.reply(token, Ok(GroupReply::List(list)));
             }
             Request::DeleteGroup(name) => {
                 self.dispatch(token, &name, Error::GroupNotFound, |g, cx| {
@@ -165,7 +166,7 @@ impl Coordinator {
         }
     }
 
-    fn on_join(&mut self, token: Token, join: Join) {
+    fn on_join(&mut self, token: CallId, join: Join) {
         let name = join.group.clone();
         if join.member.is_none()
             && let Err(error) = self.ensure_group(&name)
@@ -177,7 +178,7 @@ impl Coordinator {
         });
     }
 
-    fn on_leave(&mut self, token: Token, leave: Leave) {
+    fn on_leave(&mut self, token: CallId, leave: Leave) {
         if self.groups.contains_key(&leave.group) {
             let name = leave.group.clone();
             self.with_group(&name, |group, cx| group.leave(cx, token, leave));
@@ -186,11 +187,12 @@ impl Coordinator {
                 .members
                 .into_iter()
                 .map(|who| (who, Err(Error::UnknownMember)));
-            self.out.reply(token, Ok(Answer::Left(unknown.collect())));
+            self.out
+                .reply(token, Ok(GroupReply::Left(unknown.collect())));
         }
     }
 
-    fn on_commit(&mut self, token: Token, commit: CommitRequest) {
+    fn on_commit(&mut self, token: CallId, commit: CommitRequest) {
         let name = commit.group.clone();
         if commit.fence.is_none()
             && let Err(error) = self.ensure_group(&name)
@@ -223,7 +225,7 @@ impl Coordinator {
         }
     }
 
-    fn on_write_ended(&mut self, ticket: Ticket, stored: bool) {
+    fn on_write_ended(&mut self, ticket: WriteId, stored: bool) {
         self.out.report(ticket, stored);
         while let Some((ticket, write, stored)) = self.out.pop_ended() {
             for (token, answer) in write.replies {
@@ -262,7 +264,7 @@ impl Coordinator {
     /// Runs `request` on the named group, or replies with `missing` if there is no such group.
     fn dispatch(
         &mut self,
-        token: Token,
+        token: CallId,
         name: &GroupName,
         missing: Error,
         request: impl FnOnce(&mut Group, &mut Context<'_>),

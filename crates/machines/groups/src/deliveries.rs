@@ -22,11 +22,11 @@ use wire::cursor::Cursor;
 
 use self::consumer::{Consumer, Hold, partitions_of};
 use self::pace::{Batch, Pace};
-pub use self::stall::Stall;
+pub use self::stall::PartitionStall;
 use crate::InstanceId;
 
 #[derive(Debug, Default)]
-pub struct Deliveries {
+pub struct DeliveryTracker {
     consumers: BTreeMap<InstanceId, Consumer>,
     /// The consumer that last claimed each partition. No other consumer can hold that partition.
     readers: BTreeMap<PartitionId, InstanceId>,
@@ -37,7 +37,7 @@ pub struct Deliveries {
     has_released: bool,
 }
 
-/// The coordinator's state that [`Deliveries`] needs to query.
+/// The coordinator's state that [`DeliveryTracker`] needs to query.
 pub trait GroupState {
     /// Returns whether the consumer's session is alive.
     fn is_member(&self, consumer: &InstanceId) -> bool;
@@ -45,7 +45,7 @@ pub trait GroupState {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct Claim<'a> {
+pub struct DeliveryRequest<'a> {
     pub consumer: &'a InstanceId,
     pub topic: TopicId,
     /// The member's assigned partitions of the topic.
@@ -61,7 +61,7 @@ pub struct Claim<'a> {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Grant {
+pub struct DeliveryAllowance {
     /// The assigned partitions that no other member holds, in the order of the claim.
     pub partitions: Vec<PartitionId>,
     /// The maximum number of records to deliver. 0 while the member is at its limit of uncommitted records.
@@ -78,7 +78,7 @@ pub struct Delivery<'a> {
     pub cursor: &'a Cursor,
 }
 
-impl Deliveries {
+impl DeliveryTracker {
     /// Records the arrival of a poll, which ends the previous batch. Returns the session timeout to join with.
     pub fn begin_poll(&mut self, now: Instant, name: &InstanceId, requested: Duration) -> Duration {
         let pace = match self.consumers.get_mut(name) {
@@ -114,7 +114,12 @@ impl Deliveries {
     }
 
     /// Returns the partitions and the number of records that a member may read now. A waiting poll repeats its claim.
-    pub fn claim(&mut self, now: Instant, claim: &Claim<'_>, group: &impl GroupState) -> Grant {
+    pub fn claim(
+        &mut self,
+        now: Instant,
+        claim: &DeliveryRequest<'_>,
+        group: &impl GroupState,
+    ) -> DeliveryAllowance {
         let known = self.consumers.remove(claim.consumer);
         let mut consumer = known.unwrap_or_else(|| Consumer {
             pace: self.pace.map(Pace::inherited),
@@ -145,7 +150,7 @@ impl Deliveries {
         } else {
             paced
         };
-        Grant {
+        DeliveryAllowance {
             partitions,
             max_records: claim.max_records.max(1).min(paced).min(room),
             is_paced: pace.is_some(),
@@ -172,8 +177,8 @@ impl Deliveries {
     pub fn deliver(
         &mut self,
         now: Instant,
-        claim: &Claim<'_>,
-        grant: &Grant,
+        claim: &DeliveryRequest<'_>,
+        grant: &DeliveryAllowance,
         delivery: Delivery<'_>,
     ) -> bool {
         let is_reader = |id| self.readers.get(id) == Some(claim.consumer);
@@ -296,7 +301,7 @@ impl Deliveries {
     /// Rebuilds holds from `claim.after`, for partitions that were last read through an earlier coordinator.
     fn restore_holds(
         &mut self,
-        claim: &Claim<'_>,
+        claim: &DeliveryRequest<'_>,
         consumer: &mut Consumer,
         group: &impl GroupState,
     ) {

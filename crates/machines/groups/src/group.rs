@@ -23,8 +23,8 @@ use crate::outbox::Outbox;
 use crate::record::{Assigner, Membership};
 use crate::topics::Topics;
 use crate::{
-    Alive, Answer, Description, Error, Fence, FetchCommits, GroupName, MemberId, Options,
-    StateName, Summary, Ticket,
+    Description, Error, FetchCommits, GroupName, GroupReply, HeartbeatReply, MemberFence, MemberId,
+    Options, StateName, Summary, WriteId,
 };
 
 /// The coordinator's state that a group needs to handle one input.
@@ -52,7 +52,7 @@ pub(crate) struct Group {
     commits: Commits,
     stored: Slot<Arc<Membership>>,
     /// The latest membership write, while it is in flight. No member may learn the new generation before it completes.
-    unwritten: Option<Ticket>,
+    unwritten: Option<WriteId>,
     /// The time to call [`Group::on_timer`]. May be early, but never late.
     wake: Option<Instant>,
     /// This group's current entry in the coordinator's timer set.
@@ -133,8 +133,8 @@ impl Group {
         }
     }
 
-    pub(crate) fn fetch(&self, request: FetchCommits) -> Answer {
-        Answer::Commits(match request.partitions {
+    pub(crate) fn fetch(&self, request: FetchCommits) -> GroupReply {
+        GroupReply::Commits(match request.partitions {
             Some(partitions) => {
                 let row = |partition| (partition, self.commits.get(partition).cloned());
                 partitions.into_iter().map(row).collect()
@@ -157,7 +157,7 @@ impl Group {
     }
 
     /// Checks that the sender is a member of the current generation.
-    fn check(&self, fence: &Fence) -> Result<(), Error> {
+    fn check(&self, fence: &MemberFence) -> Result<(), Error> {
         self.members.check(&fence.member, fence.instance.as_ref())?;
         if fence.generation == self.generation {
             Ok(())
@@ -174,8 +174,8 @@ impl Group {
         !self.is_assigned_by_server() && self.leader.as_ref() == Some(id)
     }
 
-    fn alive(&self, member: &Member) -> Answer {
-        Answer::Alive(Alive {
+    fn alive(&self, member: &Member) -> GroupReply {
+        GroupReply::Alive(HeartbeatReply {
             generation: self.generation,
             partitions: member.assignment.partitions().cloned(),
         })

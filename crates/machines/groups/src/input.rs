@@ -9,16 +9,16 @@ use bytes::Bytes;
 use model::limits::{GROUP_PROTOCOLS_PER_MEMBER_MAX, GROUP_TOPICS_PER_MEMBER_MAX};
 use model::{PartitionId, TopicId, TopicName};
 
-use crate::{Commit, GroupName, InstanceId, MemberId, Ticket};
+use crate::{Commit, GroupName, InstanceId, MemberId, WriteId};
 
 /// A request id, which the reply carries back. It must be unique among pending requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Token(pub u64);
+pub struct CallId(pub u64);
 
 #[derive(Debug, Clone)]
 pub enum Input {
     /// A client request. Each gets exactly one reply, possibly much later.
-    Request { token: Token, request: Request },
+    Request { token: CallId, request: Request },
     /// A topic was created, enlarged or deleted (`count` = 0). Deletion also deletes its commits. Idempotent.
     PartitionsChanged {
         topic: TopicId,
@@ -29,37 +29,37 @@ pub enum Input {
     /// A topic was replaced by `next`, after a change of its mode or partition count. Idempotent.
     Superseded { topic: TopicId, next: TopicId },
     /// The records of the [`Output::Persist`](crate::Output::Persist) with this ticket are on disk.
-    Persisted { ticket: Ticket },
+    Persisted { ticket: WriteId },
     /// The write failed, and will never be reported as persisted.
-    PersistFailed { ticket: Ticket },
+    PersistFailed { ticket: WriteId },
     /// Fires the timers that are due. Every other input does this first, too.
     Tick,
 }
 
 #[derive(Debug, Clone)]
 pub enum Request {
-    /// Joins the group or a rebalance. Returns [`Answer::Joined`](crate::Answer::Joined).
+    /// Joins the group or a rebalance. Returns [`Answer::Joined`](crate::GroupReply::Joined).
     Join(Join),
     /// Fetches the member's assignment; the leader also submits all assignments. Returns
-    /// [`Answer::Synced`](crate::Answer::Synced).
+    /// [`Answer::Synced`](crate::GroupReply::Synced).
     Sync(Sync),
-    /// Keeps the session alive. Returns [`Answer::Alive`](crate::Answer::Alive).
+    /// Keeps the session alive. Returns [`Answer::Alive`](crate::GroupReply::Alive).
     Heartbeat {
         group: GroupName,
-        fence: Fence,
+        fence: MemberFence,
     },
-    /// Removes members. Returns [`Answer::Left`](crate::Answer::Left).
+    /// Removes members. Returns [`Answer::Left`](crate::GroupReply::Left).
     Leave(Leave),
-    /// Commits offsets. Returns [`Answer::Committed`](crate::Answer::Committed).
+    /// Commits offsets. Returns [`Answer::Committed`](crate::GroupReply::Committed).
     Commit(CommitRequest),
     /// Sets initial offsets in partitions without a commit, including other members' partitions. Returns
-    /// [`Answer::Committed`](crate::Answer::Committed).
+    /// [`Answer::Committed`](crate::GroupReply::Committed).
     Begin(CommitRequest),
     /// Commits offsets without checking membership, generation or partition ownership. The host guarantees that they
-    /// only move forward. Returns [`Answer::Committed`](crate::Answer::Committed).
+    /// only move forward. Returns [`Answer::Committed`](crate::GroupReply::Committed).
     LateCommit(CommitRequest),
     /// Replaces commits, or deletes those given as `None`, without any check of membership. Returns
-    /// [`Answer::Committed`](crate::Answer::Committed) without rows.
+    /// [`Answer::Committed`](crate::GroupReply::Committed) without rows.
     Amend {
         group: GroupName,
         changes: Vec<(PartitionId, Option<Commit>)>,
@@ -67,7 +67,7 @@ pub enum Request {
     FetchCommits(FetchCommits),
     Describe(GroupName),
     List,
-    /// Deletes an empty group and its commits. Returns [`Answer::Deleted`](crate::Answer::Deleted).
+    /// Deletes an empty group and its commits. Returns [`Answer::Deleted`](crate::GroupReply::Deleted).
     DeleteGroup(GroupName),
 }
 
@@ -188,7 +188,7 @@ impl MemberSubscription {
 
 /// A request's sender and generation, which the coordinator checks to reject stale members.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Fence {
+pub struct MemberFence {
     pub member: MemberId,
     /// Set by static members, so that a replaced process gets `FencedInstance`.
     pub instance: Option<InstanceId>,
@@ -200,7 +200,7 @@ pub struct Fence {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sync {
     pub group: GroupName,
-    pub fence: Fence,
+    pub fence: MemberFence,
     /// The protocol type and name that the member expects, if it sent them.
     pub protocol: Option<(Arc<str>, Arc<str>)>,
     /// Every member's assignment. Ignored unless the sender is the leader.
@@ -212,12 +212,12 @@ pub struct Sync {
 pub struct Leave {
     pub group: GroupName,
     /// The response has one result per member, in this order.
-    pub members: Vec<Departure>,
+    pub members: Vec<LeavingMember>,
 }
 
 /// A leaving member, identified by member id, instance id, or both.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Departure {
+pub struct LeavingMember {
     pub member: Option<MemberId>,
     pub instance: Option<InstanceId>,
 }
@@ -228,7 +228,7 @@ pub struct CommitRequest {
     /// The group is created if a non-member commits.
     pub group: GroupName,
     /// The committing member. `None` for a non-member, which is allowed only while the group is empty.
-    pub fence: Option<Fence>,
+    pub fence: Option<MemberFence>,
     pub offsets: Vec<(PartitionId, Commit)>,
 }
 

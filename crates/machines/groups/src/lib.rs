@@ -33,7 +33,7 @@
 //! are refused, so a member that missed a rebalance cannot overwrite the new owner's commits. If the coordinator
 //! assigned the partitions, it also refuses a commit for a partition that the member does not own.
 //!
-//! **Deliveries.** For members that read through the coordinator, [`Deliveries`] tracks the records
+//! **Deliveries.** For members that read through the coordinator, [`DeliveryTracker`] tracks the records
 //! that each has received and not committed. It delays handovers, paces slow members, and decides
 //! which late commits the host stores with [`Request::LateCommit`].
 //!
@@ -72,17 +72,19 @@ mod topics;
 
 pub use commits::Commit;
 pub use coordinator::Coordinator;
-pub use deliveries::{Claim, Deliveries, Delivery, Grant, GroupState, Stall};
+pub use deliveries::{
+    Delivery, DeliveryAllowance, DeliveryRequest, DeliveryTracker, GroupState, PartitionStall,
+};
 pub use error::Error;
 pub use input::{
-    CommitRequest, Departure, Fence, FetchCommits, Input, Join, Leave, MemberSubscription, Request,
-    Sync, Token,
+    CallId, CommitRequest, FetchCommits, Input, Join, Leave, LeavingMember, MemberFence,
+    MemberSubscription, Request, Sync,
 };
 pub use name::{GroupName, InstanceId, MemberId, NameError};
 pub use options::Options;
 pub use output::{
-    Alive, Answer, Assignment, CandidateMember, Description, Joined, MemberDescription, Output,
-    StateName, Summary, Synced, Ticket,
+    Assignment, CandidateMember, Description, GroupReply, HeartbeatReply, JoinReply,
+    MemberDescription, Output, StateName, Summary, SyncReply, WriteId,
 };
 pub use record::{Assigner, Membership, StateRecord, StoredMember};
 pub use restore::CoordinatorLoader;

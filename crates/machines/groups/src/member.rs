@@ -11,8 +11,8 @@ use model::{Instant, PartitionId};
 
 use crate::consumer_protocol::is_standard_assignor;
 use crate::{
-    Assignment, Error, InstanceId, Join, MemberDescription, MemberId, MemberSubscription,
-    StoredMember, Ticket, Token,
+    Assignment, CallId, Error, InstanceId, Join, MemberDescription, MemberId, MemberSubscription,
+    StoredMember, WriteId,
 };
 
 #[derive(Debug)]
@@ -39,16 +39,16 @@ pub(crate) enum Waiting {
     /// No parked request, so the session timer runs.
     No,
     /// The end of the join phase.
-    Join(Token),
+    Join(CallId),
     /// The leader's assignment.
-    Sync(Token),
+    Sync(CallId),
     /// The completion of this write. The reply is already queued.
-    Write(Ticket),
+    Write(WriteId),
 }
 
 impl Waiting {
     /// Returns the token of a parked request that has no reply queued yet.
-    pub(crate) const fn token(self) -> Option<Token> {
+    pub(crate) const fn token(self) -> Option<CallId> {
         match self {
             Self::Join(token) | Self::Sync(token) => Some(token),
             Self::No | Self::Write(_) => None,
@@ -300,7 +300,7 @@ impl Members {
     }
 
     /// Sets what a member waits for. Returns the token of the parked request that this replaces.
-    pub(crate) fn set_waiting(&mut self, id: &MemberId, waiting: Waiting) -> Option<Token> {
+    pub(crate) fn set_waiting(&mut self, id: &MemberId, waiting: Waiting) -> Option<CallId> {
         let member = self.by_id.get_mut(id)?;
         self.joining -= usize::from(member.is_joining());
         let before = core::mem::replace(&mut member.waiting, waiting);

@@ -3,9 +3,9 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
-use crate::{Answer, Error, GroupName, Output, StateRecord, Ticket, Token};
+use crate::{CallId, Error, GroupName, GroupReply, Output, StateRecord, WriteId};
 
-pub(crate) type Reply = (Token, Answer);
+pub(crate) type Reply = (CallId, GroupReply);
 
 /// An in-flight write, with the replies that wait for it.
 #[derive(Debug)]
@@ -25,8 +25,8 @@ struct InFlight {
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     queue: VecDeque<Output>,
-    writes: BTreeMap<Ticket, InFlight>,
-    last_ticket: Ticket,
+    writes: BTreeMap<WriteId, InFlight>,
+    last_ticket: WriteId,
 }
 
 impl Outbox {
@@ -34,24 +34,24 @@ impl Outbox {
         self.queue.pop_front()
     }
 
-    pub(crate) fn reply(&mut self, token: Token, result: Result<Answer, Error>) {
+    pub(crate) fn reply(&mut self, token: CallId, result: Result<GroupReply, Error>) {
         self.queue.push_back(Output::Reply { token, result });
     }
 
-    pub(crate) fn refuse(&mut self, token: Token, error: Error) {
+    pub(crate) fn refuse(&mut self, token: CallId, error: Error) {
         self.reply(token, Err(error));
     }
 
     /// Replies once the write `after` is on disk, or immediately if it is `None`.
-    pub(crate) fn reply_after(&mut self, after: Option<Ticket>, reply: Reply) {
+    pub(crate) fn reply_after(&mut self, after: Option<WriteId>, reply: Reply) {
         match after.and_then(|ticket| self.writes.get_mut(&ticket)) {
             Some(in_flight) => in_flight.write.replies.push(reply),
             None => self.reply(reply.0, Ok(reply.1)),
         }
     }
 
-    pub(crate) fn persist(&mut self, write: Write) -> Ticket {
-        self.last_ticket = Ticket(self.last_ticket.0 + 1);
+    pub(crate) fn persist(&mut self, write: Write) -> WriteId {
+        self.last_ticket = WriteId(self.last_ticket.0 + 1);
         let records = write.records.clone();
         self.writes.insert(
             self.last_ticket,
@@ -68,7 +68,7 @@ impl Outbox {
     }
 
     /// Records the outcome of a write. Unknown tickets are ignored.
-    pub(crate) fn report(&mut self, ticket: Ticket, stored: bool) {
+    pub(crate) fn report(&mut self, ticket: WriteId, stored: bool) {
         if let Some(in_flight) = self.writes.get_mut(&ticket) {
             in_flight.outcome.get_or_insert(stored);
         }
@@ -76,7 +76,7 @@ impl Outbox {
 
     /// Pops the oldest write if it has completed. Later writes wait for it, so that effects and replies follow log
     /// order.
-    pub(crate) fn pop_ended(&mut self) -> Option<(Ticket, Write, bool)> {
+    pub(crate) fn pop_ended(&mut self) -> Option<(WriteId, Write, bool)> {
         let first = self.writes.first_entry()?;
         let stored = first.get().outcome?;
         let (ticket, in_flight) = first.remove_entry();

@@ -7,33 +7,33 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use model::{PartitionId, TopicName};
 
-use crate::{Commit, Departure, Error, GroupName, InstanceId, MemberId, StateRecord, Token};
+use crate::{CallId, Commit, Error, GroupName, InstanceId, LeavingMember, MemberId, StateRecord};
 
 /// The id of a write. Counts up from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct Ticket(pub u64);
+pub struct WriteId(pub u64);
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Output {
     Reply {
-        token: Token,
-        result: Result<Answer, Error>,
+        token: CallId,
+        result: Result<GroupReply, Error>,
     },
     /// Append these records to the internal topic, after those of all earlier tickets, and report
     /// [`Input::Persisted`](crate::Input::Persisted) once they are on disk. Report each ticket once, in any order.
     Persist {
-        ticket: Ticket,
+        ticket: WriteId,
         /// The records are independent, so a long list may be split into batches.
         records: Vec<StateRecord>,
     },
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub enum Answer {
-    Joined(Joined),
-    Synced(Synced),
-    Alive(Alive),
-    Left(Vec<(Departure, Result<(), Error>)>),
+pub enum GroupReply {
+    Joined(JoinReply),
+    Synced(SyncReply),
+    Alive(HeartbeatReply),
+    Left(Vec<(LeavingMember, Result<(), Error>)>),
     /// One result per partition, in request order.
     Committed(Vec<(PartitionId, Result<(), Error>)>),
     /// The committed offsets, with `None` for a partition without a commit.
@@ -44,7 +44,7 @@ pub enum Answer {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub struct Joined {
+pub struct JoinReply {
     pub member: MemberId,
     pub generation: u32,
     pub protocol_type: Arc<str>,
@@ -71,7 +71,7 @@ pub struct CandidateMember {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Synced {
+pub struct SyncReply {
     pub protocol_type: Arc<str>,
     pub protocol: Option<Arc<str>>,
     pub assignment: Assignment,
@@ -98,7 +98,7 @@ impl Assignment {
 
 /// The response to a heartbeat of a current member.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Alive {
+pub struct HeartbeatReply {
     pub generation: u32,
     /// The member's partitions, when the coordinator assigns.
     pub partitions: Option<Arc<[PartitionId]>>,

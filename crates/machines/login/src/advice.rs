@@ -5,7 +5,7 @@ use catalog::Catalog;
 use crate::Operation::{
     Admin, All, Alter, AlterConfigs, Describe, DescribeConfigs, IdempotentWrite,
 };
-use crate::rules::{Scope, Verdict};
+use crate::rules::{NameScope, Verdict};
 use crate::{ANONYMOUS, Account, AclEntry, EVERYBODY, Effect, Pattern};
 
 /// Returns the warnings for a rule of this catalog. `requires_login` is the node's `--require-login`. Warnings quote no
@@ -129,9 +129,9 @@ fn covers(outer: &Pattern, inner: &Pattern) -> bool {
     match (outer, inner) {
         (Pattern::Cluster, Pattern::Cluster) => true,
         (Pattern::Topic(outer), Pattern::Topic(inner))
-        | (Pattern::Group(outer), Pattern::Group(inner)) => match Scope::of(outer) {
-            Scope::Prefix(prefix) => Scope::of(inner).text().starts_with(prefix),
-            exact @ Scope::Exact(_) => exact == Scope::of(inner),
+        | (Pattern::Group(outer), Pattern::Group(inner)) => match NameScope::of(outer) {
+            NameScope::Prefix(prefix) => NameScope::of(inner).text().starts_with(prefix),
+            exact @ NameScope::Exact(_) => exact == NameScope::of(inner),
         },
         _ => false,
     }

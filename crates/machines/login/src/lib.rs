@@ -1,6 +1,6 @@
 //! Authentication and authorization of clients. Time and randomness are parameters, and there is no I/O.
 //!
-//! A door parses a client's credentials into a [`Proof`], which is checked against the user's [`Account`] in the
+//! A door parses a client's credentials into a [`LoginProof`], which is checked against the user's [`Account`] in the
 //! catalog. [`VerifiedLogins`] and [`RejectedLogins`] cache the results of password checks, and a [`Throttle`] slows
 //! down guessing. [`Rules`] evaluates the ACL rules.
 
@@ -20,12 +20,12 @@ pub use account::{Account, TokenEntry};
 pub use advice::rule_warnings;
 pub use catalog::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Resource as Pattern};
 pub use names::{
-    Invalid, applies_to, check_no_credential, check_password, check_rule, check_token_name,
+    ValidationError, applies_to, check_no_credential, check_password, check_rule, check_token_name,
     check_user_name, operation_name, operations_on, parse_operation, parse_pattern, pattern_parts,
 };
-pub use proof::{Proof, Secret};
-pub use rejected::{Attempt, RejectedLogins, Rejection};
-pub use rules::{Resource, Rules, Scope};
+pub use proof::{LoginProof, Secret};
+pub use rejected::{LoginAttempt, RejectedLogins, RejectionKind};
+pub use rules::{NameScope, Resource, Rules};
 pub use sasl::{ScramExchange, ScramProof, ScramStart};
 pub use scram::{PasswordKeys, ScramCredential, ScramMechanism};
 pub use throttle::Throttle;

@@ -30,7 +30,7 @@ const OPERATIONS: [Operation; 12] = [
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{0}")]
-pub struct Invalid(pub String);
+pub struct ValidationError(pub String);
 
 pub const fn operation_name(operation: Operation) -> &'static str {
     match operation {
@@ -50,10 +50,10 @@ pub const fn operation_name(operation: Operation) -> &'static str {
 }
 
 /// Parses an operation name. Also accepts Kafka's spellings: `DescribeConfigs`, `DESCRIBE_CONFIGS`.
-pub fn parse_operation(text: &str) -> Result<Operation, Invalid> {
+pub fn parse_operation(text: &str) -> Result<Operation, ValidationError> {
     let mut all = OPERATIONS.into_iter();
     all.find(|it| normalize_keyword(operation_name(*it)) == normalize_keyword(text))
-        .ok_or_else(|| Invalid(format!("an operation is one of {}", listed(|_| true))))
+        .ok_or_else(|| ValidationError(format!("an operation is one of {}", listed(|_| true))))
 }
 
 /// Returns a pattern's resource kind, and its name unless the kind is `cluster`.
@@ -66,7 +66,7 @@ pub fn pattern_parts(pattern: &Pattern) -> (&'static str, Option<&str>) {
     }
 }
 
-pub fn parse_pattern(kind: &str, name: Option<String>) -> Result<Pattern, Invalid> {
+pub fn parse_pattern(kind: &str, name: Option<String>) -> Result<Pattern, ValidationError> {
     let why = match (normalize_keyword(kind).as_str(), name) {
         ("cluster", None) => return Ok(Pattern::Cluster),
         ("topic", Some(name)) => return Ok(Pattern::Topic(name)),
@@ -76,7 +76,7 @@ pub fn parse_pattern(kind: &str, name: Option<String>) -> Result<Pattern, Invali
         ("topic" | "group" | "transactionalid", None) => "the rule needs a 'name'; '*' is any",
         _ => "a resource is one of topic, group, cluster, transactional-id",
     };
-    Err(Invalid(why.to_owned()))
+    Err(ValidationError(why.to_owned()))
 }
 
 pub const fn applies_to(operation: Operation, pattern: &Pattern) -> bool {
@@ -104,7 +104,7 @@ pub fn operations_on(resource: Resource<'_>) -> impl Iterator<Item = Operation> 
 }
 
 /// Refuses a rule that could never apply.
-pub fn check_rule(rule: &AclEntry) -> Result<(), Invalid> {
+pub fn check_rule(rule: &AclEntry) -> Result<(), ValidationError> {
     check_no_credential(&rule.principal)?;
     let name = pattern_parts(&rule.resource).1.unwrap_or_default();
     if redact::group_name_contains_credential(name) {
@@ -114,7 +114,7 @@ pub fn check_rule(rule: &AclEntry) -> Result<(), Invalid> {
         check_user_name(&rule.principal)?;
     }
     if !applies_to(rule.operation, &rule.resource) {
-        return Err(Invalid(format!(
+        return Err(ValidationError(format!(
             "a {} has no operation '{}', but {}",
             pattern_parts(&rule.resource).0,
             operation_name(rule.operation),
@@ -133,7 +133,7 @@ pub fn check_rule(rule: &AclEntry) -> Result<(), Invalid> {
 }
 
 /// Refuses a user name that is reserved, cannot be sent in a login or a URL, or is easily confused with another.
-pub fn check_user_name(name: &str) -> Result<(), Invalid> {
+pub fn check_user_name(name: &str) -> Result<(), ValidationError> {
     check_length("a user's name", name, USER_NAME_BYTES_MAX)?;
     let why = match name {
         _ if name.eq_ignore_ascii_case(ANONYMOUS) => {
@@ -144,50 +144,52 @@ pub fn check_user_name(name: &str) -> Result<(), Invalid> {
         "." | ".." => "a user's name is more than dots",
         _ => return Ok(()),
     };
-    Err(Invalid(why.to_owned()))
+    Err(ValidationError(why.to_owned()))
 }
 
 /// Refuses a password that could not be used to log in.
-pub fn check_password(password: &str) -> Result<(), Invalid> {
+pub fn check_password(password: &str) -> Result<(), ValidationError> {
     check_length("a password", password, PASSWORD_BYTES_MAX)?;
     match Token::parse(password.trim()) {
-        Some(_) => Err(Invalid("a password must not look like a token".to_owned())),
+        Some(_) => Err(ValidationError(
+            "a password must not look like a token".to_owned(),
+        )),
         None => Ok(()),
     }
 }
 
-pub fn check_token_name(name: &str) -> Result<(), Invalid> {
+pub fn check_token_name(name: &str) -> Result<(), ValidationError> {
     check_length("a token's name", name, TOKEN_NAME_BYTES_MAX)?;
     check_no_credential(name)
 }
 
 /// Refuses a new name that contains a token or a secret key, because names are stored and listed.
-pub fn check_no_credential(name: &str) -> Result<(), Invalid> {
+pub fn check_no_credential(name: &str) -> Result<(), ValidationError> {
     match redact::contains_credential(name) {
-        true => Err(Invalid(
+        true => Err(ValidationError(
             "a name must not contain a token or a secret key".to_owned(),
         )),
         false => Ok(()),
     }
 }
 
-fn check_topics(pattern: &str) -> Result<(), Invalid> {
+fn check_topics(pattern: &str) -> Result<(), ValidationError> {
     check_length("the topic of a rule", pattern, TOPIC_NAME_BYTES_MAX + 1)?;
     // Validate the pattern through a topic name that it matches.
     let example = match pattern.strip_suffix('*') {
         Some(prefix @ ("" | "." | "..")) => format!("{prefix}a"),
         prefix => prefix.unwrap_or(pattern).to_owned(),
     };
-    let invalid = |error| Invalid(format!("{error}; in a rule it may end with one '*'"));
+    let invalid = |error| ValidationError(format!("{error}; in a rule it may end with one '*'"));
     example.parse::<TopicName>().map(drop).map_err(invalid)
 }
 
-fn check_length(what: &str, text: &str, max: usize) -> Result<(), Invalid> {
+fn check_length(what: &str, text: &str, max: usize) -> Result<(), ValidationError> {
     if (1..=max).contains(&text.len()) && !text.chars().any(char::is_control) {
         return Ok(());
     }
     let why = format!("{what} has 1 to {max} bytes, on one line and without control characters");
-    Err(Invalid(why))
+    Err(ValidationError(why))
 }
 
 /// Normalizes a keyword: lower case, without `-` and `_`, and at most 32 characters, which is more than any keyword

@@ -15,7 +15,7 @@ pub struct Secret(Zeroizing<String>);
 
 /// A client's credentials, not yet checked against an account.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub enum Proof {
+pub enum LoginProof {
     #[default]
     None,
     Password {
@@ -34,7 +34,7 @@ pub enum Proof {
     Malformed(&'static str),
 }
 
-impl Proof {
+impl LoginProof {
     /// Parses an `authorization` header: `Basic` (RFC 7617) or `Bearer` (RFC 6750).
     pub fn of_header(value: &[u8]) -> Self {
         let text = str::from_utf8(value).unwrap_or_default().trim();
@@ -121,9 +121,9 @@ mod tests {
     #[test]
     fn headers_are_read_as_clients_write_them() {
         let (token, text) = Token::generate("ann", &CountingEntropy::default());
-        let (token, text) = (Some(Proof::Token(token)), text.exposed());
+        let (token, text) = (Some(LoginProof::Token(token)), text.exposed());
         let basic = |login: &str| format!("Basic {}", STANDARD_PAD_INDIFFERENT.encode(login));
-        let password = |user, password| Some(Proof::of_password(user, password));
+        let password = |user, password| Some(LoginProof::of_password(user, password));
         let rows = [
             (basic("ann:a:b ü"), password("ann", "a:b ü")),
             (basic(":"), password("", "")),
@@ -139,8 +139,8 @@ mod tests {
             (String::new(), None),
         ];
         for (header, expected) in rows {
-            let read = Some(Proof::of_header(header.as_bytes()));
-            let read = read.filter(|it| !matches!(it, Proof::Malformed(_)));
+            let read = Some(LoginProof::of_header(header.as_bytes()));
+            let read = read.filter(|it| !matches!(it, LoginProof::Malformed(_)));
             assert_eq!(read, expected, "{header}");
         }
     }
@@ -154,14 +154,14 @@ mod tests {
         ];
         for (login, user, password) in rows {
             let header = format!("Basic {}", STANDARD_PAD_INDIFFERENT.encode(login));
-            let expected = Proof::of_password(user, password);
-            assert_eq!(Proof::of_header(header.as_bytes()), expected);
+            let expected = LoginProof::of_password(user, password);
+            assert_eq!(LoginProof::of_header(header.as_bytes()), expected);
         }
     }
 
     #[test]
     fn a_password_is_not_printed() {
-        let printed = format!("{:?}", Proof::of_password("ann", "secret"));
+        let printed = format!("{:?}", LoginProof::of_password("ann", "secret"));
         assert!(printed.contains("ann") && !printed.contains("secret"));
     }
 }

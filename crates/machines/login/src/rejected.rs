@@ -12,7 +12,7 @@ use model::{Entropy, Instant};
 use ring::hmac;
 
 use crate::throttle::network_of;
-use crate::{Hash, PasswordKeys, Proof, array};
+use crate::{Hash, LoginProof, PasswordKeys, array};
 
 /// The interval between log lines for a repeated failure.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -28,15 +28,15 @@ pub struct RejectedLogins {
 
 /// One login attempt. Two are the same if they have the same network, proof and password keys.
 #[derive(Debug, Clone, Copy)]
-pub struct Attempt<'a> {
+pub struct LoginAttempt<'a> {
     pub client: IpAddr,
-    pub proof: &'a Proof,
+    pub proof: &'a LoginProof,
     /// The current keys of the claimed user, so that a wrong password is checked again after a password change.
     pub keys: Option<&'a PasswordKeys>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Rejection {
+pub enum RejectionKind {
     /// A new guess, which counts against the throttle.
     First,
     /// A repeat that is due for another log line.
@@ -56,19 +56,19 @@ impl RejectedLogins {
         }
     }
 
-    pub fn contains(&self, attempt: Attempt<'_>) -> bool {
+    pub fn contains(&self, attempt: LoginAttempt<'_>) -> bool {
         let hash = self.hash(attempt);
         self.recent.contains_key(&hash) || self.older.contains_key(&hash)
     }
 
     /// Records a failure. An attempt that keeps being repeated stays in the cache.
-    pub fn record(&mut self, now: Instant, attempt: Attempt<'_>) -> Rejection {
+    pub fn record(&mut self, now: Instant, attempt: LoginAttempt<'_>) -> RejectionKind {
         let hash = self.hash(attempt);
         let logged = self.recent.remove(&hash);
         let (rejection, logged) = match logged.or_else(|| self.older.remove(&hash)) {
-            None => (Rejection::First, now),
-            Some(logged) if now.since(logged) >= LOG_INTERVAL => (Rejection::Reminder, now),
-            Some(logged) => (Rejection::Repeat, logged),
+            None => (RejectionKind::First, now),
+            Some(logged) if now.since(logged) >= LOG_INTERVAL => (RejectionKind::Reminder, now),
+            Some(logged) => (RejectionKind::Repeat, logged),
         };
         if self.recent.len() >= LOGINS_REMEMBERED_MAX / 2 {
             self.older = std::mem::take(&mut self.recent);
@@ -77,15 +77,15 @@ impl RejectedLogins {
         rejection
     }
 
-    fn hash(&self, attempt: Attempt<'_>) -> Hash {
+    fn hash(&self, attempt: LoginAttempt<'_>) -> Hash {
         let (kind, secret): (u8, &[u8]) = match attempt.proof {
-            Proof::None => (0, &[]),
-            Proof::Password { password, .. } => (1, password.exposed().as_bytes()),
-            Proof::Token(token) => (2, &token.hash),
-            Proof::Certificate { .. } => (3, &[]),
-            Proof::Malformed(why) => (4, why.as_bytes()),
+            LoginProof::None => (0, &[]),
+            LoginProof::Password { password, .. } => (1, password.exposed().as_bytes()),
+            LoginProof::Token(token) => (2, &token.hash),
+            LoginProof::Certificate { .. } => (3, &[]),
+            LoginProof::Malformed(why) => (4, why.as_bytes()),
             // A proof depends on the nonces, so a repeated password cannot be recognised.
-            Proof::Scram(proof) => (5, &proof.bytes),
+            LoginProof::Scram(proof) => (5, &proof.bytes),
         };
         let user = attempt.proof.user().unwrap_or_default();
         let mut hash = hmac::Context::with_key(&self.key);
@@ -108,9 +108,13 @@ mod tests {
 
     const START: Instant = Instant::from_nanos(0);
 
-    fn attempt<'a>(client: &str, proof: &'a Proof, keys: Option<&'a PasswordKeys>) -> Attempt<'a> {
+    fn attempt<'a>(
+        client: &str,
+        proof: &'a LoginProof,
+        keys: Option<&'a PasswordKeys>,
+    ) -> LoginAttempt<'a> {
         let client = client.parse().unwrap();
-        Attempt {
+        LoginAttempt {
             client,
             proof,
             keys,
@@ -123,7 +127,7 @@ mod tests {
         let [keys, changed] = [(); 2].map(|()| PasswordKeys::new("new", &entropy));
         let (mut rejected, old) = (
             RejectedLogins::new(&entropy),
-            Proof::of_password("ann", "old"),
+            LoginProof::of_password("ann", "old"),
         );
         rejected.record(START, attempt("2001:db8::1", &old, Some(&keys)));
         let rows = [
@@ -136,7 +140,7 @@ mod tests {
             ("2001:db8::1", "ann", "old", None, false),
         ];
         for (client, user, password, keys, expected) in rows {
-            let proof = Proof::of_password(user, password);
+            let proof = LoginProof::of_password(user, password);
             let is_known = rejected.contains(attempt(client, &proof, keys));
             assert_eq!(is_known, expected, "{client} {user} {password}");
         }
@@ -144,9 +148,9 @@ mod tests {
 
     #[test]
     fn a_repeat_is_logged_once_a_minute() {
-        use Rejection::*;
+        use RejectionKind::*;
         let mut rejected = RejectedLogins::new(&CountingEntropy::default());
-        let old = Proof::of_password("ann", "old");
+        let old = LoginProof::of_password("ann", "old");
         let seen = [0, 1, 59, 60, 61].map(|seconds| {
             let now = START.after(Duration::from_secs(seconds));
             rejected.record(now, attempt("192.0.2.1", &old, None))
@@ -157,21 +161,21 @@ mod tests {
     #[test]
     fn a_flood_of_guesses_neither_grows_the_cache_nor_evicts_a_repeated_attempt() {
         let mut rejected = RejectedLogins::new(&CountingEntropy::default());
-        let old = Proof::of_password("ann", "old");
+        let old = LoginProof::of_password("ann", "old");
         let repeated = attempt("192.0.2.1", &old, None);
         rejected.record(START, repeated);
         for n in 0..LOGINS_REMEMBERED_MAX + 2000 {
-            let guess = Proof::of_password("ann", &n.to_string());
+            let guess = LoginProof::of_password("ann", &n.to_string());
             rejected.record(
                 START,
-                Attempt {
+                LoginAttempt {
                     proof: &guess,
                     ..repeated
                 },
             );
             assert!(rejected.recent.len() + rejected.older.len() <= LOGINS_REMEMBERED_MAX);
             if n % 1000 == 0 {
-                assert_eq!(rejected.record(START, repeated), Rejection::Repeat);
+                assert_eq!(rejected.record(START, repeated), RejectionKind::Repeat);
             }
         }
     }

@@ -51,7 +51,7 @@ pub(crate) struct Verdict {
 
 /// The names that a rule matches: one exact name, or all names with a prefix.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Scope<'a> {
+pub enum NameScope<'a> {
     Exact(Cow<'a, str>),
     Prefix(&'a str),
 }
@@ -122,7 +122,7 @@ impl Rules {
     }
 }
 
-impl<'a> Scope<'a> {
+impl<'a> NameScope<'a> {
     pub fn of(pattern: &'a str) -> Self {
         match (pattern.strip_suffix("\\*"), pattern.strip_suffix('*')) {
             (Some(before), _) => Self::Exact(format!("{before}*").into()),
@@ -152,9 +152,9 @@ impl<'a> Scope<'a> {
 
 impl NameIndex {
     fn entry(&mut self, pattern: &str) -> &mut Verdict {
-        let prefix = match Scope::of(pattern) {
-            Scope::Exact(name) => return self.exact.entry(name.into_owned()).or_default(),
-            Scope::Prefix(prefix) => prefix,
+        let prefix = match NameScope::of(pattern) {
+            NameScope::Exact(name) => return self.exact.entry(name.into_owned()).or_default(),
+            NameScope::Prefix(prefix) => prefix,
         };
         if !self.lengths.contains(&prefix.len()) {
             self.lengths.push(prefix.len());

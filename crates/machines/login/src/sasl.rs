@@ -16,7 +16,7 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use model::Entropy;
 use zeroize::Zeroizing;
 
-use crate::{Proof, ScramCredential, ScramMechanism};
+use crate::{LoginProof, ScramCredential, ScramMechanism};
 
 const OTHER_IDENTITY: &str = "the authorization id must be empty or equal to the user name";
 
@@ -51,7 +51,7 @@ pub struct ScramProof {
     pub(crate) bytes: Vec<u8>,
 }
 
-impl Proof {
+impl LoginProof {
     /// Parses the message of SASL PLAIN.
     pub fn of_plain(message: &[u8]) -> Result<Self, &'static str> {
         let mut parts = text(message)?.split('\0');
@@ -315,8 +315,8 @@ mod tests {
     #[test]
     fn plain_messages_have_three_parts() {
         for message in ["\0ann\0pw", "ann\0ann\0pw"] {
-            let expected = Ok(Proof::of_password("ann", "pw"));
-            assert_eq!(Proof::of_plain(message.as_bytes()), expected);
+            let expected = Ok(LoginProof::of_password("ann", "pw"));
+            assert_eq!(LoginProof::of_plain(message.as_bytes()), expected);
         }
         for message in [
             "",
@@ -326,7 +326,10 @@ mod tests {
             "\0ann\0",
             "root\0ann\0pw",
         ] {
-            assert!(Proof::of_plain(message.as_bytes()).is_err(), "{message:?}");
+            assert!(
+                LoginProof::of_plain(message.as_bytes()).is_err(),
+                "{message:?}"
+            );
         }
     }
 
@@ -345,7 +348,7 @@ mod tests {
             let exchange = ScramExchange::new(start, decoy, &CountingEntropy::default());
             prop_assert!(exchange.challenge().starts_with("r=xAAEC"));
             prop_assert!(exchange.proof(noise.as_bytes()).is_err());
-            let _ = (ScramStart::parse(noise.as_bytes()), Proof::of_plain(noise.as_bytes()));
+            let _ = (ScramStart::parse(noise.as_bytes()), LoginProof::of_plain(noise.as_bytes()));
         }
     }
 }

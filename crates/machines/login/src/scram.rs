@@ -8,7 +8,7 @@ use model::Entropy;
 use ring::{digest, hmac, pbkdf2};
 use zeroize::Zeroizing;
 
-use crate::{Hash, Invalid, sha256};
+use crate::{Hash, ValidationError, sha256};
 
 /// PBKDF2 iterations for a new password. Kafka clients compute them for each connection.
 const ITERATIONS: u32 = 8192;
@@ -96,7 +96,7 @@ impl ScramCredential {
         salt: &[u8],
         iterations: u32,
         salted_password: &[u8],
-    ) -> Result<Self, Invalid> {
+    ) -> Result<Self, ValidationError> {
         let (least, most) = ITERATIONS_ALLOWED.into_inner();
         let why = if !ITERATIONS_ALLOWED.contains(&iterations) {
             format!("a SCRAM credential has {least} to {most} iterations")
@@ -112,7 +112,7 @@ impl ScramCredential {
                 salted_password,
             ));
         };
-        Err(Invalid(why))
+        Err(ValidationError(why))
     }
 
     /// Returns a credential that no password matches, for a user who has none. Its salt depends only on `secret` and

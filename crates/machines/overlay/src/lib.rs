@@ -3,7 +3,7 @@
 //! The crate has no clock, randomness or I/O.
 //!
 //! [`Cube`] holds the node ids. [`placement::place`] places a new topic's replicas, and [`placement::plan`] moves
-//! replicas when nodes join or leave. [`Members`] defines a gossip topic's broadcast tree, and [`spread::Spread`] is
+//! replicas when nodes join or leave. [`Members`] defines a gossip topic's broadcast tree, and [`spread::Disseminator`] is
 //! the state machine that each member runs.
 
 #![no_std]

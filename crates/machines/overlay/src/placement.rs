@@ -32,7 +32,7 @@ use model::{NodeId, PartitionId};
 use crate::hash;
 use layout::Layout;
 use leader::LeaderPicker;
-pub use plan::{Move, plan};
+pub use plan::{ReplicaMove, plan};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Member<'a> {

@@ -32,7 +32,7 @@ use links::{ForwardTask, Link};
 use push::SubcubeProgress;
 
 /// The end offsets of a topic's origin logs.
-pub type Heads = Vec<(PartitionIndex, Offset)>;
+pub type OriginEnds = Vec<(PartitionIndex, Offset)>;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Timings {
@@ -63,13 +63,13 @@ pub enum Input {
         log: PartitionId,
         end: Offset,
         /// The source of the newest records.
-        arrival: Arrival,
+        arrival: RecordSource,
     },
     /// A peer has responded to an [`Output::Push`].
     Acknowledged {
         by: Peer,
         /// One result per part, in order.
-        answers: Vec<Answer>,
+        answers: Vec<PushReply>,
     },
     /// A peer has timed out, or its connection broke.
     Silent(Peer),
@@ -80,7 +80,7 @@ pub enum Input {
         by: Peer,
         topic: TopicId,
         /// The logs in which the peer is ahead.
-        heads: Heads,
+        heads: OriginEnds,
     },
     /// An [`Output::Pull`] has finished. Any records it fetched were already reported as [`Self::Stored`].
     Pulled(PartitionId),
@@ -88,7 +88,7 @@ pub enum Input {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Answer {
+pub enum PushReply {
     /// The log is on the peer's disk up to this offset.
     Has(Offset),
     /// The part did not fit into the request and was not sent.
@@ -98,11 +98,11 @@ pub enum Answer {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Arrival {
+pub enum RecordSource {
     /// The records were on disk at startup.
     Found,
     Written,
-    /// A peer pushed the records with this [scope](Part::scope).
+    /// A peer pushed the records with this [scope](PushedRange::scope).
     Pushed(u32),
     Pulled,
 }
@@ -112,13 +112,13 @@ pub enum Output {
     /// Send records. At most one push per peer is in flight.
     Push {
         to: Peer,
-        parts: Vec<Part>,
+        parts: Vec<PushedRange>,
     },
     Announce {
         to: Peer,
         topic: TopicId,
         /// The logs that have grown since the last announcement to this peer, or all logs.
-        heads: Heads,
+        heads: OriginEnds,
         /// True if `heads` lists all logs.
         is_all: bool,
     },
@@ -133,17 +133,17 @@ pub enum Output {
 
 /// The range of one log in a push.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Part {
+pub struct PushedRange {
     pub log: PartitionId,
     pub from: Offset,
-    /// The encoded subcube levels to which the receiver must forward, below 256. See [`Arrival::Pushed`].
+    /// The encoded subcube levels to which the receiver must forward, below 256. See [`RecordSource::Pushed`].
     pub scope: u32,
     /// False if an earlier push timed out, so the receiver may have records after `from`. The host then sends few.
     pub is_sure: bool,
 }
 
 #[derive(Debug)]
-pub struct Spread {
+pub struct Disseminator {
     me: Peer,
     timings: Timings,
     topics: BTreeMap<TopicId, Topic>,
@@ -170,7 +170,7 @@ struct Log {
     wanted: Option<PendingPull>,
 }
 
-impl Spread {
+impl Disseminator {
     pub const fn new(me: Peer, timings: Timings) -> Self {
         Self {
             me,

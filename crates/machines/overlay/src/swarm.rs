@@ -1,6 +1,6 @@
 //! A simulated network of many nodes, for measuring how records spread under failures.
 //!
-//! It runs the production state machine, [`Spread`], in simulated time. The same options and seed give the same result.
+//! It runs the production state machine, [`Disseminator`], in simulated time. The same options and seed give the same result.
 
 mod network;
 mod queue;
@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use model::{Instant, Offset, PartitionId, PartitionIndex, Rng, TopicId};
 
-use crate::spread::{Arrival, Input, Spread, Timings};
+use crate::spread::{Disseminator, Input, RecordSource, Timings};
 use crate::{Members, Peer};
 use network::Event;
 use queue::Queue;
@@ -41,7 +41,7 @@ pub struct Outcome {
 }
 
 #[derive(Debug)]
-pub struct Swarm {
+pub struct GossipSimulation {
     options: Options,
     random: Rng,
     now: Instant,
@@ -53,7 +53,7 @@ pub struct Swarm {
 
 #[derive(Debug)]
 struct Node {
-    machine: Spread,
+    machine: Disseminator,
     is_up: bool,
     wakes: Option<Instant>,
     sends: u64,
@@ -65,7 +65,7 @@ struct Node {
 const WARM_UP: u32 = 4;
 const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
 
-impl Swarm {
+impl GossipSimulation {
     pub fn new(options: Options) -> Self {
         let members: Arc<Members> = Arc::new((0..options.nodes).map(Peer).collect());
         let mut random = Rng::new(options.seed);
@@ -139,7 +139,7 @@ impl Swarm {
             index: PartitionIndex(origin.0),
         };
         let end = self.end(origin, log).saturating_add(1);
-        self.store(origin, log, (end, Arrival::Written), (origin, 0));
+        self.store(origin, log, (end, RecordSource::Written), (origin, 0));
         let until = self.now.after(timeout);
         let mut missing = self.nodes.iter().filter(|node| node.is_up).count() - 1;
         while missing > 0
@@ -197,8 +197,8 @@ fn quiet_machine(
     timings: &Timings,
     members: &Arc<Members>,
     (started, warmed_up): (Instant, Instant),
-) -> Spread {
-    let mut machine = Spread::new(me, *timings);
+) -> Disseminator {
+    let mut machine = Disseminator::new(me, *timings);
     let members = Input::Members {
         topic: TOPIC,
         members: Arc::clone(members),

@@ -11,17 +11,17 @@ use crate::{Lease, Message, SettingsChange};
 
 /// Matches a reply to its request. Waiting takes are served in the order of their tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Token(pub u64);
+pub struct CallId(pub u64);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
     /// Gets exactly one [`Output::Reply`](crate::Output::Reply).
     Request {
-        token: Token,
+        token: CallId,
         request: Request,
     },
     /// Makes a take that is still waiting return no messages.
-    EndWait(Token),
+    EndWait(CallId),
     /// The records between two cursors. Ignored unless `from` is still the queue's cursor.
     Found {
         from: Cursor,

@@ -40,11 +40,13 @@ mod queue;
 mod record;
 mod settings;
 
-pub use input::{Input, Request, Take, Token, Verdict};
+pub use input::{CallId, Input, Request, Take, Verdict};
 pub use lease::{Lease, LeaseError};
 pub use loader::Loader;
 pub use message::{KeyHash, Message, MessageNumber, State};
-pub use output::{Answer, Blocker, Counts, Error, Grant, OpenMessage, Output, Summary, Totals};
+pub use output::{
+    Error, GrantedLease, KeyBlocker, OpenMessage, Output, QueueReply, StateCounts, Summary, Totals,
+};
 pub use queue::Queue;
 pub use record::{Record, reread};
 pub use settings::{InvalidSetting, Settings, SettingsChange, check_delay, check_lease};

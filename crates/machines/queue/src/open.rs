@@ -12,7 +12,7 @@ use core::ops::RangeInclusive;
 use model::{Instant, Offset, PartitionId};
 
 use crate::message::Status;
-use crate::{Counts, KeyHash, Message, MessageNumber, State};
+use crate::{KeyHash, Message, MessageNumber, State, StateCounts};
 
 const FIRST: MessageNumber = MessageNumber(0);
 const LAST: MessageNumber = MessageNumber(u64::MAX);
@@ -39,7 +39,7 @@ pub(crate) struct OpenMessages {
 #[derive(Debug, Default)]
 struct Index {
     key_order: bool,
-    counts: Counts,
+    counts: StateCounts,
     ready: BTreeSet<MessageNumber>,
     ready_bytes: usize,
     /// The sum of [`Status::heap_bytes`].
@@ -63,7 +63,7 @@ impl OpenMessages {
         self.entries.len()
     }
 
-    pub(crate) const fn counts(&self) -> Counts {
+    pub(crate) const fn counts(&self) -> StateCounts {
         self.index.counts
     }
 

@@ -6,13 +6,13 @@ use core::time::Duration;
 
 use model::{Timestamp, TopicName};
 
-use crate::{InvalidSetting, Lease, LeaseError, Message, Record, Settings, State, Token};
+use crate::{CallId, InvalidSetting, Lease, LeaseError, Message, Record, Settings, State};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
     Reply {
-        token: Token,
-        result: Result<Answer, Error>,
+        token: CallId,
+        result: Result<QueueReply, Error>,
     },
     /// Records to append in order. The host responds with [`Persisted`](crate::Input::Persisted) or
     /// [`PersistFailed`](crate::Input::PersistFailed).
@@ -22,10 +22,10 @@ pub enum Output {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Answer {
+pub enum QueueReply {
     Done,
     /// Empty if the wait ended first.
-    Leased(Vec<Grant>),
+    Leased(Vec<GrantedLease>),
     /// One result for each lease, in order.
     Answered(Vec<Result<(), LeaseError>>),
     /// The number of messages that were redriven or discarded.
@@ -46,7 +46,7 @@ pub enum Error {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Grant {
+pub struct GrantedLease {
     pub lease: Lease,
     pub duration: Duration,
     pub message: Message,
@@ -59,17 +59,17 @@ pub struct Summary {
     /// `None` before the first take.
     pub topic: Option<TopicName>,
     pub settings: Settings,
-    pub open: Counts,
+    pub open: StateCounts,
     pub totals: Totals,
     pub waiting_takes: u64,
     /// The timestamp of the first open message that has not failed.
     pub oldest: Option<Timestamp>,
-    pub blocker: Option<Blocker>,
+    pub blocker: Option<KeyBlocker>,
 }
 
 /// The number of open messages in each state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct StateCounts {
     pub ready: u64,
     pub blocked: u64,
     pub leased: u64,
@@ -94,7 +94,7 @@ pub struct Totals {
 
 /// The message that blocks the most others of its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Blocker {
+pub struct KeyBlocker {
     pub message: Message,
     pub blocked: u64,
 }
@@ -112,7 +112,7 @@ pub struct OpenMessage {
     pub remaining: Option<Duration>,
 }
 
-impl Counts {
+impl StateCounts {
     pub const fn of(mut self, state: State) -> u64 {
         *self.of_mut(state)
     }

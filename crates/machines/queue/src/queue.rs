@@ -18,8 +18,8 @@ use crate::message::Status;
 use crate::open::OpenMessages;
 use crate::record::{Definition, Source};
 use crate::{
-    Answer, Error, Input, Lease, Message, MessageNumber, Output, Request, Settings, State, Take,
-    Token, Totals,
+    CallId, Error, Input, Lease, Message, MessageNumber, Output, QueueReply, Request, Settings,
+    State, Take, Totals,
 };
 
 /// Beyond this, the oldest message is forgotten, and an ack with any of its leases counts as a repeat.
@@ -37,7 +37,7 @@ pub struct Queue {
     open: OpenMessages,
     superseded: Superseded,
     totals: Totals,
-    takes: BTreeMap<Token, Take>,
+    takes: BTreeMap<CallId, Take>,
     storage: Storage,
     outputs: VecDeque<Output>,
 }
@@ -142,7 +142,7 @@ impl Queue {
     }
 
     /// Returns the answer to send after the next write, or `None` for a take that waits.
-    fn on_request(&mut self, token: Token, request: Request) -> Result<Option<Answer>, Error> {
+    fn on_request(&mut self, token: CallId, request: Request) -> Result<Option<QueueReply>, Error> {
         if self.storage.is_deleted() {
             return Err(Error::Deleted);
         }
@@ -161,17 +161,17 @@ impl Queue {
             Request::Reset(cursor) => self.reset(cursor)?,
             Request::Snapshot => {
                 self.storage.require_snapshot();
-                Answer::Done
+                QueueReply::Done
             }
             Request::Delete => {
                 self.check_unused()?;
                 self.storage.delete();
-                Answer::Done
+                QueueReply::Done
             }
         }))
     }
 
-    fn reply(&mut self, token: Token, result: Result<Answer, Error>) {
+    fn reply(&mut self, token: CallId, result: Result<QueueReply, Error>) {
         self.outputs.push_back(Output::Reply { token, result });
     }
 

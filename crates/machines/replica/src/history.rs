@@ -6,7 +6,7 @@
 use model::{LeaderEpoch, Offset};
 
 /// A log's offsets and leader epochs.
-pub trait History {
+pub trait EpochHistory {
     type Error;
 
     fn bounds(&self) -> (Offset, Offset);
@@ -19,7 +19,7 @@ pub trait History {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Tip {
+pub struct LogEnd {
     pub end: Offset,
     /// The epoch of the last record, or `None` if the log is empty.
     pub epoch: Option<LeaderEpoch>,
@@ -42,7 +42,7 @@ pub enum LogMatch {
 
 /// Compares the end of a follower's log with the leader's log. `leader` must cover only records on disk: after a crash,
 /// unsynced records may be replaced by different ones with the same offsets and epoch.
-pub fn compare<H: History>(leader: &H, follower: Tip) -> Result<LogMatch, H::Error> {
+pub fn compare<H: EpochHistory>(leader: &H, follower: LogEnd) -> Result<LogMatch, H::Error> {
     let (start, end) = leader.bounds();
     let Some(epoch) = follower.epoch else {
         let fits = start <= follower.end && follower.end <= end;
@@ -68,7 +68,7 @@ pub fn compare<H: History>(leader: &H, follower: Tip) -> Result<LogMatch, H::Err
 }
 
 /// Returns the offset to which a follower must truncate after [`LogMatch::Diverges`].
-pub fn truncation_offset<H: History>(
+pub fn truncation_offset<H: EpochHistory>(
     follower: &H,
     end: Offset,
     epoch: LeaderEpoch,

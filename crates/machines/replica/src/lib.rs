@@ -28,7 +28,7 @@ use core::time::Duration;
 use catalog::PartitionState;
 use model::{Instant, LeaderEpoch, NodeId, Offset};
 
-pub use history::{History, LogMatch, Tip, compare, truncation_offset};
+pub use history::{EpochHistory, LogEnd, LogMatch, compare, truncation_offset};
 
 use progress::Followers;
 
@@ -239,7 +239,7 @@ impl Replica {
     /// Returns true if a follower's fetch can skip [`compare`]: its log already matched in this epoch, and either is
     /// unchanged or ends with a record of this epoch. Any other fetch may be delayed and describe records that the
     /// follower has since truncated. `start` is the leader's log start offset.
-    pub fn can_skip_compare(&self, follower: NodeId, tip: Tip, start: Offset) -> bool {
+    pub fn can_skip_compare(&self, follower: NodeId, tip: LogEnd, start: Offset) -> bool {
         let Some(term) = &self.term else {
             return false;
         };

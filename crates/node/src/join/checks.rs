@@ -5,7 +5,7 @@
 //! both processes have the same Raft id, so the copy would send its registration to itself. A single voter consults no
 //! other node either. Therefore a starting node looks for duplicates itself.
 
-use catalog::{Claim, Node};
+use catalog::{Node, PeerIdentity};
 use model::{BootId, ClusterId, NodeId};
 use peer::{Rejection, RejectionCode, Side};
 
@@ -27,7 +27,7 @@ pub(super) enum Duplicate {
 impl Duplicate {
     /// Classifies the process that sent `claim`. `boot` is this process's boot, and `known` is this node's entry in the
     /// local catalog.
-    pub(super) fn of(claim: &Claim, boot: BootId, known: Option<&Node>) -> Self {
+    pub(super) fn of(claim: &PeerIdentity, boot: BootId, known: Option<&Node>) -> Self {
         if claim.boot == boot {
             return Self::Myself;
         }
@@ -131,7 +131,7 @@ mod tests {
             (4, at + 1, Duplicate::Registered(NodeId(3))),
         ];
         for (claimed, incarnation, expected) in cases {
-            let claim = Claim {
+            let claim = PeerIdentity {
                 cluster: catalog.cluster(),
                 id: Some(NodeId(3)),
                 storage: STORAGE,

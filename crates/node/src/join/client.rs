@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::{Refusal, Registration};
-use control::{Joined, NotJoined};
+use control::{JoinFailure, JoinResult};
 use futures_util::future::BoxFuture;
 use model::NodeId;
 use peer::{CallError, Peers, Rejection, RejectionCode, Service, Target};
@@ -110,7 +110,7 @@ impl JoinTransport for JoinClient {
         &self,
         peer: PeerAddress,
         others: Vec<PeerAddress>,
-    ) -> BoxFuture<'static, Result<Joined, StartError>> {
+    ) -> BoxFuture<'static, Result<JoinResult, StartError>> {
         Box::pin(self.clone().join_through(peer, others))
     }
 }
@@ -120,11 +120,11 @@ impl JoinClient {
         self,
         peer: PeerAddress,
         others: Vec<PeerAddress>,
-    ) -> Result<Joined, StartError> {
+    ) -> Result<JoinResult, StartError> {
         let joined = match self.id_offer(&peer).await {
             Ok(Some(offer)) => return self.accept(offer, &peer).await,
             Ok(None) => self.register(&peer).await,
-            Err(error) => return Ok(Err(NotJoined::NotNow(error.why))),
+            Err(error) => return Ok(Err(JoinFailure::NotNow(error.why))),
         };
         if is_id_unavailable(&joined) {
             // During a rolling upgrade, only some members make offers.
@@ -138,7 +138,11 @@ impl JoinClient {
     }
 
     /// Registers with the offered id.
-    async fn accept(mut self, offer: IdOffer, peer: &PeerAddress) -> Result<Joined, StartError> {
+    async fn accept(
+        mut self,
+        offer: IdOffer,
+        peer: &PeerAddress,
+    ) -> Result<JoinResult, StartError> {
         self.registration.id = offer.id();
         if let (Some(id), Some(request)) = (offer.id(), self.id_request.take())
             && self.certified_id.is_some_and(|certified| certified != id)
@@ -147,7 +151,7 @@ impl JoinClient {
             return Err(StartError::NeedsCertificate { name, id });
         }
         Ok(match (offer, self.register(peer).await) {
-            (IdOffer::Free(id), joined) if is_id_unavailable(&joined) => Err(NotJoined::NotNow(
+            (IdOffer::Free(id), joined) if is_id_unavailable(&joined) => Err(JoinFailure::NotNow(
                 format!("another node has just got id {id}"),
             )),
             (_, joined) => joined,
@@ -164,15 +168,15 @@ impl JoinClient {
         Ok(offer.transpose()?)
     }
 
-    async fn register(&self, peer: &PeerAddress) -> Joined {
+    async fn register(&self, peer: &PeerAddress) -> JoinResult {
         let request = encode_join(self.registration.clone());
         let response = call(&self.peers, peer, Service::Join, request, JOIN_TIMEOUT).await;
-        let response = response.map_err(|no| NotJoined::NotNow(no.why))?;
-        decode_joined(&response).map_err(|error| NotJoined::NotNow(error.to_string()))?
+        let response = response.map_err(|no| JoinFailure::NotNow(no.why))?;
+        decode_joined(&response).map_err(|error| JoinFailure::NotNow(error.to_string()))?
     }
 }
 
-const fn is_id_unavailable(joined: &Joined) -> bool {
+const fn is_id_unavailable(joined: &JoinResult) -> bool {
     matches!(
         joined,
         Ok(Err(Refusal::IdTaken(..)

@@ -5,11 +5,11 @@
 
 use bytes::Bytes;
 use catalog::{Command, Registration};
-use control::{Joined, NotJoined};
+use control::{JoinFailure, JoinResult};
 use model::limits::PEERS_SOUGHT_MAX;
 use model::{ClusterId, NodeId, StorageId};
 use thiserror::Error;
-use wire::codec::{self, Coded, DecodeError, Fault, Format};
+use wire::codec::{self, Coded, DecodeError, DecodeFault, Format};
 
 use crate::PeerAddress;
 
@@ -61,7 +61,7 @@ pub(crate) enum MessageError {
 impl From<DecodeError> for MessageError {
     fn from(error: DecodeError) -> Self {
         match error.fault {
-            Fault::Version(JoinFormat::NAME, version) => Self::Version(version),
+            DecodeFault::Version(JoinFormat::NAME, version) => Self::Version(version),
             _ => Self::Damaged,
         }
     }
@@ -109,22 +109,22 @@ pub(crate) fn decode_join(bytes: &[u8]) -> Result<Registration, MessageError> {
 
 /// Encodes a join response: the byte 0 and the catalog's result, or the byte 1 (retry) or 2 (permanent failure) and the
 /// reason as a text.
-pub(crate) fn encode_joined(joined: &Joined) -> Bytes {
+pub(crate) fn encode_joined(joined: &JoinResult) -> Bytes {
     let mut to = Writer::default();
     match joined {
         Ok(result) => to.u8(0).raw(&catalog::encode_result(result)),
-        Err(NotJoined::NotNow(why)) => write_text(to.u8(1), why),
-        Err(NotJoined::Never(why)) => write_text(to.u8(2), why),
+        Err(JoinFailure::NotNow(why)) => write_text(to.u8(1), why),
+        Err(JoinFailure::Never(why)) => write_text(to.u8(2), why),
     };
     to.finish().into()
 }
 
-pub(crate) fn decode_joined(bytes: &[u8]) -> Result<Joined, MessageError> {
+pub(crate) fn decode_joined(bytes: &[u8]) -> Result<JoinResult, MessageError> {
     let mut from = Reader::new(bytes);
     let refusal = match from.u8()? {
         0 => return Ok(Ok(catalog::decode_result(from.remaining())?)),
-        1 => NotJoined::NotNow(read_text(&mut from)?.to_owned()),
-        2 => NotJoined::Never(read_text(&mut from)?.to_owned()),
+        1 => JoinFailure::NotNow(read_text(&mut from)?.to_owned()),
+        2 => JoinFailure::Never(read_text(&mut from)?.to_owned()),
         _ => return Err(MessageError::Damaged),
     };
     from.finish()?;
@@ -210,8 +210,10 @@ mod tests {
         for joined in [
             Ok(Ok(Outcome::Done)),
             Ok(Err(Refusal::Removed(NodeId(3)))),
-            Err(NotJoined::NotNow("no controller".to_owned())),
-            Err(NotJoined::Never("the certificate is another's".to_owned())),
+            Err(JoinFailure::NotNow("no controller".to_owned())),
+            Err(JoinFailure::Never(
+                "the certificate is another's".to_owned(),
+            )),
         ] {
             assert_eq!(decode_joined(&encode_joined(&joined)), Ok(joined));
         }
@@ -256,8 +258,8 @@ mod tests {
 
     #[test]
     fn long_texts_are_truncated_at_a_character_boundary() {
-        let joined: Joined = Err(NotJoined::Never("\u{fc}".repeat(40_000)));
-        let Ok(Err(NotJoined::Never(read))) = decode_joined(&encode_joined(&joined)) else {
+        let joined: JoinResult = Err(JoinFailure::Never("\u{fc}".repeat(40_000)));
+        let Ok(Err(JoinFailure::Never(read))) = decode_joined(&encode_joined(&joined)) else {
             panic!("it was an error");
         };
         assert_eq!(read.len(), 65_534);

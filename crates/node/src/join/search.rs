@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::Outcome as RegistrationOutcome;
-use control::{Joined, NotJoined};
+use control::{JoinFailure, JoinResult};
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use model::{Clock, ClusterId};
@@ -36,7 +36,7 @@ pub(crate) trait JoinTransport: Send + Sync + 'static {
         &self,
         peer: PeerAddress,
         others: Vec<PeerAddress>,
-    ) -> BoxFuture<'static, Result<Joined>>;
+    ) -> BoxFuture<'static, Result<JoinResult>>;
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -191,10 +191,10 @@ impl Search {
                 Ok(Err(refusal)) => {
                     return Err(refusal.into());
                 }
-                Err(NotJoined::Never(why)) => {
+                Err(JoinFailure::Never(why)) => {
                     return Err(StartError::JoinDenied(escaped(&why).into_owned()));
                 }
-                Err(NotJoined::NotNow(why)) => {
+                Err(JoinFailure::NotNow(why)) => {
                     let why = escaped(&why).into_owned();
                     self.seeker.handle(Input::Silent(peer, why));
                 }
@@ -269,7 +269,11 @@ mod tests {
             })
         }
 
-        fn join(&self, _: PeerAddress, _: Vec<PeerAddress>) -> BoxFuture<'static, Result<Joined>> {
+        fn join(
+            &self,
+            _: PeerAddress,
+            _: Vec<PeerAddress>,
+        ) -> BoxFuture<'static, Result<JoinResult>> {
             let refusal = self.0.refuses.clone();
             Box::pin(async move { Ok(Ok(refusal.map_or(Ok(RegistrationOutcome::Done), Err))) })
         }

@@ -10,10 +10,10 @@ use std::time::Duration;
 use broker::{Monitor, Rpc};
 use bytes::{Buf as _, Bytes};
 use catalog::{RaftId, Registration};
-use control::{Control, Joined, Network, NetworkError, Newcomer, NotJoined};
+use control::{Control, JoinFailure, JoinResult, JoiningNode, Network, NetworkError};
 use futures_util::future::{BoxFuture, FutureExt as _, Shared};
 use model::{BootId, ClusterId, NodeId};
-use peer::{CallError, Caller, Delivery, Release, Service, Services};
+use peer::{CallError, Caller, DeliveryState, Release, Service, Services};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
@@ -150,10 +150,10 @@ impl Router {
         }
     }
 
-    async fn join(&self, from: &Caller, body: &[u8]) -> Joined {
+    async fn join(&self, from: &Caller, body: &[u8]) -> JoinResult {
         let registration = match decode_join(body) {
             Ok(registration) => registration,
-            Err(error) => return Err(NotJoined::Never(error.to_string())),
+            Err(error) => return Err(JoinFailure::Never(error.to_string())),
         };
         self.check_release(from, &registration)?;
         let is_named = match registration.id {
@@ -162,7 +162,7 @@ impl Router {
             // to any.
             None => from.may_be(NodeId(0)) && from.may_be(NodeId(1)),
         };
-        let newcomer = Newcomer {
+        let newcomer = JoiningNode {
             claim: &from.claim,
             is_named,
         };
@@ -170,7 +170,7 @@ impl Router {
     }
 
     /// Denies a new node whose release is too old to decode the cluster's Raft log.
-    fn check_release(&self, from: &Caller, registration: &Registration) -> Result<(), NotJoined> {
+    fn check_release(&self, from: &Caller, registration: &Registration) -> Result<(), JoinFailure> {
         let catalog = self.control.view();
         let mut nodes = catalog.nodes();
         let is_known = nodes.any(|node| node.storage == registration.storage);
@@ -182,7 +182,7 @@ impl Router {
             .release
             .as_ref()
             .map_or("an older release", |it| &it.version);
-        Err(NotJoined::Never(format!(
+        Err(JoinFailure::Never(format!(
             "the cluster uses what {theirs} of hark does not know; start the node with the release of the others, {}",
             Release::own().version
         )))
@@ -216,8 +216,8 @@ impl Network for Links {
 
 fn decode_control_response(response: Result<Bytes, CallError>) -> Result<Bytes, NetworkError> {
     let mut response = response.map_err(|error| match error.delivery() {
-        Delivery::NotSent => NetworkError::Unreachable(error.to_string()),
-        Delivery::Unknown => NetworkError::TimedOut,
+        DeliveryState::NotSent => NetworkError::Unreachable(error.to_string()),
+        DeliveryState::Unknown => NetworkError::TimedOut,
     })?;
     match response.try_get_u8() {
         Ok(0) => Ok(response),

@@ -14,10 +14,10 @@ mod store;
 
 pub use disk::{Disk, DiskFile, DiskSpace, RealDisk};
 pub use frame::{Frame, FrameError, FrameHead};
-pub use log::{Log, LogOptions, LogStore, Progress};
+pub use log::{Log, LogOptions, LogStore, StepOutcome};
 pub use seal::Sealer;
 pub use sqlite::{SqliteOptions, SqliteStore};
 pub use store::{
-    AppendError, Appender, Bounds, Done, FinishedPart, Health, PartitionSettings, ReadError,
-    Reader, RetentionCutoff, Store, StoreError, Wait, Waits,
+    AppendDone, AppendError, AppendWaits, Appender, Bounds, FinishedPart, Health,
+    PartitionSettings, ReadError, Reader, RetentionCutoff, Store, StoreError, WaitStats,
 };

@@ -77,7 +77,7 @@ pub use stats::Stats;
 pub use threads::LogStore;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Progress {
+pub enum StepOutcome {
     /// The step did some work, and there may be more.
     Worked,
     /// There was nothing to do, or the log has stopped.

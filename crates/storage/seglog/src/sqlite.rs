@@ -49,8 +49,9 @@ use crate::disk::{lock_directory, wrong_engine};
 use crate::log::trim_leading_gap;
 use crate::seal::{self, Sealer};
 use crate::{
-    AppendError, Appender, Bounds, Disk, DiskFile, DiskSpace, Done, FinishedPart, Frame, Health,
-    PartitionSettings, ReadError, Reader, RetentionCutoff, Store, StoreError, Waits,
+    AppendDone, AppendError, AppendWaits, Appender, Bounds, Disk, DiskFile, DiskSpace,
+    FinishedPart, Frame, Health, PartitionSettings, ReadError, Reader, RetentionCutoff, Store,
+    StoreError,
 };
 use change::{Change, NewStart};
 use fault::Fault;
@@ -178,7 +179,12 @@ impl fmt::Debug for SqliteStore {
 }
 
 impl Appender for SqliteStore {
-    fn append(&self, partition: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError> {
+    fn append(
+        &self,
+        partition: PartitionId,
+        batch: Batch,
+        done: AppendDone,
+    ) -> Result<(), AppendError> {
         let frame = Frame::store(partition, batch, self.sealer.as_deref())
             .map_err(|error| AppendError::Stopped(error.to_string()))?;
         self.shared.append(partition, frame, done)
@@ -361,10 +367,10 @@ impl Store for SqliteStore {
         self.disk.space().ok().flatten()
     }
 
-    fn waits(&self) -> Waits {
-        Waits {
+    fn waits(&self) -> AppendWaits {
+        AppendWaits {
             disk: self.shared.lock().disk,
-            ..Waits::default()
+            ..AppendWaits::default()
         }
     }
 

@@ -15,7 +15,7 @@ use crate::DiskSpace;
 /// The callback that reports whether an appended batch became durable.
 ///
 /// It runs on the engine's thread, so it must not block or call the store.
-pub type Done = Box<dyn FnOnce(Result<(), AppendError>) + Send>;
+pub type AppendDone = Box<dyn FnOnce(Result<(), AppendError>) + Send>;
 
 /// A storage engine, which stores partitions of batches and acknowledges them once they are durable.
 ///
@@ -116,8 +116,8 @@ pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
     }
 
     /// Returns the time that appends have spent waiting since the store was opened.
-    fn waits(&self) -> Waits {
-        Waits::default()
+    fn waits(&self) -> AppendWaits {
+        AppendWaits::default()
     }
 
     /// Completes the queued changes and shuts down cleanly. Later changes are rejected.
@@ -129,7 +129,12 @@ pub trait Appender {
     ///
     /// The base offset must equal the partition's end offset, including queued batches, or be a later [epoch
     /// boundary](Offset::begins_epoch) of an origin log. Skipped offsets are never used.
-    fn append(&self, partition: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError>;
+    fn append(
+        &self,
+        partition: PartitionId,
+        batch: Batch,
+        done: AppendDone,
+    ) -> Result<(), AppendError>;
 }
 
 pub trait Reader {
@@ -158,25 +163,25 @@ pub struct Bounds {
 
 /// The time that appends have spent waiting, by cause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Waits {
+pub struct AppendWaits {
     /// Writing and syncing a group.
-    pub disk: Wait,
+    pub disk: WaitStats,
     /// Waiting for a full flush backlog to shrink.
-    pub flushing: Wait,
+    pub flushing: WaitStats,
     /// Waiting for a free journal file.
-    pub journal: Wait,
+    pub journal: WaitStats,
     /// Waiting for space on a full disk.
-    pub space: Wait,
+    pub space: WaitStats,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Wait {
+pub struct WaitStats {
     pub count: u64,
     pub total: Duration,
     pub longest: Duration,
 }
 
-impl Wait {
+impl WaitStats {
     pub(crate) fn note(&mut self, took: Duration) {
         self.count += 1;
         self.total += took;

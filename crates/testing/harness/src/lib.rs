@@ -2,7 +2,7 @@
 //! `verify` and `bench`.
 //!
 //! A [`Node`] keeps its directory and addresses across restarts. A [`Cluster`] waits until its nodes reach a given
-//! state. A [`Process`] is killed when dropped, whereas a [`Detached`] process outlives this one.
+//! state. A [`Process`] is killed when dropped, whereas a [`DetachedProcess`] process outlives this one.
 
 mod cluster;
 mod node;
@@ -10,5 +10,5 @@ mod process;
 
 pub use cluster::{Cluster, formation_obstacle, was_removed};
 pub use node::{Node, free_addresses};
-pub use process::{Detached, Process, Program};
+pub use process::{DetachedProcess, Process, Program};
 pub use rustix::process::Signal;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use http_api::StatusAnswer;
 use reqwest::{Client, Method, RequestBuilder};
 use serde_json::Value;
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use tokio::time::sleep;
 
 use crate::{Process, Program, Signal};

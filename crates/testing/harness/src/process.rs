@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -30,7 +30,7 @@ pub struct Process(pub Child);
 
 /// A process that outlives this one. It is identified by its id and start time, because ids are reused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Detached {
+pub struct DetachedProcess {
     pid: i32,
     started: u64,
 }
@@ -82,7 +82,7 @@ impl Drop for Process {
     }
 }
 
-impl Detached {
+impl DetachedProcess {
     /// Starts a command in its own process group, so that it outlives the terminal. Its output overwrites `output`.
     pub fn start(command: &mut Command, output: &Path) -> Outcome<Self> {
         File::create(output).while_doing(format_args!("write {}", output.display()))?;
@@ -147,8 +147,8 @@ mod tests {
     fn a_reused_pid_is_another_process() {
         let pid = i32::try_from(std::process::id()).unwrap();
         let started = start_time(pid).unwrap();
-        let me = Detached { pid, started };
-        let other = Detached {
+        let me = DetachedProcess { pid, started };
+        let other = DetachedProcess {
             pid,
             started: started + 1,
         };

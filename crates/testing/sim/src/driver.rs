@@ -227,7 +227,7 @@ impl Driver {
             return Ok(());
         };
         let waits = || self.history.lock().at(place).has_waiting();
-        while waits() && log.commit_step() == seglog::Progress::Worked {}
+        while waits() && log.commit_step() == seglog::StepOutcome::Worked {}
         if waits() {
             return Ok(());
         }

@@ -11,8 +11,8 @@ use std::time::Duration;
 use model::{Offset, PartitionId, Timestamp};
 use parking_lot::{Condvar, Mutex};
 use seglog::{
-    Bounds, DiskSpace, FinishedPart, Health, PartitionSettings, ReadError, Reader, RetentionCutoff,
-    Store, StoreError, Waits,
+    AppendWaits, Bounds, DiskSpace, FinishedPart, Health, PartitionSettings, ReadError, Reader,
+    RetentionCutoff, Store, StoreError,
 };
 use tokio::sync::watch;
 use wire::Batch;
@@ -189,6 +189,6 @@ impl<S: Store> Store for FaultyStore<S> {
         fn written(id: PartitionId) -> Vec<(Offset, Timestamp)>;
         fn size(id: PartitionId) -> Result<u64, ReadError>;
         fn name() -> &'static str;
-        fn waits() -> Waits;
+        fn waits() -> AppendWaits;
     }
 }

@@ -15,10 +15,10 @@ pub(crate) enum Utf16 {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct IsUtf16;
+pub struct Utf16Error;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-pub enum NotText {
+pub enum TextEncodingError {
     /// The file probably uses a legacy code page such as Latin-1.
     #[error("byte {0} is not UTF-8: save the file as UTF-8")]
     Utf8(usize),
@@ -31,29 +31,29 @@ pub fn without_byte_order_mark(text: &str) -> &str {
 }
 
 /// Strips a UTF-8 byte order mark, and rejects UTF-16. Does not check that the bytes are valid UTF-8.
-pub fn utf_8_text(bytes: &[u8]) -> Result<&[u8], IsUtf16> {
+pub fn utf_8_text(bytes: &[u8]) -> Result<&[u8], Utf16Error> {
     match bytes {
         [0xef, 0xbb, 0xbf, text @ ..] => Ok(text),
-        text if Utf16::of(text).is_some() => Err(IsUtf16),
+        text if Utf16::of(text).is_some() => Err(Utf16Error),
         text => Ok(text),
     }
 }
 
 /// Decodes UTF-8 or UTF-16 into a single allocation that never grows.
-pub fn decoded(bytes: &[u8]) -> Result<String, NotText> {
+pub fn decoded(bytes: &[u8]) -> Result<String, TextEncodingError> {
     let Some(order) = Utf16::of(bytes) else {
         let text = std::str::from_utf8(bytes);
-        let text = text.map_err(|error| NotText::Utf8(error.valid_up_to() + 1))?;
+        let text = text.map_err(|error| TextEncodingError::Utf8(error.valid_up_to() + 1))?;
         return Ok(without_byte_order_mark(text).into());
     };
     if !bytes.len().is_multiple_of(2) {
-        return Err(NotText::Utf16);
+        return Err(TextEncodingError::Utf16);
     }
     let units = bytes.chunks_exact(2).map(|pair| order.unit(pair));
     // Two bytes of UTF-16 become at most three bytes of UTF-8.
     let mut text = String::with_capacity(bytes.len() / 2 * 3);
     for character in char::decode_utf16(units) {
-        text.push(character.map_err(|_| NotText::Utf16)?);
+        text.push(character.map_err(|_| TextEncodingError::Utf16)?);
     }
     if text.starts_with(BYTE_ORDER_MARK) {
         text.remove(0);
@@ -128,7 +128,7 @@ mod tests {
             b"{\0}\0",
             b"\0{\0}",
         ] {
-            assert_eq!(utf_8_text(text), Err(IsUtf16), "{text:?}");
+            assert_eq!(utf_8_text(text), Err(Utf16Error), "{text:?}");
         }
     }
 
@@ -141,13 +141,16 @@ mod tests {
             let big: Vec<u8> = units.iter().flat_map(|unit| unit.to_be_bytes()).collect();
             assert_eq!(decoded(&little).as_deref(), Ok(text));
             assert_eq!(decoded(&big).as_deref(), Ok(text));
-            assert_eq!(decoded(&little[..little.len() - 1]), Err(NotText::Utf16));
+            assert_eq!(
+                decoded(&little[..little.len() - 1]),
+                Err(TextEncodingError::Utf16)
+            );
         }
     }
 
     #[test]
     fn invalid_text_is_reported_with_its_position() {
-        assert_eq!(decoded(b"ab\xfc"), Err(NotText::Utf8(3)));
-        assert_eq!(decoded(b"\xff\xfe\0\xd8"), Err(NotText::Utf16));
+        assert_eq!(decoded(b"ab\xfc"), Err(TextEncodingError::Utf8(3)));
+        assert_eq!(decoded(b"\xff\xfe\0\xd8"), Err(TextEncodingError::Utf16));
     }
 }

@@ -19,7 +19,7 @@ const ACL_GROUP: u16 = 8;
 const ACL_BYTES_MAX: usize = 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-pub enum Exposed {
+pub enum ExposedFileError {
     /// Every user of the machine.
     #[error(
         "every user of this machine may use the file (mode {mode:04o}): run chmod 600 on it; \
@@ -48,7 +48,7 @@ pub enum Exposed {
 }
 
 /// Rejects a file that users or groups other than those of this process can access.
-pub(crate) fn check(file: &File, metadata: &Metadata) -> Result<(), Exposed> {
+pub(crate) fn check(file: &File, metadata: &Metadata) -> Result<(), ExposedFileError> {
     let is_own = |group| {
         let others = getgroups().unwrap_or_default();
         getegid().as_raw() == group || others.iter().any(|own| own.as_raw() == group)
@@ -56,7 +56,7 @@ pub(crate) fn check(file: &File, metadata: &Metadata) -> Result<(), Exposed> {
     let (mode, group) = (metadata.mode() & 0o7777, metadata.gid());
     let verdict = check_mode(mode, group, is_own);
     let mut acl = [0; ACL_BYTES_MAX];
-    if let Err(Exposed::ToGroup { .. }) = verdict
+    if let Err(ExposedFileError::ToGroup { .. }) = verdict
         && let Ok(length) = rustix::fs::fgetxattr(file, ACL_ATTRIBUTE, &mut acl[..])
         && let Some(entries) = acl.get(4..length)
     {
@@ -72,7 +72,7 @@ fn check_acl(
     (mode, group): (u32, u32),
     users: &[u32],
     is_own: impl Fn(u32) -> bool,
-) -> Result<(), Exposed> {
+) -> Result<(), ExposedFileError> {
     let mask = (mode & GROUP) >> 3;
     for &[tag_0, tag_1, rights, _, id @ ..] in entries.as_chunks::<8>().0 {
         let (tag, id) = (u16::from_le_bytes([tag_0, tag_1]), u32::from_le_bytes(id));
@@ -83,7 +83,7 @@ fn check_acl(
             ACL_OWNING_GROUP if !is_own(group) => ("group", group),
             _ => continue,
         };
-        return Err(Exposed::ByAcl {
+        return Err(ExposedFileError::ByAcl {
             kind,
             id,
             is_owning_group: tag == ACL_OWNING_GROUP,
@@ -92,11 +92,15 @@ fn check_acl(
     Ok(())
 }
 
-fn check_mode(mode: u32, group: u32, is_own: impl FnOnce(u32) -> bool) -> Result<(), Exposed> {
+fn check_mode(
+    mode: u32,
+    group: u32,
+    is_own: impl FnOnce(u32) -> bool,
+) -> Result<(), ExposedFileError> {
     if mode & OTHERS != 0 {
-        Err(Exposed::ToAll { mode })
+        Err(ExposedFileError::ToAll { mode })
     } else if mode & GROUP != 0 && !is_own(group) {
-        Err(Exposed::ToGroup { mode, group })
+        Err(ExposedFileError::ToGroup { mode, group })
     } else {
         Ok(())
     }

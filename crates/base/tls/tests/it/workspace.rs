@@ -11,7 +11,7 @@ use rustls::{ClientConnection, Connection, ServerConnection};
 use rustls_pki_types::UnixTime;
 use tempfile::TempDir;
 use test_support::{has_programs, passes_probe, program};
-use tls::{Identity, ServerFiles, ServerTls, Subject, TlsError, Trust};
+use tls::{Identity, ServerFiles, ServerTls, Subject, TlsError, TrustRoots};
 
 const PRELUDE: &str = include_str!("prelude.sh");
 
@@ -106,7 +106,7 @@ impl Workspace {
         server: &ServerTls,
         identity: Option<&Identity>,
     ) -> Result<Option<Subject>, String> {
-        let config = tls::client_config(Trust::File(&self.path("trusted")), identity);
+        let config = tls::client_config(TrustRoots::File(&self.path("trusted")), identity);
         let config = Arc::new(config.map_err(|error| error.to_string())?);
         let client = ClientConnection::new(config, "node".try_into().unwrap());
         let mut client = Connection::from(client.unwrap());

@@ -125,7 +125,7 @@ pub(super) fn head_of(bytes: &[u8]) -> Result<&[u8; HEADER_BYTES], BatchError> {
 /// | 16 | magic | 2 |
 /// | 17..21 | `crc` | u32; CRC-32C of bytes 21 to the end |
 /// | 21..23 | `attributes` | bits 0–2 codec, 3 timestamp type, 4 transactional, 5 control; 15 signed; Kafka's bit 6 (a compacted batch whose base timestamp is a delete horizon) and all others are refused |
-/// | 23..27 | `last_offset_delta` | i32; last offset less `base_offset`; `record_count` − 1, or more in a [gap](crate::Gap) |
+/// | 23..27 | `last_offset_delta` | i32; last offset less `base_offset`; `record_count` − 1, or more in a [gap](crate::CompactedRange) |
 /// | 27..35 | `base_timestamp` | i64; milliseconds since 1970 |
 /// | 35..43 | `max_timestamp` | i64 |
 /// | 43..51 | `producer_id` | i64, −1 none |

@@ -6,7 +6,7 @@ use core::str::FromStr;
 
 use bytes::Bytes;
 
-use super::{Coded, DecodeError, Fault, Format};
+use super::{Coded, DecodeError, DecodeFault, Format};
 use crate::{reader, varint};
 
 const RESERVE_MAX: usize = 1024;
@@ -42,7 +42,7 @@ impl<'a, F: Format> Reader<'a, F> {
     pub fn version(mut self, version: u8) -> Result<Self, DecodeError> {
         let at = self.position();
         let found = self.u8()?;
-        let fault = Fault::Version(F::NAME, found);
+        let fault = DecodeFault::Version(F::NAME, found);
         (found == version)
             .then_some(self)
             .ok_or(DecodeError { at, fault })
@@ -61,7 +61,7 @@ impl<'a, F: Format> Reader<'a, F> {
     pub const fn finish(self) -> Result<(), DecodeError> {
         match self.rest.len() {
             0 => Ok(()),
-            left => Err(self.error(Fault::TrailingBytes(left))),
+            left => Err(self.error(DecodeFault::TrailingBytes(left))),
         }
     }
 
@@ -71,7 +71,7 @@ impl<'a, F: Format> Reader<'a, F> {
 
     pub fn raw(&mut self, length: usize) -> Result<&'a [u8], DecodeError> {
         let taken = self.rest.split_off(..length);
-        taken.ok_or_else(|| self.error(Fault::Truncated))
+        taken.ok_or_else(|| self.error(DecodeFault::Truncated))
     }
 
     pub fn bytes(&mut self, length: usize) -> Result<Bytes, DecodeError> {
@@ -102,7 +102,7 @@ impl<'a, F: Format> Reader<'a, F> {
 
     pub fn items<T: Coded<F>>(&mut self, count: usize) -> Result<Vec<T>, DecodeError> {
         if count > self.rest.len() {
-            return Err(self.error(Fault::Truncated));
+            return Err(self.error(DecodeFault::Truncated));
         }
         self.check(count <= F::LIST_MAX, "list")?;
         let mut items = Vec::with_capacity(count.min(RESERVE_MAX));
@@ -130,16 +130,16 @@ impl<'a, F: Format> Reader<'a, F> {
     }
 
     pub const fn invalid(&self, what: &'static str) -> DecodeError {
-        self.error(Fault::Invalid(what))
+        self.error(DecodeFault::Invalid(what))
     }
 
     pub const fn unknown(&self, what: &'static str, tag: u8) -> DecodeError {
-        self.error(Fault::Tag(what, tag))
+        self.error(DecodeFault::Tag(what, tag))
     }
 
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
         let split = self.rest.split_first_chunk();
-        let (taken, rest) = split.ok_or_else(|| self.error(Fault::Truncated))?;
+        let (taken, rest) = split.ok_or_else(|| self.error(DecodeFault::Truncated))?;
         self.rest = rest;
         Ok(*taken)
     }
@@ -159,7 +159,7 @@ impl<'a, F: Format> Reader<'a, F> {
         }
     }
 
-    const fn error(&self, fault: Fault) -> DecodeError {
+    const fn error(&self, fault: DecodeFault) -> DecodeError {
         let at = self.position();
         DecodeError { at, fault }
     }

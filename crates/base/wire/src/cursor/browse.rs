@@ -38,7 +38,7 @@ pub struct BrowseCursor {
     pub topic: Option<TopicId>,
     /// In reading order; for a head, oldest first. Generations beyond the last one have not been read yet, and other
     /// omitted generations are finished.
-    pub generations: Vec<Generation>,
+    pub generations: Vec<BrowsedTopic>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub enum BrowseKind {
 
 /// The positions in a topic, or in one of its predecessors.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Generation {
+pub struct BrowsedTopic {
     pub topic: TopicId,
     /// Sorted by partition, without duplicates.
     pub positions: Vec<BrowsePosition>,
@@ -118,7 +118,7 @@ impl BrowseCursor {
         let mut cursor = Self::new(kind, from.ok_or(ReadFault::Varint)?);
         cursor.topic = Some(TopicId::from_bytes(reader.array()?)).filter(|id| *id != NO_TOPIC);
         while reader.remaining() > 0 {
-            cursor.generations.push(Generation::read(reader)?);
+            cursor.generations.push(BrowsedTopic::read(reader)?);
         }
         Ok(cursor)
     }
@@ -140,7 +140,7 @@ impl FromStr for BrowseCursor {
     }
 }
 
-impl Generation {
+impl BrowsedTopic {
     pub fn position(&self, partition: PartitionIndex) -> Option<BrowsePosition> {
         let positions = &self.positions;
         let found = positions.binary_search_by_key(&partition, |it| it.partition);
@@ -193,7 +193,7 @@ mod tests {
         (0..=i64::MAX).prop_map(|millis| Timestamp::from_millis(millis).unwrap())
     }
 
-    fn generation() -> impl Strategy<Value = Generation> {
+    fn generation() -> impl Strategy<Value = BrowsedTopic> {
         let position = (offset(), prop::option::of(time()));
         let positions = prop::collection::btree_map(0..PARTITIONS_PER_TOPIC_MAX, position, 0..6);
         (any::<[u8; 16]>(), positions).prop_map(|(id, positions)| {
@@ -203,7 +203,7 @@ mod tests {
                 offset,
                 time,
             });
-            Generation {
+            BrowsedTopic {
                 topic: TopicId::from_bytes(id),
                 positions: positions.collect(),
             }

@@ -4,11 +4,11 @@ use expect_test::expect;
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
 use proptest::prelude::*;
 use wire::index::{INDEX_ENTRY_BYTES, IndexEntry, IndexError};
-use wire::segment::{SEGMENT_HEADER_BYTES, Seal, SegmentHeader, SegmentHeaderError};
+use wire::segment::{SEGMENT_HEADER_BYTES, SegmentEncryption, SegmentHeader, SegmentHeaderError};
 
 use crate::sample::at;
 
-fn header(seal: Seal) -> SegmentHeader {
+fn header(seal: SegmentEncryption) -> SegmentHeader {
     let partition = PartitionId {
         topic: TopicId::from_bytes([0xaa; 16]),
         index: PartitionIndex(9),
@@ -26,7 +26,7 @@ fn hex(bytes: &[u8]) -> String {
 
 /// Returns an encrypted segment's header with one byte changed and the checksum recomputed.
 fn header_with(position: usize, byte: u8) -> [u8; SEGMENT_HEADER_BYTES] {
-    let mut bytes = header(Seal::Sealed { key_id: 5 }).encode();
+    let mut bytes = header(SegmentEncryption::Sealed { key_id: 5 }).encode();
     bytes[position] = byte;
     let checksum = crc32c::crc32c(&bytes[..60]);
     bytes[60..].copy_from_slice(&checksum.to_be_bytes());
@@ -35,7 +35,7 @@ fn header_with(position: usize, byte: u8) -> [u8; SEGMENT_HEADER_BYTES] {
 
 #[test]
 fn golden_segment_header() {
-    expect!["4841524b5345473100010001aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa000000090000000000000102000000050000000000000000000000000000000021ca329f"].assert_eq(&hex(&header(Seal::Sealed { key_id: 5 }).encode()));
+    expect!["4841524b5345473100010001aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa000000090000000000000102000000050000000000000000000000000000000021ca329f"].assert_eq(&hex(&header(SegmentEncryption::Sealed { key_id: 5 }).encode()));
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn segment_headers_that_are_refused() {
 
 #[test]
 fn every_change_of_a_segment_header_is_noticed() {
-    let good = header(Seal::Plain).encode();
+    let good = header(SegmentEncryption::Plain).encode();
     for length in 0..good.len() {
         let cut = SegmentHeader::decode(&good[..length]);
         assert_eq!(cut, Err(SegmentHeaderError::Truncated(length)));
@@ -146,7 +146,7 @@ proptest! {
         let partition =
             PartitionId { topic: TopicId::from_bytes(topic), index: PartitionIndex(index) };
         let offset = Offset::new(offset).unwrap();
-        let seal = key_id.map_or(Seal::Plain, |key_id| Seal::Sealed { key_id });
+        let seal = key_id.map_or(SegmentEncryption::Plain, |key_id| SegmentEncryption::Sealed { key_id });
         let header = SegmentHeader { partition, base_offset: offset, seal };
         prop_assert_eq!(SegmentHeader::decode(&header.encode()), Ok(header));
         let entry = IndexEntry { timestamp: at(millis), offset, position };

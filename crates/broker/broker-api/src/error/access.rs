@@ -17,7 +17,7 @@ pub enum AccessError {
     )]
     TooManyLogins,
     #[error(transparent)]
-    Invalid(#[from] login::Invalid),
+    Invalid(#[from] login::ValidationError),
     #[error("there is no user '{name}'; list them with `hark user list`")]
     UnknownUser { name: String },
     #[error("the user has no credential for {}", .0.name())]
@@ -64,7 +64,7 @@ impl From<ProposeError> for AccessError {
             ProposeError::Refused(Refusal::Limit(why)) => {
                 Self::Limit(Limit::Reported(why.to_string().into()))
             }
-            ProposeError::Refused(Refusal::Invalid(why)) => login::Invalid(why).into(),
+            ProposeError::Refused(Refusal::Invalid(why)) => login::ValidationError(why).into(),
             error => Self::Unavailable(error.into()),
         }
     }

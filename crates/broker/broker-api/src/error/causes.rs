@@ -80,7 +80,7 @@ pub enum InvalidSetting {
     UnknownNode(Box<super::NodeNameError>),
     /// A topic name that contains a credential.
     #[error("{0}")]
-    Name(Box<login::Invalid>),
+    Name(Box<login::ValidationError>),
     /// A refusal by the catalog or by another node, which is only available as text.
     #[error("{0}")]
     Reported(Box<str>),

@@ -39,7 +39,7 @@ pub enum LoginError {
         "the cluster has no users, so a SCRAM login cannot succeed; connect without SASL, or run `hark user add NAME --admin`"
     )]
     ScramWithoutUsers,
-    /// The explanation from [`login::Proof::Malformed`].
+    /// The explanation from [`login::LoginProof::Malformed`].
     #[error("{0}")]
     Malformed(&'static str),
     #[error("the login has ended: the certificate has expired")]

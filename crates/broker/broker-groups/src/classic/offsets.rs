@@ -6,8 +6,8 @@ use broker_api::error::{FetchError, GroupError, Outage};
 use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
 use broker_topics::chain::Chain;
 use groups::{
-    Answer, Commit, CommitRequest, Error, Fence, FetchCommits, GroupName, MemberSubscription,
-    Request,
+    Commit, CommitRequest, Error, FetchCommits, GroupName, GroupReply, MemberFence,
+    MemberSubscription, Request,
 };
 use model::{PartitionId, PartitionIndex, TopicName};
 
@@ -36,7 +36,7 @@ impl Groups {
         &self,
         coordinator: &Coordinator,
         group: &GroupName,
-        fence: Option<Fence>,
+        fence: Option<MemberFence>,
         offsets: PartitionMap<Option<CommittedOffset>>,
     ) -> Result<Failures, ClassicError> {
         new_name::<GroupName>(group.as_str())?;
@@ -275,7 +275,7 @@ impl Coordinator {
     async fn store_commits(
         &self,
         group: &GroupName,
-        fence: Option<Fence>,
+        fence: Option<MemberFence>,
         offsets: Vec<(PartitionId, Commit)>,
     ) -> Result<BTreeMap<PartitionId, Error>, ClassicError> {
         let (group, count) = (group.clone(), offsets.len());
@@ -285,7 +285,7 @@ impl Coordinator {
             offsets,
         });
         let answer = self.call_with_permits(request, count).await;
-        let Answer::Committed(results) = answer.ok_or_else(stopping)?? else {
+        let GroupReply::Committed(results) = answer.ok_or_else(stopping)?? else {
             return Err(unexpected_answer());
         };
         let refused = |(id, result): (_, Result<(), Error>)| Some((id, result.err()?));
@@ -304,7 +304,7 @@ impl Coordinator {
             group: group.clone(),
             partitions: Some(partitions),
         };
-        let Answer::Commits(stored) = self.ask_now(Request::FetchCommits(fetch))? else {
+        let GroupReply::Commits(stored) = self.ask_now(Request::FetchCommits(fetch))? else {
             return Err(unexpected_answer());
         };
         let stored = stored.into_iter().filter_map(|(id, it)| Some((id, it?)));

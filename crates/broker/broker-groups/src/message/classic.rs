@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker_api::{CommittedOffset, OffsetError, PartitionMap, PartitionSet};
 use broker_remote::codec::Rpc;
-use groups::{Description, Error, Fence, GroupName, Join, Joined, Leave, Synced};
+use groups::{Description, Error, GroupName, Join, JoinReply, Leave, MemberFence, SyncReply};
 use model::limits::REBALANCE_TIMEOUT_MAX;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -13,13 +13,13 @@ pub enum ClassicRequest {
     Sync(groups::Sync),
     Heartbeat {
         group: GroupName,
-        fence: Fence,
+        fence: MemberFence,
     },
     Leave(Leave),
     /// Commits offsets, and deletes the commits that are given as `None`.
     Commit {
         group: GroupName,
-        fence: Option<Fence>,
+        fence: Option<MemberFence>,
         offsets: PartitionMap<Option<CommittedOffset>>,
     },
     /// Fetches the commits in these partitions, or in all.
@@ -37,8 +37,8 @@ pub enum ClassicRequest {
 #[derive(Debug, Clone, PartialEq)]
 pub enum ClassicResponse {
     Refused(Error),
-    Joined(Joined),
-    Synced(Synced),
+    Joined(JoinReply),
+    Synced(SyncReply),
     Alive,
     /// The error of each departure, in request order.
     Left(Vec<Option<Error>>),

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, GroupError};
-use broker_api::{Order, Origin, Polled, Share, deadline};
+use broker_api::{Order, Origin, Polled, ReadAllowance, deadline};
 use broker_partitions::node::budget::ResponseMemory;
-use broker_read::multi_topic::{Backoff, Lane, Outages, Round};
-use broker_read::{Decoder, Purpose, Read, Scan};
+use broker_read::multi_topic::{Backoff, Lane, Round, UnavailablePartitions};
+use broker_read::{Decoder, Read, ReadPurpose, Scan};
 use futures_util::future::ready;
 use groups::Delivery;
 use model::limits::FETCH_BYTES_MAX;
@@ -49,7 +49,7 @@ struct Reading {
     topics: Vec<MemberTopic>,
     lanes: Vec<Lane>,
     /// The partitions whose start is unknown.
-    outages: Outages,
+    outages: UnavailablePartitions,
 }
 
 impl Groups {
@@ -211,11 +211,11 @@ impl Groups {
         poll: &MemberPoll<'_>,
         lane: &Lane,
         max_records: usize,
-        max_bytes: Share,
+        max_bytes: ReadAllowance,
     ) -> Result<Box<Read<Decoder>>, FetchError> {
         let (topic, positions) = (Arc::clone(&lane.topic), lane.positions.clone());
         let output = Decoder::new(max_records, Order::Partition);
-        let scan = Scan::new(topic, positions, Purpose::Group, max_bytes, output);
+        let scan = Scan::new(topic, positions, ReadPurpose::Group, max_bytes, output);
         let mut read = Read::new(scan, Instant::now());
         let interval = heartbeat_interval(poll.session);
         read.first_response_wait = read.first_response_wait.min(interval);
@@ -237,7 +237,7 @@ impl Groups {
         poll: &MemberPoll<'_>,
         reading: Reading,
         round: Round,
-        outages: Outages,
+        outages: UnavailablePartitions,
     ) -> TopicsRead {
         let (mut cursors, mut assignment) = (Vec::new(), self.assignment(&reading.membership));
         for (lane, topic) in reading.lanes.iter().zip(&reading.topics) {

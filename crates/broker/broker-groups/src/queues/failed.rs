@@ -10,7 +10,7 @@ use broker_api::error::{FetchError, GroupError, Outage, PublishError};
 use broker_api::{Acks, Polled, Publish, ReadMode, Redriven, Start, is_unresolved};
 use model::limits::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
 use model::{Record, TopicName};
-use queue::{Answer, Input, Lease, MessageNumber, OpenMessage, Request, Verdict};
+use queue::{Input, Lease, MessageNumber, OpenMessage, QueueReply, Request, Verdict};
 use tokio::time::{Instant, sleep};
 use wire::Cursor;
 
@@ -237,9 +237,9 @@ pub(super) fn first_page(
     messages.take(max).take_while(fits).collect()
 }
 
-const fn count_of(answer: &Answer) -> u64 {
+const fn count_of(answer: &QueueReply) -> u64 {
     match answer {
-        Answer::Count(count) => *count,
+        QueueReply::Count(count) => *count,
         _ => 0,
     }
 }

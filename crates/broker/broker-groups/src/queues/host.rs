@@ -9,7 +9,7 @@ use broker_api::error::{GroupError, QueueError};
 use groups::GroupName;
 use model::{Instant, Offset, PartitionId};
 use parking_lot::Mutex;
-use queue::{Answer, Grant, Input, Output, Queue, Request, Token};
+use queue::{CallId, GrantedLease, Input, Output, Queue, QueueReply, Request};
 use tokio::sync::{Notify, SetOnce, oneshot};
 use tokio::time::timeout;
 
@@ -25,7 +25,7 @@ const OPEN_MESSAGE_BYTES: usize = 256;
 const OPEN_MESSAGES_MIN: usize = 100;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
 
-type Reply = Result<Answer, queue::Error>;
+type Reply = Result<QueueReply, queue::Error>;
 pub(super) type PendingReply = oneshot::Receiver<Reply>;
 
 #[derive(Debug)]
@@ -52,7 +52,7 @@ pub(super) struct Signals {
 #[derive(Debug)]
 pub(super) struct HostState {
     pub(super) queue: Queue,
-    replies: BTreeMap<Token, oneshot::Sender<Reply>>,
+    replies: BTreeMap<CallId, oneshot::Sender<Reply>>,
     last_token: u64,
     /// The write in flight, until the task starts to wait for it.
     pub(super) write: Option<SubmittedWrite>,
@@ -117,7 +117,7 @@ impl QueueHost {
     }
 
     /// Submits a request, and waits until its effect is on disk.
-    pub(super) async fn call(&self, request: Request) -> Result<Answer, GroupError> {
+    pub(super) async fn call(&self, request: Request) -> Result<QueueReply, GroupError> {
         let (_, mut reply) = self.update(|state| self.submit(state, request));
         stored_reply(&mut reply).await
     }
@@ -140,10 +140,10 @@ impl QueueHost {
         result
     }
 
-    pub(super) fn submit(&self, state: &mut HostState, request: Request) -> (Token, PendingReply) {
+    pub(super) fn submit(&self, state: &mut HostState, request: Request) -> (CallId, PendingReply) {
         let (sender, receiver) = oneshot::channel();
         state.last_token += 1;
-        let token = Token(state.last_token);
+        let token = CallId(state.last_token);
         state.replies.insert(token, sender);
         self.handle(state, Input::Request { token, request });
         (token, receiver)
@@ -174,7 +174,7 @@ impl QueueHost {
         while let Some(output) = state.queue.poll() {
             match output {
                 Output::Reply { token, result } => {
-                    if let Some(Ok(Answer::Leased(grants))) = state.reply(token, result) {
+                    if let Some(Ok(QueueReply::Leased(grants))) = state.reply(token, result) {
                         self.handle(state, undelivered(&grants, Duration::ZERO));
                     }
                 }
@@ -222,7 +222,7 @@ impl QueueHost {
 
 impl HostState {
     /// Sends a reply. Returns it if its request was cancelled.
-    pub(super) fn reply(&mut self, token: Token, reply: Reply) -> Option<Reply> {
+    pub(super) fn reply(&mut self, token: CallId, reply: Reply) -> Option<Reply> {
         match self.replies.remove(&token) {
             Some(sender) => sender.send(reply).err(),
             None => Some(reply),
@@ -231,14 +231,14 @@ impl HostState {
 }
 
 /// Waits for a reply that needs at most the write in flight and the next one.
-pub(super) async fn stored_reply(reply: &mut PendingReply) -> Result<Answer, GroupError> {
+pub(super) async fn stored_reply(reply: &mut PendingReply) -> Result<QueueReply, GroupError> {
     let received = timeout(WRITE_TIMEOUT, reply).await;
     converted(received.map_err(|_| QueueError::NotStored)?)
 }
 
 pub(super) fn converted(
     received: Result<Reply, oneshot::error::RecvError>,
-) -> Result<Answer, GroupError> {
+) -> Result<QueueReply, GroupError> {
     received
         .map_err(|_| stopping())?
         .map_err(|error| match error {
@@ -250,7 +250,7 @@ pub(super) fn converted(
         })
 }
 
-pub(super) fn undelivered(grants: &[Grant], delay: Duration) -> Input {
+pub(super) fn undelivered(grants: &[GrantedLease], delay: Duration) -> Input {
     let leases = grants.iter().map(|it| it.lease).collect();
     Input::Undelivered { leases, delay }
 }

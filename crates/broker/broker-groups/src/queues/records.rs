@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{Delivered, Gap, GapReason, Polled, Positions, ReadRequest, Share, Start};
+use broker_api::{Delivered, Gap, GapReason, Polled, Positions, ReadAllowance, ReadRequest, Start};
 use broker_read::detached;
 use model::limits::TAKE_RECORDS_MAX;
 use model::{Offset, PartitionId, PartitionIndex, TopicName};
@@ -39,7 +39,7 @@ impl QueueHost {
         };
         let request = ReadRequest {
             max_records,
-            max_bytes: Share::new(READ_BYTES),
+            max_bytes: ReadAllowance::new(READ_BYTES),
             is_repeated: true,
             ..ReadRequest::new(topic.clone(), positions, wait)
         };

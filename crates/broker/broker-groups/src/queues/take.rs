@@ -6,7 +6,7 @@ use std::time::Duration;
 use broker_api::error::GroupError;
 use broker_api::{Delivered, LeaseResult, LeasedRecord, Take, Taken};
 use broker_partitions::node::budget::ResponseMemory;
-use queue::{Answer, Grant, Input, Lease, LeaseError, Request, Token, Verdict};
+use queue::{CallId, GrantedLease, Input, Lease, LeaseError, QueueReply, Request, Verdict};
 use tokio::time::{Instant, timeout_at};
 
 use super::QueueHost;
@@ -24,8 +24,8 @@ const RECORD_OVERHEAD_BYTES: usize = 128;
 /// A take in progress. When dropped, it gives back the leases that it has not handed to its caller.
 struct RunningTake<'a> {
     host: &'a QueueHost,
-    waiting: Option<(Token, PendingReply)>,
-    grants: Vec<Grant>,
+    waiting: Option<(CallId, PendingReply)>,
+    grants: Vec<GrantedLease>,
 }
 
 /// An answer that waits for its write.
@@ -154,7 +154,7 @@ impl QueueHost {
 
 impl PendingAnswer {
     async fn results(mut self) -> Result<Vec<LeaseResult>, GroupError> {
-        let Answer::Answered(results) = stored_reply(&mut self.reply).await? else {
+        let QueueReply::Answered(results) = stored_reply(&mut self.reply).await? else {
             return Err(wrong_response());
         };
         let valid = self.parsed.iter_mut().filter(|it| it.is_ok());
@@ -176,7 +176,7 @@ impl RunningTake<'_> {
                 stored_reply(reply).await
             }
         };
-        if let Answer::Leased(grants) = answer? {
+        if let QueueReply::Leased(grants) = answer? {
             (self.waiting, self.grants) = (None, grants);
         }
         Ok(())
@@ -214,7 +214,7 @@ impl RunningTake<'_> {
         let (mut records, mut missing, mut unreadable) =
             (Vec::with_capacity(cached.len()), Vec::new(), Vec::new());
         for (grant, cached) in std::mem::take(&mut self.grants).into_iter().zip(cached) {
-            let Grant {
+            let GrantedLease {
                 lease,
                 duration,
                 message,
@@ -257,7 +257,7 @@ impl Drop for RunningTake<'_> {
             state.reader.last_take = host.services.node.now();
             if let Some((token, mut reply)) = self.waiting.take() {
                 host.handle(state, Input::EndWait(token));
-                if let Ok(Ok(Answer::Leased(grants))) = reply.try_recv() {
+                if let Ok(Ok(QueueReply::Leased(grants))) = reply.try_recv() {
                     self.grants = grants;
                 }
             }

@@ -17,12 +17,12 @@ const PAUSE_BYTES: usize = 16;
 
 /// A point in a node's total run time, in milliseconds. Negative values precede the start of tracking.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub struct Moment(pub i64);
+pub struct RunTimePoint(pub i64);
 
 /// A node's total run time, and the pauses between its runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lifetime {
-    begun: Moment,
+    begun: RunTimePoint,
     /// The clocks as last saved by the previous run.
     last_reading: ClockReading,
     /// Oldest first. A pause at `begun` is the downtime before the current run.
@@ -54,14 +54,14 @@ impl ClockReading {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Pause {
     /// The start of the run after the pause. The pause adds `millis` to the age of all earlier moments.
-    before: Moment,
+    before: RunTimePoint,
     millis: i64,
 }
 
 impl Lifetime {
     pub(crate) const fn new() -> Self {
         Self {
-            begun: Moment(1),
+            begun: RunTimePoint(1),
             last_reading: ClockReading {
                 time: None,
                 uptime: None,
@@ -71,11 +71,11 @@ impl Lifetime {
     }
 
     /// Converts a reading of the monotonic clock, which is zero at the start of the run.
-    pub fn at(&self, now: Instant) -> Moment {
-        Moment(self.begun.0.saturating_add(millis_of(now)))
+    pub fn at(&self, now: Instant) -> RunTimePoint {
+        RunTimePoint(self.begun.0.saturating_add(millis_of(now)))
     }
 
-    pub(crate) const fn begun(&self) -> Moment {
+    pub(crate) const fn begun(&self) -> RunTimePoint {
         self.begun
     }
 
@@ -93,14 +93,14 @@ impl Lifetime {
     }
 
     /// Returns the milliseconds from `of` to `now`, including downtime.
-    pub fn age(&self, of: Moment, now: Moment) -> i64 {
+    pub fn age(&self, of: RunTimePoint, now: RunTimePoint) -> i64 {
         let away = self.pauses.iter().filter(|pause| of < pause.before);
         let away: i64 = away.map(|pause| pause.millis).sum();
         now.0.saturating_sub(of.0).saturating_add(away)
     }
 
     /// Returns the latest moment that is at least `age` milliseconds old.
-    pub fn before(&self, age: i64, now: Moment) -> Moment {
+    pub fn before(&self, age: i64, now: RunTimePoint) -> RunTimePoint {
         let mut found = now.0.saturating_sub(age);
         for pause in self.pauses.iter().rev() {
             if found >= pause.before.0 {
@@ -112,21 +112,21 @@ impl Lifetime {
                 break;
             }
         }
-        Moment(found)
+        RunTimePoint(found)
     }
 
     /// Returns the earliest moment that is at most `age` milliseconds old.
-    pub fn since(&self, age: i64, now: Moment) -> Moment {
+    pub fn since(&self, age: i64, now: RunTimePoint) -> RunTimePoint {
         let found = self.before(age, now);
         if self.age(found, now) > age {
-            Moment(found.0.saturating_add(1))
+            RunTimePoint(found.0.saturating_add(1))
         } else {
             found
         }
     }
 
     /// Encodes the state from which the next run resumes.
-    pub fn encode(&self, now: Moment, seen: &ClockReading) -> Vec<u8> {
+    pub fn encode(&self, now: RunTimePoint, seen: &ClockReading) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEAD_BYTES + self.pauses.len() * PAUSE_BYTES);
         out.put_i64(now.0);
         out.put_i64(seen.time.map_or(-1, Timestamp::as_millis));
@@ -149,7 +149,7 @@ impl Lifetime {
         if !pauses.is_multiple_of(PAUSE_BYTES) {
             return None;
         }
-        let begun = Moment(saved.get_i64().saturating_add(1));
+        let begun = RunTimePoint(saved.get_i64().saturating_add(1));
         let time = Timestamp::from_millis(saved.get_i64());
         let mut boot = [0; 16];
         saved.copy_to_slice(&mut boot);
@@ -158,7 +158,7 @@ impl Lifetime {
         let last_reading = ClockReading { time, uptime };
         let mut pauses = Vec::new();
         while saved.has_remaining() {
-            let before = Moment(saved.get_i64());
+            let before = RunTimePoint(saved.get_i64());
             let millis = saved.get_i64();
             pauses.push(Pause { before, millis });
         }
@@ -221,24 +221,24 @@ mod tests {
         let now = lifetime.at(Instant::ZERO);
         for (moment, age) in [
             (now, 0),
-            (Moment(now.0 - 1), 10 * HOUR + 1),
-            (Moment(now.0 - HOUR), 11 * HOUR),
-            (Moment(now.0 - HOUR - 2), 13 * HOUR + 2),
-            (Moment(1), 14 * HOUR + 2),
+            (RunTimePoint(now.0 - 1), 10 * HOUR + 1),
+            (RunTimePoint(now.0 - HOUR), 11 * HOUR),
+            (RunTimePoint(now.0 - HOUR - 2), 13 * HOUR + 2),
+            (RunTimePoint(1), 14 * HOUR + 2),
         ] {
             assert_eq!(lifetime.age(moment, now), age, "{moment:?}");
             assert_eq!(lifetime.before(age, now), moment, "{age}");
             assert_eq!(lifetime.since(age, now), moment, "{age}");
         }
         // No moment falls within a pause.
-        assert_eq!(lifetime.before(5 * HOUR, now), Moment(now.0 - 1));
+        assert_eq!(lifetime.before(5 * HOUR, now), RunTimePoint(now.0 - 1));
         assert_eq!(lifetime.since(5 * HOUR, now), now);
     }
 
     #[test]
     fn a_pause_counts_once_its_length_is_known() {
         let mut lifetime = after(&[0]);
-        let (now, old) = (lifetime.at(Instant::ZERO), Moment(5));
+        let (now, old) = (lifetime.at(Instant::ZERO), RunTimePoint(5));
         for (known, away) in [
             (ClockReading::default(), 0),
             (time(5 * HOUR), 4 * HOUR),
@@ -270,7 +270,7 @@ mod tests {
             (seen(1, 1, 105), 5),
             (time(107 * HOUR), 7),
         ] {
-            let end = Moment(HOUR);
+            let end = RunTimePoint(HOUR);
             let saved = Lifetime::new().encode(end, &seen(1, 10, 100));
             let mut lifetime = Lifetime::resume(&saved).unwrap();
             lifetime.began_at(&began);
@@ -287,16 +287,16 @@ mod tests {
         assert!(lifetime.pauses.len() <= PAUSES_MAX);
         let now = lifetime.at(Instant::ZERO);
         for run in 0..200 {
-            let age = lifetime.age(Moment(run * HOUR + run + 1), now);
+            let age = lifetime.age(RunTimePoint(run * HOUR + run + 1), now);
             let real = (400 - run * 2) * HOUR + 1000;
             assert!(age <= real, "{run}: {age} {real}");
         }
-        assert!(lifetime.age(Moment(1), now) > 399 * HOUR);
+        assert!(lifetime.age(RunTimePoint(1), now) > 399 * HOUR);
     }
 
     #[test]
     fn damaged_bytes_are_refused() {
-        let bytes = after(&[0, 2 * HOUR]).encode(Moment(9 * HOUR), &time(5));
+        let bytes = after(&[0, 2 * HOUR]).encode(RunTimePoint(9 * HOUR), &time(5));
         assert!(Lifetime::resume(&bytes).is_some());
         assert!(Lifetime::resume(&bytes[..15]).is_none());
         assert!(Lifetime::resume(&bytes[..17]).is_none());

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut};
 use model::{NodeId, Offset};
 
-use super::Moment;
+use super::RunTimePoint;
 
 /// Marks are spaced by the retention time divided by this, which bounds how late records expire.
 const RETENTION_DIVISOR: i64 = 16;
@@ -20,7 +20,7 @@ pub struct AgeMarks {
     /// Sorted by both offset and moment.
     marks: Vec<AgeMark>,
     /// The last time that this run saved the marks.
-    saved: Option<Moment>,
+    saved: Option<RunTimePoint>,
     is_changed: bool,
     /// A node from which records were replicated, and whose older marks have yet to be fetched.
     pub source_node: Option<NodeId>,
@@ -30,14 +30,14 @@ pub struct AgeMarks {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AgeMark {
     pub end: Offset,
-    pub at: Moment,
+    pub at: RunTimePoint,
 }
 
 /// The target distance between marks, in milliseconds; `None` if it depends on their age.
 #[derive(Debug, Clone, Copy)]
-pub struct Spacing(Option<i64>);
+pub struct MarkSpacing(Option<i64>);
 
-impl Spacing {
+impl MarkSpacing {
     pub fn of(retention: Option<Duration>) -> Self {
         Self(retention.map(|time| millis_of(time) / RETENTION_DIVISOR))
     }
@@ -57,7 +57,12 @@ impl AgeMarks {
     }
 
     /// Adds a mark for the log's current end, and drops the marks before its start.
-    pub fn sample(&mut self, (start, end): (Offset, Offset), now: Moment, spacing: Spacing) {
+    pub fn sample(
+        &mut self,
+        (start, end): (Offset, Offset),
+        now: RunTimePoint,
+        spacing: MarkSpacing,
+    ) {
         let gone = self.marks.partition_point(|mark| mark.end <= start);
         if gone > 0 {
             self.marks.drain(..gone);
@@ -71,7 +76,7 @@ impl AgeMarks {
     }
 
     /// Adds a mark at `end` without thinning, so that records after the last mark count as stored `now`.
-    pub fn extend_to(&mut self, end: Offset, now: Moment) {
+    pub fn extend_to(&mut self, end: Offset, now: RunTimePoint) {
         if end > self.end() {
             self.marks.push(AgeMark { end, at: now });
             self.is_changed = true;
@@ -109,7 +114,7 @@ impl AgeMarks {
     }
 
     /// Returns the offset before which all records were stored by `moment`.
-    pub fn before(&self, moment: Moment) -> Offset {
+    pub fn before(&self, moment: RunTimePoint) -> Offset {
         let older = self.marks.partition_point(|mark| mark.at <= moment);
         let last = older.checked_sub(1).and_then(|last| self.marks.get(last));
         last.map_or(Offset::ZERO, |mark| mark.end)
@@ -120,9 +125,9 @@ impl AgeMarks {
     }
 
     /// Returns the encoded marks if they have changed and a save is due. After a crash, unmarked records count as new.
-    pub fn unsaved(&mut self, now: Moment, spacing: Spacing) -> Option<Vec<u8>> {
+    pub fn unsaved(&mut self, now: RunTimePoint, spacing: MarkSpacing) -> Option<Vec<u8>> {
         let pause = spacing.at_age(0) / 2;
-        let is_due = |saved: Moment| now.0.saturating_sub(saved.0) >= pause;
+        let is_due = |saved: RunTimePoint| now.0.saturating_sub(saved.0) >= pause;
         let is_due = self.is_changed && self.saved.is_none_or(is_due);
         is_due.then(|| {
             self.saved = Some(now);
@@ -156,7 +161,7 @@ impl AgeMarks {
         let mut marks = Vec::with_capacity(saved.len() / MARK_BYTES);
         while saved.has_remaining() {
             let end = Offset::from_wire(saved.get_i64())?;
-            let at = Moment(saved.get_i64());
+            let at = RunTimePoint(saved.get_i64());
             marks.push(AgeMark { end, at });
         }
         let is_valid =
@@ -172,7 +177,7 @@ impl AgeMarks {
     }
 
     /// Drops marks that are close to their neighbours. The records that they covered then appear slightly younger.
-    fn thin_out(&mut self, now: Moment, spacing: Spacing) {
+    fn thin_out(&mut self, now: RunTimePoint, spacing: MarkSpacing) {
         let mut kept: Vec<AgeMark> = Vec::with_capacity(self.marks.len());
         for (mark, next) in self.marks.iter().zip(self.marks.iter().skip(1)) {
             let distance = spacing.at_age(now.0.saturating_sub(next.at.0));
@@ -203,7 +208,7 @@ mod tests {
     fn marks(marks: &[(u64, i64)]) -> AgeMarks {
         let marks = marks.iter().map(|(end, at)| AgeMark {
             end: offset(*end),
-            at: Moment(*at),
+            at: RunTimePoint(*at),
         });
         AgeMarks {
             marks: marks.collect(),
@@ -221,18 +226,18 @@ mod tests {
     fn few_marks_approximate_the_age() {
         let week = Duration::from_secs(7 * 24 * 3600);
         for (retention, marks_max) in [(Some(week), 40), (None, 90)] {
-            let spacing = Spacing::of(retention);
+            let spacing = MarkSpacing::of(retention);
             let mut marks = AgeMarks::default();
             for minute in 0..30 * 24 * 60 {
-                let now = Moment(minute * MINUTE);
+                let now = RunTimePoint(minute * MINUTE);
                 let start = retention.map_or(Offset::ZERO, |week| {
-                    marks.before(Moment(now.0 - millis_of(week)))
+                    marks.before(RunTimePoint(now.0 - millis_of(week)))
                 });
                 marks.sample((start, offset(minute.unsigned_abs() + 1)), now, spacing);
                 assert!(marks.marks.len() <= marks_max, "{}", marks.marks.len());
                 for age in [MINUTE, 60 * MINUTE, 6 * 24 * 60 * MINUTE] {
                     let oldest = now.0 - age;
-                    let before = i64::try_from(marks.before(Moment(oldest)).get()).unwrap();
+                    let before = i64::try_from(marks.before(RunTimePoint(oldest)).get()).unwrap();
                     // No record is reported as older than it is, and few are reported as younger.
                     let there = (oldest / MINUTE + 1).max(0);
                     assert!(before <= there, "{before} of {there}");
@@ -277,16 +282,16 @@ mod tests {
             known.cut(offset(end));
             assert_eq!(pairs(&known), left, "{end}");
             // Records appended after the truncation are new.
-            let near = Spacing::of(Some(Duration::ZERO));
-            known.sample((Offset::ZERO, offset(40)), Moment(9), near);
-            assert_eq!(known.before(Moment(8)).get(), end.min(20));
+            let near = MarkSpacing::of(Some(Duration::ZERO));
+            known.sample((Offset::ZERO, offset(40)), RunTimePoint(9), near);
+            assert_eq!(known.before(RunTimePoint(8)).get(), end.min(20));
         }
     }
 
     #[test]
     fn marks_round_trip() {
         let mut known = marks(&[(10, -5), (20, 2)]);
-        known.extend_to(offset(30), Moment(7));
+        known.extend_to(offset(30), RunTimePoint(7));
         let saved = known.take_unsaved().unwrap();
         assert_eq!(known.take_unsaved(), None);
         let read = |end| AgeMarks::decode(&saved, offset(end)).map(|marks| pairs(&marks));

@@ -18,11 +18,11 @@ const TABLE: &str = "CREATE TABLE IF NOT EXISTS provisional (
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     pub topic: ProvisionalTopic,
-    pub stage: Stage,
+    pub stage: AdoptionStage,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stage {
+pub enum AdoptionStage {
     /// Not yet adopted by the catalog, nor merged into a topic of the same name.
     Open,
     Adopted,
@@ -38,16 +38,16 @@ impl Metadata {
     }
 
     /// Returns the stage of a topic, or `None` if it was never provisional on this node.
-    pub fn provisional_stage(&self, id: TopicId) -> rusqlite::Result<Option<Stage>> {
+    pub fn provisional_stage(&self, id: TopicId) -> rusqlite::Result<Option<AdoptionStage>> {
         let entries = self.select_provisional("id = ?1", [id.as_bytes()])?;
         Ok(entries.first().map(|entry| entry.stage))
     }
 
     pub fn put_provisional(&self, Entry { topic, stage }: &Entry) -> rusqlite::Result<()> {
         let stage: u8 = match stage {
-            Stage::Open => 0,
-            Stage::Adopted => 1,
-            Stage::Merged => 2,
+            AdoptionStage::Open => 0,
+            AdoptionStage::Adopted => 1,
+            AdoptionStage::Merged => 2,
         };
         let (name, created) = (topic.name.as_str(), topic.created.as_millis());
         self.change(|change| {
@@ -84,9 +84,9 @@ fn entry(row: &Row<'_>) -> rusqlite::Result<Entry> {
         created: Timestamp::from_millis(row.get(2)?).unwrap_or_default(),
     };
     let stage = match row.get::<_, u8>(3)? {
-        0 => Stage::Open,
-        1 => Stage::Adopted,
-        _ => Stage::Merged,
+        0 => AdoptionStage::Open,
+        1 => AdoptionStage::Adopted,
+        _ => AdoptionStage::Merged,
     };
     Ok(Entry { topic, stage })
 }

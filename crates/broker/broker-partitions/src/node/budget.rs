@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::PublishError;
-use memory::Plan;
+use memory::MemoryPlan;
 use model::NodeId;
 use model::limits::{PEER_ANSWER_BYTES_PER_NODE_MAX, PEER_APPEND_BYTES_PER_NODE_MAX};
 use parking_lot::Mutex;
@@ -49,7 +49,7 @@ pub struct ResponseMemory {
 }
 
 impl Budget {
-    pub(crate) fn new(plan: &Plan) -> Self {
+    pub(crate) fn new(plan: &MemoryPlan) -> Self {
         Self {
             local: Arc::new(Semaphore::new(plan.appends)),
             local_bytes: plan.appends,
@@ -179,14 +179,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn one_peer_cannot_exhaust_the_budget() {
-        let budget = Budget::new(&Plan::default());
+        let budget = Budget::new(&MemoryPlan::default());
         let first = budget
             .reserve_response(NodeId(1), usize::MAX)
             .await
             .unwrap();
         let mut waiting = Box::pin(budget.reserve_response(NodeId(1), 1));
         assert!(waiting.as_mut().now_or_never().is_none());
-        let all_nodes = Plan::default().peer_answers / PEER_ANSWER_BYTES_PER_NODE_MAX;
+        let all_nodes = MemoryPlan::default().peer_answers / PEER_ANSWER_BYTES_PER_NODE_MAX;
         let mut others = Vec::new();
         for node in 2..=all_nodes {
             let node = NodeId(u16::try_from(node).unwrap());
@@ -209,7 +209,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn shrinking_releases_the_surplus() {
-        let budget = Budget::new(&Plan::default());
+        let budget = Budget::new(&MemoryPlan::default());
         let mut memory = budget.reserve_remote(NodeId(1), 1000).await.unwrap();
         memory.shrink_to(2000);
         assert_eq!(budget.in_flight(), 1000);

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use broker_api::{Calls, Counters, Traffic};
+use broker_api::{Counters, RpcCounters, Traffic};
 
 #[derive(Debug, Default)]
 pub struct Count(AtomicU64);
@@ -58,7 +58,7 @@ impl Counts {
             bytes_in_flight,
             commits: self.commits.get(),
             logins_failed: self.logins_failed.get(),
-            calls: Calls {
+            calls: RpcCounters {
                 sent: self.calls.sent.get(),
                 failed: self.calls.failed.get(),
                 answered: self.calls.answered.get(),

@@ -1,6 +1,6 @@
 //! This node's provisional topics, and the view of the catalog that includes them.
 //!
-//! Services read the catalog through [`Provisional::view`], so they treat a provisional topic like any gossip topic, and
+//! Services read the catalog through [`ProvisionalTopics::view`], so they treat a provisional topic like any gossip topic, and
 //! one that has lost its name like a deleted topic. `adoption` resolves them.
 
 use std::collections::BTreeMap;
@@ -11,12 +11,12 @@ use catalog::Catalog;
 use model::{TopicId, TopicName};
 use parking_lot::Mutex;
 
-use crate::metadata::provisional::{Entry, Stage};
+use crate::metadata::provisional::{AdoptionStage, Entry};
 use crate::revision::{Revision, RevisionWatcher};
 
 /// The provisional topics for which this node still has work to do.
 #[derive(Debug, Default)]
-pub struct Provisional {
+pub struct ProvisionalTopics {
     /// Lets catalog readers skip the lock while there are no entries.
     has_entries: AtomicBool,
     state: Mutex<State>,
@@ -35,7 +35,7 @@ struct CachedView {
     view: Arc<Catalog>,
 }
 
-impl Provisional {
+impl ProvisionalTopics {
     /// Returns the committed catalog as it will be once the provisional topics are adopted or discarded.
     pub fn view(&self, agreed: Arc<Catalog>) -> Arc<Catalog> {
         if !self.has_entries.load(Ordering::Acquire) {
@@ -100,8 +100,9 @@ impl Provisional {
 
     /// Returns true while this node has messages to merge into the topic `id` of this name.
     pub fn has_to_merge(&self, name: &TopicName, id: TopicId) -> bool {
-        let is_unmerged =
-            |it: &Entry| it.stage == Stage::Open && it.topic.name == *name && it.topic.id != id;
+        let is_unmerged = |it: &Entry| {
+            it.stage == AdoptionStage::Open && it.topic.name == *name && it.topic.id != id
+        };
         self.state.lock().entries.values().any(is_unmerged)
     }
 
@@ -113,9 +114,9 @@ impl Provisional {
 impl Entry {
     fn apply_to(&self, view: &mut Catalog) {
         match self.stage {
-            Stage::Open | Stage::Adopted => view.anticipate(&self.topic),
+            AdoptionStage::Open | AdoptionStage::Adopted => view.anticipate(&self.topic),
             // Hide the merged topic even if a crash left the local catalog without its discard.
-            Stage::Merged => view.anticipate_discard(self.topic.id),
+            AdoptionStage::Merged => view.anticipate_discard(self.topic.id),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use model::{Instant, LeaderEpoch, NodeId, Offset};
-use replica::{History, Lag, LogMatch, Tip, compare, truncation_offset};
+use replica::{EpochHistory, Lag, LogEnd, LogMatch, compare, truncation_offset};
 use seglog::{ReadError, Store, StoreError};
 use tokio::sync::oneshot;
 use wire::Batch;
@@ -105,16 +105,16 @@ impl Replica {
     }
 
     /// Returns the log's end offset and last epoch, if they are cached and no write is in flight.
-    pub fn known_tip(&self) -> Option<Tip> {
+    pub fn known_tip(&self) -> Option<LogEnd> {
         let log = self.log.lock();
         let end = self.synced_end();
         let epoch = log.last_epoch;
         let is_known = epoch.is_some() || end == Offset::ZERO;
-        (is_known && log.next == end).then_some(Tip { end, epoch })
+        (is_known && log.next == end).then_some(LogEnd { end, epoch })
     }
 
     /// Returns the durable log's end offset and last epoch. May block.
-    pub fn tip(&self, store: &dyn Store) -> Result<Tip, ReadError> {
+    pub fn tip(&self, store: &dyn Store) -> Result<LogEnd, ReadError> {
         let mut log = self.log.lock();
         let end = self.synced_end();
         let history = StoredHistory::of(self, store)?;
@@ -122,7 +122,7 @@ impl Replica {
         if is_empty || log.next != end {
             // Do not cache the epoch, because a write in flight may change it.
             let epoch = (!is_empty).then(|| history.epoch_before(end)).transpose()?;
-            return Ok(Tip { end, epoch });
+            return Ok(LogEnd { end, epoch });
         }
         let epoch = match log.last_epoch {
             Some(epoch) => epoch,
@@ -130,7 +130,7 @@ impl Replica {
         };
         log.last_epoch = Some(epoch);
         let epoch = Some(epoch);
-        Ok(Tip { end, epoch })
+        Ok(LogEnd { end, epoch })
     }
 
     /// Truncates the log where it diverges from the leader's. `end` and `epoch` are the leader's divergence point and
@@ -237,7 +237,7 @@ impl Replica {
         &self,
         store: &dyn Store,
         follower: NodeId,
-        tip: Tip,
+        tip: LogEnd,
     ) -> Result<LogMatch, ReadError> {
         if self.knows(follower, tip) {
             return Ok(LogMatch::Matches);
@@ -246,7 +246,7 @@ impl Replica {
     }
 
     /// Returns true if a follower's log is known to match this one, without reading the disk.
-    pub(crate) fn knows(&self, follower: NodeId, tip: Tip) -> bool {
+    pub(crate) fn knows(&self, follower: NodeId, tip: LogEnd) -> bool {
         let start = self.start();
         self.outcomes
             .lock()
@@ -340,7 +340,7 @@ impl<'a> StoredHistory<'a> {
     }
 }
 
-impl History for StoredHistory<'_> {
+impl EpochHistory for StoredHistory<'_> {
     type Error = ReadError;
 
     fn bounds(&self) -> (Offset, Offset) {

@@ -34,7 +34,7 @@ pub fn replica(id: PartitionId, mode: Mode, end: Offset) -> Replica {
         skipped: Default::default(),
         marks: Default::default(),
     };
-    let context = Context {
+    let context = ReplicaContext {
         me: NodeId(0),
         mode,
         waiters: Arc::new(Waiters::new(Handle::current(), Arc::default())),
@@ -44,7 +44,7 @@ pub fn replica(id: PartitionId, mode: Mode, end: Offset) -> Replica {
         closed: Arc::default(),
         follows_others: false,
     };
-    let cache = Cache {
+    let cache = ReplicaCaches {
         tail: TailCache::new(Arc::default()),
         partial: PartialBatchCache::new(Arc::default()),
     };

@@ -32,14 +32,14 @@ pub struct GossipState {
     /// The index of this node's origin log, once its first epoch has started.
     own: OnceLock<PartitionIndex>,
     pub duplicates: Arc<Duplicates>,
-    pub demand: Demand,
+    pub demand: ImplicitSubscription,
     /// The newest timestamp received from another node, in milliseconds.
     newest_received: AtomicI64,
 }
 
 /// The state of the implicit subscription that local reads create.
 #[derive(Debug, Default)]
-pub struct Demand {
+pub struct ImplicitSubscription {
     /// The monotonic time of the last read in milliseconds, plus one; 0 means never.
     last: AtomicU64,
     pub is_whole: AtomicBool,
@@ -47,7 +47,7 @@ pub struct Demand {
     pub asking: tokio::sync::Mutex<Option<Instant>>,
 }
 
-impl Demand {
+impl ImplicitSubscription {
     pub fn note(&self, now: Instant) {
         let millis = u64::try_from(now.since(Instant::ZERO).as_millis()).unwrap_or(u64::MAX);
         self.last.store(millis.saturating_add(1), Ordering::Relaxed);

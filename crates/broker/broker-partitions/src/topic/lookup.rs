@@ -9,7 +9,7 @@ use broker_api::error::{FetchError, StoreFailure, TopicRef};
 use bytes::Bytes;
 use model::{Offset, PartitionIndex, Record, Timestamp};
 use seglog::{ReadError, Store};
-use wire::{Batch, EpochStart, Gap};
+use wire::{Batch, CompactedRange, EpochStart};
 
 use super::Topic;
 use crate::log_reader::{LogReader, Visibility, batch_at};
@@ -51,7 +51,7 @@ pub fn last_of(
             end = start.previous_end;
             continue;
         }
-        if Gap::read(&batch).is_some() {
+        if CompactedRange::read(&batch).is_some() {
             return last_before(store, topic, replica, last);
         }
         let (partition, at) = (replica.id.index, batch.header().base_offset);

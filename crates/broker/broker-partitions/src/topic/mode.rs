@@ -14,14 +14,14 @@ use super::gossiped::{GossipState, GossipTopic};
 use crate::partition::Partition;
 
 #[derive(Debug)]
-pub enum Kind {
+pub enum TopicKind {
     /// A fixed number of partitions, each with a leader.
     Led,
     /// One origin log per publishing node. Every node reads its local replicas.
     Gossip(Arc<GossipState>),
 }
 
-impl Kind {
+impl TopicKind {
     pub fn new(mode: Mode, gossip: impl FnOnce() -> GossipState) -> Self {
         match mode {
             Mode::Leader => Self::Led,
@@ -33,8 +33,8 @@ impl Kind {
 impl Topic {
     pub const fn mode(&self) -> Mode {
         match self.kind {
-            Kind::Led => Mode::Leader,
-            Kind::Gossip(_) => Mode::Gossip,
+            TopicKind::Led => Mode::Leader,
+            TopicKind::Gossip(_) => Mode::Gossip,
         }
     }
 
@@ -45,17 +45,17 @@ impl Topic {
 
     /// Returns true if partitions are read from their leader, and are unavailable without one.
     pub const fn needs_leaders(&self) -> bool {
-        matches!(self.kind, Kind::Led)
+        matches!(self.kind, TopicKind::Led)
     }
 
     /// Returns true if partitions appear as nodes join. Readers read such a partition from its start.
     pub const fn gains_partitions(&self) -> bool {
-        matches!(self.kind, Kind::Gossip(_))
+        matches!(self.kind, TopicKind::Gossip(_))
     }
 
     /// Returns true if a key determines its partition. Otherwise its records may be in any log.
     pub const fn places_keys(&self) -> bool {
-        matches!(self.kind, Kind::Led)
+        matches!(self.kind, TopicKind::Led)
     }
 
     pub fn duplicates(&self) -> Option<&Arc<Duplicates>> {
@@ -77,8 +77,8 @@ impl Topic {
     /// Returns the number of partitions that this node leads. In a gossip topic, only its own origin log counts.
     pub fn led_count(&self) -> usize {
         match &self.kind {
-            Kind::Led => self.partitions.iter().filter_map(Partition::led).count(),
-            Kind::Gossip(state) => usize::from(state.own().is_some()),
+            TopicKind::Led => self.partitions.iter().filter_map(Partition::led).count(),
+            TopicKind::Gossip(state) => usize::from(state.own().is_some()),
         }
     }
 
@@ -111,8 +111,8 @@ impl Topic {
 
     const fn gossip_state(&self) -> Option<&Arc<GossipState>> {
         match &self.kind {
-            Kind::Led => None,
-            Kind::Gossip(state) => Some(state),
+            TopicKind::Led => None,
+            TopicKind::Gossip(state) => Some(state),
         }
     }
 }

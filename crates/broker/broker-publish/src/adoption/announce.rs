@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_api::error::TopicError;
-use broker_partitions::metadata::provisional::Stage;
+use broker_partitions::metadata::provisional::AdoptionStage;
 use broker_partitions::revision::RevisionWatcher;
 use broker_remote::version::VERSION_OF_PROVISIONAL_TOPICS;
 use catalog::ProvisionalTopic;
@@ -37,7 +37,7 @@ impl Adoption {
         &self,
         id: TopicId,
         name: &TopicName,
-    ) -> Result<Option<Stage>, TopicError> {
+    ) -> Result<Option<AdoptionStage>, TopicError> {
         if self.topics.open_provisional(id, name).await? {
             self.topics.until_opened(name).await?;
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_partitions::metadata::provisional::Stage;
+use broker_partitions::metadata::provisional::AdoptionStage;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::Rpc;
 use broker_remote::{Rejection, Remote, Reply, RpcError, RpcHandler, RpcRequest};
@@ -22,7 +22,7 @@ pub enum Request {
 #[derive(Debug)]
 pub enum Response {
     /// The topic's stage on the receiver; `None` if the receiver never had it.
-    Stage(Option<Stage>),
+    Stage(Option<AdoptionStage>),
 }
 
 wire::coded! { Rpc:
@@ -60,7 +60,7 @@ pub(super) async fn announce(
     node: NodeId,
     revision: u64,
     topic: &ProvisionalTopic,
-) -> Result<Option<Stage>, RpcError> {
+) -> Result<Option<AdoptionStage>, RpcError> {
     let (topic, name) = (topic.id, topic.name.clone());
     let request = Request::AnnounceTopic { topic, name };
     let Response::Stage(stage) = remote

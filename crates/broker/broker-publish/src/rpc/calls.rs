@@ -89,13 +89,12 @@ pub(crate) async fn append_for_drained(
 /// Returns a topic's recent publishers on a node. Empty if the node does not respond or support the request.
 pub(crate) async fn publishers(remote: &Remote, node: NodeId, topic: TopicId) -> Vec<Publisher> {
     let request = Request::Publishers { topic };
+    let limit = QUERY_TIMEOUT + remote.cluster.failure_grace();
     if remote
         .understands(node, VERSION_OF_PUBLISHERS)
         .await
         .is_ok()
-        && let Ok(Response::Publishers(publishers)) =
-            let limit = QUERY_TIMEOUT + remote.cluster.failure_grace();
-            remote.request(node, 0, request, limit).await
+        && let Ok(Response::Publishers(publishers)) = remote.request(node, 0, request, limit).await
     {
         return publishers;
     }

@@ -8,19 +8,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{Browse, Browsed, Order, Share, UNRESOLVED_END, UNRESOLVED_START, deadline};
+use broker_api::{
+    Browse, Browsed, Order, ReadAllowance, UNRESOLVED_END, UNRESOLVED_START, deadline,
+};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
 use futures_util::FutureExt as _;
 use model::{Offset, PartitionIndex, StartAt, TopicId};
 use tokio::time::{Instant, sleep_until, timeout_at};
-use wire::cursor::{BrowseCursor, BrowseKind, BrowsePosition, Generation};
+use wire::cursor::{BrowseCursor, BrowseKind, BrowsePosition, BrowsedTopic};
 
 use super::lane::Lane;
 use super::merge::Page;
 use super::survey::Survey;
 use super::{not_stored, selected, unfinished, updated};
-use crate::{Decoder, Purpose, Read, ReadService, Scan};
+use crate::{Decoder, Read, ReadPurpose, ReadService, Scan};
 
 /// The interval at which a waiting request looks for records that do not wake it: those in a predecessor, in a new
 /// origin log, or in a partition that was unavailable.
@@ -110,8 +112,8 @@ impl ReadService {
         page: &mut Page<'_>,
         topic: &Arc<Topic>,
         survey: Survey,
-        before: Option<&Generation>,
-    ) -> Result<Generation, FetchError> {
+        before: Option<&BrowsedTopic>,
+    ) -> Result<BrowsedTopic, FetchError> {
         let (mut lanes, mut ends) = (Vec::new(), Vec::new());
         for (index, log) in survey.logs {
             let at = match before.and_then(|it| it.position(index)).map(|it| it.offset) {
@@ -160,14 +162,20 @@ impl ReadService {
         let positions = selected(request, &current).into_iter().filter(is_available);
         let positions = positions.map(|index| (index, at(index).unwrap_or(UNRESOLVED_START)));
         let (positions, output) = (positions.collect(), Decoder::new(1, Order::Partition));
-        let scan = Scan::new(current, positions, Purpose::Cursor, Share::new(1), output);
+        let scan = Scan::new(
+            current,
+            positions,
+            ReadPurpose::Cursor,
+            ReadAllowance::new(1),
+            output,
+        );
         let (mut memory, never) = (ResponseMemory::default(), pin!(pending().fuse()));
         // The next survey finds the record, or reports the failure.
         let _ = timeout_at(until, self.wait(Read::new(scan, until), &mut memory, never)).await;
     }
 }
 
-pub(super) fn head(current: &Topic, generations: Vec<Generation>) -> BrowseCursor {
+pub(super) fn head(current: &Topic, generations: Vec<BrowsedTopic>) -> BrowseCursor {
     BrowseCursor {
         topic: Some(current.id),
         generations,

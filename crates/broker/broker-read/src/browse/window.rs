@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, Outage, StoreFailure};
-use broker_api::{Browse, BrowsedRecord, Gap, GapReason, Order, Polled, Share};
+use broker_api::{Browse, BrowsedRecord, Gap, GapReason, Order, Polled, ReadAllowance};
 use broker_partitions::blocking::unblock;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
@@ -16,7 +16,7 @@ use model::{Delivered, Header, Offset, PartitionIndex, Timestamp, TopicId};
 use tokio::time::Instant;
 use wire::cursor::BrowseKind;
 
-use crate::{Decoder, Purpose, Read, ReadService, Scan};
+use crate::{Decoder, Read, ReadPurpose, ReadService, Scan};
 
 const READ_BYTES: usize = 512 * 1024;
 /// The bytes of records after which a window that is still incomplete is made smaller.
@@ -117,8 +117,8 @@ impl ReadService {
         let scan = Scan::new(
             Arc::clone(topic),
             vec![(index, offsets.start)],
-            Purpose::Cursor,
-            Share::new(READ_BYTES),
+            ReadPurpose::Cursor,
+            ReadAllowance::new(READ_BYTES),
             Decoder::new(records, Order::Partition),
         );
         let (read, never) = (Read::new(scan, Instant::now()), pin!(pending().fuse()));

@@ -14,7 +14,7 @@ use model::{Offset, PartitionIndex};
 use wire::Batch;
 
 use crate::FetchSize;
-use crate::output::{Output, Source};
+use crate::output::{BatchSource, Output};
 use crate::scan::Span;
 
 #[derive(Debug, Clone, Copy)]
@@ -152,14 +152,14 @@ impl Output for Collector {
         &mut self,
         span: &mut Span<'_>,
         batches: &[impl Borrow<DecodedBatch>],
-        source: Source<'_>,
+        source: BatchSource<'_>,
     ) {
         let wanted = self.wanted(span).unwrap_or(0);
         let Some(slot) = self.slots.get_mut(span.slot) else {
             return;
         };
         let (end, mut taken) = (span.end.min(slot.stop), 0);
-        let is_from_store = matches!(source, Source::Store(..));
+        let is_from_store = matches!(source, BatchSource::Store(..));
         let batches = batches.iter().map(|it| it.borrow().batch());
         for batch in batches.take_while(|it| it.header().base_offset < end) {
             let header = batch.header();

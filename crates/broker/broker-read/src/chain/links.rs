@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::Share;
+use broker_api::ReadAllowance;
 use broker_api::error::FetchError;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
@@ -22,7 +22,7 @@ use wire::Batch;
 
 use super::collect::{Collector, ResponseSize, Slot};
 use crate::stored::unanswered;
-use crate::{Interrupt, Purpose, Read, ReadService, Scan};
+use crate::{Interrupt, Read, ReadPurpose, ReadService, Scan};
 
 /// The number of links that the first pass fetches from other nodes at once. Each may return a full response.
 const FORWARDED_AT_ONCE_MAX: usize = 8;
@@ -53,13 +53,13 @@ impl LinkRead {
         topic: Arc<Topic>,
         slots: Vec<((PartitionIndex, Offset), Slot)>,
         size: &Arc<ResponseSize>,
-        share: &Share,
+        share: &ReadAllowance,
         until: Instant,
     ) -> Self {
         let (positions, slots): (Vec<_>, Vec<_>) = slots.into_iter().unzip();
         let (partitions, output) = (slots.len(), Collector::new(size, slots));
         let is_forwarded = positions.iter().any(|(index, _)| !topic.is_local(*index));
-        let scan = Scan::new(topic, positions, Purpose::Chain, share.clone(), output);
+        let scan = Scan::new(topic, positions, ReadPurpose::Chain, share.clone(), output);
         let mut read = Read::new(scan, until);
         read.first_response_wait = read.first_response_wait.max(FIRST_RESPONSE_WAIT_MIN);
         Self {

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use broker_api::error::FetchError;
-use broker_api::{FoundOffset, OffsetQuery, ReadMode, Share, Start};
+use broker_api::{FoundOffset, OffsetQuery, ReadAllowance, ReadMode, Start};
 use broker_topics::chain::{Chain, ChainLog};
 use futures_util::future::join_all;
 use model::{Offset, PartitionIndex, Timestamp};
@@ -199,7 +199,7 @@ impl ReadService {
             keeps_batches: true,
         });
         let slots = vec![((log.index, rest.start), Slot::new(max_bytes, rest.end))];
-        let (topic, share) = (Arc::clone(&log.topic), Share::default());
+        let (topic, share) = (Arc::clone(&log.topic), ReadAllowance::default());
         let mut link = LinkRead::new(topic, slots, &size, &share, Instant::now());
         Box::pin(self.read_link(&mut link)).await;
         let part = link.into_parts().pop().unwrap_or_default();

@@ -18,7 +18,7 @@ use model::{NodeId, Offset, PartitionIndex, TopicId};
 use tokio::time::{Instant, sleep_until, timeout};
 use wire::cursor::Cursor;
 
-use super::{Backoff, Outages};
+use super::{Backoff, UnavailablePartitions};
 use crate::ReadService;
 use crate::rpc;
 
@@ -41,7 +41,7 @@ pub struct Lane {
 pub struct Readiness {
     /// The topics in which a read may make progress.
     pub ready: BTreeSet<TopicId>,
-    pub outages: Outages,
+    pub outages: UnavailablePartitions,
 }
 
 /// The positions to watch, by the node that has them.
@@ -172,7 +172,7 @@ impl ReadService {
         &self,
         lanes: impl Iterator<Item = &'a Lane>,
         reads_followers: bool,
-        outages: &mut Outages,
+        outages: &mut UnavailablePartitions,
     ) -> Plan<'a> {
         let (mut plan, me) = (Plan::default(), self.node.id());
         for lane in lanes {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{BrokerOptions, Polled, Share, TopicRecords, Unavailable};
+use broker_api::{BrokerOptions, Polled, ReadAllowance, TopicRecords, Unavailable};
 use broker_partitions::topic::Topic;
 use model::limits::POLL_RECORDS_MAX;
 use model::{PartitionIndex, TopicId, TopicName};
@@ -41,14 +41,14 @@ pub struct Round {
 pub struct Backoff {
     paused: BTreeSet<TopicId>,
     /// The partitions that looked ready, but could not be read.
-    pub outages: Outages,
+    pub outages: UnavailablePartitions,
     pause: Duration,
     until: Option<Instant>,
 }
 
 /// The unavailable partitions of several topics.
 #[derive(Debug, Clone, Default)]
-pub struct Outages(BTreeMap<(TopicName, PartitionIndex), Unavailable>);
+pub struct UnavailablePartitions(BTreeMap<(TopicName, PartitionIndex), Unavailable>);
 
 impl Round {
     pub fn new(
@@ -76,7 +76,7 @@ impl Round {
     }
 
     /// Returns the index of the next lane to read, with its limits on records and bytes.
-    pub fn next_share(&mut self) -> Option<(usize, usize, Share)> {
+    pub fn next_share(&mut self) -> Option<(usize, usize, ReadAllowance)> {
         let share = |limit: usize, used: usize| {
             let left = limit.saturating_sub(used);
             let fair = left.div_ceil(self.due.len().max(1));
@@ -94,7 +94,7 @@ impl Round {
             delivered.record = detached(&delivered.record);
         }
         self.detached = self.found.len();
-        Some((lane, records, Share::new(bytes)))
+        Some((lane, records, ReadAllowance::new(bytes)))
     }
 
     /// Moves the records and gaps of `polled` into the response. Returns false if there are none.
@@ -149,7 +149,7 @@ impl Backoff {
     }
 }
 
-impl Outages {
+impl UnavailablePartitions {
     pub fn add(
         &mut self,
         topic: &Arc<Topic>,

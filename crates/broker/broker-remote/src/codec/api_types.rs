@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use broker_api::environment::Liveness;
 use broker_api::{
-    Acks, Assignment, Calls, Commit, Condition, Counters, Delivered, Extent, FetchedPartition, Gap,
+    Acks, Assignment, Commit, Condition, Counters, Delivered, Extent, FetchedPartition, Gap,
     GapReason, GroupCommit, GroupDescription, GroupMember, GroupPoll, GroupPolled, GroupSubscribe,
     Lag, Link, MemberOptions, NodeHealth, NodeSet, NodeStats, Origin, Poll, Polled, Publisher,
-    Receipt, ScheduledMessage, Start, TopicRecords, TopicSet, Traffic,
+    Receipt, RpcCounters, ScheduledMessage, Start, TopicRecords, TopicSet, Traffic,
 };
-use broker_partitions::metadata::provisional::Stage;
+use broker_partitions::metadata::provisional::AdoptionStage;
 use model::{Header, Mode, NodeId, Offset, PartitionIndex, Record};
 use seglog::DiskSpace;
 use wire::codec::{Coded, DecodeError};
@@ -63,13 +63,13 @@ coded! { Rpc:
     struct Link { node, liveness, round_trip, is_relayed }
     enum Liveness { 0 => Alive, 1 => Suspect, 2 => Down }
     struct Traffic { records, bytes }
-    struct Calls { sent, failed, answered }
+    struct RpcCounters { sent, failed, answered }
     struct Counters {
         published, publishes_failed, delivered, polls_waiting, bytes_in_flight, commits, logins_failed, calls,
         bytes_copied, bytes_copied_again
     }
     struct Lag { node, records, time }
-    enum Stage { 0 => Open, 1 => Adopted, 2 => Merged }
+    enum AdoptionStage { 0 => Open, 1 => Adopted, 2 => Merged }
 
     // The node that serves the client fills in the skipped fields.
     struct Polled { records, gaps, cursor; unavailable: Vec::new() }

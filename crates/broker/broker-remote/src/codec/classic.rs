@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use broker_api::{CommittedOffset, OffsetError, PartitionMap};
 use groups::{
-    Assignment, CandidateMember, Departure, Description, Error, Fence, GroupName, InstanceId, Join,
-    Joined, Leave, MemberDescription, MemberId, MemberSubscription, NameError, StateName, Synced,
+    Assignment, CandidateMember, Description, Error, GroupName, InstanceId, Join, JoinReply, Leave,
+    LeavingMember, MemberDescription, MemberFence, MemberId, MemberSubscription, NameError,
+    StateName, SyncReply,
 };
 use model::{PartitionId, PartitionIndex, TopicName};
 use wire::codec::{Coded, DecodeError};
@@ -18,13 +19,13 @@ wire::coded! { Rpc:
         group, member, instance, client, host, session_timeout, rebalance_timeout, subscription, member_id_required,
     }
     struct groups::Sync { group, fence, protocol, assignments }
-    struct Fence { member, instance, generation }
+    struct MemberFence { member, instance, generation }
     struct Leave { group, members }
-    struct Departure { member, instance }
+    struct LeavingMember { member, instance }
     struct CommittedOffset { offset, leader_epoch, metadata }
-    struct Joined { member, generation, protocol_type, protocol, leader, members, skip_assignment; partitions: None }
+    struct JoinReply { member, generation, protocol_type, protocol, leader, members, skip_assignment; partitions: None }
     struct CandidateMember { member, instance, metadata }
-    struct Synced { protocol_type, protocol, assignment }
+    struct SyncReply { protocol_type, protocol, assignment }
     enum Assignment { 0 => None, 1 => Opaque(bytes), 2 => Partitions(partitions) }
     struct Description { group, state, generation, protocol_type, protocol, leader, members, commits }
     struct MemberDescription { member, instance, client, host, metadata, assignment; topics: BTreeSet::new() }

@@ -10,8 +10,7 @@ use broker_partitions::node::budget::ResponseMemory;
 use broker_read::rpc::DESCRIBE_TIMEOUT;
 use broker_remote::codec::Rpc;
 use broker_remote::{
-    Destination, PartitionEpoch, Rejection, Remote, Reply, RpcHandler, RpcRequest,
-    unexpected,
+    Destination, PartitionEpoch, Rejection, Remote, Reply, RpcHandler, RpcRequest, unexpected,
 };
 use broker_topics::log_extent::LogExtent;
 use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, TopicId};

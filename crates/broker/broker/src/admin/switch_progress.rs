@@ -9,7 +9,7 @@ use broker_api::{
 use broker_nodes::watchdog::rpc::time;
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::gossiped::origin_of;
-use catalog::{Catalog, Succession};
+use catalog::{Catalog, SuccessorLink};
 use futures_util::future::join_all;
 use model::{Mode, NodeId, Offset, OriginEpoch, PartitionIndex, TopicName};
 use tokio::time::timeout;
@@ -23,7 +23,7 @@ struct EarlierRecords<'a> {
     topic: &'a TopicName,
     /// The first offset that the current topic may use. The offsets of all predecessors are lower.
     limit: Offset,
-    successions: Vec<&'a Arc<Succession>>,
+    successions: Vec<&'a Arc<SuccessorLink>>,
 }
 
 impl Admin {
@@ -108,7 +108,7 @@ impl Admin {
 fn closing_nodes(
     catalog: &Catalog,
     predecessor: &catalog::Topic,
-    succession: &Succession,
+    succession: &SuccessorLink,
 ) -> BTreeSet<NodeId> {
     let partitions = (0..succession.partitions).map(PartitionIndex);
     let mut nodes = BTreeSet::new();

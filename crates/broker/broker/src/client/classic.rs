@@ -12,8 +12,8 @@ use groups::consumer_protocol::{
     decode_assignment, decode_subscription, encode_assignment, encode_subscription,
 };
 use groups::{
-    Assignment, Description, Error, Fence, GroupName, Join, Joined, Leave, MemberDescription,
-    MemberId, MemberSubscription, Synced,
+    Assignment, Description, Error, GroupName, Join, JoinReply, Leave, MemberDescription,
+    MemberFence, MemberId, MemberSubscription, SyncReply,
 };
 use model::{NodeId, TopicName};
 
@@ -48,7 +48,7 @@ impl Client {
     }
 
     /// Joins a group, and waits for the end of the rebalance. Takes a consumer's topics from its first protocol.
-    pub fn classic_join(&self, mut join: Join) -> ClassicCall<'_, Joined> {
+    pub fn classic_join(&self, mut join: Join) -> ClassicCall<'_, JoinReply> {
         if let MemberSubscription::ByClient {
             protocol_type,
             protocols,
@@ -75,7 +75,7 @@ impl Client {
     }
 
     /// Waits for the member's assignment, which is [`Assignment::Opaque`] even if the coordinator computed it.
-    pub fn classic_sync(&self, sync: groups::Sync) -> ClassicCall<'_, Synced> {
+    pub fn classic_sync(&self, sync: groups::Sync) -> ClassicCall<'_, SyncReply> {
         Box::pin(async {
             match self.call_as_member(ClassicRequest::Sync(sync)).await? {
                 ClassicResponse::Synced(synced) => Ok(synced),
@@ -84,7 +84,7 @@ impl Client {
         })
     }
 
-    pub fn classic_heartbeat(&self, group: GroupName, fence: Fence) -> ClassicCall<'_, ()> {
+    pub fn classic_heartbeat(&self, group: GroupName, fence: MemberFence) -> ClassicCall<'_, ()> {
         Box::pin(async move {
             let member = fence.member.clone();
             let request = ClassicRequest::Heartbeat {
@@ -112,7 +112,7 @@ impl Client {
     pub fn commit_offsets(
         &self,
         group: GroupName,
-        fence: Option<Fence>,
+        fence: Option<MemberFence>,
         mut offsets: PartitionMap<Option<CommittedOffset>>,
     ) -> ClassicCall<'_, PartitionMap<OffsetError>> {
         Box::pin(async move {

@@ -10,7 +10,7 @@ use broker_api::{ClusterStats, Counters, GroupDescription, NodeHealth, NodeStatu
 use broker_nodes::directory::NodeNames;
 use futures_util::future::BoxFuture;
 use model::{NodeId, TopicName};
-use seglog::Waits;
+use seglog::AppendWaits;
 
 use super::Operation::{Alter, Describe};
 use super::Resource::Cluster;
@@ -52,7 +52,7 @@ impl Monitor {
     }
 
     /// Returns statistics on the time that publishes have waited for this node's store since it started.
-    pub fn waits(&self) -> Waits {
+    pub fn waits(&self) -> AppendWaits {
         self.0.node.store.waits()
     }
 

@@ -3,7 +3,7 @@
 use broker_access::Right;
 use broker_api::error::{Denied, FetchError, TopicError, TrimError};
 use broker_api::{
-    BrokerOptions, ConfigurationEdit, ConfiguredTopic, Intent, ReplicaSizes, TopicDefinition,
+    BrokerOptions, ChangeMode, ConfigurationEdit, ConfiguredTopic, ReplicaSizes, TopicDefinition,
 };
 use model::{NodeId, Offset, PartitionIndex, TopicId, TopicName};
 
@@ -16,7 +16,7 @@ impl<'a> Client {
     pub fn define_topic(
         &'a self,
         definition: TopicDefinition,
-        intent: Intent,
+        intent: ChangeMode,
     ) -> Call<'a, ConfiguredTopic, TopicError> {
         Box::pin(async move {
             let name = definition.name.clone();
@@ -39,14 +39,14 @@ impl<'a> Client {
         &'a self,
         name: &'a TopicName,
         edit: ConfigurationEdit<'a>,
-        intent: Intent,
+        intent: ChangeMode,
     ) -> Call<'a, (), TopicError> {
         let granted = self.authorize_change(Right::To(AlterConfigs, Topic(name)));
         call(granted, |(services, permit)| async move {
             let plan = services.topics.plan_update(name, edit).await?;
             if let Some(mode) = plan.new_mode {
                 let (_, permit) = self.authorize_change(Right::To(Alter, Topic(name)))?;
-                if intent == Intent::Apply {
+                if intent == ChangeMode::Apply {
                     services
                         .topics
                         .switch_mode(name, mode, None, permit)
@@ -54,8 +54,8 @@ impl<'a> Client {
                 }
             }
             match intent {
-                Intent::Apply => services.topics.apply_update(name, plan, permit).await,
-                Intent::Validate => Ok(()),
+                ChangeMode::Apply => services.topics.apply_update(name, plan, permit).await,
+                ChangeMode::Validate => Ok(()),
             }
         })
     }
@@ -67,7 +67,7 @@ impl<'a> Client {
         name: &'a TopicName,
         count: u32,
         assignment: &'a [Vec<NodeId>],
-        intent: Intent,
+        intent: ChangeMode,
     ) -> Call<'a, (), TopicError> {
         let granted = self.authorize_change(Right::To(Alter, Topic(name)));
         call(granted, |(services, permit)| {

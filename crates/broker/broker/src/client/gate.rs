@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use broker_access::{Claim, Permit, Principal, Right};
+use broker_access::{Permit, Principal, RequiredAccess, Right};
 use broker_api::environment::ClusterError;
 use broker_api::error::{
     AccessError, Denied, FetchError, NodeError, Outage, PermissionError, TopicError,
@@ -19,7 +19,7 @@ use broker_api::{
 };
 use broker_nodes::directory::{NodeNames, NodeSyntax};
 use futures_util::future::BoxFuture;
-use login::{AclEntry, EVERYBODY, Proof, ScramExchange, ScramMechanism, ScramStart};
+use login::{AclEntry, EVERYBODY, LoginProof, ScramExchange, ScramMechanism, ScramStart};
 use model::{ClusterId, Mode, NodeId, Timestamp};
 use seglog::Health;
 use wire::cursor::Cursor;
@@ -44,7 +44,7 @@ pub struct Readiness {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Obstacle<'a> {
+pub enum NotReadyCause<'a> {
     StoreFailed(&'a str),
     /// The cluster has not registered this boot yet. The text says what the node is waiting for.
     NotRegistered(&'a str),
@@ -53,11 +53,11 @@ pub enum Obstacle<'a> {
 
 impl Readiness {
     /// Returns the reason why the node is not ready, if any. A node with a full disk is ready, because it still serves reads.
-    pub fn obstacle(&self) -> Option<Obstacle<'_>> {
+    pub fn obstacle(&self) -> Option<NotReadyCause<'_>> {
         match (&self.health, &self.waits_for) {
-            (Health::Failed(why), _) => Some(Obstacle::StoreFailed(why)),
-            (_, Some(what)) => Some(Obstacle::NotRegistered(what)),
-            _ => (!self.has_majority).then_some(Obstacle::NoMajority),
+            (Health::Failed(why), _) => Some(NotReadyCause::StoreFailed(why)),
+            (_, Some(what)) => Some(NotReadyCause::NotRegistered(what)),
+            _ => (!self.has_majority).then_some(NotReadyCause::NoMajority),
         }
     }
 }
@@ -160,7 +160,7 @@ impl Client {
         if self.caller.principal.is_owner() {
             return Permit::Node;
         }
-        Permit::Client(Claim {
+        Permit::Client(RequiredAccess {
             access: &self.services.access,
             options: &self.login,
             principal: &self.caller.principal,
@@ -247,14 +247,14 @@ impl Client {
 
 impl Client {
     /// Returns the principal if [`log_in`](Self::log_in) would accept the client without waiting.
-    pub fn recognise(&self, proof: &Proof, client: Option<IpAddr>) -> Option<Principal> {
+    pub fn recognise(&self, proof: &LoginProof, client: Option<IpAddr>) -> Option<Principal> {
         self.services.access.recognise(&self.login, proof, client)
     }
 
     /// Authenticates a client. Without a proof the client is anonymous, if the node allows that.
     pub fn log_in<'a>(
         &'a self,
-        proof: &'a Proof,
+        proof: &'a LoginProof,
         client: Option<IpAddr>,
     ) -> Call<'a, Principal, AccessError> {
         Box::pin(self.services.access.log_in(&self.login, proof, client))

@@ -5,7 +5,7 @@ use broker_api::error::PublishError;
 use broker_api::{
     Acks, FailedCopies, ProducerGrant, Publish, Published, Receipt, TopicDescription,
 };
-use broker_publish::sources::Source;
+use broker_publish::sources::PublishSource;
 use model::{Mode, PartitionIndex, ProducerId, TopicId, TopicName};
 use wire::Batch;
 
@@ -152,7 +152,7 @@ impl<'a> Client {
             tracing::debug!(%topic, messages = count, client = client().map(tracing::field::display), "published");
         }
         if let Some(address) = self.caller().address.filter(|_| count > 0) {
-            let source = Source {
+            let source = PublishSource {
                 // An IPv4 client of an IPv6 socket is shown with its IPv4 address.
                 client: address.ip().to_canonical(),
                 agent: self.caller().agent.as_deref(),

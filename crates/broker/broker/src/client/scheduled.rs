@@ -2,7 +2,7 @@
 
 use broker_access::Right;
 use broker_api::error::ScheduleError;
-use broker_api::{Acks, Delayed, FailedCopies, ScheduleReceipt, ScheduledPage};
+use broker_api::{Acks, DelayedMessage, FailedCopies, ScheduleReceipt, ScheduledPage};
 use model::TopicName;
 
 use super::Operation::{Read, Write};
@@ -15,7 +15,7 @@ impl<'a> Client {
     pub fn schedule(
         &'a self,
         topic: &'a TopicName,
-        messages: Vec<Delayed>,
+        messages: Vec<DelayedMessage>,
         acks: Acks,
     ) -> Call<'a, Vec<ScheduleReceipt>, ScheduleError> {
         call(self.authorize(Write, Topic(topic)), |services| async move {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
-use wire::codec::{DecodeError, Fault};
+use wire::codec::{DecodeError, DecodeFault};
 
 use super::ROUTES;
 use super::reread::{Codec, REJECTION, reread};
@@ -67,7 +67,7 @@ impl Message {
     fn enum_without(&self, tag: u8, at: usize) -> Option<&'static str> {
         match self.decode(&[&self.bytes[..at], &[tag]].concat()) {
             Err(DecodeError {
-                fault: Fault::Tag(name, _),
+                fault: DecodeFault::Tag(name, _),
                 ..
             }) => Some(name),
             _ => None,
@@ -81,15 +81,15 @@ impl Message {
         bytes.extend((0..2048).map(|_| b'a' + (random() % 26) as u8));
         while let Err(DecodeError { at, fault }) = self.decode(&bytes) {
             match fault {
-                Fault::TrailingBytes(_) => bytes.truncate(at),
+                DecodeFault::TrailingBytes(_) => bytes.truncate(at),
                 // The longest field of a fixed size has 16 bytes, so the length before is too large.
-                Fault::Truncated if at + 16 < bytes.len() => {
+                DecodeFault::Truncated if at + 16 < bytes.len() => {
                     bytes[at - 4..at].copy_from_slice(&(random() % 4).to_be_bytes());
                 }
                 // Most tags are small.
-                Fault::Tag(..) => bytes[at - 1] = random() as u8 >> (random() % 8),
-                Fault::Invalid("bool") => bytes[at - 1] &= 1,
-                Fault::Invalid("name") if bytes[at - 1] == 0 => bytes[at - 1] = 1,
+                DecodeFault::Tag(..) => bytes[at - 1] = random() as u8 >> (random() % 8),
+                DecodeFault::Invalid("bool") => bytes[at - 1] &= 1,
+                DecodeFault::Invalid("name") if bytes[at - 1] == 0 => bytes[at - 1] = 1,
                 _ => return None,
             }
         }
@@ -119,7 +119,7 @@ fn check_canonical(bytes: Vec<u8>) {
 }
 
 /// Returns the faults that the codecs of responses find in these bytes.
-fn faults(bytes: Vec<u8>) -> Vec<Fault> {
+fn faults(bytes: Vec<u8>) -> Vec<DecodeFault> {
     let (bytes, codecs) = (Bytes::from(bytes), codecs().filter(|it| it.0 == "response"));
     codecs.map(|it| it.2(&bytes).unwrap_err().fault).collect()
 }
@@ -136,7 +136,9 @@ fn no_two_services_claim_one_tag() {
 fn no_response_has_the_tag_of_a_rejection() {
     for tag in 0..=2 {
         let faults = faults(vec![1, tag]);
-        let owners = faults.iter().filter(|it| !matches!(it, Fault::Tag(..)));
+        let owners = faults
+            .iter()
+            .filter(|it| !matches!(it, DecodeFault::Tag(..)));
         assert_eq!(owners.count(), 1, "tag {tag}");
     }
 }
@@ -182,7 +184,7 @@ proptest! {
     #[test]
     fn trailing_bytes_are_rejected(message in message()) {
         let decoded = message.decode(&[&message.bytes[..], &[0]].concat());
-        prop_assert_eq!(decoded.map_err(|it| it.fault), Err(Fault::TrailingBytes(1)));
+        prop_assert_eq!(decoded.map_err(|it| it.fault), Err(DecodeFault::TrailingBytes(1)));
     }
 
     #[test]
@@ -212,7 +214,7 @@ proptest! {
 #[test]
 fn a_count_beyond_the_input_is_rejected() {
     let bytes = [&[1, 3][..], &u32::MAX.to_be_bytes()].concat();
-    assert!(faults(bytes).contains(&Fault::Truncated));
+    assert!(faults(bytes).contains(&DecodeFault::Truncated));
 }
 
 /// A list of many small items would take much more memory than its encoding.
@@ -222,7 +224,7 @@ fn an_overlong_list_is_rejected() {
     let empty = [1, 3]; // The tags of `Err` and `PublishError::Empty`.
     let outcomes = empty.repeat(COUNT as usize);
     let bytes = [&[1, 3][..], &COUNT.to_be_bytes(), &outcomes].concat();
-    assert!(faults(bytes).contains(&Fault::Invalid("list")));
+    assert!(faults(bytes).contains(&DecodeFault::Invalid("list")));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use broker::{
     Acks, Broker, Caller, Client, Commit, GroupPoll, GroupSubscribe, LoginOptions, NewTopic,
     NodeChange, NodeState, Publish, ReplicationChanges, Start, TopicChanges, UserChanges,
 };
-use login::{AclEntry, Effect, Proof, Token, parse_operation, parse_pattern};
+use login::{AclEntry, Effect, LoginProof, Token, parse_operation, parse_pattern};
 use model::{ErrorCode, Mode, NodeId, Offset, PartitionIndex, Record, TopicName};
 use test_broker::options;
 
@@ -54,7 +54,7 @@ pub(crate) async fn ann(owner: &Broker, node: &Broker, rules: &[&str]) -> Client
         owner.add_rule(&rule(text)).await.unwrap();
     }
     let (_, token) = owner.add_token("ann", "ci", None).await.unwrap();
-    let proof = Proof::Token(Token::parse(token.exposed()).unwrap());
+    let proof = LoginProof::Token(Token::parse(token.exposed()).unwrap());
     let anonymous = node.client(LoginOptions::default());
     let principal = anonymous.recognise(&proof, None).unwrap();
     anonymous.for_caller(Caller {

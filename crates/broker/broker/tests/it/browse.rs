@@ -6,7 +6,7 @@ mod model_test;
 use std::time::Duration;
 
 use broker::{Acks, Broker, Browse, Browsed, Delivered, GapReason, Publish, ReadMode, Search};
-use broker::{SearchFields, Share};
+use broker::{ReadAllowance, SearchFields};
 use model::{NodeId, PartitionIndex, StartAt, TopicName};
 use wire::cursor::{BrowseCursor, BrowseKind};
 
@@ -26,7 +26,7 @@ pub(crate) fn first_page(topic: &TopicName, kind: BrowseKind, max_records: usize
         partitions: None,
         search: None,
         max_records,
-        max_bytes: Share::default(),
+        max_bytes: ReadAllowance::default(),
         truncate: None,
         wait: Duration::ZERO,
         mode: ReadMode::Subscribing,
@@ -135,7 +135,7 @@ async fn large_records_after_small_ones_are_paged_within_the_byte_limit() {
     }
     node.send(&name, &["small"; 100]).await;
     let request = Browse {
-        max_bytes: Share::new(1 << 20),
+        max_bytes: ReadAllowance::new(1 << 20),
         ..first_page(&name, BrowseKind::Newest, 1000)
     };
     let pages = pages(&node.broker, request).await;

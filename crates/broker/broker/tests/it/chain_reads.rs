@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    Broker, ChainPart, ChainPosition, ChainRead, FetchError, NewTopic, OffsetQuery, Share, TopicKey,
+    Broker, ChainPart, ChainPosition, ChainRead, FetchError, NewTopic, OffsetQuery, ReadAllowance,
+    TopicKey,
 };
 use model::limits::TAIL_CACHE_BYTES_PER_PARTITION_MAX;
 use model::{ErrorCode, Mode, NodeId, Offset, PartitionId, PartitionIndex, Record, TopicName};
@@ -75,7 +76,7 @@ fn request(positions: &[(u32, Offset)], wait: Duration) -> ChainRead {
         topics: vec![(TopicKey::Name(name()), positions.collect())],
         min_bytes: 1,
         max_bytes: usize::MAX,
-        share: Share::default(),
+        share: ReadAllowance::default(),
         wait,
         reports_skips: true,
     }

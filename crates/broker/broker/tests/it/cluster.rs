@@ -9,7 +9,7 @@ use std::time::Duration;
 use broker::environment::{CallError, Clock, Cluster, OsEntropy, ProposeError};
 use broker::{Broker, BrokerOptions};
 use bytes::Bytes;
-use catalog::{Addresses, Catalog, Claim, Command, Outcome, Registration};
+use catalog::{Addresses, Catalog, Command, Outcome, PeerIdentity, Registration};
 use model::limits::PRODUCER_IDS_PER_BLOCK;
 use model::{
     BootId, ClusterId, ErrorCode, Incarnation, Instant, NodeId, Site, StorageId, Timestamp,
@@ -227,7 +227,7 @@ impl Hub {
         options: BrokerOptions,
     ) -> Result<Broker, broker::OpenError> {
         let registered = self.claim(id);
-        let claim = Claim {
+        let claim = PeerIdentity {
             incarnation: Incarnation(0),
             ..registered
         };
@@ -255,10 +255,10 @@ impl Hub {
     }
 
     /// Returns a claim that matches the node's registration and lists no earlier boots.
-    pub(crate) fn claim(&self, id: NodeId) -> Claim {
+    pub(crate) fn claim(&self, id: NodeId) -> PeerIdentity {
         let catalog = self.catalog();
         let node = catalog.node(id).unwrap();
-        Claim {
+        PeerIdentity {
             cluster: catalog.cluster(),
             id: Some(id),
             storage: node.storage,

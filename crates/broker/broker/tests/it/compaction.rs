@@ -205,9 +205,10 @@ async fn compaction_and_tombstones_wait_as_long_as_the_topic_asks(engine: Engine
             .properties
             .insert(name.to_owned(), time.as_millis().to_string());
     }
-    let defining = node
-        .broker
-        .define_topic(definition("patient", configuration), broker::Intent::Apply);
+    let defining = node.broker.define_topic(
+        definition("patient", configuration),
+        broker::ChangeMode::Apply,
+    );
     defining.await.unwrap();
     let name: TopicName = "patient".parse().unwrap();
     let tombstone = Record {

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    Batches, Broker, FetchError, GapReason, Order, Part, Poll, Positions, ReadRequest, Share, Start,
+    Batches, Broker, FetchError, GapReason, Order, PartitionBatches, Poll, Positions,
+    ReadAllowance, ReadRequest, Start,
 };
 use model::{NodeId, PartitionId, PartitionIndex, TopicName};
 use tokio::time::{Instant, timeout};
@@ -43,7 +44,7 @@ pub(crate) fn from_replica(node: NodeId, poll: Poll) -> ReadRequest {
 pub(crate) trait ReadOne {
     async fn batches(&self, request: impl Into<ReadRequest>) -> Result<Batches, FetchError>;
 
-    async fn fetch(&self, request: ReadRequest) -> Result<Vec<Part>, FetchError> {
+    async fn fetch(&self, request: ReadRequest) -> Result<Vec<PartitionBatches>, FetchError> {
         Ok(self.batches(request).await?.parts)
     }
 }
@@ -54,7 +55,7 @@ impl ReadOne for Broker {
     }
 }
 
-fn bases(row: &Part) -> Vec<u64> {
+fn bases(row: &PartitionBatches) -> Vec<u64> {
     let batches = row.batches.as_ref().unwrap();
     batches
         .iter()
@@ -154,13 +155,13 @@ async fn the_first_batch_comes_whole(engine: Engine) {
         node.send_to(&name, partition, &[&large]).await.unwrap();
     }
     let small = ReadRequest {
-        max_bytes: Share::new(100),
+        max_bytes: ReadAllowance::new(100),
         ..fetch(&name, &[(0, 0), (1, 0)])
     };
     let rows = node.broker.fetch(small).await.unwrap();
     assert_eq!((bases(&rows[0]), bases(&rows[1])), (vec![0], vec![]));
     let more = ReadRequest {
-        max_bytes: Share::new(25_000),
+        max_bytes: ReadAllowance::new(25_000),
         ..fetch(&name, &[(0, 0), (1, 0)])
     };
     let rows = node.broker.fetch(more).await.unwrap();
@@ -178,7 +179,7 @@ async fn a_full_response_does_not_wait() {
     let started = Instant::now();
     let fetch = ReadRequest {
         min_bytes: 15_000,
-        max_bytes: Share::new(16_000),
+        max_bytes: ReadAllowance::new(16_000),
         wait: Duration::from_secs(60),
         ..fetch(&name, &[(0, 0)])
     };
@@ -199,7 +200,7 @@ async fn a_full_partition_leaves_the_rest_to_the_next() {
     let started = Instant::now();
     let fetch = ReadRequest {
         min_bytes: 15_000,
-        max_bytes: Share::new(16_000),
+        max_bytes: ReadAllowance::new(16_000),
         wait: Duration::from_secs(60),
         ..fetch(&name, &[(0, 0), (1, 0)])
     };
@@ -234,7 +235,7 @@ async fn damage_is_an_error_of_its_partition() {
 }
 
 fn shown(polled: &Batches) -> Vec<(u32, u64, Vec<u64>)> {
-    let bases = |part: &Part| {
+    let bases = |part: &PartitionBatches| {
         let bases = part
             .batches
             .iter()
@@ -308,7 +309,7 @@ async fn several_topics_share_the_byte_limit() {
         let name = node.topic(name, 1).await;
         node.send(&name, &[&"x".repeat(10_000)]).await;
         requests.push(ReadRequest {
-            max_bytes: Share::new(25_000),
+            max_bytes: ReadAllowance::new(25_000),
             ..fetch(&name, &[(0, 0)])
         });
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::{
-    Broker, GroupPoll, Intent, Poll, Properties, Start, TopicConfiguration, TopicDefinition,
+    Broker, ChangeMode, GroupPoll, Poll, Properties, Start, TopicConfiguration, TopicDefinition,
     TopicSettings,
 };
 use model::{NodeId, PartitionId, PartitionIndex, TopicName};
@@ -37,7 +37,7 @@ pub(crate) fn definition(name: &str, configuration: TopicConfiguration) -> Topic
 
 async fn grow(broker: &Broker, name: &TopicName, count: u32) {
     broker
-        .add_partitions(name, count, &[], Intent::Apply)
+        .add_partitions(name, count, &[], ChangeMode::Apply)
         .await
         .unwrap();
 }
@@ -94,8 +94,8 @@ async fn partitions_start_on_the_nodes_that_a_client_assigns() {
         ..definition("t", TopicConfiguration::default())
     };
     let (broker, name) = (&nodes[0].broker, topic("t"));
-    broker.define_topic(new, Intent::Apply).await.unwrap();
-    let added = broker.add_partitions(&name, 3, &assignment[2..], Intent::Apply);
+    broker.define_topic(new, ChangeMode::Apply).await.unwrap();
+    let added = broker.add_partitions(&name, 3, &assignment[2..], ChangeMode::Apply);
     added.await.unwrap();
     let partitions = broker.route(&name).unwrap().partitions;
     let replicas: Vec<_> = partitions.into_iter().map(|it| it.replicas).collect();
@@ -111,7 +111,7 @@ async fn added_partitions_are_replicated_and_served_by_every_node() {
     };
     let (broker, name) = (&nodes[0].broker, topic("t"));
     let id = broker
-        .define_topic(new, Intent::Apply)
+        .define_topic(new, ChangeMode::Apply)
         .await
         .unwrap()
         .id
@@ -159,13 +159,13 @@ async fn only_new_formats_need_all_nodes_to_be_upgraded() {
     let node = hub.start(NodeId(0), options()).await;
     let (broker, name, plain) = (&node.broker, topic("t"), TopicConfiguration::default());
     broker
-        .define_topic(definition("t", plain.clone()), Intent::Apply)
+        .define_topic(definition("t", plain.clone()), ChangeMode::Apply)
         .await
         .unwrap();
     let update = async |configuration: TopicConfiguration| {
         let edit = Box::new(move |_: &broker::ConfiguredTopic| Ok(configuration));
         broker
-            .update_configuration(&name, edit, Intent::Apply)
+            .update_configuration(&name, edit, ChangeMode::Apply)
             .await
     };
     let settings = TopicSettings {
@@ -186,11 +186,11 @@ async fn only_new_formats_need_all_nodes_to_be_upgraded() {
     let errors = [
         update(further.clone()).await.unwrap_err(),
         broker
-            .define_topic(definition("u", further), Intent::Apply)
+            .define_topic(definition("u", further), ChangeMode::Apply)
             .await
             .unwrap_err(),
         broker
-            .add_partitions(&name, 2, &[], Intent::Apply)
+            .add_partitions(&name, 2, &[], ChangeMode::Apply)
             .await
             .unwrap_err(),
     ];
@@ -218,7 +218,7 @@ async fn a_topic_is_compacted_from_its_first_revision() {
     };
     let defining = nodes[0]
         .broker
-        .define_topic(definition("t", configuration), Intent::Apply);
+        .define_topic(definition("t", configuration), ChangeMode::Apply);
     let (is_compacted, defined) = tokio::join!(watching, defining);
     assert!(is_compacted && defined.is_ok());
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, mpsc};
 use model::{Offset, PartitionId, Timestamp};
 use parking_lot::Mutex;
 use seglog::{
-    AppendError, Appender, Bounds, Done, Health, PartitionSettings, ReadError, Reader,
+    AppendDone, AppendError, Appender, Bounds, Health, PartitionSettings, ReadError, Reader,
     RetentionCutoff, Store, StoreError,
 };
 use test_broker::FaultyStore;
@@ -21,7 +21,7 @@ pub(crate) type MemoryStore = FaultyStore<MemoryEngine>;
 pub(crate) struct MemoryEngine {
     partitions: Arc<Mutex<BTreeMap<PartitionId, Partition>>>,
     /// The queue of the thread that completes appends; `None` once the store is closed.
-    appends: Mutex<Option<mpsc::Sender<(PartitionId, Batch, Done)>>>,
+    appends: Mutex<Option<mpsc::Sender<(PartitionId, Batch, AppendDone)>>>,
 }
 
 #[derive(Debug, Default)]
@@ -74,7 +74,7 @@ impl MemoryEngine {
 }
 
 impl Appender for MemoryEngine {
-    fn append(&self, id: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError> {
+    fn append(&self, id: PartitionId, batch: Batch, done: AppendDone) -> Result<(), AppendError> {
         let Some(appends) = &*self.appends.lock() else {
             return Err(AppendError::Stopped("closed".to_owned()));
         };

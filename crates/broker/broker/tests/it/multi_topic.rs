@@ -5,7 +5,8 @@ mod groups;
 use std::time::Duration;
 
 use broker::{
-    Broker, Client, MultiCursor, MultiPoll, MultiPolled, MultiStart, Order, Share, Start, TopicSet,
+    Broker, Client, MultiCursor, MultiPoll, MultiPolled, MultiStart, Order, ReadAllowance, Start,
+    TopicSet,
 };
 use model::{ErrorCode, Mode, NodeId};
 use tokio::time::timeout;
@@ -28,7 +29,7 @@ fn from(topics: &str, start: Start) -> MultiPoll {
         topics: set(topics),
         start: MultiStart::At(start),
         max_records: 100,
-        max_bytes: Share::default(),
+        max_bytes: ReadAllowance::default(),
         wait: Duration::ZERO,
         order: Order::Partition,
         prefer: None,
@@ -229,7 +230,7 @@ async fn limits_hold_for_the_response_and_no_topic_starves() {
     assert_eq!(Vec::from_iter(counts), [5, 5]);
     let size = polled.topics[0].records[0].record.size();
     let small = MultiPoll {
-        max_bytes: Share::new(4 * size),
+        max_bytes: ReadAllowance::new(4 * size),
         ..from("*", Start::Earliest)
     };
     assert_eq!(lines(&poll(&node.broker, small).await).len(), 4);

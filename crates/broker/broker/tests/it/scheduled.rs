@@ -5,7 +5,8 @@ mod cluster;
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, Delayed, Due, ScheduleError, ScheduleReceipt, Start, TopicChanges, set_id,
+    Acks, Broker, DelayedMessage, DeliveryTime, ScheduleError, ScheduleReceipt, Start,
+    TopicChanges, set_id,
 };
 use model::{Mode, PartitionIndex, TopicName};
 use seglog::{AppendError, Health, Reader as _, Store as _};
@@ -19,11 +20,11 @@ const HOUR: Duration = Duration::from_secs(3600);
 on_both_engines!(messages_survive_a_restart_and_arrive_in_order);
 
 /// Returns a message whose id is its text.
-fn delayed(text: &str, delay: Duration) -> Delayed {
+fn delayed(text: &str, delay: Duration) -> DelayedMessage {
     let mut record = record(text);
     set_id(&mut record, Some(text.to_owned().into())).unwrap();
-    Delayed {
-        due: Due::After(delay),
+    DelayedMessage {
+        due: DeliveryTime::After(delay),
         partition: None,
         record,
     }
@@ -37,7 +38,7 @@ fn pass(node: &Node, time: Duration) {
 async fn schedule(
     broker: &Broker,
     name: &TopicName,
-    message: Delayed,
+    message: DelayedMessage,
 ) -> Result<ScheduleReceipt, ScheduleError> {
     let receipts = broker.schedule(name, vec![message], Acks::Usual).await;
     Ok(receipts?.remove(0))
@@ -98,7 +99,7 @@ async fn a_message_is_checked_when_it_is_scheduled() {
     let node = Node::on(MemoryStore::new(), options).await;
     let (broker, name) = (&node.broker, &node.topic("t", 1).await);
     let first = schedule(broker, name, delayed("a", HOUR)).await.unwrap();
-    let changed = |change: fn(&mut Delayed)| {
+    let changed = |change: fn(&mut DelayedMessage)| {
         let mut message = delayed("a", HOUR);
         change(&mut message);
         message
@@ -114,15 +115,15 @@ async fn a_message_is_checked_when_it_is_scheduled() {
             "unknown_partition",
         ),
         (
-            changed(|it| it.due = Due::After(Duration::MAX)),
+            changed(|it| it.due = DeliveryTime::After(Duration::MAX)),
             "invalid_request",
         ),
         (
-            changed(|it| it.due = Due::At(time(1 << 60))),
+            changed(|it| it.due = DeliveryTime::At(time(1 << 60))),
             "invalid_request",
         ),
         (
-            changed(|it| it.due = Due::At(time(1_800_000_000))),
+            changed(|it| it.due = DeliveryTime::At(time(1_800_000_000))),
             "invalid_request",
         ),
     ];
@@ -151,7 +152,7 @@ async fn a_message_is_checked_when_it_is_scheduled() {
 async fn messages_with_and_without_a_partition_keep_their_order() {
     let node = Node::on_memory(&MemoryStore::new()).await;
     let name = node.topic("t", 1).await;
-    let messages = [("a", None), ("b", Some(0)), ("c", None)].map(|(text, index)| Delayed {
+    let messages = [("a", None), ("b", Some(0)), ("c", None)].map(|(text, index)| DelayedMessage {
         partition: index.map(PartitionIndex),
         ..delayed(text, Duration::ZERO)
     });
@@ -184,8 +185,8 @@ async fn a_jump_of_the_clock_counts_only_when_it_lasts() {
         .await
         .unwrap();
     node.clock.set(100_000_000);
-    let past = Delayed {
-        due: Due::At(time(0)),
+    let past = DelayedMessage {
+        due: DeliveryTime::At(time(0)),
         ..delayed("past", HOUR)
     };
     schedule(&node.broker, &name, past).await.unwrap();
@@ -226,7 +227,7 @@ async fn messages_follow_their_topic_through_changes_but_not_a_deletion() {
     schedule(broker, name, delayed("old", HOUR)).await.unwrap();
     broker.delete_topic(name).await.unwrap();
     node.topic("t", 4).await;
-    let pinned = Delayed {
+    let pinned = DelayedMessage {
         partition: Some(PartitionIndex(3)),
         ..delayed("a", HOUR)
     };

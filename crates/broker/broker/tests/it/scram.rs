@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use broker::{AccessError, Broker, LoginOptions, ScramChange, UserChanges};
 use futures_util::future::join_all;
 use login::ScramMechanism::Sha256;
-use login::{Proof, ScramCredential, ScramExchange, ScramStart};
+use login::{LoginProof, ScramCredential, ScramExchange, ScramStart};
 use model::NodeId;
 
 use crate::cluster::Hub;
@@ -69,12 +69,12 @@ async fn guesses_are_throttled_without_delaying_passwords() {
         let exchange = start(node, "root").await;
         let nonce = exchange.challenge().split(',').next().unwrap();
         let last = format!("c=biws,{nonce},p={number:042}A=");
-        let proof = Proof::Scram(Box::new(exchange.proof(last.as_bytes()).unwrap()));
+        let proof = LoginProof::Scram(Box::new(exchange.proof(last.as_bytes()).unwrap()));
         client.log_in(&proof, address).await.unwrap_err()
     };
     let errors = join_all((0..40).map(&guess)).await;
     assert!(errors.contains(&AccessError::TooManyLogins));
-    let password = Proof::of_password("root", "secret");
+    let password = LoginProof::of_password("root", "secret");
     assert!(client.log_in(&password, address).await.is_ok());
 }
 
@@ -98,6 +98,6 @@ async fn imported_credentials_wait_for_every_node() {
     node.change_scram("ann", &change).await.unwrap();
     assert_eq!(hub.catalog().version(), 13);
     let (client, basic) = (node.client(LoginOptions::default()), b"Basic YW5uOmE=");
-    let principal = client.log_in(&Proof::of_header(basic), None).await;
+    let principal = client.log_in(&LoginProof::of_header(basic), None).await;
     assert_eq!(principal.unwrap().user(), Some("ann"));
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use broker::{OpenError, bind};
-use catalog::{Addresses, Claim, Command, Registration};
+use catalog::{Addresses, Command, PeerIdentity, Registration};
 use model::{BootId, Incarnation, NodeId, PartitionIndex, Site, StorageId, Timestamp};
 use tempfile::TempDir;
 use test_broker::{data_dir, options};
@@ -18,8 +18,8 @@ fn boot(n: u8) -> BootId {
 }
 
 /// Returns the claim of data directory 1 at boot `n`.
-fn claim(n: u8, known: &[u8], incarnation: u64) -> Claim {
-    Claim {
+fn claim(n: u8, known: &[u8], incarnation: u64) -> PeerIdentity {
+    PeerIdentity {
         cluster: None,
         id: Some(NodeId(0)),
         storage: StorageId::from_bytes([1; 16]),
@@ -29,7 +29,7 @@ fn claim(n: u8, known: &[u8], incarnation: u64) -> Claim {
     }
 }
 
-fn registration(claim: &Claim) -> Command {
+fn registration(claim: &PeerIdentity) -> Command {
     Command::Register(Registration {
         id: claim.id,
         site: Site::EVERYWHERE,
@@ -43,7 +43,7 @@ fn registration(claim: &Claim) -> Command {
     })
 }
 
-fn refused(dir: &TempDir, claim: &Claim) -> String {
+fn refused(dir: &TempDir, claim: &PeerIdentity) -> String {
     match bind(dir.path(), claim) {
         Err(OpenError::Foreign(why)) => why.to_string(),
         other => panic!("not refused: {other:?}"),
@@ -62,7 +62,7 @@ fn put(from: &Path, to: &Path) {
     std::fs::copy(from, to).unwrap();
 }
 
-async fn run(hub: &std::sync::Arc<Hub>, dir: &TempDir, claim: &Claim, topic: &str) {
+async fn run(hub: &std::sync::Arc<Hub>, dir: &TempDir, claim: &PeerIdentity, topic: &str) {
     bind(dir.path(), claim).unwrap();
     hub.agree(&registration(claim)).unwrap();
     let store = open_store(Engine::Log, dir);
@@ -130,7 +130,7 @@ async fn the_hark_db_of_another_directory_is_refused() {
     let (hub, dir) = (Hub::new(1), data_dir());
     run(&hub, &dir, &claim(1, &[], 0), "t").await;
     for incarnation in [0, 1] {
-        let other = Claim {
+        let other = PeerIdentity {
             storage: StorageId::from_bytes([2; 16]),
             ..claim(2, &[1], incarnation)
         };

@@ -7,7 +7,7 @@ use std::time::Instant;
 use clap::Args;
 use harness::Cluster;
 use http_api::ClusterAnswer;
-use terminal::exit::{Outcome, While as _};
+use terminal::exit::{FailureContext as _, Outcome};
 use terminal::units::Span;
 use tokio::task::JoinSet;
 

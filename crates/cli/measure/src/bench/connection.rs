@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 

@@ -5,10 +5,10 @@ mod files;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use broker::{Broker, Positions, ReadRequest, Share};
+use broker::{Broker, Positions, ReadAllowance, ReadRequest};
 use clap::Args;
 use model::{Offset, PartitionIndex, TopicName};
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::units::Size;
 
 use super::produce::{Load, produce};
@@ -169,7 +169,7 @@ impl Reader<'_> {
     async fn step(&mut self) -> Outcome<u64> {
         let positions = Positions::Exact(vec![(PartitionIndex(0), self.at)]);
         let request = ReadRequest {
-            max_bytes: Share::new(FETCH_BYTES),
+            max_bytes: ReadAllowance::new(FETCH_BYTES),
             ..ReadRequest::new(self.topic.clone(), positions, Duration::from_secs(5))
         };
         let answer = self.broker.read(vec![request]).await.remove(0);

@@ -9,7 +9,7 @@ use clap::Args;
 use hark_client::Client;
 use hark_client::url::{ServerUrl, UrlText};
 use reqwest::Url;
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::units::Size;
 use tokio::task::JoinSet;
 

@@ -3,7 +3,7 @@
 use broker::{Broker, NewTopic};
 use bytes::Bytes;
 use model::{Record, Timestamp, TopicName};
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use wire::{Batch, BatchBuilder};
 
 use super::machine::noise;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use broker::{Acks, Broker, Wait};
+use broker::{Acks, Broker, WaitStats};
 use clap::Args;
 use futures_util::{StreamExt as _, stream};
 use model::{PartitionIndex, TopicName};
 use parking_lot::Mutex;
-use terminal::exit::{Outcome, While as _};
+use terminal::exit::{FailureContext as _, Outcome};
 use terminal::units::Size;
 use tokio::task::JoinSet;
 use wire::Batch;
@@ -117,8 +117,8 @@ pub(super) async fn run(session: &mut Session, args: &ProduceArgs) -> Outcome {
     Ok(())
 }
 
-fn all_together(wait: &Wait) -> String {
-    let Wait { count, total, .. } = wait;
+fn all_together(wait: &WaitStats) -> String {
+    let WaitStats { count, total, .. } = wait;
     format!("{count} waits, together {:.2} s", total.as_secs_f64())
 }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use harness::Node;
 use http_api::{ReplicaAnswer, ReplicasAnswer};
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use tokio::time::sleep;
 
 use super::connection::{Connection, request};

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use terminal::exit::{Outcome, While as _};
+use terminal::exit::{FailureContext as _, Outcome};
 use terminal::output::note;
 
 /// A directory that is deleted with its contents on drop.

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use harness::Node;
 use http_api::PollAnswer;
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::units::Size;
 
 use super::connection::{Connection, request};

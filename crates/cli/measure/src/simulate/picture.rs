@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use overlay::Peer;
-use overlay::swarm::{Outcome, Swarm};
+use overlay::swarm::{GossipSimulation, Outcome};
 
 const SIZE: f64 = 1_000.0;
 /// Radius of the outermost ring.
@@ -13,7 +13,7 @@ const RADIUS: f64 = 440.0;
 
 type Point = (f64, f64);
 
-pub(super) fn draw(swarm: &Swarm, origin: Peer, spread: &Outcome) -> String {
+pub(super) fn draw(swarm: &GossipSimulation, origin: Peer, spread: &Outcome) -> String {
     let count = spread.paths.len();
     let hops = spread.hops_max();
     let last = spread.last();

@@ -5,7 +5,7 @@ use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 
 use analysis::event::Event;
-use terminal::exit::{Outcome, While as _};
+use terminal::exit::{FailureContext as _, Outcome};
 use terminal::output::note;
 
 /// An event log that discards events if there is no file. A write error does not stop the run.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use analysis::event::{Event, Received, Strange};
+use analysis::event::{Event, Received, UnexpectedMessages};
 use hark_client::Request;
 use http_api::RecordAnswer;
 use model::TopicName;
@@ -40,7 +40,7 @@ pub(crate) fn events(
 ) -> Vec<Event> {
     let mut events = Vec::new();
     let mut open: BTreeMap<(u32, Series), Received> = BTreeMap::new();
-    let mut strange: BTreeMap<bool, Strange> = BTreeMap::new();
+    let mut strange: BTreeMap<bool, UnexpectedMessages> = BTreeMap::new();
     for record in records {
         let (key, value) = message::texts(record);
         let Some((run, message)) = message::read(key, value) else {
@@ -73,10 +73,10 @@ pub(crate) fn events(
     events
 }
 
-fn example(receiver: u32, is_corrupted: bool, record: &RecordAnswer<'_>) -> Strange {
+fn example(receiver: u32, is_corrupted: bool, record: &RecordAnswer<'_>) -> UnexpectedMessages {
     let (key, value) = message::texts(record);
     let beginning = |text: &str| text.chars().take(EXAMPLE_CHARACTERS).collect();
-    Strange {
+    UnexpectedMessages {
         receiver,
         is_corrupted,
         count: 0,

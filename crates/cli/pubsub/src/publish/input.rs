@@ -7,7 +7,7 @@ use std::io::{ErrorKind, Read};
 use std::mem::take;
 
 use files::text::{LineEndReader, LineEnds, Utf8Reader};
-use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
 use terminal::output::note;
 use tokio::sync::mpsc;
 

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use memchr::{memchr_iter, memmem, memrchr};
 use model::Record;
 use model::limits::BATCH_BYTES_MAX;
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 
 use super::LineOptions;
 use super::chunk::{Chunk, LineSpan, line_error};

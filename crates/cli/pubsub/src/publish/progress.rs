@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use hark_client::batcher::ClosedBatch;
 use hark_client::ranges::Ranges;
-use terminal::exit::{Outcome, While as _};
+use terminal::exit::{FailureContext as _, Outcome};
 
 use super::chunk::{Chunk, LineMap};
 

@@ -14,7 +14,7 @@ use wire::cursor::Cursor;
 type Commits<'a> = BTreeMap<(&'a str, u32), u64>;
 
 #[derive(Debug)]
-pub struct Ends {
+pub struct EndOffsets {
     /// The offset after the last message of each non-empty partition.
     ends: BTreeMap<u32, u64>,
     /// The topic id that the offsets belong to. A change of mode or partition count gives a topic a new id.
@@ -24,7 +24,7 @@ pub struct Ends {
 
 /// The ends of the topics of one reader, by name.
 #[derive(Debug, Default)]
-pub(super) struct EndsByTopic(pub BTreeMap<String, Ends>);
+pub(super) struct EndsByTopic(pub BTreeMap<String, EndOffsets>);
 
 /// The age of the topic id being read, relative to the id that the end offsets belong to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,7 +36,7 @@ enum Phase {
     After,
 }
 
-impl Ends {
+impl EndOffsets {
     /// Fetches the end offsets of these partitions, or of all if `partitions` is empty. Retries while one of them has no
     /// leader.
     pub async fn ask(
@@ -154,7 +154,7 @@ impl Ends {
 }
 
 impl EndsByTopic {
-    pub(super) fn of(topic: &TopicName, ends: Ends) -> Self {
+    pub(super) fn of(topic: &TopicName, ends: EndOffsets) -> Self {
         Self([(topic.to_string(), ends)].into())
     }
 
@@ -233,8 +233,8 @@ mod tests {
         Cursor::new(topic(number), positions.iter().map(place))
     }
 
-    fn ends() -> Ends {
-        Ends {
+    fn ends() -> EndOffsets {
+        EndOffsets {
             ends: BTreeMap::from([(0, 5), (2, 3)]),
             topic: Some(topic(1)),
             phase: Phase::Before,

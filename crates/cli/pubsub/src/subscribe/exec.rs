@@ -16,7 +16,7 @@ use std::time::Duration;
 use hark_client::CallError;
 use hark_client::consumer::{Membership, Positions, Revocations, Topics};
 use http_api::PollAnswer;
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::note;
 use terminal::stop::HURRY;
 use terminal::text::counted;

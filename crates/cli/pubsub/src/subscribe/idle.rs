@@ -63,7 +63,10 @@ impl Idle {
         };
         let request = request.with_timeout(WARNING_DELAY);
         let described = client.ask::<GroupAnswer>(&request).await;
-        if let Some(crowd) = described.ok().and_then(|it| Crowd::of(&it, topic)) {
+        if let Some(crowd) = described
+            .ok()
+            .and_then(|it| OversubscribedTopic::of(&it, topic))
+        {
             note(&format!(
                 "hark: this member has nothing to read: {crowd}\nhark: this helps: {}",
                 crowd.remedy()
@@ -74,13 +77,13 @@ impl Idle {
 
 /// A topic with fewer partitions than its group has members.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Crowd {
+pub struct OversubscribedTopic {
     topic: String,
     partitions: usize,
     members: usize,
 }
 
-impl Crowd {
+impl OversubscribedTopic {
     /// Detects a shortage of partitions in a stable group.
     pub fn of(group: &GroupAnswer, topic: &str) -> Option<Self> {
         let held = |member: &http_api::GroupMemberAnswer| {
@@ -107,7 +110,7 @@ impl Crowd {
     }
 }
 
-impl std::fmt::Display for Crowd {
+impl std::fmt::Display for OversubscribedTopic {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let partitions = counted(self.partitions as u64, "partition");
         let members = counted(self.members as u64, "member");
@@ -176,7 +179,7 @@ mod tests {
             ("stable", &[&[], &[]], None),
         ];
         for (state, members, expected) in cases {
-            let crowd = Crowd::of(&group(state, members), "t");
+            let crowd = OversubscribedTopic::of(&group(state, members), "t");
             let said = crowd.as_ref().map(ToString::to_string);
             assert_eq!(said.as_deref(), expected, "{members:?}");
         }

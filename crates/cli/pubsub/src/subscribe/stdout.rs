@@ -15,7 +15,7 @@ use memchr::{memchr, memrchr};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use system::os::pipe::{pipe_capacity, unread_bytes};
-use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
 use terminal::output::Out;
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;

@@ -18,7 +18,7 @@ use wire::cursor::Cursor;
 use super::SubscribeArgs;
 use super::combined::{is_unsupported, selection_of};
 use super::denied::{Bookmark, left_out};
-use super::end_offsets::{Ends, EndsByTopic};
+use super::end_offsets::{EndOffsets, EndsByTopic};
 use super::missing_topic::MissingTopic;
 use super::printer::Printer;
 use super::retry::Retry;
@@ -131,7 +131,7 @@ impl TopicReader {
         }
     }
 
-    fn ends(&mut self) -> Option<&mut Ends> {
+    fn ends(&mut self) -> Option<&mut EndOffsets> {
         self.until.as_mut()?.0.get_mut(self.topic.as_str())
     }
 

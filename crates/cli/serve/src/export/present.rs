@@ -10,8 +10,8 @@ use hark_client::{Backoff, Client, Request};
 use http_api::record_answer;
 use http_api::{PollAnswer, RecordAnswer};
 use model::{Delivered, TopicName};
-use pubsub::subscribe::Ends;
-use terminal::exit::{Exit, Failure, Outcome, While as _};
+use pubsub::subscribe::EndOffsets;
+use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
 use wire::cursor::Cursor;
 
 const RECORDS: usize = 5000;
@@ -24,7 +24,7 @@ impl ExistingMessages {
     /// Reads a topic from the cluster up to its current end. A missing topic counts as empty.
     pub(super) async fn ask(client: &Client, topic: &TopicName) -> Outcome<Self> {
         let mut present = Self::default();
-        let mut ends = match Ends::ask(client, Backoff::brief(), topic, &[]).await {
+        let mut ends = match EndOffsets::ask(client, Backoff::brief(), topic, &[]).await {
             Ok(ends) => ends,
             Err(failure) if failure.exit == Exit::NotFound => return Ok(present),
             Err(failure) => return Err(failure),

@@ -7,7 +7,7 @@ use http_api::{PEER_PORT_DEFAULT, PeerAddress};
 use model::{NodeId, Site};
 use node::{BindSource, ClusterPlan, ListenAddress, PeersEntry, discovery};
 use reqwest::Url;
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::list;
 use terminal::peers_file::{PeersFile, without_brackets};
 
@@ -51,7 +51,7 @@ pub(super) fn plan(options: &ServeOptions) -> Outcome<ClusterPlan> {
     })
 }
 
-fn discovery(url: &UrlText) -> Outcome<discovery::Service> {
+fn discovery(url: &UrlText) -> Outcome<discovery::DiscoveryClient> {
     let wrong = |why: &str| Failure::config(format!("discovery '{url}': {why}"));
     redact::check_login(url.exposed()).map_err(wrong)?;
     let text = match url.exposed() {
@@ -62,7 +62,8 @@ fn discovery(url: &UrlText) -> Outcome<discovery::Service> {
     if parsed.scheme() != "http" {
         return Err(wrong("write http://HOST:PORT"));
     }
-    discovery::Service::new(parsed, hark_client::plain_http()).while_doing("start the HTTP client")
+    discovery::DiscoveryClient::new(parsed, hark_client::plain_http())
+        .while_doing("start the HTTP client")
 }
 
 /// Resolves `--id`, first as a name in the peers file and then as a number.

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
 
-use catalog::{Catalog, Claim};
+use catalog::{Catalog, PeerIdentity};
 use model::{BootId, StorageId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -13,12 +13,12 @@ use super::{
     Views, Writer, draw,
 };
 use crate::{
-    Change, ControlDeps, Entropy, Identity, Key, Member, OpenError, Saved, Store, StoreError,
+    Change, ControlDeps, Entropy, Identity, Key, Member, OpenError, SavedState, Store, StoreError,
     Timings,
 };
 
 /// The state loaded from the store. It sends no messages before [`Self::start`].
-pub struct Loaded {
+pub struct LoadedControl {
     observer: Observer,
     timings: Timings,
     snapshot_after: Option<u64>,
@@ -41,14 +41,17 @@ pub struct Observer {
 impl Control {
     /// Runs the first half of [`Self::open`]. The network layer needs the identity and the catalog before Raft can use
     /// it.
-    pub async fn load(options: ControlOptions, entropy: &dyn Entropy) -> Result<Loaded, OpenError> {
+    pub async fn load(
+        options: ControlOptions,
+        entropy: &dyn Entropy,
+    ) -> Result<LoadedControl, OpenError> {
         let scope = Scope::new(u64::from_be_bytes(draw(entropy)));
         let saved = options.store.load().await?;
         let store = Arc::downgrade(&options.store);
         let writer = Writer::start(options.store, &scope);
         let identity = read_identity(&saved, entropy, &writer).await?;
         let views = Views::default();
-        Ok(Loaded {
+        Ok(LoadedControl {
             observer: Observer {
                 identity: Arc::new(Mutex::new(identity)),
                 boot: catalog::new_boot_id(draw(entropy), options.encryption),
@@ -66,7 +69,7 @@ impl Control {
     }
 }
 
-impl Loaded {
+impl LoadedControl {
     /// Returns a handle that stays current after [`Self::start`].
     pub fn observer(&self) -> Observer {
         self.observer.clone()
@@ -104,9 +107,9 @@ impl Loaded {
     }
 }
 
-impl fmt::Debug for Loaded {
+impl fmt::Debug for LoadedControl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Loaded").finish_non_exhaustive()
+        f.debug_struct("LoadedControl").finish_non_exhaustive()
     }
 }
 
@@ -115,7 +118,7 @@ impl Observer {
         self.identity.lock().member
     }
 
-    pub fn claim(&self) -> Claim {
+    pub fn claim(&self) -> PeerIdentity {
         self.identity.lock().claim(self.boot)
     }
 
@@ -125,7 +128,7 @@ impl Observer {
 }
 
 async fn read_identity(
-    saved: &Saved,
+    saved: &SavedState,
     entropy: &dyn Entropy,
     writer: &Writer,
 ) -> Result<Identity, StoreError> {

@@ -6,14 +6,14 @@ use std::time::Duration;
 use catalog::{NodeState, RaftId};
 use model::Instant;
 
-use super::{Action, Facts, LAG_MAX, Leading, Memory, NodeFacts};
+use super::{Action, ControllerInput, ControllerState, LAG_MAX, LeaderProgress, NodeFacts};
 use crate::Timings;
 
 pub(super) struct Evaluation<'a> {
-    pub(super) memory: &'a Memory,
+    pub(super) memory: &'a ControllerState,
     pub(super) timings: &'a Timings,
-    pub(super) facts: &'a Facts,
-    pub(super) leading: &'a Leading,
+    pub(super) facts: &'a ControllerInput,
+    pub(super) leading: &'a LeaderProgress,
 }
 
 /// The leader's judgement of a node's liveness, and how long it has held.

@@ -9,8 +9,8 @@ mod voters;
 const SILENT: Duration = Duration::from_secs(2);
 
 struct Scene {
-    facts: Facts,
-    memory: Memory,
+    facts: ControllerInput,
+    memory: ControllerState,
     timings: Timings,
 }
 
@@ -20,14 +20,14 @@ impl Scene {
         let now = Instant::ZERO.after(Duration::from_secs(1000));
         let ids = || (1..=count).map(NodeId);
         let raft = |id: NodeId| RaftId::new(id, 0);
-        let alive = Liveliness {
+        let alive = MemberLiveness {
             alive: true,
             since: Instant::ZERO,
         };
-        let facts = Facts {
+        let facts = ControllerInput {
             now,
             me: raft(NodeId(leader)),
-            leading: Some(Leading {
+            leading: Some(LeaderProgress {
                 term: 7,
                 quorum_heard: Some(Duration::ZERO),
                 last: 100,
@@ -44,17 +44,17 @@ impl Scene {
         };
         Self {
             facts,
-            memory: Memory::default(),
+            memory: ControllerState::default(),
             timings: Timings::product(),
         }
     }
 
-    fn with(mut self, change: impl FnOnce(&mut Facts)) -> Self {
+    fn with(mut self, change: impl FnOnce(&mut ControllerInput)) -> Self {
         change(&mut self.facts);
         self
     }
 
-    fn leading(&mut self) -> &mut Leading {
+    fn leading(&mut self) -> &mut LeaderProgress {
         self.facts.leading.as_mut().unwrap()
     }
 
@@ -66,7 +66,7 @@ impl Scene {
     /// Sets a node's liveness in gossip, and its Raft responsiveness to match.
     fn believe(&mut self, id: u16, alive: bool) {
         let since = self.facts.now;
-        let belief = Liveliness { alive, since };
+        let belief = MemberLiveness { alive, since };
         self.facts.members.insert(NodeId(id), belief);
         self.hear(id, if alive { Duration::ZERO } else { SILENT });
     }
@@ -158,7 +158,7 @@ fn a_node_is_fenced_while_it_is_down() {
     // A new incarnation restarts the fencing delay.
     let mut restarted = Scene::new(5, 5, 5);
     let since = Instant::ZERO;
-    let down = Liveliness {
+    let down = MemberLiveness {
         alive: false,
         since,
     };

@@ -56,9 +56,9 @@ async fn a_catalog_that_uses_later_features_is_refused() {
             ..snapshot_at(9)
         };
         let values = BTreeMap::from([(Key::Snapshot, snapshot::encode(&snapshot))]);
-        let saved = Saved {
+        let saved = SavedState {
             values,
-            ..Saved::default()
+            ..SavedState::default()
         };
         StateMachine::new(&saved, Views::default(), writer.clone())
     };

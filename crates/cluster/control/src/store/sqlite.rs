@@ -19,7 +19,7 @@ use rusqlite::{Connection, Transaction};
 use statedb::StateDb;
 use tokio::sync::oneshot;
 
-use super::{Change, Key, Saved, Store, StoreError};
+use super::{Change, Key, SavedState, Store, StoreError};
 use crate::BoxFuture;
 
 const FORMAT: i64 = 1;
@@ -31,7 +31,7 @@ pub struct SqliteStore {
 }
 
 enum Job {
-    Load(oneshot::Sender<Result<Saved, StoreError>>),
+    Load(oneshot::Sender<Result<SavedState, StoreError>>),
     Commit(Vec<Change>, oneshot::Sender<Result<(), StoreError>>),
     Close(oneshot::Sender<()>),
 }
@@ -54,7 +54,7 @@ impl SqliteStore {
 }
 
 impl Store for SqliteStore {
-    fn load(&self) -> BoxFuture<'_, Result<Saved, StoreError>> {
+    fn load(&self) -> BoxFuture<'_, Result<SavedState, StoreError>> {
         let (answer, arrival) = oneshot::channel();
         let sent = self.jobs.send(Job::Load(answer));
         Box::pin(async move {
@@ -157,8 +157,8 @@ fn make(database: &mut StateDb) -> Result<(), StoreError> {
     made.map_err(failed)
 }
 
-fn load(connection: &Connection) -> Result<Saved, StoreError> {
-    let mut saved = Saved::default();
+fn load(connection: &Connection) -> Result<SavedState, StoreError> {
+    let mut saved = SavedState::default();
     let mut values = connection
         .prepare("SELECT key, value FROM value")
         .map_err(failed)?;

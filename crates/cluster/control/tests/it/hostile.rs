@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use catalog::RaftId;
 use control::testing::MemoryDisk;
-use control::{Introduction, Newcomer, NotJoined};
+use control::{JoinFailure, JoinSettings, JoiningNode};
 
 use crate::world::{World, topic};
 
@@ -59,7 +59,7 @@ async fn a_process_registers_only_itself_and_only_with_its_certified_id() {
     let outsider = world.open(3, MemoryDisk::new().open()).await;
     let other = world.open(4, MemoryDisk::new().open()).await;
     let wanted = world.introduction(3);
-    let any = Introduction {
+    let any = JoinSettings {
         id: None,
         ..wanted.clone()
     };
@@ -71,10 +71,10 @@ async fn a_process_registers_only_itself_and_only_with_its_certified_id() {
     for (who, is_named, introduction, words) in cases {
         let registration = outsider.registration(introduction).await.unwrap();
         let claim = &who.claim();
-        let newcomer = Newcomer { claim, is_named };
+        let newcomer = JoiningNode { claim, is_named };
         let joined = world.control(1).handle_join(&newcomer, registration).await;
         match joined {
-            Err(NotJoined::Never(why)) => assert!(why.contains(words), "{why}"),
+            Err(JoinFailure::Never(why)) => assert!(why.contains(words), "{why}"),
             other => panic!("{other:?}"),
         }
     }
@@ -82,9 +82,9 @@ async fn a_process_registers_only_itself_and_only_with_its_certified_id() {
     let registration = outsider.registration(&wanted).await.unwrap();
     let claim = &outsider.claim();
     let is_named = true;
-    let newcomer = Newcomer { claim, is_named };
+    let newcomer = JoiningNode { claim, is_named };
     let joined = other.handle_join(&newcomer, registration.clone()).await;
-    assert!(matches!(joined, Err(NotJoined::NotNow(_))), "{joined:?}");
+    assert!(matches!(joined, Err(JoinFailure::NotNow(_))), "{joined:?}");
     let joined = world.control(2).handle_join(&newcomer, registration).await;
     assert!(matches!(joined, Ok(Ok(_))), "{joined:?}");
 }

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use catalog::{Catalog, Command};
 use control::testing::MemoryDisk;
-use control::{Change, Key, RecoverError, StoreError, Survivor};
+use control::{Change, Key, RecoverError, StoppedNode, StoreError};
 use model::{ClusterId, NodeId};
 
 use crate::world::{Node, World, topic};
 
-async fn read(world: &World, id: u16) -> Survivor {
+async fn read(world: &World, id: u16) -> StoppedNode {
     let store = world.nodes[&id].disk.open();
-    Survivor::read(store).await.unwrap()
+    StoppedNode::read(store).await.unwrap()
 }
 
 async fn recover_from(world: &mut World, id: u16) -> ClusterId {
@@ -131,14 +131,14 @@ async fn a_survivor_that_knows_more_rejoins_and_follows() {
 }
 
 /// Reads a copy of the disk, because reopening it would invalidate the running node's store.
-async fn read_again(world: &World, id: u16) -> Survivor {
+async fn read_again(world: &World, id: u16) -> StoppedNode {
     let copy = world.nodes[&id].disk.copy();
-    Survivor::read(copy.open()).await.unwrap()
+    StoppedNode::read(copy.open()).await.unwrap()
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_impossible_or_needless_recovery_changes_nothing() {
-    let fresh = Survivor::read(MemoryDisk::new().open()).await;
+    let fresh = StoppedNode::read(MemoryDisk::new().open()).await;
     assert_eq!(fresh.unwrap_err(), RecoverError::NeverJoined);
 
     let mut alone = World::of(1).await;
@@ -173,7 +173,7 @@ async fn an_impossible_or_needless_recovery_changes_nothing() {
         .commit(vec![damage])
         .await
         .unwrap();
-    let damaged = Survivor::read(world.nodes[&3].disk.open()).await;
+    let damaged = StoppedNode::read(world.nodes[&3].disk.open()).await;
     let error = damaged.unwrap_err();
     assert!(
         matches!(error, RecoverError::Store(StoreError::Damaged(_))),

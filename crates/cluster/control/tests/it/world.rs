@@ -10,8 +10,8 @@ use bytes::Bytes;
 use catalog::{Addresses, Command, Outcome, TopicSettings};
 use control::testing::MemoryDisk;
 use control::{
-    Control, ControlDeps, ControlError, ControlOptions, Introduction, Liveliness, Newcomer, Role,
-    Store, Timings,
+    Control, ControlDeps, ControlError, ControlOptions, JoinSettings, JoiningNode, MemberLiveness,
+    Role, Store, Timings,
 };
 use model::{Mode, NodeId, Site, Timestamp, TopicId};
 use port::{Port, WorldState};
@@ -122,7 +122,7 @@ impl World {
         id: u16,
     ) -> Result<(), ControlError> {
         let registration = control.registration(&self.introduction(id)).await?;
-        let newcomer = Newcomer {
+        let newcomer = JoiningNode {
             claim: &control.claim(),
             is_named: true,
         };
@@ -177,8 +177,8 @@ impl World {
         }
     }
 
-    pub(crate) fn introduction(&self, id: u16) -> Introduction {
-        Introduction {
+    pub(crate) fn introduction(&self, id: u16) -> JoinSettings {
+        JoinSettings {
             id: Some(NodeId(id)),
             site: Site::EVERYWHERE,
             addresses: Addresses {
@@ -221,7 +221,7 @@ impl World {
     /// Sets the failure detector's opinion of a node.
     pub(crate) fn note(&self, id: u16, alive: bool) {
         let since = self.shared.now();
-        let belief = Liveliness { alive, since };
+        let belief = MemberLiveness { alive, since };
         self.shared.members.lock().insert(NodeId(id), belief);
     }
 

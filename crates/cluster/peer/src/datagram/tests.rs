@@ -18,7 +18,7 @@ fn sealer(boot: u8, of: &[u8]) -> Sealer {
     Sealer::new(CLUSTER, BootId::from_bytes([boot; 16]), Some(&keys(of)))
 }
 
-fn message_of(opened: Option<Opened>) -> Option<Vec<u8>> {
+fn message_of(opened: Option<OpenedDatagram>) -> Option<Vec<u8>> {
     opened.map(|opened| opened.message)
 }
 
@@ -89,7 +89,7 @@ fn nothing_too_long_is_sealed_or_opened() {
     assert_eq!(longest.len(), DATAGRAM_BYTES_MAX);
     assert!(ours.open(&longest).is_some());
     let refused = ours.seal([0; 24], &[0; MESSAGE_BYTES_MAX + 1]);
-    assert_eq!(refused, Err(TooLong(MESSAGE_BYTES_MAX + 1)));
+    assert_eq!(refused, Err(DatagramTooLong(MESSAGE_BYTES_MAX + 1)));
     assert_eq!(
         ours.open(&vec![b'H'; DATAGRAM_RECEIVED_BYTES_MAX + 1]),
         None

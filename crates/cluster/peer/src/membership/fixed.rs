@@ -5,15 +5,15 @@ use std::sync::Arc;
 use model::{Instant, NodeId, Timestamp};
 use tokio::sync::watch;
 
-use super::{Liveness, MemberRow, MemberView, Membership, Registered};
+use super::{Liveness, MemberRow, MemberView, Membership, RegisteredMember};
 
 /// A membership in which every listed node is alive until [`Self::set`] changes that.
 #[derive(Debug)]
-pub struct Fixed {
+pub struct FixedMembership {
     view: watch::Sender<Arc<MemberView>>,
 }
 
-impl Fixed {
+impl FixedMembership {
     pub fn new(nodes: &[NodeId]) -> Self {
         let fixed = Self {
             view: watch::Sender::new(Arc::default()),
@@ -68,7 +68,7 @@ impl Fixed {
     }
 }
 
-impl Membership for Fixed {
+impl Membership for FixedMembership {
     fn view(&self) -> Arc<MemberView> {
         Arc::clone(&self.view.borrow())
     }
@@ -77,7 +77,7 @@ impl Membership for Fixed {
         self.view.subscribe()
     }
 
-    fn set_member_list(&self, member_list: Vec<Registered>) {
+    fn set_member_list(&self, member_list: Vec<RegisteredMember>) {
         let nodes: Vec<NodeId> = member_list.into_iter().map(|node| node.id).collect();
         self.set_nodes(&nodes);
     }
@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn the_view_reflects_every_update() {
-        let fixed = Fixed::new(&[NodeId(2), NodeId(1)]);
+        let fixed = FixedMembership::new(&[NodeId(2), NodeId(1)]);
         let mut changes = fixed.watch();
         assert_eq!(fixed.view().liveness(NodeId(1)), Liveness::Alive);
         assert_eq!(fixed.view().liveness(NodeId(3)), Liveness::NeverSeen);
@@ -109,7 +109,7 @@ mod tests {
             changes.borrow_and_update().liveness(NodeId(1)),
             Liveness::Down
         );
-        let listed = |id| Registered {
+        let listed = |id| RegisteredMember {
             id: NodeId(id),
             address: String::new(),
             process: (Incarnation(1), BootId::from_bytes([1; 16])),

@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 
 pub use counters::GossipCounters;
 
-use super::{MemberId, MemberView, Membership, Profile, Registered};
+use super::{MemberId, MemberView, Membership, RegisteredMember, SwimTimings};
 use crate::ClusterKeys;
 
 #[derive(Debug)]
@@ -28,19 +28,19 @@ pub struct GossipOptions {
     pub cluster: ClusterId,
     /// The cluster keys. Without them, datagrams are not authenticated, and only loopback senders are accepted.
     pub keys: Option<ClusterKeys>,
-    pub profile: Profile,
+    pub profile: SwimTimings,
     pub seed: u64,
 }
 
 /// A client for another node's `MemberSync` service.
-pub trait Exchange: Send + Sync + 'static {
+pub trait MemberSyncClient: Send + Sync + 'static {
     /// Sends `body` and returns the response, or `None` if the call fails or times out.
     fn exchange(&self, with: NodeId, body: Bytes) -> BoxFuture<'static, Option<Bytes>>;
 }
 
 pub struct Gossip {
     requests: mpsc::Sender<Request>,
-    member_list: watch::Sender<Vec<Registered>>,
+    member_list: watch::Sender<Vec<RegisteredMember>>,
     view: watch::Receiver<Arc<MemberView>>,
     counters: Arc<Mutex<GossipCounters>>,
     started: watch::Sender<bool>,
@@ -51,13 +51,13 @@ pub struct Gossip {
 #[derive(Debug)]
 pub struct GossipInbox {
     incoming: mpsc::Receiver<Request>,
-    member_lists: watch::Receiver<Vec<Registered>>,
+    member_lists: watch::Receiver<Vec<RegisteredMember>>,
     publish: watch::Sender<Arc<MemberView>>,
 }
 
 #[derive(Debug)]
 enum Request {
-    MemberList(Vec<super::Listed>),
+    MemberList(Vec<super::ResolvedMember>),
     Asked(Bytes, oneshot::Sender<Option<Bytes>>),
     Link { node: NodeId, works: bool },
     Exited(NodeId),
@@ -71,7 +71,7 @@ impl Gossip {
         options: GossipOptions,
         socket: UdpSocket,
         clock: Arc<dyn Clock>,
-        exchange: Arc<dyn Exchange>,
+        exchange: Arc<dyn MemberSyncClient>,
     ) -> Self {
         let (gossip, inbox) = Self::new();
         gossip.run(inbox, options, socket, clock, exchange);
@@ -106,7 +106,7 @@ impl Gossip {
         options: GossipOptions,
         socket: UdpSocket,
         clock: Arc<dyn Clock>,
-        exchange: Arc<dyn Exchange>,
+        exchange: Arc<dyn MemberSyncClient>,
     ) {
         let resolver = resolve::run(inbox.member_lists, self.requests.clone(), resolve::look_up);
         let shared = run::TaskContext {
@@ -173,7 +173,7 @@ impl Membership for Gossip {
         self.view.clone()
     }
 
-    fn set_member_list(&self, member_list: Vec<Registered>) {
+    fn set_member_list(&self, member_list: Vec<RegisteredMember>) {
         self.member_list.send_if_modified(|known| {
             let is_new = *known != member_list;
             *known = member_list;

@@ -14,7 +14,7 @@ const MESSAGE_BYTES: NonZeroUsize = NonZeroUsize::new(MESSAGE_BYTES_MAX).unwrap(
 
 /// The timing parameters. All nodes of a cluster use the same profile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Profile {
+pub struct SwimTimings {
     /// The interval between probes. A member that has not acked by the next probe becomes suspected.
     pub probe_period: Duration,
     /// The timeout for a direct ack, after which indirect probes are sent.
@@ -37,7 +37,7 @@ pub struct Profile {
     pub link_suspicion: Duration,
 }
 
-impl Profile {
+impl SwimTimings {
     /// The profile for one data centre: all nodes detect a failure within 2.5 to 5 seconds.
     pub const LAN: Self = Self::scaled(10);
 
@@ -86,7 +86,7 @@ impl Profile {
     }
 }
 
-impl Default for Profile {
+impl Default for SwimTimings {
     fn default() -> Self {
         Self::LAN
     }
@@ -105,16 +105,16 @@ mod tests {
 
     #[test]
     fn every_profile_is_valid_for_foca() {
-        for profile in [Profile::LAN, Profile::FAST] {
+        for profile in [SwimTimings::LAN, SwimTimings::FAST] {
             assert!(profile.probe_rtt * 3 < profile.probe_period + profile.probe_rtt);
             assert!(profile.lateness < profile.probe_period);
             let small = profile.config(1);
             assert_eq!(small.max_transmissions.get(), 5);
             assert_eq!(profile.config(1000).max_transmissions.get(), 14);
         }
-        assert_eq!(Profile::LAN.probe_period, Duration::from_millis(500));
-        assert_eq!(Profile::LAN.probe_rtt, Duration::from_millis(150));
-        assert_eq!(Profile::LAN.suspicion, Duration::from_secs(2));
-        assert_eq!(Profile::LAN.reconnect_period, Duration::from_secs(5));
+        assert_eq!(SwimTimings::LAN.probe_period, Duration::from_millis(500));
+        assert_eq!(SwimTimings::LAN.probe_rtt, Duration::from_millis(150));
+        assert_eq!(SwimTimings::LAN.suspicion, Duration::from_secs(2));
+        assert_eq!(SwimTimings::LAN.reconnect_period, Duration::from_secs(5));
     }
 }

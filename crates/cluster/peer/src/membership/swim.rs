@@ -37,7 +37,7 @@ pub use counters::SwimCounters;
 use super::codec::WireCodec;
 use super::random::EngineRng;
 use super::view::MemberRow;
-use super::{MemberId, Profile};
+use super::{MemberId, SwimTimings};
 use effects::Effects;
 use local_health::LocalHealth;
 use table::Row;
@@ -53,7 +53,7 @@ pub enum Input {
     /// The payload of an authenticated datagram.
     Message(Bytes),
     /// The nodes of the cluster; this node may be omitted. Messages from unlisted nodes are ignored.
-    MemberList(Vec<Listed>),
+    MemberList(Vec<ResolvedMember>),
     /// An incoming `MemberSync` call. The [`Output::Answer`] carries the same `ticket`.
     Asked {
         ticket: u64,
@@ -89,13 +89,13 @@ pub enum Output {
     /// The result of [`Swim::rows`] has changed.
     Changed,
     /// Gossip claims that the process `by` has replaced this one. An [`Output::Exchange`] follows to verify that: if
-    /// the claim is true, the peer refuses the call. Emitted at most once per [`Profile::seek_period`].
+    /// the claim is true, the peer refuses the call. Emitted at most once per [`SwimTimings::seek_period`].
     Challenged { by: MemberId },
 }
 
 /// An entry of the member list, with its address resolved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Listed {
+pub struct ResolvedMember {
     pub id: NodeId,
     /// The node's UDP address, or `None` if its name has not been resolved.
     pub address: Option<SocketAddr>,
@@ -107,7 +107,7 @@ pub struct Swim {
     /// The refutation counter (SWIM's incarnation number) that this process last sent.
     my_counter: u16,
     started: Instant,
-    profile: Profile,
+    profile: SwimTimings,
     engine: Engine,
     effects: Effects,
     random: Rng,
@@ -145,7 +145,7 @@ struct ListedNode {
 
 impl Swim {
     /// Creates a machine with an empty member list. Equal seeds and inputs produce equal outputs.
-    pub fn new(now: Instant, me: MemberId, profile: Profile, seed: u64) -> Self {
+    pub fn new(now: Instant, me: MemberId, profile: SwimTimings, seed: u64) -> Self {
         // Drop the IPv6 scope id and flow label: they are not encoded, so identities would compare unequal.
         let address = SocketAddr::new(me.address.ip(), me.address.port());
         let me = MemberId { address, ..me };

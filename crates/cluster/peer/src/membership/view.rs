@@ -9,11 +9,11 @@ use model::{Incarnation, Instant, NodeId, Timestamp};
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MemberView {
     /// All nodes, including this one, sorted by id.
-    pub members: Vec<MemberSeen>,
+    pub members: Vec<ObservedMember>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct MemberSeen {
+pub struct ObservedMember {
     pub row: MemberRow,
     /// The wall-clock time of the last liveness change.
     pub since: Timestamp,
@@ -71,7 +71,7 @@ impl MemberView {
             let kept = before
                 .get(row.id)
                 .filter(|seen| seen.row.liveness == row.liveness && seen.row.since == row.since);
-            MemberSeen {
+            ObservedMember {
                 row,
                 since: kept.map_or_else(|| wall.before(now.since(row.since)), |seen| seen.since),
             }
@@ -81,7 +81,7 @@ impl MemberView {
         }
     }
 
-    pub fn get(&self, id: NodeId) -> Option<&MemberSeen> {
+    pub fn get(&self, id: NodeId) -> Option<&ObservedMember> {
         let place = self.members.binary_search_by_key(&id, |seen| seen.row.id);
         self.members.get(place.ok()?)
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::Claim;
+use catalog::PeerIdentity;
 use futures_util::{Stream, StreamExt};
 use model::limits;
 use tokio::sync::Semaphore;
@@ -18,7 +18,7 @@ use tokio::time::{Instant, interval, timeout_at};
 use self::pending::{CallFailure, Pending};
 use self::round_trip::RoundTrip;
 use crate::activity::Activity;
-use crate::error::{CallError, Delivery, Dispatch};
+use crate::error::{CallError, DeliveryState, SentFlag};
 use crate::handshake::Session;
 use crate::outbox::{Outbox, Ticket, Writer};
 use crate::peers::PeerContext;
@@ -83,12 +83,12 @@ impl Connection {
     }
 
     /// Returns the identity that this node presented in the handshake.
-    pub(super) const fn we(&self) -> &Claim {
+    pub(super) const fn we(&self) -> &PeerIdentity {
         &self.session.we
     }
 
     /// Returns the identity that the peer presented in the handshake.
-    pub(super) const fn they(&self) -> &Claim {
+    pub(super) const fn they(&self) -> &PeerIdentity {
         &self.session.they
     }
 
@@ -118,12 +118,12 @@ impl Connection {
         service: Service,
         body: Bytes,
         deadline: Instant,
-        dispatch: &Dispatch,
+        dispatch: &SentFlag,
     ) -> Result<Bytes, CallError> {
         let ticket = timeout_at(deadline, self.ticket(FRAME_HEADER_BYTES + body.len()))
             .await
             .unwrap_or(Err(CallError::TimedOut {
-                delivery: Delivery::NotSent,
+                delivery: DeliveryState::NotSent,
             }))?;
         let call = self.next_call.fetch_add(1, Ordering::Relaxed);
         let mut waiting = self.pending.register(call, &ticket, &self.outbox)?;
@@ -132,7 +132,7 @@ impl Connection {
             service: service as u8,
             body,
         };
-        dispatch.set(Delivery::Unknown);
+        dispatch.set(DeliveryState::Unknown);
         self.outbox.push_with(request, Arc::clone(&ticket));
         let answer = match timeout_at(deadline, waiting.answer()).await {
             Ok(Ok(body)) => Ok(body),

@@ -27,13 +27,13 @@ const SERVER_BACKDATED: Duration = DAY.saturating_mul(30);
 const SERVER_VALID: Duration = DAY.saturating_mul(790);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ClientSide {
+pub enum ClientPortHolder {
     /// A node that clients reach by these host names or addresses.
     Server(Vec<String>),
     User(String),
 }
 
-impl ClientSide {
+impl ClientPortHolder {
     /// Returns the file stem of the certificate and the key.
     pub const fn stem(&self) -> &'static str {
         match self {
@@ -93,7 +93,7 @@ impl Authority {
     /// Issues a certificate that is valid from 1 January of `years.0` to 1 January of `years.1`.
     pub fn issue_for(
         &self,
-        side: &ClientSide,
+        side: &ClientPortHolder,
         years: (i32, i32),
     ) -> Result<Identity, SecurityError> {
         let mut params = side.params()?;
@@ -103,7 +103,10 @@ impl Authority {
 }
 
 /// Creates a directory with a certificate for each subject, and the CA in `dir` if it is missing.
-pub fn make_for_clients(dir: &Path, sides: &[(ClientSide, PathBuf)]) -> Result<(), SecurityError> {
+pub fn make_for_clients(
+    dir: &Path,
+    sides: &[(ClientPortHolder, PathBuf)],
+) -> Result<(), SecurityError> {
     let (authority, ..) = open_authority(dir)?;
     make_dirs(sides, |side, draft| {
         let (identity, stem) = (authority.sign_new_key(&side.params()?)?, side.stem());
@@ -128,7 +131,7 @@ pub fn make_for_clients(dir: &Path, sides: &[(ClientSide, PathBuf)]) -> Result<(
 /// The new certificate covers the old names and all `hosts`. The key is kept, so a running node never sees a mismatched
 /// pair.
 pub fn renew_server(dir: &Path, hosts: &[String]) -> Result<PathBuf, SecurityError> {
-    let own = ClientSide::Server(hosts.to_vec()).directory(dir)?;
+    let own = ClientPortHolder::Server(hosts.to_vec()).directory(dir)?;
     let identity = tls::Identity {
         certificate: own.join("server.crt"),
         key: own.join("server.key"),
@@ -141,7 +144,7 @@ pub fn renew_server(dir: &Path, hosts: &[String]) -> Result<PathBuf, SecurityErr
     }
     let (old, authority) = (identity.read()?, Authority::load(dir)?);
     let key = KeyPair::from_pem(&files::read_secret(&identity.key)?).map_err(generation_error)?;
-    let params = ClientSide::Server([hosts, &old.leaf().hosts].concat()).params()?;
+    let params = ClientPortHolder::Server([hosts, &old.leaf().hosts].concat()).params()?;
     let renewed = authority.sign(&params, &key)?;
     files::replace(&identity.certificate, &renewed, FileAccess::All)?;
     Ok(identity.certificate)

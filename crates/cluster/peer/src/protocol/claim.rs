@@ -1,6 +1,6 @@
 //! The wire format of a node's claimed identity.
 
-use catalog::Claim;
+use catalog::PeerIdentity;
 use model::limits::KNOWN_BOOTS_MAX;
 use wire::codec::{Coded, DecodeError};
 
@@ -10,7 +10,7 @@ use super::{Protocol, Reader, Writer};
 /// count of earlier boots (`u8`), and their ids.
 ///
 /// Decoding always yields a cluster id and a node id. Only the flags of a hello mark them as absent.
-impl Coded<Protocol> for Claim {
+impl Coded<Protocol> for PeerIdentity {
     fn write(&self, to: &mut Writer) {
         let boots = self.known_boots.iter().take(KNOWN_BOOTS_MAX);
         to.put(&self.storage)

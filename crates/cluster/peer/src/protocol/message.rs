@@ -32,7 +32,7 @@
 //! the code, 1 byte, and the reason in UTF-8.
 
 use bytes::Bytes;
-use catalog::Claim;
+use catalog::PeerIdentity;
 use model::limits;
 use thiserror::Error;
 use wire::codec::DecodeError;
@@ -80,7 +80,7 @@ pub struct Hello {
     pub has_key: bool,
     /// Random bytes that prevent replaying a proof on another connection.
     pub nonce: [u8; NONCE_BYTES],
-    pub claim: Claim,
+    pub claim: PeerIdentity,
     /// The sender's release. Present from version 2 on.
     pub release: Option<Release>,
 }
@@ -167,7 +167,7 @@ impl Hello {
         }
         let lane = Lane::from_number(from.u8()?).ok_or(MessageError::Malformed)?;
         let flags = from.u8()?;
-        let (nonce, mut claim): (_, Claim) = from.get()?;
+        let (nonce, mut claim): (_, PeerIdentity) = from.get()?;
         claim.cluster = claim.cluster.filter(|_| flags & HAS_CLUSTER != 0);
         claim.id = claim.id.filter(|_| flags & HAS_ID != 0);
         let release = (newest != VERSION).then(|| from.get()).transpose()?;

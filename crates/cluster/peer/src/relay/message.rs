@@ -11,16 +11,16 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use catalog::Claim;
+use catalog::PeerIdentity;
 use model::NodeId;
 
 use crate::Service;
-use crate::error::{CallError, Delivery};
+use crate::error::{CallError, DeliveryState};
 use crate::protocol::{Reader, Writer};
 
 /// A call on its first hop, from the caller to the relay.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Relayed {
+pub struct RelayRequest {
     pub to: NodeId,
     pub service: Service,
     pub timeout: Duration,
@@ -29,9 +29,9 @@ pub struct Relayed {
 
 /// A call on its second hop, from the relay to the target.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Passed {
+pub struct ForwardedCall {
     /// The original caller, as authenticated by the relay.
-    pub from: Claim,
+    pub from: PeerIdentity,
     pub service: Service,
     pub body: Bytes,
 }
@@ -44,7 +44,7 @@ fn is_relayable(service: Service) -> bool {
     )
 }
 
-impl Relayed {
+impl RelayRequest {
     pub fn encode(&self) -> Bytes {
         let millis = u32::try_from(self.timeout.as_millis()).unwrap_or(u32::MAX);
         let mut to = Writer::with_capacity(7 + self.body.len());
@@ -63,7 +63,7 @@ impl Relayed {
     }
 }
 
-impl Passed {
+impl ForwardedCall {
     pub fn encode(&self) -> Bytes {
         let mut to = Writer::with_capacity(128 + self.body.len());
         to.put(&self.from).u8(self.service as u8);
@@ -85,10 +85,10 @@ pub(super) fn encode_response(answer: &Bytes) -> Bytes {
     [&[0], &answer[..]].concat().into()
 }
 
-pub(super) fn encode_failure(delivery: Delivery, why: &str) -> Bytes {
+pub(super) fn encode_failure(delivery: DeliveryState, why: &str) -> Bytes {
     let code = match delivery {
-        Delivery::NotSent => 1,
-        Delivery::Unknown => 2,
+        DeliveryState::NotSent => 1,
+        DeliveryState::Unknown => 2,
     };
     [&[code], why.as_bytes()].concat().into()
 }
@@ -108,7 +108,7 @@ pub(super) fn decode_response(
         }),
         _ => Err(CallError::Lost {
             reason: format!("node {relay} asked node {to}: {}", why()),
-            delivery: Delivery::Unknown,
+            delivery: DeliveryState::Unknown,
         }),
     }
 }
@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn relayed_calls_round_trip() {
-        let from = Claim {
+        let from = PeerIdentity {
             cluster: Some(ClusterId::from_bytes([1; 16])),
             id: Some(NodeId(7)),
             storage: StorageId::from_bytes([2; 16]),
@@ -131,24 +131,27 @@ mod tests {
         };
         for service in Service::ALL {
             let (body, timeout) = (Bytes::from_static(b"words"), Duration::from_millis(1500));
-            let relayed = Relayed {
+            let relayed = RelayRequest {
                 to: NodeId(300),
                 service,
                 timeout,
                 body: body.clone(),
             };
-            let passed = Passed {
+            let passed = ForwardedCall {
                 from: from.clone(),
                 service,
                 body,
             };
             let can_pass = is_relayable(service);
-            let read = Relayed::decode(relayed.encode());
+            let read = RelayRequest::decode(relayed.encode());
             assert_eq!(read, can_pass.then_some(relayed), "{service:?}");
             let bytes = passed.encode();
-            assert_eq!(Passed::decode(bytes.clone()), can_pass.then_some(passed));
+            assert_eq!(
+                ForwardedCall::decode(bytes.clone()),
+                can_pass.then_some(passed)
+            );
             for length in 0..76 {
-                assert_eq!(Passed::decode(bytes.slice(..length)), None);
+                assert_eq!(ForwardedCall::decode(bytes.slice(..length)), None);
             }
         }
     }
@@ -158,9 +161,9 @@ mod tests {
         test_support::check_golden("relay", |kind, bytes| {
             let read = match kind {
                 "relayed" => {
-                    Relayed::decode(bytes.into()).map(|it| (it.encode(), format!("{it:?}")))
+                    RelayRequest::decode(bytes.into()).map(|it| (it.encode(), format!("{it:?}")))
                 }
-                _ => Passed::decode(bytes.into()).map(|it| (it.encode(), format!("{it:?}"))),
+                _ => ForwardedCall::decode(bytes.into()).map(|it| (it.encode(), format!("{it:?}"))),
             };
             read.unwrap()
         });

@@ -6,7 +6,7 @@ use model::NodeId;
 use tokio::time::{sleep, timeout};
 
 use super::path::Route;
-use super::{Direct, Routes};
+use super::{DirectLinks, Routes};
 
 /// A link is probed after this much silence plus two round trips.
 const SILENCE_MAX: Duration = Duration::from_millis(400);
@@ -17,7 +17,7 @@ const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 impl Routes {
     /// Keeps the route to a node up to date until no call needs it.
-    pub(super) async fn monitor(self, direct: impl Direct, to: NodeId) {
+    pub(super) async fn monitor(self, direct: impl DirectLinks, to: NodeId) {
         let path = self.path(to);
         let silence_max = || SILENCE_MAX + direct.round_trip(to) * 2;
         let mut pause = silence_max();

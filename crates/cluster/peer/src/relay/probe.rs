@@ -13,8 +13,8 @@ use model::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::path::Route;
-use super::{Call, Direct, Routes};
-use crate::{CallError, Dispatch, Lane, Service};
+use super::{Call, DirectLinks, Routes};
+use crate::{CallError, Lane, SentFlag, Service};
 
 /// The delay between the direct ping and the indirect pings.
 const HEAD_START: Duration = Duration::from_millis(100);
@@ -30,7 +30,12 @@ const RELAYS_MAX: usize = 2;
 
 impl Routes {
     /// Returns the route that calls should take from now on.
-    pub(super) async fn probe(&self, direct: &impl Direct, to: NodeId, current: Route) -> Route {
+    pub(super) async fn probe(
+        &self,
+        direct: &impl DirectLinks,
+        to: NodeId,
+        current: Route,
+    ) -> Route {
         let margin = direct.round_trip(to) * ROUND_TRIPS;
         if let Route::Via(relay) = current
             && let Some(route) = self.check_relay(direct, to, relay, margin).await
@@ -58,7 +63,7 @@ impl Routes {
     /// Pings a node directly, and after `head_start` through relays. Returns the route of the first answer.
     pub(super) async fn first_answer(
         &self,
-        direct: &impl Direct,
+        direct: &impl DirectLinks,
         to: NodeId,
         head_start: Duration,
         limit: Duration,
@@ -80,7 +85,7 @@ impl Routes {
     /// Returns the direct route if it works again, else the current relay if that still works.
     async fn check_relay(
         &self,
-        direct: &impl Direct,
+        direct: &impl DirectLinks,
         to: NodeId,
         relay: NodeId,
         margin: Duration,
@@ -102,7 +107,7 @@ impl Routes {
     /// Pings a node through the best relays in parallel, and returns the first relay that succeeds.
     async fn find_relay(
         &self,
-        direct: &impl Direct,
+        direct: &impl DirectLinks,
         to: NodeId,
         deadline: Instant,
     ) -> Option<NodeId> {
@@ -121,12 +126,12 @@ impl Routes {
 
     async fn ping_via(
         &self,
-        direct: &impl Direct,
+        direct: &impl DirectLinks,
         relay: NodeId,
         to: NodeId,
         deadline: Instant,
     ) -> bool {
-        let (ping, dispatch) = (Call::ping(to, deadline), Dispatch::default());
+        let (ping, dispatch) = (Call::ping(to, deadline), SentFlag::default());
         self.send_via(direct, relay, &ping, &dispatch).await.is_ok()
     }
 }
@@ -143,8 +148,8 @@ impl Call {
 }
 
 /// Returns whether a node responds directly. A rejection counts as a response.
-async fn ping(direct: &impl Direct, to: NodeId, limit: Duration) -> bool {
-    let (ping, dispatch) = (Call::ping(to, Instant::now() + limit), Dispatch::default());
+async fn ping(direct: &impl DirectLinks, to: NodeId, limit: Duration) -> bool {
+    let (ping, dispatch) = (Call::ping(to, Instant::now() + limit), SentFlag::default());
     !matches!(
         ping.send(direct, Lane::Control, &dispatch).await,
         Err(CallError::Unreachable { .. } | CallError::TimedOut { .. } | CallError::Lost { .. })

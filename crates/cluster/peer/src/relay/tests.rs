@@ -132,7 +132,7 @@ async fn an_exited_process_is_reported_at_once_and_its_probes_stop() {
     let (port, started) = (net.port(1), Instant::now());
     for _ in 0..100 {
         let error = port.ask(2, 0).await.unwrap_err();
-        assert_eq!(error.delivery(), Delivery::NotSent);
+        assert_eq!(error.delivery(), DeliveryState::NotSent);
     }
     assert_eq!(started.elapsed(), Duration::ZERO);
     sleep(Duration::from_secs(5)).await;
@@ -148,7 +148,7 @@ async fn a_release_that_cannot_relay_is_rarely_asked() {
     net.state().old.insert(3);
     net.cut(1, 2);
     let error = net.port(1).ask(2, 0).await.unwrap_err();
-    assert_eq!(error.delivery(), Delivery::NotSent);
+    assert_eq!(error.delivery(), DeliveryState::NotSent);
     assert_eq!(net.count(Service::Relay), 1);
 }
 
@@ -165,7 +165,7 @@ async fn a_node_that_answers_others_is_not_gone() {
 #[tokio::test(start_paused = true)]
 async fn a_relay_cannot_vouch_for_a_node_that_is_not_admitted() {
     let passed = |id| {
-        let passed = Passed {
+        let passed = ForwardedCall {
             from: caller(id).claim,
             service: Service::Broker,
             body: Bytes::from_static(b"0"),
@@ -175,6 +175,6 @@ async fn a_relay_cannot_vouch_for_a_node_that_is_not_admitted() {
     let decode_response = |answer| decode_response(NodeId(3), NodeId(1), answer);
     assert_eq!(decode_response(passed(65).await).unwrap(), "to 65");
     let refused = decode_response(passed(66).await).unwrap_err();
-    assert_eq!(refused.delivery(), Delivery::NotSent);
+    assert_eq!(refused.delivery(), DeliveryState::NotSent);
     assert!(refused.to_string().contains("66"), "{refused}");
 }

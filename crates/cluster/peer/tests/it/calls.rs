@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use peer::{CallError, Delivery, Service};
+use peer::{CallError, DeliveryState, Service};
 
 use crate::node::{Node, TIMEOUT, claim, eventually};
 use crate::raw;
@@ -68,7 +68,7 @@ async fn a_deadline_passes_and_the_other_side_stops_working() {
         .ask_within(&two, "wait", Duration::from_millis(50))
         .await;
     let late = CallError::TimedOut {
-        delivery: Delivery::Unknown,
+        delivery: DeliveryState::Unknown,
     };
     assert_eq!(answer, Err(late));
     eventually("cancelled there", || two.service.running() == 0).await;
@@ -90,7 +90,7 @@ async fn a_handler_that_panics_fails_its_call_alone() {
     let [one, two] = [Node::plain(1).await, Node::plain(2).await];
     let error = one.ask(&two, "panic").await.unwrap_err();
     assert!(matches!(error, CallError::Failed(_)), "{error}");
-    assert_eq!(error.delivery(), Delivery::Unknown);
+    assert_eq!(error.delivery(), DeliveryState::Unknown);
     assert_eq!(one.ask(&two, "still there").await.unwrap(), "still there");
 }
 
@@ -102,7 +102,7 @@ async fn a_connection_attempt_outlives_callers_that_time_out() {
     for _ in 0..5 {
         let answer = one.ask_at(&target, "x", soon);
         let not_yet = CallError::TimedOut {
-            delivery: Delivery::NotSent,
+            delivery: DeliveryState::NotSent,
         };
         assert_eq!(answer.await, Err(not_yet));
     }
@@ -123,7 +123,7 @@ async fn a_connection_attempt_outlives_callers_that_time_out() {
     let started = std::time::Instant::now();
     loop {
         let again = one.ask_at(&target, "x", soon);
-        if again.await.unwrap_err().delivery() == Delivery::Unknown {
+        if again.await.unwrap_err().delivery() == DeliveryState::Unknown {
             break;
         }
         assert!(started.elapsed() < TIMEOUT, "the first attempt is reused");

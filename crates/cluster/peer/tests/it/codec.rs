@@ -1,7 +1,7 @@
 //! Round trips and invalid input for frames and handshake messages.
 
 use bytes::Bytes;
-use catalog::Claim;
+use catalog::PeerIdentity;
 use expect_test::expect;
 use model::limits::{KNOWN_BOOTS_MAX, PEER_FRAME_BYTES_MAX, PEER_REASON_BYTES_MAX};
 use model::{BootId, ClusterId, Incarnation, NodeId, StorageId};
@@ -224,7 +224,7 @@ prop_compose! {
             lane,
             has_key,
             nonce,
-            claim: Claim { cluster, id, storage, boot, known_boots, incarnation },
+            claim: PeerIdentity { cluster, id, storage, boot, known_boots, incarnation },
             release: release.map(|(commands, version)| Release { version, commands }),
         }
     }

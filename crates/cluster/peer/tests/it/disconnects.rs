@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use peer::protocol::Frame;
-use peer::{CallError, Delivery, PeerTimings, Security, Service, Target};
+use peer::{CallError, DeliveryState, PeerTimings, Security, Service, Target};
 use tokio::net::TcpListener;
 
 use crate::node::{Node, TIMEOUT, claim, eventually, timings};
@@ -32,7 +32,7 @@ async fn an_unreachable_address_fails_as_not_sent() {
             matches!(error, CallError::Unreachable { .. }),
             "{address}: {error}"
         );
-        assert_eq!(error.delivery(), Delivery::NotSent);
+        assert_eq!(error.delivery(), DeliveryState::NotSent);
     }
 }
 
@@ -50,7 +50,7 @@ async fn a_peer_that_was_restarted_is_reached_again() {
         assert_eq!(answer.unwrap(), "after", "restart {restart}");
         two.peers.close(TIMEOUT).await;
         let error = one.ask(&two, "in between").await.unwrap_err();
-        assert_eq!(error.delivery(), Delivery::NotSent, "{error}");
+        assert_eq!(error.delivery(), DeliveryState::NotSent, "{error}");
     }
 }
 
@@ -68,7 +68,7 @@ async fn a_call_whose_connection_breaks_may_have_arrived() {
     });
     let error = one.ask_at(&target, "x", TIMEOUT).await.unwrap_err();
     assert!(matches!(error, CallError::Lost { .. }), "{error}");
-    assert_eq!(error.delivery(), Delivery::Unknown);
+    assert_eq!(error.delivery(), DeliveryState::Unknown);
     breaks.await.unwrap();
 }
 
@@ -140,7 +140,7 @@ async fn a_peer_that_does_not_read_is_given_up() {
     let large = Bytes::from(vec![0; 32 << 20]);
     let answer = one.peers.call(&target, Service::Broker, large, TIMEOUT);
     let error = answer.await.unwrap_err();
-    assert_eq!(error.delivery(), Delivery::Unknown, "{error}");
+    assert_eq!(error.delivery(), DeliveryState::Unknown, "{error}");
     full.await.unwrap();
 }
 
@@ -159,7 +159,7 @@ async fn a_stopping_node_responds_to_accepted_calls() {
             Err(error) => break error,
         }
     };
-    assert_eq!(refused.delivery(), Delivery::NotSent, "{refused}");
+    assert_eq!(refused.delivery(), DeliveryState::NotSent, "{refused}");
     two.service.gate.add_permits(1);
     assert_eq!(taken.await.unwrap().unwrap(), "done");
     stopping.await.unwrap();
@@ -173,7 +173,7 @@ async fn a_stopping_node_aborts_calls_after_the_grace_period() {
     eventually("at work", || two.service.running() == 1).await;
     two.peers.close(Duration::from_millis(20)).await;
     let error = taken.await.unwrap().unwrap_err();
-    assert_eq!(error.delivery(), Delivery::Unknown, "{error}");
+    assert_eq!(error.delivery(), DeliveryState::Unknown, "{error}");
     eventually("dropped there", || two.service.running() == 0).await;
 }
 

@@ -6,7 +6,7 @@ use catalog::Refusal;
 use model::{BootId, ClusterId, NodeId};
 use peer::protocol::{Message, NEWEST_VERSION, VERSION};
 use peer::{
-    Admission, CallError, ClusterKey, ClusterKeys, Delivery, RejectionCode, Release, Security,
+    Admission, CallError, ClusterKey, ClusterKeys, DeliveryState, RejectionCode, Release, Security,
     Service, Side, StartError, Target,
 };
 use tokio::net::{TcpListener, TcpStream};
@@ -85,7 +85,7 @@ async fn a_removal_notice_from_an_unauthenticated_peer_is_not_trusted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_of_different_clusters_reject_each_other_even_with_empty_catalogs() {
-    let elsewhere = catalog::Claim {
+    let elsewhere = catalog::PeerIdentity {
         cluster: Some(ClusterId::from_bytes([0xC2; 16])),
         ..claim(2)
     };
@@ -126,14 +126,14 @@ async fn the_newest_boot_is_admitted_and_the_previous_one_is_cut_off() {
             Err(Refusal::OldCopy(NodeId(1)))
         }
     });
-    let new_claim = catalog::Claim {
+    let new_claim = catalog::PeerIdentity {
         boot: newest,
         ..claim(1)
     };
     let new = Node::start(new_claim, Security::loopback()).await;
     assert_eq!(new.ask(&two, "hello").await.unwrap(), "hello");
     let error = old.ask(&two, "hello").await.unwrap_err();
-    assert_eq!(error.delivery(), Delivery::NotSent, "{error}");
+    assert_eq!(error.delivery(), DeliveryState::NotSent, "{error}");
     assert_rejected(old.ask(&two, "x").await, RejectionCode::OldCopy, Side::Them);
     assert_eq!(new.ask(&two, "again").await.unwrap(), "again");
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::limits::{PEER_FRAME_BYTES_MAX, PEER_HANDSHAKE_BYTES_MAX};
 use peer::protocol::Frame;
-use peer::{CallError, Delivery, Dispatch, Lane, PeerTimings, Security, Service};
+use peer::{CallError, DeliveryState, Lane, PeerTimings, Security, SentFlag, Service};
 use tokio::net::TcpStream;
 
 use crate::node::{Node, TIMEOUT, claim, eventually, timings};
@@ -125,13 +125,13 @@ async fn an_unknown_service_or_a_wrong_lane_is_rejected() {
         assert_eq!(answer, Frame::UnknownService { call }, "{service}");
     }
 
-    let (one, target, dispatch) = (Node::plain(1).await, two.target(), Dispatch::default());
+    let (one, target, dispatch) = (Node::plain(1).await, two.target(), SentFlag::default());
     let on = (Lane::Data, Service::Control);
     let call = one
         .peers
         .call_on(&target, on, "x".into(), TIMEOUT, &dispatch);
     assert_eq!(call.await, Err(CallError::UnknownService));
-    assert_eq!(dispatch.delivery(), Delivery::NotSent);
+    assert_eq!(dispatch.delivery(), DeliveryState::NotSent);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -167,7 +167,7 @@ async fn bytes_in_flight_are_bounded_and_freed_budget_is_reused() {
     let soon = Duration::from_millis(100);
     let second = peers.call(&target, Service::Broker, large("count"), soon);
     let no_room = CallError::TimedOut {
-        delivery: Delivery::NotSent,
+        delivery: DeliveryState::NotSent,
     };
     assert_eq!(second.await, Err(no_room));
     assert_eq!(one.ask(&two, "small").await.unwrap(), "small");

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::{Claim, Refusal};
+use catalog::{PeerIdentity, Refusal};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use model::{BootId, ClusterId, Incarnation, NodeId, StorageId};
@@ -28,16 +28,20 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    pub(crate) async fn start(claim: Claim, security: Security) -> Self {
+    pub(crate) async fn start(claim: PeerIdentity, security: Security) -> Self {
         Self::start_at("127.0.0.1:0", claim, security).await
     }
 
-    pub(crate) async fn start_at(address: &str, claim: Claim, security: Security) -> Self {
+    pub(crate) async fn start_at(address: &str, claim: PeerIdentity, security: Security) -> Self {
         let listener = TcpListener::bind(address).await.unwrap();
         Self::build(listener, timings(), claim, security)
     }
 
-    pub(crate) async fn start_with(timings: PeerTimings, claim: Claim, security: Security) -> Self {
+    pub(crate) async fn start_with(
+        timings: PeerTimings,
+        claim: PeerIdentity,
+        security: Security,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         Self::build(listener, timings, claim, security)
     }
@@ -45,7 +49,7 @@ impl Node {
     fn build(
         listener: TcpListener,
         timings: PeerTimings,
-        claim: Claim,
+        claim: PeerIdentity,
         security: Security,
     ) -> Self {
         let identity = Identity::new(claim);
@@ -123,9 +127,9 @@ pub(crate) fn timings() -> PeerTimings {
 }
 
 /// Returns the identity of node `id` of the test cluster, in its first boot.
-pub(crate) fn claim(id: u16) -> Claim {
+pub(crate) fn claim(id: u16) -> PeerIdentity {
     let [high, low] = id.to_be_bytes();
-    Claim {
+    PeerIdentity {
         cluster: Some(ClusterId::from_bytes([0xC1; 16])),
         id: Some(NodeId(id)),
         storage: StorageId::from_bytes([high, low, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5]),
@@ -135,47 +139,47 @@ pub(crate) fn claim(id: u16) -> Claim {
     }
 }
 
-pub(crate) fn unjoined() -> Claim {
-    Claim {
+pub(crate) fn unjoined() -> PeerIdentity {
+    PeerIdentity {
         cluster: None,
         id: None,
         ..claim(999)
     }
 }
 
-type Policy = Box<dyn Fn(&Claim) -> Result<(), Refusal> + Send + Sync>;
+type Policy = Box<dyn Fn(&PeerIdentity) -> Result<(), Refusal> + Send + Sync>;
 
 pub(crate) struct Identity {
-    claim: Mutex<Claim>,
+    claim: Mutex<PeerIdentity>,
     policy: Mutex<Policy>,
 }
 
 impl Identity {
-    pub(crate) fn new(claim: Claim) -> Arc<Self> {
+    pub(crate) fn new(claim: PeerIdentity) -> Arc<Self> {
         Arc::new(Self {
             claim: Mutex::new(claim),
             policy: Mutex::new(Box::new(|_| Ok(()))),
         })
     }
 
-    pub(crate) fn become_known_as(&self, claim: Claim) {
+    pub(crate) fn become_known_as(&self, claim: PeerIdentity) {
         *self.claim.lock() = claim;
     }
 
     pub(crate) fn admit_only(
         &self,
-        policy: impl Fn(&Claim) -> Result<(), Refusal> + Send + Sync + 'static,
+        policy: impl Fn(&PeerIdentity) -> Result<(), Refusal> + Send + Sync + 'static,
     ) {
         *self.policy.lock() = Box::new(policy);
     }
 }
 
 impl Admission for Identity {
-    fn claim(&self) -> Claim {
+    fn claim(&self) -> PeerIdentity {
         self.claim.lock().clone()
     }
 
-    fn admit(&self, claim: &Claim) -> Result<(), Refusal> {
+    fn admit(&self, claim: &PeerIdentity) -> Result<(), Refusal> {
         (self.policy.lock())(claim)
     }
 }

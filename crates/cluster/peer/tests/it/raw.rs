@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use catalog::Claim;
+use catalog::PeerIdentity;
 use peer::protocol::{
     FRAME_HEADER_BYTES, Frame, FrameHeader, Hello, MESSAGE_HEADER_BYTES, Message, VERSION,
     body_bytes,
@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use crate::node::TIMEOUT;
 
-pub(crate) fn hello(claim: Claim) -> Hello {
+pub(crate) fn hello(claim: PeerIdentity) -> Hello {
     Hello {
         newest: VERSION,
         oldest: VERSION,
@@ -27,7 +27,7 @@ pub(crate) fn hello(claim: Claim) -> Hello {
 }
 
 /// Connects and completes the handshake, without TLS or a cluster key.
-pub(crate) async fn connect(address: &str, claim: Claim) -> TcpStream {
+pub(crate) async fn connect(address: &str, claim: PeerIdentity) -> TcpStream {
     connect_with(address, hello(claim)).await
 }
 
@@ -48,7 +48,7 @@ pub(crate) async fn listen() -> (TcpListener, Target) {
     (listener, target)
 }
 
-pub(crate) async fn accept(stream: &mut TcpStream, claim: Claim) {
+pub(crate) async fn accept(stream: &mut TcpStream, claim: PeerIdentity) {
     assert!(matches!(read_message(stream).await, Message::Hello(_)));
     write(stream, &Message::Hello(hello(claim)).encode()).await;
     write(stream, &Message::Proof(None).encode()).await;

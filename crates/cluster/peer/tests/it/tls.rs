@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use model::NodeId;
 use peer::RejectionCode::{Certificate, Transport};
-use peer::pki::{self, Authority, Holder, Identity};
+use peer::pki::{self, Authority, CertHolder, Identity};
 use peer::{
     CallError, ClusterKey, ClusterKeys, RejectionCode, Security, SecurityError, Side, Target,
 };
@@ -22,9 +22,9 @@ use crate::node::{Node, TIMEOUT, assert_rejected, claim, unjoined};
 async fn nodes_connect_with_the_files_from_init() {
     let dir = tempdir().unwrap();
     let holders = [
-        Holder::Node(NodeId(1)),
-        Holder::Node(NodeId(2)),
-        Holder::Any,
+        CertHolder::Node(NodeId(1)),
+        CertHolder::Node(NodeId(2)),
+        CertHolder::Any,
     ];
     let made = pki::make(dir.path(), &holders).unwrap();
     assert!(made.authority_is_new);
@@ -47,7 +47,7 @@ async fn nodes_connect_with_the_files_from_init() {
         .call(&target, peer::Service::Broker, large.clone(), TIMEOUT);
     assert!(answer.await.unwrap() == large);
 
-    let more = pki::make(dir.path(), &[Holder::Node(NodeId(4))]).unwrap();
+    let more = pki::make(dir.path(), &[CertHolder::Node(NodeId(4))]).unwrap();
     assert!(!more.authority_is_new);
     let four = Node::start(claim(4), load(4)).await;
     assert_eq!(four.ask(&one, "added later").await.unwrap(), "added later");
@@ -56,24 +56,24 @@ async fn nodes_connect_with_the_files_from_init() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_certificate_must_be_that_of_the_claimed_id() {
     let authority = Authority::generate().unwrap();
-    let one = Node::start(claim(1), tls(&authority, Holder::Node(NodeId(1)))).await;
-    let two = Node::start(claim(2), tls(&authority, Holder::Node(NodeId(3)))).await;
+    let one = Node::start(claim(1), tls(&authority, CertHolder::Node(NodeId(1)))).await;
+    let two = Node::start(claim(2), tls(&authority, CertHolder::Node(NodeId(3)))).await;
     assert_rejected(two.ask(&one, "x").await, Certificate, Side::Them);
     assert_rejected(one.ask(&two, "x").await, Certificate, Side::Us);
     // A process without an id may use any node certificate from the CA.
-    let fresh = Node::start(unjoined(), tls(&authority, Holder::Node(NodeId(7)))).await;
+    let fresh = Node::start(unjoined(), tls(&authority, CertHolder::Node(NodeId(7)))).await;
     assert_eq!(fresh.peers.who(&one.target(), TIMEOUT).await, Ok(claim(1)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_authority_is_not_trusted_by_either_side() {
     let [ours, theirs] = [(); 2].map(|()| Authority::generate().unwrap());
-    let one = Node::start(claim(1), tls(&ours, Holder::Any)).await;
-    let two = Node::start(claim(2), tls(&theirs, Holder::Any)).await;
+    let one = Node::start(claim(1), tls(&ours, CertHolder::Any)).await;
+    let two = Node::start(claim(2), tls(&theirs, CertHolder::Any)).await;
     assert_rejected(one.ask(&two, "x").await, Certificate, Side::Us);
     // Node 3 trusts our CA, but we do not trust its CA, so the rejection comes from the server.
     let both = [ours.certificate(), theirs.certificate()].concat();
-    let trusting = security(&both, &theirs.issue(Holder::Any).unwrap());
+    let trusting = security(&both, &theirs.issue(CertHolder::Any).unwrap());
     let three = Node::start(claim(3), trusting).await;
     assert_rejected(three.ask(&one, "x").await, Certificate, Side::Them);
 }
@@ -82,13 +82,13 @@ async fn another_authority_is_not_trusted_by_either_side() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_expired_or_future_certificate_is_reported_with_its_date() {
     let authority = Authority::generate().unwrap();
-    let one = Node::start(claim(1), tls(&authority, Holder::Any)).await;
+    let one = Node::start(claim(1), tls(&authority, CertHolder::Any)).await;
     let cases = [
         ((1990, 2001), "expired on 2001-01-01"),
         ((2901, 2999), "is valid from 2901-01-01"),
     ];
     for (years, expected) in cases {
-        let identity = authority.issue_between(Holder::Any, years).unwrap();
+        let identity = authority.issue_between(CertHolder::Any, years).unwrap();
         let two = Node::start(claim(2), security(authority.certificate(), &identity)).await;
         for (from, to) in [(&one, &two), (&two, &one)] {
             let received = match from.ask(to, "x").await {
@@ -103,7 +103,7 @@ async fn an_expired_or_future_certificate_is_reported_with_its_date() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_without_a_certificate_gets_no_data() {
     let authority = Authority::generate().unwrap();
-    let one = Node::start(claim(1), tls(&authority, Holder::Any)).await;
+    let one = Node::start(claim(1), tls(&authority, CertHolder::Any)).await;
     let mut roots = RootCertStore::empty();
     for certificate in certificates(authority.certificate()) {
         roots.add(certificate).unwrap();
@@ -131,8 +131,8 @@ async fn a_client_without_a_certificate_gets_no_data() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stalled_tls_handshake_times_out() {
     let authority = Authority::generate().unwrap();
-    let one = Node::start(claim(1), tls(&authority, Holder::Any)).await;
-    let two = Node::start(claim(2), tls(&authority, Holder::Any)).await;
+    let one = Node::start(claim(1), tls(&authority, CertHolder::Any)).await;
+    let two = Node::start(claim(2), tls(&authority, CertHolder::Any)).await;
     let mut silent = TcpStream::connect(&one.address).await.unwrap();
     let mut half = TcpStream::connect(&one.address).await.unwrap();
     crate::raw::write(&mut half, b"\x16\x03\x01\x02\x00\x01").await;
@@ -144,7 +144,7 @@ async fn a_stalled_tls_handshake_times_out() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tls_on_one_side_only_is_named() {
     let authority = Authority::generate().unwrap();
-    let sealed = Node::start(claim(1), tls(&authority, Holder::Any)).await;
+    let sealed = Node::start(claim(1), tls(&authority, CertHolder::Any)).await;
     let plain = Node::plain(2).await;
     assert_rejected(plain.ask(&sealed, "x").await, Transport, Side::Us);
     assert_rejected(sealed.ask(&plain, "x").await, Transport, Side::Us);
@@ -155,12 +155,12 @@ async fn certificates_alone_do_not_make_a_member_of_a_cluster_with_a_key() {
     let authority = Authority::generate().unwrap();
     let keyed = |byte| {
         let key = ClusterKey::from_bytes([byte; 32]);
-        tls(&authority, Holder::Any).with_keys(ClusterKeys::one(key))
+        tls(&authority, CertHolder::Any).with_keys(ClusterKeys::one(key))
     };
     let one = Node::start(claim(1), keyed(1)).await;
     let same = Node::start(claim(2), keyed(1)).await;
     let other = Node::start(claim(3), keyed(2)).await;
-    let none = Node::start(claim(4), tls(&authority, Holder::Any)).await;
+    let none = Node::start(claim(4), tls(&authority, CertHolder::Any)).await;
     assert_eq!(same.ask(&one, "hello").await.unwrap(), "hello");
     for unjoined in [&other, &none] {
         let outcome = unjoined.ask(&one, "x").await;
@@ -175,7 +175,7 @@ async fn certificates_alone_do_not_make_a_member_of_a_cluster_with_a_key() {
 fn init_writes_private_secrets_and_never_overwrites() {
     let dir = tempdir().unwrap();
     let root = dir.path().join("cluster");
-    let made = pki::make(&root, &[Holder::Node(NodeId(0)), Holder::Any]).unwrap();
+    let made = pki::make(&root, &[CertHolder::Node(NodeId(0)), CertHolder::Any]).unwrap();
     let paths: Vec<_> = made.nodes.iter().map(|(_, path)| path.clone()).collect();
     assert_eq!(paths, [root.join("node-0"), root.join("node-any")]);
     for (name, mode) in [
@@ -191,7 +191,7 @@ fn init_writes_private_secrets_and_never_overwrites() {
         assert_eq!(mode_of(&root.join(name)), mode, "{name}");
     }
     let before = std::fs::read(root.join("ca.key")).unwrap();
-    let again = pki::make(&root, &[Holder::Node(NodeId(5)), Holder::Any]);
+    let again = pki::make(&root, &[CertHolder::Node(NodeId(5)), CertHolder::Any]);
     assert!(matches!(again, Err(SecurityError::Exists(path)) if path == root.join("node-any")));
     assert!(!root.join("node-5").exists());
     assert_eq!(std::fs::read(root.join("ca.key")).unwrap(), before);
@@ -200,11 +200,11 @@ fn init_writes_private_secrets_and_never_overwrites() {
 #[test]
 fn an_authority_whose_key_was_taken_away_is_not_replaced() {
     let dir = tempdir().unwrap();
-    pki::make(dir.path(), &[Holder::Any]).unwrap();
+    pki::make(dir.path(), &[CertHolder::Any]).unwrap();
     let [key, cluster] = ["ca.key", "cluster.key"].map(|name| dir.path().join(name));
     std::fs::remove_file(&key).unwrap();
     std::fs::remove_file(&cluster).unwrap();
-    let error = pki::make(dir.path(), &[Holder::Node(NodeId(1))]).unwrap_err();
+    let error = pki::make(dir.path(), &[CertHolder::Node(NodeId(1))]).unwrap_err();
     assert!(
         error.to_string().contains("ca.key, is not beside it"),
         "{error}"
@@ -231,7 +231,7 @@ fn init_can_be_repeated_after_a_full_disk() {
         for name in removed {
             std::fs::remove_file(dir.path().join(name)).unwrap();
         }
-        let made = pki::make(dir.path(), &[Holder::Any]).expect(case);
+        let made = pki::make(dir.path(), &[CertHolder::Any]).expect(case);
         Security::load(&made.nodes[0].1, Some(NodeId(1))).expect(case);
     }
 }
@@ -239,7 +239,7 @@ fn init_can_be_repeated_after_a_full_disk() {
 #[test]
 fn nodes_are_made_all_or_none() {
     let dir = tempdir().unwrap();
-    let holders = [0, 1, 2].map(|id| Holder::Node(NodeId(id)));
+    let holders = [0, 1, 2].map(|id| CertHolder::Node(NodeId(id)));
     // A file blocks the draft directory of the second node.
     let in_the_way = dir.path().join("node-1.new");
     std::fs::write(&in_the_way, "").unwrap();
@@ -258,7 +258,7 @@ fn nodes_are_made_all_or_none() {
 fn files_that_cannot_be_used_are_named() {
     let spoil = |name: &str, spoil: &dyn Fn(&Path)| {
         let dir = tempdir().unwrap();
-        pki::make(dir.path(), &[Holder::Any]).unwrap();
+        pki::make(dir.path(), &[CertHolder::Any]).unwrap();
         let node = dir.path().join("node-any");
         spoil(&node.join(name));
         let error = Security::load(&node, Some(NodeId(1))).unwrap_err();
@@ -315,7 +315,7 @@ fn files_that_cannot_be_used_are_named() {
 #[test]
 fn a_certificate_says_which_node_it_is_for() {
     let dir = tempdir().unwrap();
-    pki::make(dir.path(), &[Holder::Node(NodeId(3)), Holder::Any]).unwrap();
+    pki::make(dir.path(), &[CertHolder::Node(NodeId(3)), CertHolder::Any]).unwrap();
     let node = |name: &str| Security::load(&dir.path().join(name), None).unwrap().node();
     assert_eq!(node("node-3"), Some(NodeId(3)));
     assert_eq!(node("node-any"), None);
@@ -324,7 +324,7 @@ fn a_certificate_says_which_node_it_is_for() {
 #[test]
 fn certificates_and_keys_are_read_as_editors_save_them_and_as_kubernetes_mounts_them() {
     let dir = tempdir().unwrap();
-    pki::make(dir.path(), &[Holder::Node(NodeId(3))]).unwrap();
+    pki::make(dir.path(), &[CertHolder::Node(NodeId(3))]).unwrap();
     let node = dir.path().join("node-3");
     for name in ["ca.crt", "node.crt", "node.key", "cluster.key"] {
         let text = std::fs::read_to_string(node.join(name)).unwrap();
@@ -338,7 +338,7 @@ fn certificates_and_keys_are_read_as_editors_save_them_and_as_kubernetes_mounts_
 #[test]
 fn a_foreign_authority_signs_nothing_and_a_foreign_node_certificate_is_reported() {
     let dir = tempdir().unwrap();
-    pki::make(dir.path(), &[Holder::Any]).unwrap();
+    pki::make(dir.path(), &[CertHolder::Any]).unwrap();
     let node = dir.path().join("node-any");
     let warnings = || {
         let now = model::Clock::wall(&system::SystemClock::new());
@@ -352,14 +352,14 @@ fn a_foreign_authority_signs_nothing_and_a_foreign_node_certificate_is_reported(
     assert!(warnings().concat().contains("peer.hark.internal"));
 
     std::fs::write(dir.path().join("ca.crt"), foreign.cert.pem()).unwrap();
-    let error = pki::make(dir.path(), &[Holder::Node(NodeId(1))]).unwrap_err();
+    let error = pki::make(dir.path(), &[CertHolder::Node(NodeId(1))]).unwrap_err();
     assert!(error.to_string().contains("signs only with"), "{error}");
 }
 
 #[test]
 fn a_key_that_does_not_fit_its_certificate_is_refused() {
     let authority = Authority::generate().unwrap();
-    let [one, two] = [(); 2].map(|()| authority.issue(Holder::Any).unwrap());
+    let [one, two] = [(); 2].map(|()| authority.issue(CertHolder::Any).unwrap());
     let mixed = Identity {
         certificate: one.certificate,
         key: two.key,
@@ -375,8 +375,8 @@ fn a_key_that_does_not_fit_its_certificate_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_caller_may_use_only_the_id_in_its_certificate() {
     let authority = Authority::generate().unwrap();
-    let one = Node::start(claim(1), tls(&authority, Holder::Any)).await;
-    let fresh = Node::start(unjoined(), tls(&authority, Holder::Node(NodeId(7)))).await;
+    let one = Node::start(claim(1), tls(&authority, CertHolder::Any)).await;
+    let fresh = Node::start(unjoined(), tls(&authority, CertHolder::Node(NodeId(7)))).await;
     for (words, expected) in [("maybe 7", "true"), ("maybe 8", "false")] {
         let target = Target::anybody(&one.address);
         let answer = fresh
@@ -386,7 +386,7 @@ async fn a_caller_may_use_only_the_id_in_its_certificate() {
     }
 }
 
-fn tls(authority: &Authority, holder: Holder) -> Security {
+fn tls(authority: &Authority, holder: CertHolder) -> Security {
     security(authority.certificate(), &authority.issue(holder).unwrap())
 }
 

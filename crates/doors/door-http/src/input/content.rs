@@ -1,7 +1,7 @@
 //! The request headers that describe the body: content type, content encoding and transfer encoding.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
-use listener_http::Coding;
+use listener_http::ContentCoding;
 use model::ErrorCode;
 
 use crate::error::HttpError;
@@ -35,12 +35,12 @@ pub(crate) fn check_transfer(headers: &HeaderMap) -> Result<(), HttpError> {
     }
 }
 
-pub(crate) fn coding(headers: &HeaderMap) -> Result<Coding, HttpError> {
+pub(crate) fn coding(headers: &HeaderMap) -> Result<ContentCoding, HttpError> {
     let codings = listed(headers, &header::CONTENT_ENCODING);
     let codings: Vec<String> = codings.filter(|coding| coding != "identity").collect();
     match codings.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] => Ok(Coding::Plain),
-        ["gzip" | "x-gzip"] => Ok(Coding::Gzip),
+        [] => Ok(ContentCoding::Plain),
+        ["gzip" | "x-gzip"] => Ok(ContentCoding::Gzip),
         _ => {
             let message = "a body is compressed with gzip or not at all: see 'content-encoding'";
             let refusal = HttpError::new(ErrorCode::UnsupportedMediaType, message);

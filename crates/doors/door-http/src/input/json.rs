@@ -1,10 +1,10 @@
 //! Parses JSON request bodies, and chooses the error code for invalid ones.
 
 use axum::extract::{FromRequest, Request};
-use files::text::{IsUtf16, utf_8_text};
+use files::text::{Utf16Error, utf_8_text};
 use http_api::{explained, parse_repairing};
 use listener_http::BodyReader;
-use memory::Hold;
+use memory::Reservation;
 use model::ErrorCode;
 use model::limits::JSON_DEPTH_MAX;
 use serde::de::DeserializeOwned;
@@ -20,7 +20,7 @@ const CURL_DEFAULT: &str = "application/x-www-form-urlencoded";
 /// A missing content type and the default of `curl -d` count as JSON. A cross-site HTML form can send that type too,
 /// but the origin check rejects it.
 #[derive(Debug)]
-pub(crate) struct Json<T>(pub(crate) T, pub(crate) Hold);
+pub(crate) struct Json<T>(pub(crate) T, pub(crate) Reservation);
 
 impl<T: DeserializeOwned> FromRequest<()> for Json<T> {
     type Rejection = HttpError;
@@ -75,7 +75,7 @@ pub(crate) fn refuse_list(text: &[u8]) -> Result<(), HttpError> {
 
 /// Strips the byte order mark that some editors and languages write. Rejects UTF-16.
 pub(crate) fn json_text(bytes: &[u8]) -> Result<&[u8], HttpError> {
-    utf_8_text(bytes).map_err(|IsUtf16| {
+    utf_8_text(bytes).map_err(|Utf16Error| {
         let message = "this text is UTF-16: send JSON as UTF-8";
         HttpError::new(ErrorCode::InvalidJson, message)
     })

@@ -4,7 +4,7 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{FromRequestParts, Path};
 use axum::http::Uri;
 use axum::http::request::Parts;
-use broker::{Selection, Start};
+use broker::{Start, TopicSelection};
 use http_api::plain_words;
 use model::{ErrorCode, Timestamp, TopicName};
 use serde::de::DeserializeOwned;
@@ -46,14 +46,14 @@ impl<S: Send + Sync> FromRequestParts<S> for Topic {
 
 /// The path parameter of a route that reads one topic or several.
 #[derive(Debug)]
-pub(crate) struct Topics(pub(crate) Selection);
+pub(crate) struct Topics(pub(crate) TopicSelection);
 
 impl<S: Send + Sync> FromRequestParts<S> for Topics {
     type Rejection = HttpError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
         let Param(text) = Param::from_request_parts(parts, state).await?;
-        Ok(Self(Selection::parse([text.as_str()])?))
+        Ok(Self(TopicSelection::parse([text.as_str()])?))
     }
 }
 

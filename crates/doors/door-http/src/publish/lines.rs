@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use broker::{Delayed, has_id, set_id};
+use broker::{DelayedMessage, has_id, set_id};
 use bytes::{Bytes, BytesMut};
 use files::text::LineEnds;
 use http_api::{PublishLine, with_whole_number};
-use listener::Blocks;
+use listener::BlockBuffer;
 use memchr::{memchr, memchr_iter, memrchr};
 use model::{ErrorCode, PartitionIndex, Record, TopicName};
 
@@ -22,7 +22,7 @@ const DELAYED_OVERHEAD_BYTES: usize = 200;
 pub(crate) struct LineBuffer {
     whole: BytesMut,
     /// The last line, while its newline has not arrived.
-    unfinished: Blocks,
+    unfinished: BlockBuffer,
     line_ends: LineEnds,
 }
 
@@ -81,7 +81,7 @@ pub(crate) struct Chunk {
     /// The line numbers of the records that have an id, by their place in `records`.
     pub(super) id_lines: BTreeMap<Option<PartitionIndex>, Vec<(usize, u64)>>,
     /// The messages to schedule, in line order.
-    pub(super) delayed: Vec<Delayed>,
+    pub(super) delayed: Vec<DelayedMessage>,
     pub(super) bytes: usize,
     /// The total size of the records. It exceeds `bytes` if headers repeat a long name.
     pub(super) record_bytes: usize,
@@ -182,7 +182,7 @@ impl Chunk {
         let (partition, number) = (named.partition.or(default.partition), self.next_line());
         if let Some(due) = named.due.or(default.due) {
             self.record_bytes += DELAYED_OVERHEAD_BYTES;
-            self.delayed.push(Delayed {
+            self.delayed.push(DelayedMessage {
                 due,
                 partition,
                 record,

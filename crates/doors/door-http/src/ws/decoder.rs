@@ -2,7 +2,7 @@
 //! received bytes, never for a length that the client declares.
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use listener::Blocks;
+use listener::BlockBuffer;
 
 use super::frame::{
     BINARY, CLOSE, CONTINUATION, Frame, FrameError, PING, PONG, TEXT, head, unmask,
@@ -31,7 +31,7 @@ enum Content {
 pub(crate) struct Decoder {
     message_bytes_max: usize,
     frame: Option<Frame>,
-    message: Option<(Content, Blocks)>,
+    message: Option<(Content, BlockBuffer)>,
 }
 
 impl Decoder {
@@ -52,7 +52,7 @@ impl Decoder {
         self.message = self
             .message
             .take()
-            .map(|_| (Content::Dropped, Blocks::default()));
+            .map(|_| (Content::Dropped, BlockBuffer::default()));
     }
 
     /// Consumes input up to the end of the next message. Returns `None` if more input is needed. After an error, the
@@ -127,7 +127,7 @@ impl Decoder {
 
     /// Unmasks `here` payload bytes from `input` into the message buffer.
     fn gather(&mut self, frame: Frame, here: usize, input: &mut BytesMut) {
-        let begin = || (content(frame.opcode), Blocks::default());
+        let begin = || (content(frame.opcode), BlockBuffer::default());
         let (content, text) = self.message.get_or_insert_with(begin);
         let mut mask = frame.mask;
         if *content != Content::Dropped {

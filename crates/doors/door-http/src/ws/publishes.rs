@@ -6,7 +6,7 @@ use broker::Acks;
 use bytes::Bytes;
 use door::round::{self, Message, MessageReceipt};
 use futures_util::future::{BoxFuture, OptionFuture};
-use memory::Hold;
+use memory::Reservation;
 use model::{ErrorCode, TopicName};
 
 use crate::door::Door;
@@ -19,7 +19,7 @@ const MESSAGES_MAX: usize = 64;
 /// Total size of unacknowledged messages at which the socket is no longer read.
 const BYTES_MAX: usize = 4 << 20;
 
-type ParsedMessage = Result<(Message, Hold), HttpError>;
+type ParsedMessage = Result<(Message, Reservation), HttpError>;
 type Outcomes = VecDeque<Result<MessageReceipt, HttpError>>;
 
 /// The unacknowledged messages of one client. Each moves from `waiting` through `next_round` and `round` to `outcomes`.

@@ -5,7 +5,7 @@ use std::io;
 use bytes::BytesMut;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use memory::{Full, Upload};
+use memory::{PoolFull, UploadReservation};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::decoder::{Decoder, Message};
@@ -30,7 +30,7 @@ pub(super) struct Socket {
     input: BytesMut,
     output: BytesMut,
     /// The reservation for the partly received message.
-    memory: Upload,
+    memory: UploadReservation,
     door: Door,
     received: u64,
     sent: u64,
@@ -70,7 +70,7 @@ impl Socket {
             if held > self.memory.bytes() {
                 let more = held - self.memory.bytes();
                 let timeout = self.door.limits().memory_timeout;
-                if let Err(Full) = self.memory.grow(more, timeout).await {
+                if let Err(PoolFull) = self.memory.grow(more, timeout).await {
                     self.discard_message();
                 }
             }

@@ -1,7 +1,7 @@
 //! `/topics/{topic}/browse`: parameters, the shape of responses, and large pages.
 
 use door_http::Limits;
-use memory::Plan;
+use memory::MemoryPlan;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -106,9 +106,9 @@ async fn bad_parameters_are_rejected() {
 
 #[tokio::test(start_paused = true)]
 async fn an_evicted_page_is_read_again_from_the_topic_and_its_predecessor() {
-    let memory = Plan {
+    let memory = MemoryPlan {
         answers: 9_400_000,
-        ..Plan::default()
+        ..MemoryPlan::default()
     };
     let node = node_with(Limits {
         memory,

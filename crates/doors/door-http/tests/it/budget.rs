@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use door_http::Limits;
-use memory::Plan;
+use memory::MemoryPlan;
 use reqwest::Method;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
@@ -15,9 +15,9 @@ const LARGE: usize = 700_000;
 
 /// Starts a node with memory for one large request at a time.
 async fn small_node() -> Node {
-    let plan = Plan {
+    let plan = MemoryPlan {
         requests: 1_000_000,
-        ..Plan::default()
+        ..MemoryPlan::default()
     };
     let node = node_with(Limits {
         memory: plan,

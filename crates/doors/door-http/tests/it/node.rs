@@ -7,7 +7,7 @@ use std::time::Duration;
 use broker::{Broker, Counters, LoginOptions};
 use door_http::ServerOptions;
 use listener::{Limits, Listener};
-use listener_http::{HttpService, Reuse};
+use listener_http::{ConnectionReuse, HttpService};
 use reqwest::Method;
 use seglog::LogStore;
 use serde_json::Value;
@@ -80,7 +80,7 @@ pub(crate) async fn node_on(address: &str, setup: Setup) -> Node {
         Listener::new(setup.limits, None),
     );
     let handler = door_http::handler(door.clone(), setup.options);
-    let service = HttpService::new(handler, Reuse::KeepAlive);
+    let service = HttpService::new(handler, ConnectionReuse::KeepAlive);
     let connections = door.listener().clone();
     let server = tokio::spawn(door.serve(listener, service.clone(), stop));
     let client = Client::new(move || connections.connect_in_memory(address, service.clone()));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use door_http::Limits;
 use futures_util::StreamExt as _;
-use memory::Plan;
+use memory::MemoryPlan;
 use reqwest::{Method, Response};
 use serde_json::{Value, json};
 use test_broker::until;
@@ -38,9 +38,9 @@ pub(crate) async fn until_metric(node: &Node, name: &str, holds: impl Fn(usize) 
 
 fn room_for_one_response() -> Limits {
     Limits {
-        memory: Plan {
+        memory: MemoryPlan {
             answers: ANSWER_BYTES_MAX,
-            ..Plan::default()
+            ..MemoryPlan::default()
         },
         ..Limits::default()
     }
@@ -202,9 +202,9 @@ async fn a_slow_image_subscribes_no_node() {
 async fn slow_clients_of_large_lists_are_cut_off_when_others_need_the_memory() {
     const PATH: &str = "/admin/topics/wide";
     let node = node_with(Limits {
-        memory: Plan {
+        memory: MemoryPlan {
             answers: 3 << 20,
-            ..Plan::default()
+            ..MemoryPlan::default()
         },
         slow_timeout: Duration::from_millis(50),
         ..Limits::default()

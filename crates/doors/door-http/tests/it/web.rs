@@ -212,7 +212,7 @@ async fn browsers_come_back_to_a_node_that_waits_for_its_peers() {
     tokio::spawn(async move {
         let origins = vec![PAGE.parse().unwrap()];
         let handler = waiting_handler(origins, true, || "its peers".to_owned());
-        let kafka = std::sync::Arc::new(listener::Unavailable);
+        let kafka = std::sync::Arc::new(listener::ClosingService);
         serve_short_requests(&waiting, None, handler, kafka).await;
     });
     let connect = async || TcpStream::connect(waits).await.unwrap();

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use door_http::{Limits, ServerOptions};
 use futures_util::{SinkExt, StreamExt};
-use memory::Plan;
+use memory::MemoryPlan;
 use serde_json::{Value, json};
 use tokio::io::{AsyncWriteExt as _, DuplexStream};
 use tokio_tungstenite::tungstenite::Message;
@@ -253,9 +253,9 @@ async fn unacknowledged_bytes_are_bounded() {
 async fn a_frame_without_memory_waits_and_is_refused_in_the_end() {
     const FRAME: usize = 200_000;
     let node = node_with(Limits {
-        memory: Plan {
+        memory: MemoryPlan {
             requests: FRAME + FRAME / 2,
-            ..Plan::default()
+            ..MemoryPlan::default()
         },
         memory_timeout: Duration::from_millis(100),
         ..Limits::default()
@@ -399,9 +399,9 @@ async fn a_publish_only_client_receives_only_receipts() {
 /// Large records are sent as fragments, so they can be evicted while a client is slow.
 #[tokio::test(start_paused = true)]
 async fn slow_clients_share_little_memory_and_get_everything() {
-    let plan = Plan {
+    let plan = MemoryPlan {
         answers: 3 << 20,
-        ..Plan::default()
+        ..MemoryPlan::default()
     };
     let node = node_with(Limits {
         memory: plan,

@@ -3,7 +3,7 @@
 //! - A gossip topic cannot grow: it has one partition for each node.
 //! - The response follows once this node has the partitions, whatever the request's timeout.
 
-use broker::Intent;
+use broker::ChangeMode;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
@@ -34,7 +34,7 @@ pub(super) async fn handle(
 async fn grow(
     cx: &Context,
     topic: &CreatePartitionsTopic,
-    intent: Intent,
+    intent: ChangeMode,
 ) -> Result<(), KafkaError> {
     let (name, count) = (
         existing_name(&topic.name)?,
@@ -44,7 +44,7 @@ async fn grow(
     if let Some(rows) = topic.assignments.as_ref().filter(|it| !it.is_empty()) {
         // As in Kafka, the other errors take precedence.
         client
-            .add_partitions(&name, count, &[], Intent::Validate)
+            .add_partitions(&name, count, &[], ChangeMode::Validate)
             .await?;
         let present = client.route(&name)?.partitions;
         if present.len() + rows.len() != count as usize {

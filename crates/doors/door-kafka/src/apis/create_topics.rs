@@ -5,7 +5,9 @@
 //! - `hark.mode=gossip` creates a gossip topic. So does a request without a partition count on a node whose default mode
 //!   is gossip.
 
-use broker::{ConfiguredTopic, Intent, Operation, Resource, TopicConfiguration, TopicDefinition};
+use broker::{
+    ChangeMode, ConfiguredTopic, Operation, Resource, TopicConfiguration, TopicDefinition,
+};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{
@@ -62,7 +64,7 @@ pub(super) async fn handle(cx: &Context, request: CreateTopicsRequest) -> Create
 async fn create(
     cx: &Context,
     topic: &CreatableTopic,
-    intent: Intent,
+    intent: ChangeMode,
 ) -> Result<(TopicName, ConfiguredTopic), KafkaError> {
     let name = topic_name(&topic.name)?;
     cx.client()

@@ -21,7 +21,7 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use listener::LimitError;
 use model::{LeaderEpoch, Offset, PartitionIndex};
 use tokio::time::Instant;
-use wire::{Batch, Gap};
+use wire::{Batch, CompactedRange};
 
 use crate::convert::{topic_id, topic_name};
 use crate::error::{Close, read_error};
@@ -229,7 +229,7 @@ fn with_bounds(row: PartitionData, start: Offset, end: Offset) -> PartitionData 
 /// offset of its record.
 fn filler(next: Offset) -> Option<Batch> {
     let last = Offset::new(next.get().checked_sub(1)?)?;
-    let gap = Gap {
+    let gap = CompactedRange {
         offsets: last..next,
         epoch: LeaderEpoch(0),
     };

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use broker::ClassicError;
 use bytes::Bytes;
-use groups::{CandidateMember, Error, Join, Joined, MemberSubscription};
+use groups::{CandidateMember, Error, Join, JoinReply, MemberSubscription};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
@@ -71,7 +71,7 @@ fn join(cx: &Context, request: &JoinGroupRequest) -> Result<Join, ResponseError>
     })
 }
 
-fn response(version: i16, joined: Joined) -> JoinGroupResponse {
+fn response(version: i16, joined: JoinReply) -> JoinGroupResponse {
     let response = JoinGroupResponse::default()
         .with_generation_id(joined.generation.cast_signed())
         .with_protocol_type(Some(text(&joined.protocol_type)))

@@ -2,7 +2,7 @@
 //!
 //! Instance ids and the consumer names of other doors are one namespace, so this removes such a consumer too.
 
-use groups::{Departure, Leave};
+use groups::{Leave, LeavingMember};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
@@ -32,7 +32,7 @@ async fn leave(
     group: &GroupId,
     members: &[MemberIdentity],
 ) -> Result<Vec<MemberResponse>, ResponseError> {
-    let departures = members.iter().map(|it| Departure {
+    let departures = members.iter().map(|it| LeavingMember {
         member: member_id(&it.member_id),
         instance: instance_id(it.group_instance_id.as_ref()),
     });

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use groups::Synced;
+use groups::SyncReply;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
@@ -26,7 +26,7 @@ pub(super) async fn handle(cx: &Context, request: SyncGroupRequest) -> SyncGroup
     }
 }
 
-async fn sync(cx: &Context, request: &SyncGroupRequest) -> Result<Synced, ResponseError> {
+async fn sync(cx: &Context, request: &SyncGroupRequest) -> Result<SyncReply, ResponseError> {
     let protocol = request.protocol_type.as_deref();
     let protocol = protocol.zip(request.protocol_name.as_deref());
     if cx.version >= FIRST_VERSION_WITH_PROTOCOL && protocol.is_none() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use broker::{ConfiguredTopic, Intent, Operation, Resource};
+use broker::{ChangeMode, ConfiguredTopic, Operation, Resource};
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 
@@ -38,7 +38,7 @@ pub(crate) async fn alter_all(
     cx: &Context,
     alterations: Vec<Alteration>,
     unnamed: Unnamed,
-    intent: Intent,
+    intent: ChangeMode,
 ) -> Vec<(Alteration, Result<(), KafkaError>)> {
     let (mut sequence, mut outcomes) = (Sequence::default(), Vec::new());
     for (alteration, unique) in distinct(alterations, |it| (it.kind, it.name.clone())) {
@@ -55,7 +55,7 @@ async fn alter(
     cx: &Context,
     alteration: &Alteration,
     unnamed: Unnamed,
-    intent: Intent,
+    intent: ChangeMode,
 ) -> Result<(), KafkaError> {
     let edits = edits(alteration)?;
     if ResourceKind::parse(alteration.kind)? != ResourceKind::Topic {

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use broker::{AccessError, Denied, LoginError};
 use bytes::Bytes;
-use door::{Door, Visitor};
+use door::{Door, IncomingClient};
 use futures_util::future::BoxFuture;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
-use login::{Proof, ScramExchange, ScramMechanism, ScramStart};
+use login::{LoginProof, ScramExchange, ScramMechanism, ScramStart};
 use tokio::time::sleep;
 
 use super::Session;
@@ -205,7 +205,7 @@ impl Session {
         }
         match step {
             Step::AwaitsFirst(Mechanism::Plain) => {
-                let proof = self.parsed(Proof::of_plain(message)).await?;
+                let proof = self.parsed(LoginProof::of_plain(message)).await?;
                 self.log_in(proof).await?;
                 Ok((Step::Idle, String::new()))
             }
@@ -217,7 +217,8 @@ impl Session {
             }
             Step::AwaitsProof(exchange) => {
                 let proof = self.parsed(exchange.proof(message)).await?;
-                self.log_in(Proof::Scram(Box::new(proof.clone()))).await?;
+                self.log_in(LoginProof::Scram(Box::new(proof.clone())))
+                    .await?;
                 Ok((Step::Idle, exchange.confirmation(&proof)))
             }
             Step::Idle | Step::Failed(_) => Err(Failure::Refused(illegal_state(
@@ -233,13 +234,13 @@ impl Session {
             Err(why) => why,
         };
         let door = self.door();
-        let visitor = self.visitor(&door, Some(Proof::Malformed(why)));
+        let visitor = self.visitor(&door, Some(LoginProof::Malformed(why)));
         door.authenticate(&visitor).await?;
         // A cluster without users ignores all credentials.
         Err(Failure::Refused(authentication_failed(why)))
     }
 
-    async fn log_in(&self, proof: Proof) -> Result<(), Failure> {
+    async fn log_in(&self, proof: LoginProof) -> Result<(), Failure> {
         let before = self.door();
         let visitor = self.visitor(&before, Some(proof));
         let door = before.authenticate(&visitor).await?;
@@ -253,7 +254,7 @@ impl Session {
         Ok(())
     }
 
-    fn visitor(&self, door: &Door, proof: Option<Proof>) -> Visitor {
+    fn visitor(&self, door: &Door, proof: Option<LoginProof>) -> IncomingClient {
         let agent = door.client().caller().agent.as_deref();
         door.visitor(&self.connection, proof, agent, empty())
     }

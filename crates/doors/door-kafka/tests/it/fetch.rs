@@ -8,7 +8,7 @@ use kafka_protocol::messages::fetch_response::{FetchResponse, PartitionData};
 use model::{Mode, Offset, PartitionIndex, Record, Timestamp};
 use test_broker::eventually;
 use uuid::Uuid;
-use wire::{Batch, BatchBuilder, Compression, Gap};
+use wire::{Batch, BatchBuilder, CompactedRange, Compression};
 
 use crate::server::{Connection, Server, topic};
 
@@ -224,8 +224,8 @@ async fn a_filler_leads_a_client_to_the_end_of_an_empty_successor() {
     switched.await.unwrap();
     let mut client = server.connect();
     let row = fetch(&mut client, 13, &at_end).await.remove(0);
-    let gaps: Vec<_> = batches(&row).iter().map(Gap::read).collect();
-    let [Some(Gap { offsets: gap, .. })] = gaps.as_slice() else {
+    let gaps: Vec<_> = batches(&row).iter().map(CompactedRange::read).collect();
+    let [Some(CompactedRange { offsets: gap, .. })] = gaps.as_slice() else {
         panic!("{gaps:?}");
     };
     let end = row.high_watermark;

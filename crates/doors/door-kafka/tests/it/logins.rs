@@ -11,7 +11,7 @@ use listener::Tls;
 use login::ScramMechanism;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use tempfile::TempDir;
-use tls::{Identity, ServerFiles, ServerTls, Trust};
+use tls::{Identity, ServerFiles, ServerTls, TrustRoots};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -268,7 +268,8 @@ impl Pki {
     /// Connects with a certificate for `name`, through a local tunnel that encrypts.
     async fn connect(&self, server: &Server, name: &str) -> Connection {
         let authority = self.directory.path().join("ca.crt");
-        let config = tls::client_config(Trust::File(&authority), Some(&self.issue(name))).unwrap();
+        let config =
+            tls::client_config(TrustRoots::File(&authority), Some(&self.issue(name))).unwrap();
         let tcp = TcpStream::connect(server.address).await.unwrap();
         let encrypted =
             TlsConnector::from(Arc::new(config)).connect("node".try_into().unwrap(), tcp);

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use broker::{
-    GroupError, GroupPoll, MemberOptions, MultiGroupPoll, MultiPoll, MultiStart, Poll, Selection,
-    Start,
+    GroupError, GroupPoll, MemberOptions, MultiGroupPoll, MultiPoll, MultiStart, Poll, Start,
+    TopicSelection,
 };
 use model::TopicName;
 
@@ -23,9 +23,9 @@ pub(super) enum Source {
 }
 
 impl Source {
-    pub(super) fn member(topics: Selection, member: MemberSettings) -> Self {
+    pub(super) fn member(topics: TopicSelection, member: MemberSettings) -> Self {
         match topics {
-            Selection::One(topic) => {
+            TopicSelection::One(topic) => {
                 let poll = GroupPoll {
                     group: member.group,
                     consumer: member.consumer,
@@ -39,7 +39,7 @@ impl Source {
                 };
                 Self::GroupTopic(Box::new(poll), member.options)
             }
-            Selection::Several(topics) => Self::GroupTopics(Box::new(MultiGroupPoll {
+            TopicSelection::Several(topics) => Self::GroupTopics(Box::new(MultiGroupPoll {
                 group: member.group,
                 consumer: member.consumer,
                 topics,

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use http_body_util::BodyExt as _;
 use hyper::{HeaderMap, Request, Response};
 use listener::{LimitError, Limits, Listener};
-use listener_http::{Connection, Handler, HttpService, Reuse};
+use listener_http::{Connection, ConnectionReuse, Handler, HttpService};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -81,7 +81,7 @@ async fn listen(mut limits: Limits) -> SocketAddr {
     let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = port.local_addr().unwrap();
     let (listener, routes) = (Listener::new(limits, None), Arc::new(Routes::default()));
-    let service = HttpService::new(routes, Reuse::KeepAlive);
+    let service = HttpService::new(routes, ConnectionReuse::KeepAlive);
     tokio::spawn(async move { listener.accept(&port, service).await });
     address
 }

@@ -12,7 +12,7 @@ use axum_core::body::Body;
 use futures_util::future::{BoxFuture, join_all};
 use hyper::{HeaderMap, Request, Response};
 use listener::{LimitError, Limits, Listener};
-use listener_http::{Connection, Handler, HttpService, Reuse};
+use listener_http::{Connection, ConnectionReuse, Handler, HttpService};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -40,7 +40,7 @@ impl Handler for Echo {
     }
 }
 
-async fn listen(connections_max: usize, reuse: Reuse) -> SocketAddr {
+async fn listen(connections_max: usize, reuse: ConnectionReuse) -> SocketAddr {
     let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = port.local_addr().unwrap();
     let limits = Limits {
@@ -75,7 +75,7 @@ fn has(response: &[u8], text: &[u8]) -> bool {
 
 #[tokio::test]
 async fn each_protocol_gets_a_response_in_that_protocol() {
-    let address = listen(100, Reuse::KeepAlive).await;
+    let address = listen(100, ConnectionReuse::KeepAlive).await;
     for piece in [1, 5, 100] {
         assert!(
             exchange(address, HTTP1, piece)
@@ -99,7 +99,7 @@ async fn each_protocol_gets_a_response_in_that_protocol() {
 #[tokio::test]
 async fn an_early_http2_response_does_not_reset_the_stream() {
     const RESET: u8 = 3;
-    let mut stream = TcpStream::connect(listen(100, Reuse::KeepAlive).await)
+    let mut stream = TcpStream::connect(listen(100, ConnectionReuse::KeepAlive).await)
         .await
         .unwrap();
     let mut unfinished = HTTP2.to_vec();
@@ -125,14 +125,14 @@ async fn an_early_http2_response_does_not_reset_the_stream() {
 
 #[tokio::test]
 async fn clients_beyond_the_limit_are_refused_unless_requests_are_short() {
-    let address = listen(1, Reuse::KeepAlive).await;
+    let address = listen(1, ConnectionReuse::KeepAlive).await;
     let mut only = TcpStream::connect(address).await.unwrap();
     only.write_all(b"GET / HTTP/1.1\r\n").await.unwrap();
     assert!(exchange(address, HTTP1, 100).await.ends_with(b"refused"));
     assert_eq!(exchange(address, TLS, 100).await, ALERT);
     assert!(has(&exchange(address, HTTP2, 100).await, b"refused"));
 
-    let address = listen(1, Reuse::SingleRequest).await;
+    let address = listen(1, ConnectionReuse::SingleRequest).await;
     let responses = join_all([1; 4].map(|piece| exchange(address, HTTP1, piece))).await;
     assert!(responses.iter().all(|it| it.ends_with(b"PRINT /this")));
 }

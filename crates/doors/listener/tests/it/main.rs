@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use listener::{Budget, Connection, LimitError, Limits, Listener, Service, Stream, Tls};
 use rcgen::{CertificateParams, DnType, KeyPair};
-use tls::{Identity, ServerFiles, ServerTls, Trust};
+use tls::{Identity, ServerFiles, ServerTls, TrustRoots};
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
@@ -124,7 +124,7 @@ async fn a_service_gets_a_plain_stream_and_the_peer_address() {
 async fn a_service_gets_the_client_certificate_and_plain_text_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let [node, ann] = ["localhost", "ann"].map(|name| identity(directory.path(), name));
-    let config = tls::client_config(Trust::File(&node.certificate), Some(&ann)).unwrap();
+    let config = tls::client_config(TrustRoots::File(&node.certificate), Some(&ann)).unwrap();
     let files = ServerFiles {
         identity: node,
         client_authorities: Some(ann.certificate),

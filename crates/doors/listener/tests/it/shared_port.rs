@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use listener::{Connection, LimitError, Limits, Listener, Service, SharedPort, Stream, Tls};
 use model::limits::HTTP_CONNECTIONS_RESERVED;
-use tls::{ServerFiles, ServerTls, Trust};
+use tls::{ServerFiles, ServerTls, TrustRoots};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
@@ -69,7 +69,7 @@ async fn the_first_byte_selects_the_service_and_stays_in_the_stream() {
 async fn the_first_byte_after_tls_counts_and_alpn_is_optional() {
     let directory = tempfile::tempdir().unwrap();
     let node = identity(directory.path(), "localhost");
-    let mut config = tls::client_config(Trust::File(&node.certificate), None).unwrap();
+    let mut config = tls::client_config(TrustRoots::File(&node.certificate), None).unwrap();
     config.alpn_protocols.clear();
     let files = ServerFiles {
         identity: node,

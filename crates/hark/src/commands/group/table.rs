@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http_api::{GroupAnswer, GroupCommitAnswer};
-use pubsub::subscribe::Crowd;
+use pubsub::subscribe::OversubscribedTopic;
 use terminal::output::Table;
 use terminal::time::{now, rough};
 
@@ -69,7 +69,7 @@ pub(super) fn remarks(group: &GroupAnswer) -> Vec<String> {
         format!("two programs use the name '{name}', so both get the same messages: give each its own name")
     });
     let crowds = topics(group).into_iter().filter(|_| is_new("idle_members"));
-    let crowds = crowds.filter_map(|topic| Crowd::of(group, topic));
+    let crowds = crowds.filter_map(|topic| OversubscribedTopic::of(group, topic));
     let crowds = crowds.map(|crowd| {
         format!(
             "some members have nothing to read: {crowd}; this helps: {}",

@@ -12,7 +12,7 @@ use clap::Args;
 use hark_client::Request;
 use http_api::{ClusterAnswer, StatusAnswer};
 use model::{NodeId, Site};
-use peer::pki::Holder;
+use peer::pki::CertHolder;
 use serde::Serialize;
 use terminal::advice::option;
 use terminal::context::Context;
@@ -147,7 +147,7 @@ fn plan(args: &AddArgs, cluster: &ClusterAnswer, template: &Template) -> Outcome
         let dir = option("dir", &dir.to_string_lossy());
         format!("hark init{dir} {whom} --if-missing")
     });
-    let name = id.map_or(Holder::Any, Holder::Node).dir_name();
+    let name = id.map_or(CertHolder::Any, CertHolder::Node).dir_name();
     let made = dir.join(&name);
     let cluster_dir = if is_local { &made } else { Path::new(&name) };
     let cluster_dir = init.is_some().then_some(cluster_dir);

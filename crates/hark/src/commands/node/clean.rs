@@ -8,7 +8,7 @@ use clap::Args;
 use files::data_directory::is_data_directory;
 use serde_json::json;
 use serve::lock_directory;
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Out};
 
 /// The files listed in `docs/formats.md`. The ones that identify a data directory are deleted last, so that an

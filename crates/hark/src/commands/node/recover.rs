@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 use ::broker::environment::{Entropy as _, OsEntropy};
 use clap::Args;
-use control::{RecoverError, SqliteStore, Survivor};
+use control::{RecoverError, SqliteStore, StoppedNode};
 use model::ClusterId;
 use serve::lock_directory;
 use terminal::context::{Settings, block_on};
-use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Out};
 
 use self::show::{Action, RecoverAnswer};
@@ -57,7 +57,7 @@ async fn act(
     let _lock = lock_directory(data)?;
     let store = SqliteStore::open(&SqliteStore::path_in(data));
     let store = store.map_err(|error| refused(&error.into()))?;
-    let survivor = Survivor::read(Arc::new(store)).await;
+    let survivor = StoppedNode::read(Arc::new(store)).await;
     let survivor = survivor.map_err(|error| refused(&error))?;
     let checked = match action {
         Action::Recover => survivor.check(),

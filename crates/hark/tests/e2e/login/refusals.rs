@@ -7,7 +7,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::{SinkExt as _, StreamExt as _};
-use peer::pki::{Authority, ClientSide};
+use peer::pki::{Authority, ClientPortHolder};
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -137,7 +137,7 @@ async fn check_doors(it: &Secured, credentials: Credentials<'_>, expected: &str)
 
 fn issue(it: &Secured, dir: &str, authority: &Authority, user: &str, years: (i32, i32)) {
     let identity = authority
-        .issue_for(&ClientSide::User(user.to_owned()), years)
+        .issue_for(&ClientPortHolder::User(user.to_owned()), years)
         .unwrap();
     std::fs::create_dir(it.path(dir)).unwrap();
     let [certificate, key] = files(it, dir);
@@ -183,7 +183,7 @@ impl Credentials<'_> {
             key: key.into(),
         });
         let ca = it.path("pki/ca.crt");
-        tls::client_config(tls::Trust::File(Path::new(&ca)), identity.as_ref()).unwrap()
+        tls::client_config(tls::TrustRoots::File(Path::new(&ca)), identity.as_ref()).unwrap()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use peer::pki::{Authority, ClientSide, Holder};
+use peer::pki::{Authority, CertHolder, ClientPortHolder};
 
 use super::secured::{PASSWORD, Run, run};
 use super::{DEADLINE, Secured};
@@ -37,7 +37,7 @@ impl Reader {
 
 fn server_certificate(it: &Secured) -> tls::Certificate {
     let bytes = fs::read(it.path(&format!("{SERVER}/server.crt"))).unwrap();
-    tls::Contents::of(&bytes).certificates.remove(0)
+    tls::PemContents::of(&bytes).certificates.remove(0)
 }
 
 #[tokio::test]
@@ -162,7 +162,7 @@ async fn a_reader_with_several_addresses_reports_a_refused_certificate() {
     for reader in &readers {
         reader.prints("trying again").await;
     }
-    let hosts = ClientSide::Server(vec!["node.example".to_owned()]);
+    let hosts = ClientPortHolder::Server(vec!["node.example".to_owned()]);
     let foreign = Authority::generate()
         .unwrap()
         .issue_for(&hosts, (2001, 2200))
@@ -184,7 +184,9 @@ async fn an_expired_certificate_for_other_nodes_is_in_the_status_and_the_metrics
     let it = Secured::start(&[]).await;
     it.hark("init --dir pki --any").ok();
     let authority = Authority::load(Path::new(&it.path("pki"))).unwrap();
-    let expired = authority.issue_between(Holder::Any, (1990, 2001)).unwrap();
+    let expired = authority
+        .issue_between(CertHolder::Any, (1990, 2001))
+        .unwrap();
     fs::write(it.path("pki/node-any/node.crt"), expired.certificate).unwrap();
     fs::write(it.path("pki/node-any/node.key"), &*expired.key).unwrap();
     let other = Secured::start(&["--cluster-dir", &it.path("pki/node-any")]).await;

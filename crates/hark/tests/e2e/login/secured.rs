@@ -84,7 +84,7 @@ impl Secured {
 
     pub(crate) async fn logins_failed(&self) -> u64 {
         let ca = self.path("pki/ca.crt");
-        let tls = tls::client_config(tls::Trust::File(ca.as_ref()), None).unwrap();
+        let tls = tls::client_config(tls::TrustRoots::File(ca.as_ref()), None).unwrap();
         let http = hark_client::plain_http().tls_backend_preconfigured(tls);
         let request = http.build().unwrap().get(self.url() + "/metrics");
         let response = request.bearer_auth(self.admin_token()).send().await;

@@ -49,7 +49,7 @@ async fn only_a_trusted_proxy_names_the_client() {
     };
     let ask = |host: u8| {
         let ca = it.path("pki/ca.crt");
-        let tls = tls::client_config(tls::Trust::File(ca.as_ref()), Some(&certificate));
+        let tls = tls::client_config(tls::TrustRoots::File(ca.as_ref()), Some(&certificate));
         let http = hark_client::plain_http().tls_backend_preconfigured(tls.unwrap());
         let http = http.local_address(Some([127, 0, 0, host].into()));
         let request = http.build().unwrap().get(it.url() + "/status");

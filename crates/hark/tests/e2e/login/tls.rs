@@ -14,7 +14,7 @@ use crate::until;
 
 async fn connect(it: &Secured) -> TlsStream<TcpStream> {
     let ca = it.path("pki/ca.crt");
-    let config = tls::client_config(tls::Trust::File(Path::new(&ca)), None).unwrap();
+    let config = tls::client_config(tls::TrustRoots::File(Path::new(&ca)), None).unwrap();
     let tcp = TcpStream::connect(it.node.http).await.unwrap();
     let name = "node.example".try_into().unwrap();
     TlsConnector::from(Arc::new(config))

@@ -213,7 +213,7 @@ impl ProxyClient {
     }
 
     fn tls(&self) -> ClientConfig {
-        tls::client_config(tls::Trust::File(self.authority_file.as_ref()), None).unwrap()
+        tls::client_config(tls::TrustRoots::File(self.authority_file.as_ref()), None).unwrap()
     }
 
     fn authorization(&self) -> String {

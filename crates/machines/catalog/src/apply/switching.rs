@@ -8,7 +8,7 @@ use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionId, Timestamp, TopicId};
 
 use super::topics::{NewTopic, Placement};
 use crate::succession::predecessor_name;
-use crate::{Catalog, Outcome, Refusal, Succession, Topic};
+use crate::{Catalog, Outcome, Refusal, SuccessorLink, Topic};
 
 const VERSION_OF_SWITCHING: u8 = 4;
 
@@ -81,7 +81,7 @@ impl Catalog {
             Mode::Gossip => self.next_slot,
         };
         self.topics.remove_mut(topic.name.as_str());
-        let succession = Succession {
+        let succession = SuccessorLink {
             next,
             since,
             partitions,
@@ -121,7 +121,7 @@ impl Catalog {
         if state.is_some_and(|state| state.leader_epoch != epoch) {
             return Err(Refusal::Stale);
         }
-        let mut after = Succession::clone(after);
+        let mut after = SuccessorLink::clone(after);
         after.ends.insert(at, (partition.index, end));
         self.successions.insert_mut(topic.id, Arc::new(after));
         let changed = self.changed();

@@ -18,7 +18,7 @@ use overlay::placement::{Candidate, Member, place};
 
 use super::{limit, loss::next, set_membership, too_many};
 use crate::{
-    Catalog, Limit, NodeState, Outcome, PartitionState, Refusal, ReplicationChanges,
+    Catalog, ExceededLimit, NodeState, Outcome, PartitionState, Refusal, ReplicationChanges,
     ReplicationSettings, Topic, TopicChanges, TopicSettings,
 };
 
@@ -329,11 +329,11 @@ impl Catalog {
     fn check_room(&self, partitions: u32) -> Result<(), Refusal> {
         if self.topics.size() >= TOPICS_MAX {
             let message = too_many("topics", TOPICS_MAX);
-            return Err(Refusal::Limit(Limit::Topics(message)));
+            return Err(Refusal::Limit(ExceededLimit::Topics(message)));
         }
         let ever = self.topics.size() + self.deleted.size();
         if ever >= TOPICS_EVER_MAX {
-            return Err(Refusal::Limit(Limit::Topics(format!(
+            return Err(Refusal::Limit(ExceededLimit::Topics(format!(
                 "this cluster has made {ever} topics in its life, and can remember at most {TOPICS_EVER_MAX} topics; make new ones in another cluster"
             ))));
         }

@@ -17,7 +17,7 @@ use crate::load::Loads;
 use crate::properties::PropertyTable;
 use crate::touched::RecentChanges;
 use crate::{
-    Catalog, Map, Node, PartitionState, Properties, ReplicationSettings, Set, Succession, Topic,
+    Catalog, Map, Node, PartitionState, Properties, ReplicationSettings, Set, SuccessorLink, Topic,
     User,
 };
 
@@ -158,7 +158,7 @@ impl Catalog {
             read_map(from)?.collect()
         };
         if format >= FORMAT_SUCCESSIONS {
-            for (topic, after) in read_map::<TopicId, Arc<Succession>>(from)? {
+            for (topic, after) in read_map::<TopicId, Arc<SuccessorLink>>(from)? {
                 self.preceded.insert_mut(after.next, topic);
                 self.successions.insert_mut(topic, after);
             }
@@ -215,7 +215,7 @@ impl Catalog {
     }
 
     /// Returns true if a superseded topic and its successor both exist, and the end offsets are sorted by partition.
-    fn is_valid_succession(&self, (id, after): (&TopicId, &Arc<Succession>)) -> bool {
+    fn is_valid_succession(&self, (id, after): (&TopicId, &Arc<SuccessorLink>)) -> bool {
         let numbers = || after.ends.iter().map(|(index, _)| index);
         let is_former = |topic: &Arc<Topic>| topic.name.is_predecessor();
         self.topic_by_id(*id).is_some_and(is_former)

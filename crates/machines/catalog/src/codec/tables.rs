@@ -10,10 +10,10 @@ use wire::coded;
 
 use super::{Compact, Reader, Writer};
 use crate::{
-    AclEntry, Addresses, Basis, Command, Effect, Guarded, Limit, Node, NodeState, Operation,
-    Outcome, PartitionChange, PartitionState, RaftId, Refusal, Registration, ReplicationChanges,
-    ReplicationSettings, Resource, Succession, Topic, TopicChanges, TopicDefinition, TopicSettings,
-    TopicUpdate, User,
+    AclEntry, Addresses, AuthorizationBasis, Command, Effect, ExceededLimit, GuardedCommand, Node,
+    NodeState, Operation, Outcome, PartitionChange, PartitionState, RaftId, Refusal, Registration,
+    ReplicationChanges, ReplicationSettings, Resource, SuccessorLink, Topic, TopicChanges,
+    TopicDefinition, TopicSettings, TopicUpdate, User,
 };
 
 coded! { Compact:
@@ -52,8 +52,8 @@ coded! { Compact:
     }
     struct TopicDefinition { id, name, places, mode, created, settings, replication, is_compacted, properties }
     struct TopicUpdate { id, settings, replication, is_compacted, properties }
-    enum Basis { 0 => Open, 1 => Anonymous, 2 => Account(user), 3 => AccountAndRules(user) }
-    struct Succession { next, since, partitions, ends }
+    enum AuthorizationBasis { 0 => Open, 1 => Anonymous, 2 => Account(user), 3 => AccountAndRules(user) }
+    struct SuccessorLink { next, since, partitions, ends }
     struct PartitionChange { partition, expected_epoch, replicas, isr, leader }
     struct Registration { id, site, storage, boot, known_boots, addresses, rack, holder_is_alive, at }
     struct Addresses { peer, http }
@@ -116,7 +116,7 @@ coded! { Compact:
 const GUARDED: u8 = 27;
 
 /// Encoded as basis, digest and command. Guards do not nest, which bounds the recursion.
-impl Coded<Compact> for Guarded {
+impl Coded<Compact> for GuardedCommand {
     fn write(&self, to: &mut Writer) {
         to.put(&self.basis).put(&self.digest).put(&self.command);
     }
@@ -136,7 +136,7 @@ impl Coded<Compact> for Guarded {
 
 /// Encoded as the message alone, as in all releases. Decoding recognizes a topic limit by the words before the `;`, so
 /// those must not change.
-impl Coded<Compact> for Limit {
+impl Coded<Compact> for ExceededLimit {
     fn write(&self, to: &mut Writer) {
         let (Self::Topics(message) | Self::Other(message)) = self;
         to.put(message);

@@ -1,6 +1,6 @@
 //! Admission of connecting peers.
 
-use catalog::{Catalog, Claim, Command, Refusal};
+use catalog::{Catalog, Command, PeerIdentity, Refusal};
 use model::{ClusterId, Incarnation, NodeId};
 
 use crate::clusters::{
@@ -8,8 +8,8 @@ use crate::clusters::{
 };
 
 /// Returns the claim of the node of [`cluster`] that has storage id `disk`, which is node `disk - 1`.
-fn claim(disk: u8, its_boot: u8, known: &[u8], incarnation: u64) -> Claim {
-    Claim {
+fn claim(disk: u8, its_boot: u8, known: &[u8], incarnation: u64) -> PeerIdentity {
+    PeerIdentity {
         cluster: Some(CLUSTER),
         id: Some(NodeId(u16::from(disk) - 1)),
         storage: storage(disk),
@@ -37,12 +37,12 @@ fn catalog() -> Catalog {
 #[expect(clippy::too_many_lines, reason = "it is a table")]
 fn only_certainly_wrong_claims_are_refused() {
     let other = ClusterId::from_bytes([9; 16]);
-    let unrelated = Claim {
+    let unrelated = PeerIdentity {
         cluster: None,
         id: None,
         ..claim(9, 109, &[], 0)
     };
-    let cases: Vec<(&str, Claim, Result<(), Refusal>)> = vec![
+    let cases: Vec<(&str, PeerIdentity, Result<(), Refusal>)> = vec![
         ("the registered boot", claim(2, 202, &[102], 2), Ok(())),
         (
             "a boot whose registration is not confirmed yet",
@@ -66,7 +66,7 @@ fn only_certainly_wrong_claims_are_refused() {
         ),
         (
             "a disk newer than this catalog",
-            Claim {
+            PeerIdentity {
                 storage: storage(77),
                 ..claim(2, 209, &[], 3)
             },
@@ -76,7 +76,7 @@ fn only_certainly_wrong_claims_are_refused() {
         ("a node without a cluster", unrelated, Ok(())),
         (
             "another cluster",
-            Claim {
+            PeerIdentity {
                 cluster: Some(other),
                 ..claim(2, 202, &[], 2)
             },
@@ -102,7 +102,7 @@ fn only_certainly_wrong_claims_are_refused() {
         ),
         (
             "a wiped disk",
-            Claim {
+            PeerIdentity {
                 storage: storage(77),
                 ..claim(2, 202, &[], 2)
             },
@@ -114,7 +114,7 @@ fn only_certainly_wrong_claims_are_refused() {
         ),
         (
             "another node's disk",
-            Claim {
+            PeerIdentity {
                 id: Some(NodeId(0)),
                 ..claim(2, 202, &[], 9)
             },
@@ -129,7 +129,7 @@ fn only_certainly_wrong_claims_are_refused() {
         ),
         (
             "a removed node without a cluster id",
-            Claim {
+            PeerIdentity {
                 cluster: None,
                 ..claim(3, 103, &[], 1)
             },

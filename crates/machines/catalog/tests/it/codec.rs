@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use catalog::{Catalog, Command, Limit, Outcome, RaftId, Refusal, decode_result, encode_result};
+use catalog::{
+    Catalog, Command, ExceededLimit, Outcome, RaftId, Refusal, decode_result, encode_result,
+};
 use expect_test::expect;
 use model::{Incarnation, NodeId, Site, Slot};
 use proptest::collection::vec;
@@ -95,7 +97,7 @@ fn results() -> Vec<Result<Outcome, Refusal>> {
         Err(Refusal::NoPlace),
         Err(Refusal::InvalidPartition),
         Err(Refusal::Invalid("no".to_owned())),
-        Err(Refusal::Limit(Limit::Other(address))),
+        Err(Refusal::Limit(ExceededLimit::Other(address))),
     ]
 }
 

@@ -1,6 +1,8 @@
 //! Guarded commands.
 
-use catalog::{AclEntry, Basis, Catalog, Command, Effect, Operation, Refusal, Resource, User};
+use catalog::{
+    AclEntry, AuthorizationBasis, Catalog, Command, Effect, Operation, Refusal, Resource, User,
+};
 
 use crate::clusters::{applied, cluster, create, refused};
 
@@ -30,10 +32,10 @@ fn with_ann() -> Catalog {
 fn a_guard_holds_until_its_basis_changes() {
     let ann = || "ann".to_owned();
     let bases = [
-        Basis::Open,
-        Basis::Anonymous,
-        Basis::Account(ann()),
-        Basis::AccountAndRules(ann()),
+        AuthorizationBasis::Open,
+        AuthorizationBasis::Anonymous,
+        AuthorizationBasis::Account(ann()),
+        AuthorizationBasis::AccountAndRules(ann()),
     ];
     // Each row has a change and, for each basis, whether the guard survives it.
     let rows = [
@@ -67,7 +69,7 @@ fn a_guard_holds_until_its_basis_changes() {
 fn the_digest_is_that_of_the_documented_bytes() {
     let mut catalog = with_ann();
     applied(&mut catalog, &rule("*"));
-    let basis = Basis::AccountAndRules("ann".to_owned());
+    let basis = AuthorizationBasis::AccountAndRules("ann".to_owned());
     let bytes = catalog
         .guard(basis, &Command::TakeProducerIds { count: 1 })
         .encode();
@@ -81,8 +83,8 @@ fn the_digest_is_that_of_the_documented_bytes() {
 #[test]
 fn guards_do_not_nest() {
     let catalog = with_ann();
-    let guarded = catalog.guard(Basis::Open, &rule("ann"));
-    assert_eq!(catalog.guard(Basis::Open, &guarded), guarded);
+    let guarded = catalog.guard(AuthorizationBasis::Open, &rule("ann"));
+    assert_eq!(catalog.guard(AuthorizationBasis::Open, &guarded), guarded);
     let bytes = guarded.encode();
     // Repeat the tag, basis and digest to form a nested guard.
     let nested = [&bytes[..35], &bytes[1..]].concat();

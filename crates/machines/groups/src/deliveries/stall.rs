@@ -5,12 +5,12 @@ use core::time::Duration;
 
 use model::{Instant, Offset, PartitionId};
 
-use super::Deliveries;
+use super::DeliveryTracker;
 use crate::InstanceId;
 
 /// A partition's first record that was delivered and not committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stall {
+pub struct PartitionStall {
     pub partition: PartitionId,
     pub offset: Offset,
     /// The consumer that last claimed the partition.
@@ -21,15 +21,15 @@ pub struct Stall {
     pub is_awaited: bool,
 }
 
-impl Deliveries {
+impl DeliveryTracker {
     /// Returns the partitions whose first uncommitted record was delivered at least `age_min` ago.
-    pub fn stalls(&self, now: Instant, age_min: Duration) -> Vec<Stall> {
+    pub fn stalls(&self, now: Instant, age_min: Duration) -> Vec<PartitionStall> {
         let pending = self.first_uncommitted.iter();
         let old = pending.filter(|(_, (_, since))| now.since(*since) >= age_min);
         let stalls = old.filter_map(|(partition, (offset, since))| {
             let consumer = self.readers.get(partition)?;
             let hold = self.consumers.get(consumer)?.holds.get(partition);
-            Some(Stall {
+            Some(PartitionStall {
                 partition: *partition,
                 offset: *offset,
                 consumer: consumer.clone(),

@@ -8,10 +8,10 @@ use model::limits::{COMMIT_METADATA_BYTES_MAX, GROUP_COMMITS_MAX};
 use super::session::retention;
 use super::{Context, Group, State};
 use crate::outbox::Write;
-use crate::{Answer, Commit, CommitRequest, Error, Fence, StateRecord, Token};
+use crate::{CallId, Commit, CommitRequest, Error, GroupReply, MemberFence, StateRecord};
 
 impl Group {
-    pub(crate) fn commit(&mut self, cx: &mut Context<'_>, token: Token, request: CommitRequest) {
+    pub(crate) fn commit(&mut self, cx: &mut Context<'_>, token: CallId, request: CommitRequest) {
         let fence = request.fence.as_ref();
         if let Err(error) = self.check_committer(cx, fence) {
             return cx.out.refuse(token, error);
@@ -23,8 +23,8 @@ impl Group {
     pub(crate) fn store_commits(
         &mut self,
         cx: &mut Context<'_>,
-        token: Token,
-        fence: Option<&Fence>,
+        token: CallId,
+        fence: Option<&MemberFence>,
         offsets: Vec<(PartitionId, Commit)>,
     ) {
         let mut results = Vec::with_capacity(offsets.len());
@@ -42,12 +42,17 @@ impl Group {
             }
             results.push((partition, result));
         }
-        self.write_commits(cx, token, records, Answer::Committed(results));
+        self.write_commits(cx, token, records, GroupReply::Committed(results));
     }
 
     /// Stores initial offsets for partitions without a persisted or in-flight commit. This makes the group's starting
     /// point independent of which member reads first, and when.
-    pub(crate) fn begin(&mut self, cx: &mut Context<'_>, token: Token, mut request: CommitRequest) {
+    pub(crate) fn begin(
+        &mut self,
+        cx: &mut Context<'_>,
+        token: CallId,
+        mut request: CommitRequest,
+    ) {
         if let Err(error) = self.check_committer(cx, request.fence.as_ref()) {
             return cx.out.refuse(token, error);
         }
@@ -67,13 +72,13 @@ impl Group {
                 value: Some(commit),
             });
         }
-        self.write_commits(cx, token, records, Answer::Committed(results));
+        self.write_commits(cx, token, records, GroupReply::Committed(results));
     }
 
     pub(crate) fn amend(
         &mut self,
         cx: &mut Context<'_>,
-        token: Token,
+        token: CallId,
         changes: Vec<(PartitionId, Option<Commit>)>,
     ) {
         let mut records = Vec::with_capacity(changes.len());
@@ -91,15 +96,15 @@ impl Group {
                 });
             }
         }
-        self.write_commits(cx, token, records, Answer::Committed(Vec::new()));
+        self.write_commits(cx, token, records, GroupReply::Committed(Vec::new()));
     }
 
     fn write_commits(
         &mut self,
         cx: &mut Context<'_>,
-        token: Token,
+        token: CallId,
         records: Vec<StateRecord>,
-        answer: Answer,
+        answer: GroupReply,
     ) {
         if records.is_empty() {
             cx.out.reply(token, Ok(answer));
@@ -113,7 +118,11 @@ impl Group {
         }
     }
 
-    fn check_committer(&mut self, cx: &Context<'_>, fence: Option<&Fence>) -> Result<(), Error> {
+    fn check_committer(
+        &mut self,
+        cx: &Context<'_>,
+        fence: Option<&MemberFence>,
+    ) -> Result<(), Error> {
         match (fence, self.state) {
             (None, State::Empty { .. }) => {
                 self.expired.forget();
@@ -138,7 +147,7 @@ impl Group {
     fn check_commit(
         &self,
         cx: &Context<'_>,
-        fence: Option<&Fence>,
+        fence: Option<&MemberFence>,
         partition: PartitionId,
         commit: &Commit,
     ) -> Result<(), Error> {
@@ -154,7 +163,7 @@ impl Group {
     }
 
     /// Returns true if the member owns the partition, or if a client assigned partitions, so that owners are unknown.
-    fn may_commit(&self, cx: &Context<'_>, fence: &Fence, partition: PartitionId) -> bool {
+    fn may_commit(&self, cx: &Context<'_>, fence: &MemberFence, partition: PartitionId) -> bool {
         let Some(member) = self.members.get(&fence.member) else {
             return self.expired.held(fence, partition);
         };

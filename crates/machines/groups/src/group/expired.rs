@@ -8,7 +8,7 @@ use alloc::collections::BTreeMap;
 use model::PartitionId;
 
 use crate::member::Member;
-use crate::{Fence, MemberId};
+use crate::{MemberFence, MemberId};
 
 /// The expired members of the current assignment, each with its last generation.
 #[derive(Debug, Default)]
@@ -24,19 +24,19 @@ impl ExpiredMembers {
         self.0.clear();
     }
 
-    pub(super) fn has(&self, fence: &Fence) -> bool {
+    pub(super) fn has(&self, fence: &MemberFence) -> bool {
         self.get(fence).is_some()
     }
 
     /// Returns true if the sender owned the partition, or if a client assigned partitions, so that owners are unknown.
-    pub(super) fn held(&self, fence: &Fence, partition: PartitionId) -> bool {
+    pub(super) fn held(&self, fence: &MemberFence, partition: PartitionId) -> bool {
         self.get(fence).is_some_and(|member| {
             let held = member.assignment.partitions();
             held.is_none_or(|held| held.binary_search(&partition).is_ok())
         })
     }
 
-    fn get(&self, fence: &Fence) -> Option<&Member> {
+    fn get(&self, fence: &MemberFence) -> Option<&Member> {
         let (generation, member) = self.0.get(&fence.member)?;
         let is_same = *generation == fence.generation
             && (fence.instance.is_none() || fence.instance == member.instance);

@@ -5,11 +5,11 @@ use model::limits::{GROUP_BYTES_MAX, GROUP_MEMBER_BYTES_MAX};
 
 use super::{Context, Group, State};
 use crate::member::{Member, Waiting};
-use crate::{Answer, CandidateMember, Error, Join, Joined, MemberId, Token};
+use crate::{CallId, CandidateMember, Error, GroupReply, Join, JoinReply, MemberId};
 
 impl Group {
     /// Handles a join. A refused join changes nothing, except that it may reserve a member id.
-    pub(crate) fn join(&mut self, cx: &mut Context<'_>, token: Token, join: Join) {
+    pub(crate) fn join(&mut self, cx: &mut Context<'_>, token: CallId, join: Join) {
         if let Err(error) = self.try_join(cx, token, join) {
             cx.out.refuse(token, error);
         }
@@ -18,7 +18,7 @@ impl Group {
     fn try_join(
         &mut self,
         cx: &mut Context<'_>,
-        token: Token,
+        token: CallId,
         mut join: Join,
     ) -> Result<(), Error> {
         check_limits(cx, &join)?;
@@ -41,7 +41,7 @@ impl Group {
         }
     }
 
-    fn join_new(&mut self, cx: &mut Context<'_>, token: Token, join: Join) -> Result<(), Error> {
+    fn join_new(&mut self, cx: &mut Context<'_>, token: CallId, join: Join) -> Result<(), Error> {
         if self.members.len() + self.reserved.len() >= cx.options.members_max {
             return Err(Error::GroupFull);
         }
@@ -57,7 +57,7 @@ impl Group {
         Ok(())
     }
 
-    fn add(&mut self, cx: &mut Context<'_>, token: Token, id: MemberId, join: Join) {
+    fn add(&mut self, cx: &mut Context<'_>, token: CallId, id: MemberId, join: Join) {
         self.members.insert(Member::new(id.clone(), join));
         self.prepare(cx);
         self.delay_initial(cx);
@@ -68,7 +68,7 @@ impl Group {
     fn join_again(
         &mut self,
         cx: &mut Context<'_>,
-        token: Token,
+        token: CallId,
         id: &MemberId,
         join: Join,
     ) -> Result<(), Error> {
@@ -101,7 +101,7 @@ impl Group {
     fn replace_static(
         &mut self,
         cx: &mut Context<'_>,
-        token: Token,
+        token: CallId,
         old: &MemberId,
         join: Join,
     ) -> Result<(), Error> {
@@ -153,7 +153,7 @@ impl Group {
         }
     }
 
-    pub(super) fn joined(&self, id: &MemberId, skip_assignment: bool) -> Answer {
+    pub(super) fn joined(&self, id: &MemberId, skip_assignment: bool) -> GroupReply {
         let member = self.members.get(id);
         let leads = self.is_leading_client(id);
         let protocol = self.protocol.as_deref().unwrap_or_default();
@@ -162,7 +162,7 @@ impl Group {
             instance: member.instance.clone(),
             metadata: member.subscription.metadata(protocol),
         };
-        Answer::Joined(Joined {
+        GroupReply::Joined(JoinReply {
             member: id.clone(),
             generation: self.generation,
             protocol_type: self.protocol_type.clone(),
@@ -179,7 +179,7 @@ impl Group {
     }
 
     /// Sends the join response once the membership is persisted.
-    fn reply_joined(&mut self, cx: &mut Context<'_>, token: Token, id: &MemberId, skip: bool) {
+    fn reply_joined(&mut self, cx: &mut Context<'_>, token: CallId, id: &MemberId, skip: bool) {
         let answer = self.joined(id, skip);
         if let Some(ticket) = self.unwritten {
             self.wait(cx, id, Waiting::Write(ticket));

@@ -7,15 +7,19 @@ use model::Instant;
 
 use super::{Context, Group, State};
 use crate::member::{Member, Waiting};
-use crate::{Answer, Departure, Error, Fence, Leave, MemberId, Token};
+use crate::{CallId, Error, GroupReply, Leave, LeavingMember, MemberFence, MemberId};
 
 impl Group {
-    pub(crate) fn heartbeat(&mut self, cx: &mut Context<'_>, token: Token, fence: &Fence) {
+    pub(crate) fn heartbeat(&mut self, cx: &mut Context<'_>, token: CallId, fence: &MemberFence) {
         let result = self.try_heartbeat(cx, fence);
         cx.out.reply(token, result);
     }
 
-    fn try_heartbeat(&mut self, cx: &Context<'_>, fence: &Fence) -> Result<Answer, Error> {
+    fn try_heartbeat(
+        &mut self,
+        cx: &Context<'_>,
+        fence: &MemberFence,
+    ) -> Result<GroupReply, Error> {
         self.check(fence)?;
         self.renew_session(&fence.member, cx.now);
         match self.state {
@@ -30,7 +34,7 @@ impl Group {
         }
     }
 
-    pub(crate) fn leave(&mut self, cx: &mut Context<'_>, token: Token, leave: Leave) {
+    pub(crate) fn leave(&mut self, cx: &mut Context<'_>, token: CallId, leave: Leave) {
         let members_before = self.members.len();
         let mut results = Vec::with_capacity(leave.members.len());
         for departure in leave.members {
@@ -38,10 +42,10 @@ impl Group {
             results.push((departure, result));
         }
         self.after_loss(cx, members_before);
-        cx.out.reply(token, Ok(Answer::Left(results)));
+        cx.out.reply(token, Ok(GroupReply::Left(results)));
     }
 
-    fn leave_one(&mut self, cx: &mut Context<'_>, departure: &Departure) -> Result<(), Error> {
+    fn leave_one(&mut self, cx: &mut Context<'_>, departure: &LeavingMember) -> Result<(), Error> {
         let instance = departure.instance.as_ref();
         let id = match (&departure.member, instance) {
             (Some(id), _) => id.clone(),
@@ -129,10 +133,10 @@ impl Group {
         self.erase(cx, Vec::new());
     }
 
-    pub(crate) fn delete(&mut self, cx: &mut Context<'_>, token: Token) {
+    pub(crate) fn delete(&mut self, cx: &mut Context<'_>, token: CallId) {
         if self.members.is_empty() && self.reserved.is_empty() {
             self.expired.forget();
-            self.erase(cx, [(token, Answer::Deleted)].into());
+            self.erase(cx, [(token, GroupReply::Deleted)].into());
         } else {
             cx.out.refuse(token, Error::GroupNotEmpty);
         }

@@ -11,7 +11,7 @@ use crate::member::{Member, Waiting};
 use crate::outbox::{Reply, Write};
 use crate::record::{Assigner, Membership};
 use crate::restore::StoredGroup;
-use crate::{GroupName, StateRecord, Ticket};
+use crate::{GroupName, StateRecord, WriteId};
 
 impl Group {
     /// Restores a group from storage. Each member gets a full session timeout to reconnect.
@@ -71,7 +71,7 @@ impl Group {
 
     /// Persists the membership. `replies`, and the replies to joins and syncs that arrive meanwhile, wait for the
     /// write.
-    pub(super) fn store(&mut self, cx: &mut Context<'_>, replies: Vec<Reply>) -> Ticket {
+    pub(super) fn store(&mut self, cx: &mut Context<'_>, replies: Vec<Reply>) -> WriteId {
         let membership = Membership {
             generation: self.generation,
             assigner: self.assigner,
@@ -160,7 +160,7 @@ impl Group {
         }
     }
 
-    pub(crate) fn written(&mut self, cx: &Context<'_>, ticket: Ticket, records: Vec<StateRecord>) {
+    pub(crate) fn written(&mut self, cx: &Context<'_>, ticket: WriteId, records: Vec<StateRecord>) {
         for record in records {
             match record {
                 StateRecord::Commit {
@@ -180,7 +180,7 @@ impl Group {
     pub(crate) fn not_written(
         &mut self,
         cx: &mut Context<'_>,
-        ticket: Ticket,
+        ticket: WriteId,
         records: Vec<StateRecord>,
     ) {
         let is_void = self.unwritten == Some(ticket);
@@ -200,7 +200,7 @@ impl Group {
     }
 
     /// Restarts the session timers of the members whose replies waited for `ticket`.
-    fn release(&mut self, cx: &Context<'_>, ticket: Ticket) {
+    fn release(&mut self, cx: &Context<'_>, ticket: WriteId) {
         if self.unwritten == Some(ticket) {
             self.unwritten = None;
         }

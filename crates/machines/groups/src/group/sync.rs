@@ -8,17 +8,17 @@ use model::limits::GROUP_BYTES_MAX;
 use super::{Context, Group, State};
 use crate::member::Waiting;
 use crate::record::Assigner;
-use crate::{Answer, Assignment, Error, MemberId, Sync, Synced, Token};
+use crate::{Assignment, CallId, Error, GroupReply, MemberId, Sync, SyncReply};
 
 impl Group {
     /// Handles a sync. The leader's request carries all assignments, and each member's response carries its own.
-    pub(crate) fn sync(&mut self, cx: &mut Context<'_>, token: Token, sync: Sync) {
+    pub(crate) fn sync(&mut self, cx: &mut Context<'_>, token: CallId, sync: Sync) {
         if let Err(error) = self.try_sync(cx, token, sync) {
             cx.out.refuse(token, error);
         }
     }
 
-    fn try_sync(&mut self, cx: &mut Context<'_>, token: Token, sync: Sync) -> Result<(), Error> {
+    fn try_sync(&mut self, cx: &mut Context<'_>, token: CallId, sync: Sync) -> Result<(), Error> {
         self.check(&sync.fence)?;
         if let Some((kind, name)) = &sync.protocol
             && (*kind != self.protocol_type || Some(name) != self.protocol.as_ref())
@@ -45,7 +45,7 @@ impl Group {
     fn accept_assignments(
         &mut self,
         cx: &mut Context<'_>,
-        token: Token,
+        token: CallId,
         leader: &MemberId,
         assignments: Vec<(MemberId, Bytes)>,
     ) -> Result<(), Error> {
@@ -93,9 +93,9 @@ impl Group {
         self.complete_if_joined(cx);
     }
 
-    fn synced(&self, id: &MemberId) -> Answer {
+    fn synced(&self, id: &MemberId) -> GroupReply {
         let assignment = self.members.get(id).map(|member| member.assignment.clone());
-        Answer::Synced(Synced {
+        GroupReply::Synced(SyncReply {
             protocol_type: self.protocol_type.clone(),
             protocol: self.protocol.clone(),
             assignment: assignment.unwrap_or_default(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use groups::{Claim, Deliveries, Delivery, GroupState, InstanceId};
+use groups::{Delivery, DeliveryRequest, DeliveryTracker, GroupState, InstanceId};
 use model::limits::{HANDOVER_TIMEOUT, LATE_COMMIT_MAX};
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 use wire::cursor::Cursor;
@@ -19,7 +19,7 @@ const PARTITION: PartitionId = PartitionId {
 /// A group that reads one endless partition.
 #[derive(Default)]
 struct World {
-    deliveries: Deliveries,
+    deliveries: DeliveryTracker,
     now: Instant,
     state: State,
 }
@@ -59,7 +59,7 @@ impl World {
         let (consumer, ahead) = (name.parse().unwrap(), after.map(cursor));
         let session = self.deliveries.begin_poll(self.now, &consumer, SESSION);
         self.deliveries.give_up(&consumer, TOPIC, ahead.as_ref());
-        let claim = Claim {
+        let claim = DeliveryRequest {
             consumer: &consumer,
             topic: TOPIC,
             assigned,

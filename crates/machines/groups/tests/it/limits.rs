@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groups::{
-    Answer, Commit, CommitRequest, Coordinator, CoordinatorLoader, Error, Input, Join,
-    MemberSubscription, Options, Output, Request, Token,
+    CallId, Commit, CommitRequest, Coordinator, CoordinatorLoader, Error, GroupReply, Input, Join,
+    MemberSubscription, Options, Output, Request,
 };
 use model::limits::{
     COMMIT_METADATA_BYTES_MAX, GROUP_BYTES_MAX, GROUP_MEMBER_BYTES_MAX,
@@ -18,11 +18,11 @@ fn coordinator() -> Coordinator {
 }
 
 /// Returns the response to `request`, with a disk that never fails.
-fn send(coordinator: &mut Coordinator, request: Request) -> Option<Result<Answer, Error>> {
+fn send(coordinator: &mut Coordinator, request: Request) -> Option<Result<GroupReply, Error>> {
     coordinator.handle(
         Instant::ZERO,
         Input::Request {
-            token: Token(1),
+            token: CallId(1),
             request,
         },
     );
@@ -100,7 +100,7 @@ fn oversized_joins_are_refused() {
         if expected.is_some() {
             assert_eq!(
                 send(&mut coordinator, Request::List),
-                Some(Ok(Answer::List(vec![])))
+                Some(Ok(GroupReply::List(vec![])))
             );
             assert_eq!(coordinator.deadline(), None);
         }
@@ -146,7 +146,7 @@ fn oversized_metadata_fails_only_its_partition() {
         fence: None,
         offsets,
     };
-    let Some(Ok(Answer::Committed(rows))) = send(&mut coordinator(), Request::Commit(request))
+    let Some(Ok(GroupReply::Committed(rows))) = send(&mut coordinator(), Request::Commit(request))
     else {
         panic!("the request as a whole is good");
     };

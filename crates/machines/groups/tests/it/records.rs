@@ -13,7 +13,7 @@ use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId, TopicName
 use proptest::collection::{btree_set, vec};
 use proptest::option;
 use proptest::prelude::*;
-use wire::codec::Fault;
+use wire::codec::DecodeFault;
 
 fn partition() -> impl Strategy<Value = PartitionId> {
     let topic = prop_oneof![Just([0; 16]), any::<[u8; 16]>()].prop_map(TopicId::from_bytes);
@@ -142,7 +142,7 @@ proptest! {
         if let Some(value) = value {
             prop_assert!(StateRecord::decode(&key, Some(&value[..cut.index(value.len())])).is_err());
             let long = [&value[..], &[0]].concat();
-            prop_assert_eq!(StateRecord::decode(&key, Some(&long)).map_err(|it| it.fault), Err(Fault::TrailingBytes(1)));
+            prop_assert_eq!(StateRecord::decode(&key, Some(&long)).map_err(|it| it.fault), Err(DecodeFault::TrailingBytes(1)));
         }
     }
 
@@ -205,7 +205,7 @@ fn a_count_without_its_elements_is_cut_short() {
     let value = [&[1][..], &[0; 4], &[0], &[0; 4], &[0], &[0], &[0xff; 4]].concat();
     assert_eq!(
         StateRecord::decode(&record.key(), Some(&value)).map_err(|it| it.fault),
-        Err(Fault::Truncated)
+        Err(DecodeFault::Truncated)
     );
 }
 
@@ -217,15 +217,15 @@ fn unknown_versions_and_tags_are_rejected() {
     };
     assert_eq!(
         StateRecord::decode(&record.key(), Some(&[2])).map_err(|it| it.fault),
-        Err(Fault::Version("the records of groups", 2))
+        Err(DecodeFault::Version("the records of groups", 2))
     );
     assert_eq!(
         StateRecord::decode(&[9], None).map_err(|it| it.fault),
-        Err(Fault::Tag("StateRecord", 9))
+        Err(DecodeFault::Tag("StateRecord", 9))
     );
     assert_eq!(
         StateRecord::decode(&[], None).map_err(|it| it.fault),
-        Err(Fault::Truncated)
+        Err(DecodeFault::Truncated)
     );
 }
 

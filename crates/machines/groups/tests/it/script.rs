@@ -26,9 +26,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use groups::consumer_protocol::{encode_assignment, encode_subscription};
 use groups::{
-    Answer, Commit, CommitRequest, Coordinator, CoordinatorLoader, Departure, Error, Fence,
-    FetchCommits, Input, Join, Leave, MemberId, MemberSubscription, Options, Output, Request,
-    StateRecord, Sync, Ticket, Token,
+    CallId, Commit, CommitRequest, Coordinator, CoordinatorLoader, Error, FetchCommits, GroupReply,
+    Input, Join, Leave, LeavingMember, MemberFence, MemberId, MemberSubscription, Options, Output,
+    Request, StateRecord, Sync, WriteId,
 };
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId, TopicName};
 
@@ -59,7 +59,7 @@ struct Script {
     now: Instant,
     disk: Disk,
     log: Vec<StateRecord>,
-    held: VecDeque<(Ticket, Vec<StateRecord>)>,
+    held: VecDeque<(WriteId, Vec<StateRecord>)>,
     topics: BTreeMap<String, (TopicId, u32)>,
     successions: Vec<(TopicId, TopicId)>,
     requests: Vec<String>,
@@ -100,7 +100,7 @@ impl Script {
             ["restart"] => self.restart(),
             _ => {
                 let request = self.request(&words);
-                let token = Token(self.requests.len() as u64);
+                let token = CallId(self.requests.len() as u64);
                 let subject = words.get(2).map_or(String::new(), |who| format!(" {who}"));
                 self.requests.push(format!("{}{subject}", words[0]));
                 self.handle(Input::Request { token, request });
@@ -193,24 +193,24 @@ impl Script {
     }
 
     /// Parses `NAME#N`, or `NAME#N/INSTANCE` for a static member.
-    fn fence(&self, who: &str, generation: &str) -> Fence {
+    fn fence(&self, who: &str, generation: &str) -> MemberFence {
         let (who, instance) = who
             .split_once('/')
             .map_or((who, None), |(w, i)| (w, Some(i)));
-        Fence {
+        MemberFence {
             member: self.id(who),
             instance: instance.map(|name| name.parse().unwrap()),
             generation: generation.parse().unwrap(),
         }
     }
 
-    fn departure(&self, who: &str) -> Departure {
+    fn departure(&self, who: &str) -> LeavingMember {
         match who.strip_prefix("instance:") {
-            Some(name) => Departure {
+            Some(name) => LeavingMember {
                 member: None,
                 instance: Some(name.parse().unwrap()),
             },
-            None => Departure {
+            None => LeavingMember {
                 member: Some(self.id(who)),
                 instance: None,
             },
@@ -293,7 +293,7 @@ impl Script {
         }
     }
 
-    fn end_write(&mut self, ticket: Ticket, records: Vec<StateRecord>) {
+    fn end_write(&mut self, ticket: WriteId, records: Vec<StateRecord>) {
         match self.disk {
             Disk::Ok => {
                 self.log.extend(records);
@@ -354,7 +354,7 @@ impl Script {
         }
     }
 
-    fn reply(&mut self, token: Token, result: &Result<Answer, Error>) {
+    fn reply(&mut self, token: CallId, result: &Result<GroupReply, Error>) {
         self.learn_ids(token, result);
         let request = self.requests[usize::try_from(token.0).unwrap()].clone();
         let answer = match result {
@@ -365,9 +365,9 @@ impl Script {
         writeln!(self.trace, "  {:>6} {request}: {answer}", self.clock()).unwrap();
     }
 
-    fn learn_ids(&mut self, token: Token, result: &Result<Answer, Error>) {
+    fn learn_ids(&mut self, token: CallId, result: &Result<GroupReply, Error>) {
         let id = match result {
-            Ok(Answer::Joined(joined)) => &joined.member,
+            Ok(GroupReply::Joined(joined)) => &joined.member,
             Err(Error::MemberIdRequired(id)) => id,
             _ => return,
         };

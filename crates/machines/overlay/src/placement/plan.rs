@@ -13,7 +13,7 @@ use super::{Candidate, Member, leads};
 use crate::hash;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Move {
+pub struct ReplicaMove {
     pub partition: PartitionId,
     /// The new replicas, preferred leader first.
     pub replicas: Vec<NodeId>,
@@ -30,7 +30,7 @@ pub fn plan(
     present: &[(PartitionId, Vec<NodeId>)],
     copies: usize,
     members: &[Member<'_>],
-) -> Vec<Move> {
+) -> Vec<ReplicaMove> {
     let mut members = members.to_vec();
     members.sort_unstable_by_key(|member| member.id);
     members.dedup_by_key(|member| member.id);
@@ -58,9 +58,9 @@ fn by_topic(present: &[(PartitionId, Vec<NodeId>)]) -> Vec<Vec<usize>> {
     topics.into_values().collect()
 }
 
-fn lost(present: &[(PartitionId, Vec<NodeId>)]) -> Vec<Move> {
+fn lost(present: &[(PartitionId, Vec<NodeId>)]) -> Vec<ReplicaMove> {
     let lost = present.iter().filter(|(_, replicas)| !replicas.is_empty());
-    lost.map(|(partition, _)| Move {
+    lost.map(|(partition, _)| ReplicaMove {
         partition: *partition,
         replicas: Vec::new(),
     })
@@ -201,12 +201,12 @@ impl Plan {
         Some(hash::affinity(*key, self.layout.nodes.get(node)?.id))
     }
 
-    fn moves(&self, present: &[(PartitionId, Vec<NodeId>)]) -> Vec<Move> {
+    fn moves(&self, present: &[(PartitionId, Vec<NodeId>)]) -> Vec<ReplicaMove> {
         let after = (0..present.len()).map(|partition| self.layout.ids(partition));
         let pairs = present.iter().zip(after);
         let moved = pairs.filter(|((_, before), after)| before != after);
         moved
-            .map(|((partition, _), replicas)| Move {
+            .map(|((partition, _), replicas)| ReplicaMove {
                 partition: *partition,
                 replicas,
             })

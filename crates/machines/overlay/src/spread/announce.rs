@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 
-use super::{Heads, Output, Spread, Topic};
+use super::{Disseminator, OriginEnds, Output, Topic};
 use crate::{Members, Peer};
 
 const ANNOUNCE_FANOUT: usize = 2;
@@ -109,13 +109,13 @@ impl Topic {
         chosen
     }
 
-    fn heads_since(&self, change: u64) -> Heads {
+    fn heads_since(&self, change: u64) -> OriginEnds {
         let changed = self.logs.iter().filter(|(_, log)| log.change > change);
         changed.map(|(index, log)| (*index, log.end)).collect()
     }
 }
 
-impl Spread {
+impl Disseminator {
     pub(super) fn announce_to_neighbours(&mut self, now: Instant) {
         let (links, me) = (&self.links, self.me);
         let is_up = |peer: Peer| links.get(&peer).is_none_or(|link| !link.is_suspect(now));
@@ -157,11 +157,11 @@ impl Spread {
         topic: TopicId,
         heads: &[(PartitionIndex, Offset)],
         is_all: bool,
-    ) -> Heads {
+    ) -> OriginEnds {
         self.heard(now, from);
         self.compare(now, from, topic, heads);
         let Some(topic) = self.topics.get(&topic) else {
-            return Heads::new();
+            return OriginEnds::new();
         };
         let ends = topic.logs.iter().map(|(index, log)| (*index, log.end));
         ahead_of(ends, heads, is_all)
@@ -258,7 +258,7 @@ pub fn ahead_of(
     ends: impl Iterator<Item = (PartitionIndex, Offset)>,
     heads: &[(PartitionIndex, Offset)],
     is_all: bool,
-) -> Heads {
+) -> OriginEnds {
     let announced: BTreeMap<PartitionIndex, Offset> = heads.iter().copied().collect();
     let is_ahead = |(index, end): &(PartitionIndex, Offset)| match announced.get(index) {
         Some(announced) => end > announced,

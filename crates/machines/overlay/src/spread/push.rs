@@ -8,7 +8,7 @@ use model::{Instant, Offset, PartitionId, TopicId};
 
 use super::links::{ForwardTask, InFlightPush};
 use super::scope::Scope;
-use super::{Answer, Arrival, Output, Part, Spread};
+use super::{Disseminator, Output, PushReply, PushedRange, RecordSource};
 use crate::Peer;
 use crate::members::level_between;
 
@@ -94,8 +94,14 @@ impl SubcubeProgress {
     }
 }
 
-impl Spread {
-    pub(super) fn stored(&mut self, now: Instant, id: PartitionId, end: Offset, arrival: Arrival) {
+impl Disseminator {
+    pub(super) fn stored(
+        &mut self,
+        now: Instant,
+        id: PartitionId,
+        end: Offset,
+        arrival: RecordSource,
+    ) {
         let Some(topic) = self.topics.get_mut(&id.topic) else {
             return;
         };
@@ -105,10 +111,10 @@ impl Spread {
             return;
         }
         let scope = match arrival {
-            Arrival::Pushed(number) => Scope::from_number(number),
-            Arrival::Found => Scope::up_to(0),
-            Arrival::Written => Scope::up_to(levels),
-            Arrival::Pulled => {
+            RecordSource::Pushed(number) => Scope::from_number(number),
+            RecordSource::Found => Scope::up_to(0),
+            RecordSource::Written => Scope::up_to(levels),
+            RecordSource::Pulled => {
                 let source = log.wanted.as_ref().map(|wanted| wanted.source);
                 let place = source.and_then(|source| topic.members.place(source, self.me));
                 Scope::up_to(place.map_or(0, |place| place.scope))
@@ -133,7 +139,7 @@ impl Spread {
         self.forward(now, id);
     }
 
-    pub(super) fn acknowledged(&mut self, now: Instant, by: Peer, answers: &[Answer]) {
+    pub(super) fn acknowledged(&mut self, now: Instant, by: Peer, answers: &[PushReply]) {
         self.heard(now, by);
         let sending = self.links.get_mut(&by).and_then(|link| link.sending.take());
         let Some(sending) = sending else {
@@ -144,16 +150,16 @@ impl Spread {
         let answers = answers
             .iter()
             .copied()
-            .chain(core::iter::repeat(Answer::Refuses));
+            .chain(core::iter::repeat(PushReply::Refuses));
         for ((task, from), answer) in sending.tasks.iter().zip(answers) {
             let Some(level) = self.level(*task) else {
                 continue;
             };
             level.target = None;
             match answer {
-                Answer::Unsent => {}
-                Answer::Refuses => level.give_up(),
-                Answer::Has(end) => {
+                PushReply::Unsent => {}
+                PushReply::Refuses => level.give_up(),
+                PushReply::Has(end) => {
                     is_stuck |= end.cmp(from) == Ordering::Equal && end < level.owed;
                     level.has(end);
                 }
@@ -334,7 +340,7 @@ impl Spread {
                 level: task.level - 1,
                 suspect_level: level.suspect_level,
             };
-            parts.push(Part {
+            parts.push(PushedRange {
                 log: task.log,
                 from: level.covered,
                 scope: scope.number(),

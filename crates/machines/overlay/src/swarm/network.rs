@@ -5,9 +5,9 @@ use core::time::Duration;
 
 use model::{Instant, Offset, PartitionId, TopicId};
 
-use super::Swarm;
+use super::GossipSimulation;
 use crate::Peer;
-use crate::spread::{Answer, Arrival, Heads, Input, Output, Part};
+use crate::spread::{Input, OriginEnds, Output, PushReply, PushedRange, RecordSource};
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(3);
 /// The initial retransmission timeout of the simulated TCP connections. It doubles with each loss.
@@ -34,17 +34,17 @@ enum EventKind {
 #[derive(Debug)]
 enum Message {
     /// Each part, with the sender's end offset and hop count.
-    Push(Vec<(Part, Offset, u32)>),
-    Acknowledge(Vec<Answer>),
-    Announce(TopicId, Heads, bool),
-    AnnounceResponse(TopicId, Heads),
+    Push(Vec<(PushedRange, Offset, u32)>),
+    Acknowledge(Vec<PushReply>),
+    Announce(TopicId, OriginEnds, bool),
+    AnnounceResponse(TopicId, OriginEnds),
     Pull(PartitionId, Offset),
     Pulled(PartitionId, Option<(Offset, u32)>),
     Probe,
     Alive,
 }
 
-impl Swarm {
+impl GossipSimulation {
     /// Processes an event. Returns true if it brought the node's `log` up to `end` for the first time.
     pub(super) fn process(&mut self, event: Event, log: PartitionId, end: Offset) -> bool {
         let to = event.to;
@@ -78,7 +78,7 @@ impl Swarm {
         &mut self,
         peer: Peer,
         log: PartitionId,
-        (end, arrival): (Offset, Arrival),
+        (end, arrival): (Offset, RecordSource),
         (from, hops): (Peer, u32),
     ) {
         if end > self.end(peer, log) {
@@ -99,10 +99,10 @@ impl Swarm {
                 let mut answers = Vec::with_capacity(parts.len());
                 for (part, end, hops) in parts {
                     if part.from <= self.end(to, part.log) {
-                        let arrival = (end, Arrival::Pushed(part.scope));
+                        let arrival = (end, RecordSource::Pushed(part.scope));
                         self.store(to, part.log, arrival, (from, hops + 1));
                     }
-                    answers.push(Answer::Has(self.end(to, part.log)));
+                    answers.push(PushReply::Has(self.end(to, part.log)));
                 }
                 self.send(to, from, Message::Acknowledge(answers));
             }
@@ -138,7 +138,7 @@ impl Swarm {
             }
             Message::Pulled(log, found) => {
                 if let Some((end, hops)) = found {
-                    self.store(to, log, (end, Arrival::Pulled), (from, hops + 1));
+                    self.store(to, log, (end, RecordSource::Pulled), (from, hops + 1));
                 }
                 self.handle_input(to, Input::Pulled(log));
             }
@@ -160,7 +160,7 @@ impl Swarm {
             match output {
                 Output::Push { to, parts } => {
                     let hops = self.node(me).map_or(0, |node| node.hops);
-                    let with_end = |part: Part| (part, self.end(me, part.log), hops);
+                    let with_end = |part: PushedRange| (part, self.end(me, part.log), hops);
                     let parts = parts.into_iter().map(with_end).collect();
                     self.count_copy(me);
                     self.send(me, to, Message::Push(parts));
@@ -234,7 +234,7 @@ impl Swarm {
     }
 }
 
-impl Swarm {
+impl GossipSimulation {
     pub(super) fn chance(&mut self, probability: f64) -> bool {
         probability > 0.0 && self.random.fraction() < probability
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 use overlay::Peer;
-use overlay::spread::{Answer, Arrival, Input, Output, Spread};
+use overlay::spread::{Disseminator, Input, Output, PushReply, RecordSource};
 
 const PEER: Peer = Peer(1);
 const LOG: PartitionId = PartitionId {
@@ -14,7 +14,7 @@ const LOG: PartitionId = PartitionId {
 };
 
 /// Runs the machine until its next push, and returns the time that this took.
-fn until_push(spread: &mut Spread, now: &mut Instant) -> Duration {
+fn until_push(spread: &mut Disseminator, now: &mut Instant) -> Duration {
     let started = *now;
     loop {
         match spread.poll() {
@@ -31,7 +31,7 @@ fn until_push(spread: &mut Spread, now: &mut Instant) -> Duration {
 }
 
 fn acknowledge(end: u64) -> Input {
-    let answers = vec![Answer::Has(Offset::new(end).unwrap())];
+    let answers = vec![PushReply::Has(Offset::new(end).unwrap())];
     Input::Acknowledged { by: PEER, answers }
 }
 
@@ -41,14 +41,14 @@ fn failed_pushes_back_off_until_one_is_stored() {
     let failures: [fn(u64) -> Input; 2] = [|_| Input::Silent(PEER), acknowledge];
     for failure in failures {
         let timings = crate::spread::options(2, 0).timings;
-        let (mut spread, mut now) = (Spread::new(Peer(0), timings), Instant::ZERO);
+        let (mut spread, mut now) = (Disseminator::new(Peer(0), timings), Instant::ZERO);
         let (topic, members) = (LOG.topic, Arc::new([Peer(0), PEER].into_iter().collect()));
         spread.handle(now, Input::Members { topic, members });
         for stored in 0..2 {
             let written = Input::Stored {
                 log: LOG,
                 end: Offset::new(stored + 1).unwrap(),
-                arrival: Arrival::Written,
+                arrival: RecordSource::Written,
             };
             spread.handle(now, written);
             assert_eq!(until_push(&mut spread, &mut now), Duration::ZERO);

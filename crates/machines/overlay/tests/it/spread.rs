@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 use overlay::Peer;
-use overlay::spread::{Arrival, Input, Output, Spread, Timings};
-use overlay::swarm::{Options, Swarm};
+use overlay::spread::{Disseminator, Input, Output, RecordSource, Timings};
+use overlay::swarm::{GossipSimulation, Options};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -29,7 +29,7 @@ pub(crate) fn options(nodes: u32, seed: u64) -> Options {
 #[test]
 fn without_faults_nothing_is_sent_twice() {
     for nodes in 2..=17 {
-        let mut swarm = Swarm::new(options(nodes, nodes.into()));
+        let mut swarm = GossipSimulation::new(options(nodes, nodes.into()));
         let levels = u32::BITS - (nodes - 1).leading_zeros();
         for origin in (0..nodes).map(Peer) {
             let outcome = swarm.publish(origin, TIMEOUT);
@@ -52,7 +52,7 @@ fn without_faults_nothing_is_sent_twice() {
 fn one_dead_node_holds_up_nobody() {
     for nodes in 3..=17 {
         for dead in (0..nodes).map(Peer) {
-            let mut swarm = Swarm::new(options(nodes, nodes.into()));
+            let mut swarm = GossipSimulation::new(options(nodes, nodes.into()));
             swarm.set_up(dead, false);
             let origin = Peer((dead.0 + 1) % nodes);
             let outcome = swarm.publish(origin, TIMEOUT);
@@ -73,7 +73,7 @@ fn one_dead_node_holds_up_nobody() {
 #[test]
 fn delivery_survives_message_loss_and_crashes() {
     for seed in 0..20 {
-        let mut swarm = Swarm::new(Options {
+        let mut swarm = GossipSimulation::new(Options {
             loss: 0.05,
             ..options(200, seed)
         });
@@ -91,7 +91,7 @@ fn fallback_forwarders_do_not_retry_dead_nodes() {
     for seed in 0..5 {
         let mut options = options(1_000, seed);
         options.timings.pull_after = 3 * options.timings.ack_timeout;
-        let mut swarm = Swarm::new(options);
+        let mut swarm = GossipSimulation::new(options);
         swarm.kill(0.3, Peer(0));
         let outcome = swarm.publish(Peer(0), TIMEOUT);
         let redundancy = outcome.redundancy();
@@ -102,7 +102,7 @@ fn fallback_forwarders_do_not_retry_dead_nodes() {
 #[test]
 fn returning_nodes_catch_up() {
     for seed in 0..20 {
-        let mut swarm = Swarm::new(options(16, seed));
+        let mut swarm = GossipSimulation::new(options(16, seed));
         for id in 0..8 {
             swarm.set_up(Peer(id), false);
         }
@@ -120,7 +120,7 @@ fn returning_nodes_catch_up() {
 #[test]
 fn the_same_seed_gives_the_same_result() {
     let run = || {
-        let mut swarm = Swarm::new(Options {
+        let mut swarm = GossipSimulation::new(Options {
             loss: 0.1,
             ..options(100, 7)
         });
@@ -140,11 +140,11 @@ fn a_non_member_pushes_but_never_pulls() {
         index: PartitionIndex(index),
     };
     for (members, asks) in [(vec![member], false), (vec![me, member], true)] {
-        let mut spread = Spread::new(me, options(2, 1).timings);
+        let mut spread = Disseminator::new(me, options(2, 1).timings);
         let members = Arc::new(members.into_iter().collect());
         spread.handle(now, Input::Members { topic, members });
         // The node writes its own log, and learns of another log from the response to its announcement.
-        let (own, end, arrival) = (log(1), Offset::new(3).unwrap(), Arrival::Written);
+        let (own, end, arrival) = (log(1), Offset::new(3).unwrap(), RecordSource::Written);
         spread.handle(
             now,
             Input::Stored {

@@ -6,10 +6,10 @@ use model::{Offset, PartitionId, TopicId, TopicName};
 use wire::Cursor;
 
 use super::Queue;
-use crate::{Answer, Error, Message, MessageNumber, SettingsChange, State};
+use crate::{Error, Message, MessageNumber, QueueReply, SettingsChange, State};
 
 impl Queue {
-    pub(super) fn bind(&mut self, topic: TopicName, start: Cursor) -> Result<Answer, Error> {
+    pub(super) fn bind(&mut self, topic: TopicName, start: Cursor) -> Result<QueueReply, Error> {
         match &self.definition.topic {
             Some(own) if *own != topic => return Err(Error::WrongTopic),
             Some(_) => {}
@@ -23,10 +23,10 @@ impl Queue {
                 self.storage.require_write();
             }
         }
-        Ok(Answer::Done)
+        Ok(QueueReply::Done)
     }
 
-    pub(super) fn configure(&mut self, change: &SettingsChange) -> Result<Answer, Error> {
+    pub(super) fn configure(&mut self, change: &SettingsChange) -> Result<QueueReply, Error> {
         let before = &self.definition.settings;
         let after = before
             .changed(change, self.definition.topic.as_ref())
@@ -34,10 +34,10 @@ impl Queue {
         self.open.set_key_order(after.key_order);
         self.definition.settings = after;
         self.storage.require_write();
-        Ok(Answer::Done)
+        Ok(QueueReply::Done)
     }
 
-    pub(super) fn redrive(&mut self, max: usize) -> Answer {
+    pub(super) fn redrive(&mut self, max: usize) -> QueueReply {
         let failed: Vec<MessageNumber> = self
             .open
             .failed(MessageNumber::default())
@@ -49,7 +49,7 @@ impl Queue {
                 entry.status.attempts = 0;
             });
         }
-        Answer::Count(failed.len() as u64)
+        QueueReply::Count(failed.len() as u64)
     }
 
     pub(super) fn redrive_copies(
@@ -57,7 +57,7 @@ impl Queue {
         messages: Vec<Message>,
         cursor: Cursor,
         is_at_end: bool,
-    ) -> Answer {
+    ) -> QueueReply {
         let count = messages.len() as u64;
         self.open_all(messages);
         self.cursors.failed_topic = cursor;
@@ -67,23 +67,23 @@ impl Queue {
             false => self.totals.in_failed_topic.saturating_sub(count),
         };
         self.storage.require_write();
-        Answer::Count(count)
+        QueueReply::Count(count)
     }
 
-    pub(super) fn discard_failed(&mut self, cursor: Cursor) -> Answer {
+    pub(super) fn discard_failed(&mut self, cursor: Cursor) -> QueueReply {
         let failed: Vec<MessageNumber> = self.open.failed(MessageNumber::default()).collect();
         failed.iter().for_each(|it| self.close(*it, false));
         self.cursors.failed_topic = cursor;
         self.storage.require_write();
-        Answer::Count(failed.len() as u64 + core::mem::take(&mut self.totals.in_failed_topic))
+        QueueReply::Count(failed.len() as u64 + core::mem::take(&mut self.totals.in_failed_topic))
     }
 
-    pub(super) fn reset(&mut self, cursor: Cursor) -> Result<Answer, Error> {
+    pub(super) fn reset(&mut self, cursor: Cursor) -> Result<QueueReply, Error> {
         self.check_unused()?;
         self.close_partitions(|_| true);
         self.cursors.topic = cursor;
         self.storage.require_snapshot();
-        Ok(Answer::Done)
+        Ok(QueueReply::Done)
     }
 
     pub(super) fn check_unused(&self) -> Result<(), Error> {

@@ -7,19 +7,19 @@ use core::time::Duration;
 
 use super::Queue;
 use crate::message::Status;
-use crate::{Answer, Lease, LeaseError, MessageNumber, State, Verdict};
+use crate::{Lease, LeaseError, MessageNumber, QueueReply, State, Verdict};
 
 const EXPIRED: &str = "the lease expired";
 
 impl Queue {
-    pub(super) fn answer_all(&mut self, leases: &[Lease], verdict: &Verdict) -> Answer {
+    pub(super) fn answer_all(&mut self, leases: &[Lease], verdict: &Verdict) -> QueueReply {
         let results: Vec<_> = leases.iter().map(|it| self.answer(*it, verdict)).collect();
         // An unknown lease may come from this coordinator's successor. Only a write proves that there is none.
         let is_unknown = |it: &_| matches!(it, Err(LeaseError::Invalid | LeaseError::Foreign));
         if results.iter().any(is_unknown) {
             self.storage.require_write();
         }
-        Answer::Answered(results)
+        QueueReply::Answered(results)
     }
 
     fn answer(&mut self, lease: Lease, verdict: &Verdict) -> Result<(), LeaseError> {

@@ -7,7 +7,9 @@ use wire::Cursor;
 
 use super::Queue;
 use crate::open::Entry;
-use crate::{Blocker, Counts, MessageNumber, OpenMessage, Settings, State, Summary, Totals};
+use crate::{
+    KeyBlocker, MessageNumber, OpenMessage, Settings, State, StateCounts, Summary, Totals,
+};
 
 /// The queue keeps this many messages ready, or this many bytes of them.
 const READ_AHEAD: usize = 1_000;
@@ -32,7 +34,7 @@ impl Queue {
         &self.cursors.failed_topic
     }
 
-    pub const fn counts(&self) -> Counts {
+    pub const fn counts(&self) -> StateCounts {
         self.open.counts()
     }
 
@@ -120,10 +122,13 @@ impl Queue {
             totals: self.totals,
             waiting_takes: self.takes.len() as u64,
             oldest: unfinished.next().map(|(_, it)| it.message.timestamp),
-            blocker: self.open.worst_blocker().map(|(entry, blocked)| Blocker {
-                message: entry.message,
-                blocked,
-            }),
+            blocker: self
+                .open
+                .worst_blocker()
+                .map(|(entry, blocked)| KeyBlocker {
+                    message: entry.message,
+                    blocked,
+                }),
         }
     }
 

@@ -12,12 +12,12 @@ use wire::Cursor;
 
 use super::{Cursors, Queue};
 use crate::record::{Change, Source};
-use crate::{Answer, Error, MessageNumber, Output, Record, Token};
+use crate::{CallId, Error, MessageNumber, Output, QueueReply, Record};
 
 /// A snapshot costs time for each open message, so the one after a failed write waits 1 ms for this many of them.
 const MESSAGES_PER_RETRY_MS: u64 = 500;
 
-type Reply = (Token, Answer);
+type Reply = (CallId, QueueReply);
 
 #[derive(Debug)]
 pub(super) struct Storage {
@@ -67,7 +67,7 @@ impl Storage {
         }
     }
 
-    pub(super) fn hold(&mut self, token: Token, answer: Answer) {
+    pub(super) fn hold(&mut self, token: CallId, answer: QueueReply) {
         self.held.push((token, answer));
     }
 
@@ -127,7 +127,7 @@ impl Queue {
         // A deletion that is still held gets a write of its own.
         self.storage.is_deleted &= !self.storage.held.is_empty();
         for (token, answer) in replies {
-            if let Answer::Leased(grants) = answer {
+            if let QueueReply::Leased(grants) = answer {
                 let leases: Vec<_> = grants.iter().map(|it| it.lease).collect();
                 self.give_back(&leases, Duration::ZERO);
             }
@@ -138,7 +138,7 @@ impl Queue {
     /// Sends replies. A lease starts only now, so that a slow disk does not shorten it.
     fn confirm(&mut self, replies: Vec<Reply>) {
         for (token, mut answer) in replies {
-            if let Answer::Leased(grants) = &mut answer {
+            if let QueueReply::Leased(grants) = &mut answer {
                 grants.retain(|it| self.is_live(&it.lease));
                 grants
                     .iter()

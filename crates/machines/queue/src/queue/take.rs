@@ -8,17 +8,17 @@ use model::limits::TAKE_BYTES_MAX;
 use super::Queue;
 use crate::message::Holder;
 use crate::open::Entry;
-use crate::{Answer, Grant, MessageNumber, State, Take, Token};
+use crate::{CallId, GrantedLease, MessageNumber, QueueReply, State, Take};
 
 impl Queue {
     /// Returns the leases of an earlier attempt of this take, or else queues the take.
-    pub(super) fn on_take(&mut self, token: Token, take: Take) -> Option<Answer> {
+    pub(super) fn on_take(&mut self, token: CallId, take: Take) -> Option<QueueReply> {
         if take.retries > 0 {
             let earlier = take.id..=take.id.saturating_add(u64::from(take.retries) - 1);
             let own: Vec<MessageNumber> = self.open.leased_to(earlier).collect();
             if !own.is_empty() {
                 let holder = take.holder();
-                return Some(Answer::Leased(
+                return Some(QueueReply::Leased(
                     own.into_iter()
                         .filter_map(|it| self.reissue(it, &holder))
                         .collect(),
@@ -29,9 +29,9 @@ impl Queue {
         None
     }
 
-    pub(super) fn end_wait(&mut self, token: Token) {
+    pub(super) fn end_wait(&mut self, token: CallId) {
         if self.takes.remove(&token).is_some() {
-            self.reply(token, Ok(Answer::Leased(Vec::new())));
+            self.reply(token, Ok(QueueReply::Leased(Vec::new())));
         }
     }
 
@@ -41,11 +41,11 @@ impl Queue {
             && let Some((token, take)) = self.takes.pop_first()
         {
             let grants = self.lease_ready(&take);
-            self.storage.hold(token, Answer::Leased(grants));
+            self.storage.hold(token, QueueReply::Leased(grants));
         }
     }
 
-    fn lease_ready(&mut self, take: &Take) -> Vec<Grant> {
+    fn lease_ready(&mut self, take: &Take) -> Vec<GrantedLease> {
         let duration = take.lease.unwrap_or(self.definition.settings.lease);
         let holder = take.holder();
         let (mut grants, mut bytes) = (Vec::new(), 0);
@@ -70,7 +70,7 @@ impl Queue {
     }
 
     /// Replaces a lease by a new one for the same attempt, so that the abandoned request cannot give the message back.
-    fn reissue(&mut self, number: MessageNumber, holder: &Arc<Holder>) -> Option<Grant> {
+    fn reissue(&mut self, number: MessageNumber, holder: &Arc<Holder>) -> Option<GrantedLease> {
         self.open.update(number, |entry| {
             entry.status.serial = entry.status.serial.saturating_add(1);
             entry.status.holder = Some(Arc::clone(holder));
@@ -79,11 +79,11 @@ impl Queue {
         self.grant(number)
     }
 
-    fn grant(&self, number: MessageNumber) -> Option<Grant> {
+    fn grant(&self, number: MessageNumber) -> Option<GrantedLease> {
         let Entry {
             message, status, ..
         } = self.open.get(number)?;
-        Some(Grant {
+        Some(GrantedLease {
             lease: self.lease(number, status.serial),
             duration: status.period(),
             message: *message,

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use model::{Instant, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
 use queue::{
-    Answer, Error, Grant, Input, KeyHash, Lease, Loader, Message, MessageNumber, Output, Queue,
-    Record, Request, Settings, Take, Token, Verdict,
+    CallId, Error, GrantedLease, Input, KeyHash, Lease, Loader, Message, MessageNumber, Output,
+    Queue, QueueReply, Record, Request, Settings, Take, Verdict,
 };
 use wire::Cursor;
 
@@ -17,7 +17,7 @@ pub(crate) const PARTITION: PartitionId = PartitionId {
     index: PartitionIndex(0),
 };
 
-pub(crate) type Reply = (Token, Result<Answer, Error>);
+pub(crate) type Reply = (CallId, Result<QueueReply, Error>);
 
 pub(crate) struct Host {
     pub(crate) queue: Queue,
@@ -47,7 +47,7 @@ impl Host {
             tokens: 0,
         };
         let (topic, start) = ("jobs".parse().unwrap(), cursor(start.get()));
-        assert_eq!(host.call(Request::Bind { topic, start }), Answer::Done);
+        assert_eq!(host.call(Request::Bind { topic, start }), QueueReply::Done);
         host
     }
 
@@ -65,12 +65,12 @@ impl Host {
         Some(Input::Found { from, to, messages })
     }
 
-    pub(crate) fn next_token(&mut self) -> Token {
+    pub(crate) fn next_token(&mut self) -> CallId {
         self.tokens += 1;
-        Token(self.tokens)
+        CallId(self.tokens)
     }
 
-    pub(crate) fn submit(&mut self, request: Request) -> Token {
+    pub(crate) fn submit(&mut self, request: Request) -> CallId {
         let token = self.next_token();
         self.feed(Input::Request { token, request });
         token
@@ -112,21 +112,21 @@ impl Host {
         }
     }
 
-    pub(crate) fn call(&mut self, request: Request) -> Answer {
+    pub(crate) fn call(&mut self, request: Request) -> QueueReply {
         let token = self.submit(request);
         self.settle();
         let at = self.replies.iter().position(|it| it.0 == token).unwrap();
         self.replies.remove(at).1.unwrap()
     }
 
-    pub(crate) fn take(&mut self, max: usize) -> Vec<Grant> {
+    pub(crate) fn take(&mut self, max: usize) -> Vec<GrantedLease> {
         grants(self.call(Request::Take(take(self.tokens << 32, max))))
     }
 
-    pub(crate) fn answer(&mut self, grants: &[Grant], verdict: Verdict) {
+    pub(crate) fn answer(&mut self, grants: &[GrantedLease], verdict: Verdict) {
         let leases = grants.iter().map(|it| it.lease).collect();
         let answer = self.call(Request::Answer { leases, verdict });
-        assert_eq!(answer, Answer::Answered(vec![Ok(()); grants.len()]));
+        assert_eq!(answer, QueueReply::Answered(vec![Ok(()); grants.len()]));
     }
 
     pub(crate) fn advance(&mut self, time: Duration) {
@@ -179,9 +179,9 @@ pub(crate) const fn lease(number: u64, serial: u32) -> Lease {
     }
 }
 
-pub(crate) fn grants(answer: Answer) -> Vec<Grant> {
+pub(crate) fn grants(answer: QueueReply) -> Vec<GrantedLease> {
     match answer {
-        Answer::Leased(grants) => grants,
+        QueueReply::Leased(grants) => grants,
         other => panic!("a take got {other:?}"),
     }
 }

@@ -8,7 +8,7 @@ use proptest::sample::Index;
 use queue::{
     KeyHash, Lease, LeaseError, MessageNumber, Record, Request, Settings, Verdict, reread,
 };
-use wire::codec::Fault;
+use wire::codec::DecodeFault;
 
 use crate::host::{Host, cursor};
 
@@ -129,7 +129,7 @@ fn malformed_leases_are_refused() {
 #[test]
 fn unknown_versions_and_invalid_settings_are_refused() {
     let fault = Record::decode(&[2]).unwrap_err().fault;
-    assert_eq!(fault, Fault::Version("the records of queues", 2));
+    assert_eq!(fault, DecodeFault::Version("the records of queues", 2));
     let invalid = Settings {
         max_attempts: 0,
         ..Settings::default()

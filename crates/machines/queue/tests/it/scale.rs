@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::limits::{REASON_BYTES_MAX, TAKE_BYTES_MAX};
-use queue::{Answer, Error, Input, Request, Settings, Take, Verdict};
+use queue::{Error, Input, QueueReply, Request, Settings, Take, Verdict};
 
 use crate::host::{Host, grants, take};
 
@@ -78,7 +78,7 @@ fn the_snapshot_after_a_failed_write_waits_in_a_large_queue() {
     host.settle();
     let expected = [
         (first, Err(Error::NotPersisted)),
-        (second, Ok(Answer::Done)),
+        (second, Ok(QueueReply::Done)),
     ];
     assert_eq!(host.replies, expected);
     assert_eq!(host.queue.deadline(), None);

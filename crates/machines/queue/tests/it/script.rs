@@ -26,7 +26,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use model::{Offset, PartitionId, TopicId};
-use queue::{Input, Lease, Message, Request, Settings, SettingsChange, Take, Token, Verdict};
+use queue::{CallId, Input, Lease, Message, Request, Settings, SettingsChange, Take, Verdict};
 use wire::Cursor;
 
 use crate::host::{self, Host, PARTITION, cursor};
@@ -65,9 +65,9 @@ struct Script {
     host: Host,
     disk: Disk,
     /// The label of each request that has no reply yet.
-    requests: BTreeMap<Token, String>,
+    requests: BTreeMap<CallId, String>,
     /// The last take of each worker.
-    takes: BTreeMap<String, (Token, Take)>,
+    takes: BTreeMap<String, (CallId, Take)>,
     trace: String,
 }
 

@@ -2,7 +2,7 @@
 
 use catalog::PartitionState;
 use model::{Instant, LeaderEpoch, NodeId};
-use replica::{Replica, Tip};
+use replica::{LogEnd, Replica};
 
 use crate::log::offset;
 
@@ -22,7 +22,7 @@ fn a_delayed_fetch_cannot_skip_the_log_comparison() {
     leader.apply_state(&agreed, offset(100), Instant::ZERO);
     let can_skip_compare = |leader: &Replica, end, epoch| {
         let epoch = Some(LeaderEpoch(epoch));
-        let tip = Tip {
+        let tip = LogEnd {
             end: offset(end),
             epoch,
         };

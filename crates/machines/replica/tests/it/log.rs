@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use model::{LeaderEpoch, Offset};
-use replica::{History, Tip};
+use replica::{EpochHistory, LogEnd};
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Log {
@@ -70,15 +70,15 @@ impl Log {
         self.records.truncate(self.synced);
     }
 
-    pub(crate) fn tip(&self) -> Tip {
-        Tip {
+    pub(crate) fn tip(&self) -> LogEnd {
+        LogEnd {
             end: offset(self.end()),
             epoch: self.records.last().map(|(epoch, _)| *epoch),
         }
     }
 }
 
-impl History for Log {
+impl EpochHistory for Log {
     type Error = Infallible;
 
     fn bounds(&self) -> (Offset, Offset) {

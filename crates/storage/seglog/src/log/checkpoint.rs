@@ -17,7 +17,7 @@ use super::partition::{Partition, State};
 use super::poison::Failure;
 use super::retain::RemovableFiles;
 use super::segment::Segment;
-use super::{Log, Progress};
+use super::{Log, StepOutcome};
 
 pub(super) use table::{PartitionRow, SegmentRow, Table};
 
@@ -70,24 +70,28 @@ struct Snapshot {
 impl Log {
     /// Syncs the flushed segments, writes a checkpoint if anything changed, and frees the journal files that it covers.
     /// Returns `Blocked` if the disk is full.
-    pub fn checkpoint_step(&self) -> Progress {
+    pub fn checkpoint_step(&self) -> StepOutcome {
         self.save(CheckpointMode::IfChanged)
     }
 
-    pub(super) fn save(&self, save: CheckpointMode) -> Progress {
+    pub(super) fn save(&self, save: CheckpointMode) -> StepOutcome {
         self.save_after(&mut self.checkpointing.lock(), save)
     }
 
-    pub(super) fn save_after(&self, last: &mut CheckpointState, save: CheckpointMode) -> Progress {
+    pub(super) fn save_after(
+        &self,
+        last: &mut CheckpointState,
+        save: CheckpointMode,
+    ) -> StepOutcome {
         if self.poison.is_set() {
-            return Progress::Idle;
+            return StepOutcome::Idle;
         }
         let Some(snapshot) = self.snapshot(last, save) else {
-            return Progress::Idle;
+            return StepOutcome::Idle;
         };
         // A group that failed meanwhile may be on disk, and extend a segment that retention has removed since.
         if self.poison.is_set() {
-            return Progress::Idle;
+            return StepOutcome::Idle;
         }
         if let Err(error) = self.sync(&snapshot, save) {
             return self.fail(format!("cannot sync the segments: {error}"));
@@ -123,7 +127,7 @@ impl Log {
         self.renew_shared_reserve(last);
         self.wakes.commit.notify();
         self.wakes.flush.notify();
-        Progress::Worked
+        StepOutcome::Worked
     }
 
     /// Captures the state to checkpoint under the flush lock. Returns `None` if no checkpoint is needed.

@@ -6,7 +6,7 @@ use crate::AppendError;
 
 use super::checkpoint::CheckpointMode;
 use super::queue::RejectScope;
-use super::{Log, Progress};
+use super::{Log, StepOutcome};
 
 impl Log {
     /// Completes the queued changes and shuts down cleanly. Later changes are rejected, but reads still work.
@@ -22,7 +22,7 @@ impl Log {
             self.restore_partial_reserve();
             [Self::flush_step, Self::checkpoint_step]
                 .iter()
-                .any(|step| step(self) == Progress::Worked)
+                .any(|step| step(self) == StepOutcome::Worked)
         };
         while self.unflushed().is_some() && advance() {}
         if self.unflushed().is_none() {
@@ -48,8 +48,8 @@ impl Log {
     fn commit_rest(&self) {
         loop {
             match self.commit_step() {
-                Progress::Worked => {}
-                Progress::Blocked if self.run_background_steps() == Progress::Worked => {}
+                StepOutcome::Worked => {}
+                StepOutcome::Blocked if self.run_background_steps() == StepOutcome::Worked => {}
                 _ => break,
             }
         }

@@ -10,7 +10,7 @@ use super::partition::Partition;
 use super::poison::Failure;
 use super::queue::{Change, Item, RejectScope};
 use super::waits::Blocker;
-use super::{Log, Progress};
+use super::{Log, StepOutcome};
 
 struct Limits {
     room: u64,
@@ -22,13 +22,13 @@ impl Log {
     /// Makes the next group durable and readable, and calls its `done` callbacks.
     ///
     /// Returns `Blocked` until a flush or a checkpoint has freed space.
-    pub fn commit_step(&self) -> Progress {
+    pub fn commit_step(&self) -> StepOutcome {
         let mut journal = self.journal.lock();
         if self.poison.is_set() {
-            return Progress::Idle;
+            return StepOutcome::Idle;
         }
         let Some(first) = self.queue.lock().first_frame_bytes() else {
-            return Progress::Idle;
+            return StepOutcome::Idle;
         };
         match self.repair(&mut journal) {
             Ok(()) => {}
@@ -44,7 +44,7 @@ impl Log {
         let mut items = self.queue.lock().take_group(limits.room, limits.frames);
         if items.is_empty() {
             // Another thread has rejected the queued changes in the meantime.
-            return Progress::Idle;
+            return StepOutcome::Idle;
         }
         match self.write_in_place(&mut items) {
             Ok(()) => self.commit(&mut journal, items),
@@ -54,14 +54,14 @@ impl Log {
 
     /// Writes an empty group after the last non-empty one, so that recovery can distinguish later corruption of that
     /// group from a torn write. Called when the log is idle.
-    pub fn mark_durable_end(&self) -> Progress {
+    pub fn mark_durable_end(&self) -> StepOutcome {
         let mut journal = self.journal.lock();
         if self.poison.is_set() || !journal.is_unmarked() {
-            return Progress::Idle;
+            return StepOutcome::Idle;
         }
         match self.repair(&mut journal) {
             Ok(()) => {}
-            Err(Failure::Full) => return Progress::Blocked,
+            Err(Failure::Full) => return StepOutcome::Blocked,
             Err(Failure::Fatal(reason)) => return self.fail_group(&journal, Vec::new(), reason),
         }
         match self.limits(&mut journal, 0, true) {
@@ -93,17 +93,17 @@ impl Log {
     }
 
     /// Wakes the steps that can unblock the commit.
-    fn blocked_by(&self, blocker: Blocker) -> Progress {
+    fn blocked_by(&self, blocker: Blocker) -> StepOutcome {
         self.waits.blocked_by(blocker);
         self.wakes.flush.notify();
         if blocker == Blocker::Journal {
             self.wakes.checkpoint.notify();
             self.wakes.journal.notify();
         }
-        Progress::Blocked
+        StepOutcome::Blocked
     }
 
-    fn commit(&self, journal: &mut Journal, items: Vec<Item>) -> Progress {
+    fn commit(&self, journal: &mut Journal, items: Vec<Item>) -> StepOutcome {
         match journal.write(&items) {
             Ok(written) => self.committed(journal, &written, items),
             Err(Failure::Full) => self.commit_with_reserve(journal, items),
@@ -117,7 +117,7 @@ impl Log {
         journal: &Journal,
         written: &WrittenGroup,
         items: Vec<Item>,
-    ) -> Progress {
+    ) -> StepOutcome {
         if let Some(reason) = self.poison.reason() {
             return self.fail_group(journal, items, reason);
         }
@@ -132,7 +132,7 @@ impl Log {
         if written.needs_next_file {
             self.wakes.journal.notify();
         }
-        Progress::Worked
+        StepOutcome::Worked
     }
 
     /// Applies a durable group to the partitions, then calls its `done` callbacks.
@@ -193,7 +193,7 @@ impl Log {
         journal: &Journal,
         items: Vec<Item>,
         reason: String,
-    ) -> Progress {
+    ) -> StepOutcome {
         self.poison.set(reason);
         let error = self.queue.lock().stop(self.poison.error());
         for done in items.into_iter().filter_map(|item| item.done) {

@@ -8,11 +8,11 @@ use model::{Offset, PartitionId};
 use parking_lot::{Condvar, Mutex};
 use wire::segment::SEGMENT_HEADER_BYTES;
 
-use crate::{AppendError, Bounds, Done, PartitionSettings, StoreError};
+use crate::{AppendDone, AppendError, Bounds, PartitionSettings, StoreError};
 
 use super::partition::Partition;
 use super::queue::{Change, Item};
-use super::{Log, Progress};
+use super::{Log, StepOutcome};
 
 /// A handle for waiting until a change is durable or has failed.
 #[derive(Debug, Clone, Default)]
@@ -180,7 +180,7 @@ impl Log {
         let changes = changes()?;
         let ticket = Ticket::default();
         let promise = Promise(ticket.clone());
-        let mut done: Option<Done> = Some(Box::new(move |result| promise.0.complete(result)));
+        let mut done: Option<AppendDone> = Some(Box::new(move |result| promise.0.complete(result)));
         let mut items = Vec::with_capacity(changes.len());
         for (partition, change) in changes.into_iter().rev() {
             match change {
@@ -213,7 +213,7 @@ impl Log {
         while self.garbage.lock().holds_any(partitions) {
             // Wait for a commit in progress, which may contain the drop. The flush step sees only finished groups.
             drop(self.journal.lock());
-            let worked = self.run_background_steps() == Progress::Worked;
+            let worked = self.run_background_steps() == StepOutcome::Worked;
             if !worked && self.garbage.lock().holds_any(partitions) {
                 let stopped = self.poison.reason().map(StoreError::Stopped);
                 return Err(stopped.unwrap_or(StoreError::Full));
@@ -228,10 +228,10 @@ impl Log {
                 return result;
             }
             let progress = match self.commit_step() {
-                Progress::Blocked => self.run_background_steps(),
+                StepOutcome::Blocked => self.run_background_steps(),
                 progress => progress,
             };
-            if progress != Progress::Worked && ticket.result().is_none() {
+            if progress != StepOutcome::Worked && ticket.result().is_none() {
                 let reason = self.poison.reason();
                 return Err(reason.map_or(StoreError::Full, StoreError::Stopped));
             }
@@ -239,15 +239,15 @@ impl Log {
     }
 
     /// Runs each step that can unblock a commit.
-    pub(super) fn run_background_steps(&self) -> Progress {
+    pub(super) fn run_background_steps(&self) -> StepOutcome {
         let steps = [
             Self::flush_step,
             Self::checkpoint_step,
             Self::make_journal_step,
         ];
-        match steps.map(|step| step(self)).contains(&Progress::Worked) {
-            true => Progress::Worked,
-            false => Progress::Blocked,
+        match steps.map(|step| step(self)).contains(&StepOutcome::Worked) {
+            true => StepOutcome::Worked,
+            false => StepOutcome::Blocked,
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::{AppendError, Bounds, StoreError};
 use super::checkpoint::CheckpointMode;
 use super::partition::Partition;
 use super::segment::Segment;
-use super::{Log, Progress};
+use super::{Log, StepOutcome};
 
 impl Log {
     /// Implements [`crate::Store::set_end`], running the steps on the calling thread.
@@ -50,9 +50,9 @@ impl Log {
         // Checkpoint even if the end is unchanged: an earlier call may have moved it in memory and then failed to
         // checkpoint.
         match self.save(CheckpointMode::Always) {
-            Progress::Worked => {}
-            Progress::Blocked => return Err(StoreError::Full),
-            Progress::Idle => return Err(self.stopped()),
+            StepOutcome::Worked => {}
+            StepOutcome::Blocked => return Err(StoreError::Full),
+            StepOutcome::Idle => return Err(self.stopped()),
         }
         let state = partition.state.lock();
         if let Some(last) = state.segments.values().next_back() {
@@ -74,7 +74,7 @@ impl Log {
             .back()
             .map_or(0, |it| it.sequence);
         while self.backlog.lock().waits_up_to(last) {
-            if self.run_background_steps() != Progress::Worked
+            if self.run_background_steps() != StepOutcome::Worked
                 && self.backlog.lock().waits_up_to(last)
             {
                 let stopped = self.poison.reason().map(StoreError::Stopped);

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use model::{Offset, PartitionId};
-use wire::segment::{Seal, SegmentHeader};
+use wire::segment::{SegmentEncryption, SegmentHeader};
 
 use crate::DiskFile;
 
@@ -16,7 +16,7 @@ use super::partition::{PARTITIONS_DIR, Partition, State, directory};
 use super::poison::Failure;
 use super::segment::{Extent, Segment};
 use super::stored::StoredBatch;
-use super::{Log, Progress};
+use super::{Log, StepOutcome};
 
 pub(super) struct FlushState {
     /// All groups up to this sequence number are flushed.
@@ -74,7 +74,7 @@ impl Log {
     ///
     /// Returns `Blocked` while the disk is full, or until a checkpoint has closed some files. Nothing is lost, and the
     /// caller should retry.
-    pub fn flush_step(&self) -> Progress {
+    pub fn flush_step(&self) -> StepOutcome {
         if self.is_full() {
             // Ignore errors: a journal file that cannot be removed only wastes space.
             let _space = self.journal.lock().shrink_to_disk(self.covered());
@@ -82,22 +82,22 @@ impl Log {
         }
         let mut flushing = self.flushing.lock();
         if self.poison.is_set() {
-            return Progress::Idle;
+            return StepOutcome::Idle;
         }
         if self.unflushed().is_none() {
             drop(flushing);
             return if self.is_full() {
                 self.try_leave_full()
             } else {
-                Progress::Idle
+                StepOutcome::Idle
             };
         }
         let flushed = self.flush_backlog(&mut flushing);
         drop(flushing);
         match flushed {
-            Ok(Progress::Blocked) => {
+            Ok(StepOutcome::Blocked) => {
                 self.wakes.checkpoint.notify();
-                Progress::Blocked
+                StepOutcome::Blocked
             }
             Ok(_) if self.is_full() => self.try_leave_full(),
             Ok(progress) => progress,
@@ -106,14 +106,14 @@ impl Log {
         }
     }
 
-    fn flush_backlog(&self, flushing: &mut FlushState) -> Result<Progress, Failure> {
+    fn flush_backlog(&self, flushing: &mut FlushState) -> Result<StepOutcome, Failure> {
         if let Some(rest) = flushing.interrupted.take()
-            && self.flush_round(flushing, rest)? == Progress::Blocked
+            && self.flush_round(flushing, rest)? == StepOutcome::Blocked
         {
-            return Ok(Progress::Blocked);
+            return Ok(StepOutcome::Blocked);
         }
         let Some(round) = round_of(&self.backlog.lock()) else {
-            return Ok(Progress::Worked);
+            return Ok(StepOutcome::Worked);
         };
         self.flush_round(flushing, round)
     }
@@ -124,10 +124,10 @@ impl Log {
         &self,
         flushing: &mut FlushState,
         mut round: Round,
-    ) -> Result<Progress, Failure> {
+    ) -> Result<StepOutcome, Failure> {
         while let Some(partition) = round.partitions.first_entry() {
             let flushed = self.flush_partition(flushing, partition.get(), round.sequence)?;
-            if flushed == Progress::Blocked {
+            if flushed == StepOutcome::Blocked {
                 flushing.interrupted = Some(round);
                 return Ok(flushed);
             }
@@ -138,7 +138,7 @@ impl Log {
         if self.backlog.lock().flushed(round.sequence) {
             self.wakes.commit.notify();
         }
-        Ok(Progress::Worked)
+        Ok(StepOutcome::Worked)
     }
 
     pub(super) fn flush_partition(
@@ -146,14 +146,14 @@ impl Log {
         flushing: &mut FlushState,
         partition: &Partition,
         up_to: u64,
-    ) -> Result<Progress, Failure> {
+    ) -> Result<StepOutcome, Failure> {
         loop {
             let Some(run) = next_run(&partition.state.lock(), up_to) else {
-                return Ok(Progress::Worked);
+                return Ok(StepOutcome::Worked);
             };
             let is_at_file_limit = flushing.is_at_file_limit(self.options.written_files_max());
             if is_at_file_limit && !flushing.has_open(&run) {
-                return Ok(Progress::Blocked);
+                return Ok(StepOutcome::Blocked);
             }
             self.flush_run(flushing, partition, &run)?;
             partition.state.lock().flush(run.batches.len());
@@ -268,10 +268,10 @@ impl Log {
 
     pub(super) fn segment_header(&self, segment: &Segment) -> SegmentHeader {
         let seal = match &self.sealer {
-            Some(sealer) => Seal::Sealed {
+            Some(sealer) => SegmentEncryption::Sealed {
                 key_id: sealer.current().0,
             },
-            None => Seal::Plain,
+            None => SegmentEncryption::Plain,
         };
         SegmentHeader {
             partition: segment.partition,

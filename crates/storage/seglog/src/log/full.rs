@@ -9,7 +9,7 @@
 use std::io;
 use std::sync::atomic::Ordering;
 
-use crate::{AppendError, Progress};
+use crate::{AppendError, StepOutcome};
 
 use super::Log;
 use super::checkpoint::{self, CheckpointState};
@@ -24,7 +24,7 @@ const UNFINISHED: &str = "reserve.new";
 
 impl Log {
     /// Enters the disk-full state, in which queued and new appends are rejected.
-    pub(super) fn enter_full(&self) -> Progress {
+    pub(super) fn enter_full(&self) -> StepOutcome {
         self.enter_full_between_groups(&self.journal.lock(), RejectScope::Appends)
     }
 
@@ -34,7 +34,7 @@ impl Log {
         &self,
         journal: &Journal,
         refused: RejectScope,
-    ) -> Progress {
+    ) -> StepOutcome {
         self.waits.blocked_by(Blocker::Space);
         let was_full = self.is_full();
         self.refuse(journal, AppendError::Full, refused);
@@ -42,7 +42,7 @@ impl Log {
             // Wake the flush thread, which polls for free space.
             self.wakes.flush.notify();
         }
-        Progress::Blocked
+        StepOutcome::Blocked
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -51,22 +51,26 @@ impl Log {
 
     /// Leaves the disk-full state if a checkpoint succeeds and the reserve can be recreated. Requiring that much free
     /// space prevents flapping.
-    pub(super) fn try_leave_full(&self) -> Progress {
+    pub(super) fn try_leave_full(&self) -> StepOutcome {
         let stops = self.queue.lock().stops();
-        if self.checkpoint_step() == Progress::Blocked || self.poison.is_set() {
-            return Progress::Blocked;
+        if self.checkpoint_step() == StepOutcome::Blocked || self.poison.is_set() {
+            return StepOutcome::Blocked;
         }
         if self.make_reserve(&self.checkpointing.lock()).is_err() {
-            return Progress::Blocked;
+            return StepOutcome::Blocked;
         }
         self.queue.lock().resume(stops);
         self.wakes.commit.notify();
-        Progress::Worked
+        StepOutcome::Worked
     }
 
     /// Handles a group whose journal overwrite hit a full disk. Appends are rejected; metadata changes are retried with
     /// the reserve's space.
-    pub(super) fn commit_with_reserve(&self, journal: &mut Journal, items: Vec<Item>) -> Progress {
+    pub(super) fn commit_with_reserve(
+        &self,
+        journal: &mut Journal,
+        items: Vec<Item>,
+    ) -> StepOutcome {
         let has_appends = items.iter().any(Item::is_append);
         let written = self
             .release_reserve()
@@ -86,7 +90,7 @@ impl Log {
                 self.queue.lock().put_back(items);
                 self.enter_full_between_groups(journal, RejectScope::Appends);
                 // The metadata changes stay queued for the next group.
-                Progress::Worked
+                StepOutcome::Worked
             }
             Err(Failure::Full) => {
                 self.queue.lock().put_back(items);

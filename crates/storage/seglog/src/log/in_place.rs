@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 
 use model::PartitionId;
 
-use crate::{DiskFile, Done};
+use crate::{AppendDone, DiskFile};
 
 use super::flush::FlushState;
 use super::partition::Partition;
@@ -20,7 +20,7 @@ use super::poison::Failure;
 use super::queue::{Change, Item};
 use super::segment::{Extension, Segment};
 use super::stored::StoredBatch;
-use super::{Log, Progress};
+use super::{Log, StepOutcome};
 
 /// The large runs of a group must total this many minimum runs, to make up for the additional round of syncs.
 const GROUP_RUNS_MIN: usize = 4;
@@ -100,7 +100,7 @@ impl Log {
         flushing: &mut FlushState,
         Run { partition, batches }: Run,
     ) -> Result<Option<ClaimedRun>, Failure> {
-        if self.flush_partition(flushing, &partition, u64::MAX)? == Progress::Blocked {
+        if self.flush_partition(flushing, &partition, u64::MAX)? == StepOutcome::Blocked {
             return Ok(None);
         }
         let state = partition.state.lock();
@@ -163,7 +163,7 @@ fn replace_runs(items: &mut Vec<Item>, extensions: Vec<Extension>) {
         let Some(partition) = run.first().map(|item| Arc::clone(&item.partition)) else {
             continue;
         };
-        let dones: Vec<Done> = run.into_iter().filter_map(|item| item.done).collect();
+        let dones: Vec<AppendDone> = run.into_iter().filter_map(|item| item.done).collect();
         items.push(Item {
             partition,
             change: Change::Extend(extension),

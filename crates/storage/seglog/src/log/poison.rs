@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::io;
 use std::sync::OnceLock;
 
-use crate::{AppendError, Progress};
+use crate::{AppendError, StepOutcome};
 
 use super::Log;
 use super::journal::Journal;
@@ -58,19 +58,19 @@ impl Failure {
 
 impl Log {
     /// Poisons the log. Nothing more is acknowledged, but reads still work.
-    pub(super) fn fail(&self, reason: String) -> Progress {
+    pub(super) fn fail(&self, reason: String) -> StepOutcome {
         // Poison before waiting for the journal lock, so that a commit in progress is not acknowledged.
         self.poison.set(reason);
         self.fail_between_groups(&self.journal.lock())
     }
 
     /// Fails the queue of a poisoned log and wakes all threads. The caller holds the journal lock.
-    pub(super) fn fail_between_groups(&self, journal: &Journal) -> Progress {
+    pub(super) fn fail_between_groups(&self, journal: &Journal) -> StepOutcome {
         self.refuse(journal, self.poison.error(), RejectScope::All);
         self.wakes.commit.notify();
         self.wakes.flush.notify();
         self.wakes.checkpoint.notify();
         self.wakes.journal.notify();
-        Progress::Idle
+        StepOutcome::Idle
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use model::{Offset, PartitionId};
 use wire::Batch;
 
-use crate::{AppendError, Appender, Done, Frame, PartitionSettings};
+use crate::{AppendDone, AppendError, Appender, Frame, PartitionSettings};
 
 use super::group::{GROUP_ENTRY_BYTES, group_bytes};
 use super::partition::Partition;
@@ -15,7 +15,12 @@ use super::stored::StoredBatch;
 use super::{Log, LogStore};
 
 impl Appender for LogStore {
-    fn append(&self, partition: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError> {
+    fn append(
+        &self,
+        partition: PartitionId,
+        batch: Batch,
+        done: AppendDone,
+    ) -> Result<(), AppendError> {
         self.log.append(partition, batch, done)
     }
 }
@@ -28,7 +33,7 @@ impl Log {
         &self,
         partition: PartitionId,
         batch: Batch,
-        done: Done,
+        done: AppendDone,
     ) -> Result<(), AppendError> {
         let known = self.partition(partition).ok_or(AppendError::NoPartition)?;
         let sealed = Frame::store(partition, batch, self.sealer.as_deref())
@@ -56,7 +61,7 @@ impl Log {
 pub(super) struct Item {
     pub(super) partition: Arc<Partition>,
     pub(super) change: Change,
-    pub(super) done: Option<Done>,
+    pub(super) done: Option<AppendDone>,
 }
 
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use model::{Offset, PartitionId};
-use wire::{Batch, Gap};
+use wire::{Batch, CompactedRange};
 
 use crate::{Bounds, ReadError, Reader};
 
@@ -70,7 +70,7 @@ pub(crate) fn trim_leading_gap(mut batches: Vec<Batch>, from: Offset) -> Vec<Bat
     if let Some(first) = batches.first_mut()
         && first.header().is_control
     {
-        *first = Gap::rest(first.clone(), from);
+        *first = CompactedRange::rest(first.clone(), from);
     }
     batches
 }

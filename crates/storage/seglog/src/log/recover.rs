@@ -40,7 +40,7 @@ use super::segment::Segment;
 use super::stored::StoredBatch;
 use super::waits::WaitCounts;
 use super::wake::Wakes;
-use super::{Log, Progress};
+use super::{Log, StepOutcome};
 
 use self::tail::Tail;
 
@@ -223,7 +223,7 @@ impl Log {
             self.replay_group(tail, head, &group)?;
             let full = self.backlog.lock().bytes >= self.options.unflushed_bytes_max / 4;
             // On a full disk the batches stay in memory. The ring's size bounds them.
-            if full && self.flush_replayed() == Progress::Idle {
+            if full && self.flush_replayed() == StepOutcome::Idle {
                 return Err(self.stopped());
             }
         }
@@ -311,11 +311,11 @@ impl Log {
     }
 
     /// Flushes the replayed batches, with a checkpoint whenever the open-file limit is reached.
-    fn flush_replayed(&self) -> Progress {
+    fn flush_replayed(&self) -> StepOutcome {
         loop {
             let flushed = self.flush_step();
-            let crowded = flushed == Progress::Blocked && !self.is_full();
-            if !crowded || self.save(CheckpointMode::IfChanged) != Progress::Worked {
+            let crowded = flushed == StepOutcome::Blocked && !self.is_full();
+            if !crowded || self.save(CheckpointMode::IfChanged) != StepOutcome::Worked {
                 return flushed;
             }
         }
@@ -328,7 +328,7 @@ impl Log {
             partition.queue_from(partition.state.lock().end);
         }
         let flushed = self.flush_replayed();
-        if flushed != Progress::Blocked {
+        if flushed != StepOutcome::Blocked {
             self.save(CheckpointMode::Always);
         }
         if self.poison.is_set() {

@@ -13,11 +13,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::{LeaderEpoch, PartitionIndex, Record, TopicId};
 use simdisk::{Crash, OpKind, SimDisk};
-use wire::{Batch, BatchBuilder, Gap};
+use wire::{Batch, BatchBuilder, CompactedRange};
 
 use super::partition::TailEntry;
 use super::*;
-use crate::{Appender, Done, PartitionSettings, Reader, RetentionCutoff, Store};
+use crate::{AppendDone, Appender, PartitionSettings, Reader, RetentionCutoff, Store};
 
 type Spoil = fn(&SimDisk, &str);
 type Acks = Arc<Mutex<Vec<Result<(), AppendError>>>>;
@@ -138,22 +138,22 @@ impl Rig {
         for base in bases {
             self.queue(0, base, bytes).unwrap();
             while self.acks.lock().is_empty() {
-                if self.commit() == Progress::Blocked {
-                    assert_eq!(self.log.run_background_steps(), Progress::Worked);
+                if self.commit() == StepOutcome::Blocked {
+                    assert_eq!(self.log.run_background_steps(), StepOutcome::Worked);
                 }
             }
             assert_eq!(self.acked(), [Ok(())]);
         }
     }
 
-    fn commit(&self) -> Progress {
-        while self.log.make_journal_step() == Progress::Worked {}
+    fn commit(&self) -> StepOutcome {
+        while self.log.make_journal_step() == StepOutcome::Worked {}
         self.log.commit_step()
     }
 
     fn flush_and_save(&self) {
         self.log.flush_step();
-        assert_eq!(self.log.checkpoint_step(), Progress::Worked);
+        assert_eq!(self.log.checkpoint_step(), StepOutcome::Worked);
     }
 
     fn crash(self, how: Crash) -> Self {

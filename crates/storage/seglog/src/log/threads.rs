@@ -12,12 +12,12 @@ use parking_lot::Mutex;
 use wire::Batch;
 
 use crate::{
-    Bounds, Disk, DiskSpace, FinishedPart, Health, PartitionSettings, ReadError, RetentionCutoff,
-    Sealer, Store, StoreError, Waits,
+    AppendWaits, Bounds, Disk, DiskSpace, FinishedPart, Health, PartitionSettings, ReadError,
+    RetentionCutoff, Sealer, Store, StoreError,
 };
 
 use super::waits::Blocker;
-use super::{Log, LogOptions, Progress, Stats};
+use super::{Log, LogOptions, Stats, StepOutcome};
 
 /// The time that the flush thread waits for more batches, so that one write flushes many.
 const FLUSH_DELAY: Duration = Duration::from_millis(10);
@@ -175,7 +175,7 @@ impl Store for LogStore {
         self.log.disk.space().ok().flatten()
     }
 
-    fn waits(&self) -> Waits {
+    fn waits(&self) -> AppendWaits {
         self.log.waits.all()
     }
 
@@ -221,13 +221,13 @@ fn run_commit(log: &Log, stopping: &StopFlags) {
         let seen = log.wakes.commit.seen();
         let started = Instant::now();
         match log.commit_step() {
-            Progress::Worked => log.waits.committed(started, Instant::now()),
-            Progress::Blocked => {
+            StepOutcome::Worked => log.waits.committed(started, Instant::now()),
+            StepOutcome::Blocked => {
                 log.waits.found_blocked(started);
                 log.wakes.commit.wait(seen, RETRY_INTERVAL);
             }
-            Progress::Idle if stopping.commit.load(Ordering::Acquire) => return,
-            Progress::Idle => {
+            StepOutcome::Idle if stopping.commit.load(Ordering::Acquire) => return,
+            StepOutcome::Idle => {
                 log.waits.found_idle();
                 mark_when_idle(log, seen);
             }
@@ -244,7 +244,7 @@ fn mark_when_idle(log: &Log, seen: u64) {
     };
     if !log.wakes.commit.wait(seen, wait) && unmarked {
         let marked = log.mark_durable_end();
-        if marked == Progress::Blocked {
+        if marked == StepOutcome::Blocked {
             log.wakes.commit.wait(seen, RETRY_INTERVAL);
         }
     }
@@ -278,8 +278,8 @@ fn run_flush(log: &Log, stopping: &StopFlags) {
             continue;
         }
         match log.flush_step() {
-            Progress::Worked => waiting_since = None,
-            Progress::Blocked | Progress::Idle => {
+            StepOutcome::Worked => waiting_since = None,
+            StepOutcome::Blocked | StepOutcome::Idle => {
                 log.wakes.flush.wait(seen, RETRY_INTERVAL);
             }
         }
@@ -295,9 +295,9 @@ fn run_journal(log: &Log, stopping: &StopFlags) {
         let started = Instant::now();
         let (progress, took) = (log.make_journal_step(), started.elapsed());
         let pause = match progress {
-            Progress::Worked if log.waits.is_blocked_by(Blocker::Journal) => continue,
-            Progress::Worked if log.is_preallocation_late() => continue,
-            Progress::Worked => PREALLOCATION_PAUSE_MAX.min(took * PREALLOCATION_PAUSE_FACTOR),
+            StepOutcome::Worked if log.waits.is_blocked_by(Blocker::Journal) => continue,
+            StepOutcome::Worked if log.is_preallocation_late() => continue,
+            StepOutcome::Worked => PREALLOCATION_PAUSE_MAX.min(took * PREALLOCATION_PAUSE_FACTOR),
             _ => UNTIL_WOKEN,
         };
         log.wakes.journal.wait(seen, pause);

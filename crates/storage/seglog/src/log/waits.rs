@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 
-use crate::Waits;
+use crate::AppendWaits;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Blocker {
@@ -20,7 +20,7 @@ pub(super) struct WaitCounts(Mutex<WaitState>);
 
 #[derive(Debug, Default)]
 struct WaitState {
-    waits: Waits,
+    waits: AppendWaits,
     blocker: Option<Blocker>,
     since: Option<Instant>,
 }
@@ -61,7 +61,7 @@ impl WaitCounts {
         }
     }
 
-    pub(super) fn all(&self) -> Waits {
+    pub(super) fn all(&self) -> AppendWaits {
         self.0.lock().waits
     }
 }

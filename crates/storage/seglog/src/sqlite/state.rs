@@ -12,7 +12,8 @@ use super::Fault;
 use super::change::Change;
 use crate::store::follows;
 use crate::{
-    AppendError, Bounds, Done, Frame, Health, PartitionSettings, ReadError, StoreError, Wait,
+    AppendDone, AppendError, Bounds, Frame, Health, PartitionSettings, ReadError, StoreError,
+    WaitStats,
 };
 
 /// The interval at which the writer probes a full disk for free space.
@@ -28,7 +29,7 @@ pub(super) struct State {
     pub(super) partitions: BTreeMap<PartitionId, Partition>,
     pub(super) health: Health,
     /// The time spent writing and syncing group commits.
-    pub(super) disk: Wait,
+    pub(super) disk: WaitStats,
     queue: VecDeque<Job>,
     closing: bool,
 }
@@ -59,7 +60,7 @@ pub(super) struct Append {
     /// The partition's row key at the time of the append.
     pub(super) key: i64,
     pub(super) frame: Frame,
-    pub(super) done: Done,
+    pub(super) done: AppendDone,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -103,7 +104,7 @@ impl SharedState {
         let state = State {
             partitions,
             health,
-            disk: Wait::default(),
+            disk: WaitStats::default(),
             queue: VecDeque::new(),
             closing: false,
         };
@@ -122,7 +123,7 @@ impl SharedState {
         &self,
         partition: PartitionId,
         frame: Frame,
-        done: Done,
+        done: AppendDone,
     ) -> Result<(), AppendError> {
         let mut state = self.lock();
         state.check_appendable()?;

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::{Catalog, Node};
-use control::Liveliness;
+use control::MemberLiveness;
 use model::{Instant, NodeId, Rng};
-use peer::membership::{Input, Listed, Liveness, MemberId, MemberRow, Output, Profile, Swim};
+use peer::membership::{
+    Input, Liveness, MemberId, MemberRow, Output, ResolvedMember, Swim, SwimTimings,
+};
 
 use super::clocks::Clocks;
 use super::links::{Links, Machine};
@@ -28,7 +30,7 @@ pub(super) struct GossipNetwork {
     queued: u64,
     calls: BTreeMap<u64, (Process, NodeId)>,
     rng: Rng,
-    profile: Profile,
+    profile: SwimTimings,
 }
 
 #[derive(Debug)]
@@ -52,7 +54,7 @@ enum Event {
 }
 
 impl GossipNetwork {
-    pub(super) const fn new(seed: u64, profile: Profile) -> Self {
+    pub(super) const fn new(seed: u64, profile: SwimTimings) -> Self {
         Self {
             running: BTreeMap::new(),
             queue: BTreeMap::new(),
@@ -120,12 +122,12 @@ impl GossipNetwork {
         catalog: &Catalog,
         links: &mut Links,
     ) {
-        let listed = |node: &Node| Listed {
+        let listed = |node: &Node| ResolvedMember {
             id: node.id,
             address: node.addresses.peer.parse().ok(),
             process: (node.incarnation, node.boot),
         };
-        let members: Vec<Listed> = catalog.nodes().map(|node| listed(node)).collect();
+        let members: Vec<ResolvedMember> = catalog.nodes().map(|node| listed(node)).collect();
         if let Some(gossiper) = self.running.get_mut(&process) {
             let addresses = members.iter().filter_map(|it| Some((it.id, it.address?)));
             gossiper.addresses = addresses.collect();
@@ -176,12 +178,12 @@ impl GossipNetwork {
     }
 
     /// Returns a process's SWIM view of each node, in the form that `control` consumes.
-    pub(super) fn liveliness(&self, of: Process) -> impl Iterator<Item = (NodeId, Liveliness)> {
+    pub(super) fn liveliness(&self, of: Process) -> impl Iterator<Item = (NodeId, MemberLiveness)> {
         let rows = self.rows(of).into_iter();
         let seen = rows.filter(|row| row.liveness != Liveness::NeverSeen);
         seen.map(|row| {
             let (alive, since) = (row.liveness.is_up(), row.since);
-            (row.id, Liveliness { alive, since })
+            (row.id, MemberLiveness { alive, since })
         })
     }
 

@@ -6,7 +6,7 @@ use std::{fmt, mem, thread};
 
 use model::PartitionId;
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use seglog::{AppendError, Appender, Done, Health, Store};
+use seglog::{AppendDone, AppendError, Appender, Health, Store};
 use tokio::runtime::Handle;
 use wire::Batch;
 
@@ -22,7 +22,7 @@ pub(super) struct AppendQueue {
 
 #[derive(Default)]
 struct State {
-    queue: VecDeque<(PartitionId, Batch, Done)>,
+    queue: VecDeque<(PartitionId, Batch, AppendDone)>,
     is_held: bool,
     /// The number of appends that may complete although they are held.
     passes: usize,
@@ -68,7 +68,7 @@ impl<S: Store> FaultyStore<S> {
 }
 
 impl<S: Store> Appender for FaultyStore<S> {
-    fn append(&self, id: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError> {
+    fn append(&self, id: PartitionId, batch: Batch, done: AppendDone) -> Result<(), AppendError> {
         let mut state = self.appends.state.lock();
         match &*self.health.lock() {
             _ if state.is_failing => return Err(AppendError::Full),

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use broker_api::error::{FetchError, GroupError, Outage};
 use broker_api::{GroupPoll, MemberOptions, Start, is_unresolved};
 use broker_partitions::topic::Topic;
-use broker_read::multi_topic::{Lane, Outages, in_topic};
-use groups::{Claim, Grant};
+use broker_read::multi_topic::{Lane, UnavailablePartitions, in_topic};
+use groups::{DeliveryAllowance, DeliveryRequest};
 use model::{Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
 use tokio::time::{Instant, timeout_at};
 use wire::cursor::Cursor;
@@ -34,7 +34,7 @@ pub(super) struct MemberTopic {
     pub(super) topic: Arc<Topic>,
     after: Option<Cursor>,
     pub(super) assigned: Vec<PartitionId>,
-    pub(super) grant: Grant,
+    pub(super) grant: DeliveryAllowance,
     /// The member's position while it is at its limit of uncommitted records. Its lane is then empty.
     pub(super) paused: Option<Cursor>,
 }
@@ -278,8 +278,8 @@ impl Groups {
         poll: &MemberPoll<'_>,
         membership: &Membership,
         sources: &mut Vec<Source>,
-    ) -> Result<Outages, GroupError> {
-        let mut outages = Outages::default();
+    ) -> Result<UnavailablePartitions, GroupError> {
+        let mut outages = UnavailablePartitions::default();
         if poll.request.start == Start::Earliest || poll.request.options.never_commits {
             return Ok(outages);
         }
@@ -321,7 +321,7 @@ impl Groups {
 }
 
 impl MemberPoll<'_> {
-    pub(super) fn claim<'a>(&'a self, topic: &'a MemberTopic) -> Claim<'a> {
+    pub(super) fn claim<'a>(&'a self, topic: &'a MemberTopic) -> DeliveryRequest<'a> {
         self.claim_of(topic.topic.id, &topic.assigned, topic.after.as_ref())
     }
 
@@ -330,8 +330,8 @@ impl MemberPoll<'_> {
         topic: TopicId,
         assigned: &'a [PartitionId],
         after: Option<&'a Cursor>,
-    ) -> Claim<'a> {
-        Claim {
+    ) -> DeliveryRequest<'a> {
+        DeliveryRequest {
             consumer: &self.slot.consumer,
             topic,
             assigned,
@@ -359,7 +359,7 @@ impl MemberTopic {
 
 /// Returns the granted partitions that are missing from the sorted `positions`, because no leader has reported their start.
 fn unstarted(
-    grant: &Grant,
+    grant: &DeliveryAllowance,
     positions: &[(PartitionIndex, Offset)],
 ) -> impl Iterator<Item = PartitionIndex> {
     let granted = grant.partitions.iter().map(|id| id.index);

@@ -6,7 +6,7 @@ use std::ops::Range;
 use broker_partitions::log_reader::Visibility;
 use model::{LeaderEpoch, Offset, PartitionId, Record};
 use seglog::{ReadError, Store};
-use wire::{Batch, BatchBuilder, Gap};
+use wire::{Batch, BatchBuilder, CompactedRange};
 
 use super::offset_map::OffsetMap;
 
@@ -20,7 +20,7 @@ pub(super) struct Survivors<'a> {
     end: Offset,
     retention_filter: Option<RecordFilter<'a>>,
     /// Removed offsets for which no gap batch has been emitted yet.
-    gap: Option<Gap>,
+    gap: Option<CompactedRange>,
     ready: VecDeque<Batch>,
     is_changed: bool,
 }
@@ -99,7 +99,7 @@ impl<'a> Survivors<'a> {
             self.add_gap(self.next..base, epoch);
         }
         self.next = header.last_offset.saturating_add(1);
-        if let Some(gap) = Gap::read(&batch) {
+        if let Some(gap) = CompactedRange::read(&batch) {
             self.add_gap(gap.offsets, epoch);
             return;
         }
@@ -176,13 +176,13 @@ impl<'a> Survivors<'a> {
             Some(gap)
                 if gap.epoch == epoch
                     && gap.offsets.end == offsets.start
-                    && offsets.end.since(gap.offsets.start) <= Gap::OFFSETS_MAX =>
+                    && offsets.end.since(gap.offsets.start) <= CompactedRange::OFFSETS_MAX =>
             {
                 gap.offsets.end = offsets.end;
             }
             _ => {
                 self.close_gap();
-                self.gap = Some(Gap { offsets, epoch });
+                self.gap = Some(CompactedRange { offsets, epoch });
             }
         }
     }

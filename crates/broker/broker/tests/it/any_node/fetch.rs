@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Commit, FetchError, GapReason, Part, ReadRequest, Start};
+use broker::{Commit, FetchError, GapReason, PartitionBatches, ReadRequest, Start};
 use catalog::Command;
 use model::{NodeId, Offset, PartitionIndex, TopicName};
 use test_broker::eventually;
@@ -48,7 +48,7 @@ fn fetch(
     }
 }
 
-fn batches(part: &Part) -> (u32, Result<usize, &'static str>) {
+fn batches(part: &PartitionBatches) -> (u32, Result<usize, &'static str>) {
     let batches = part.batches.as_ref();
     (
         part.index.0,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::{Acks, Browse, Delivered, Search, SearchFields, Share};
+use broker::{Acks, Browse, Delivered, ReadAllowance, Search, SearchFields};
 use model::{Mode, NodeId, PartitionIndex, Record, StartAt, TopicName};
 use proptest::prelude::*;
 use test_broker::{options, until};
@@ -167,7 +167,7 @@ async fn check(case: Case) {
     {
         let request = Browse {
             search: search.map(|text| Search::new(text, SearchFields::ALL)),
-            max_bytes: Share::new(case.max_bytes),
+            max_bytes: ReadAllowance::new(case.max_bytes),
             ..first_page(&name, kind, case.max_records)
         };
         let pages = pages(&nodes[usize::from(search.is_some())].broker, request).await;

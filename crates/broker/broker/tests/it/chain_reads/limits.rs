@@ -12,7 +12,7 @@ async fn large_first_batches_are_neither_all_sent_nor_all_read() {
     let positions: Vec<_> = (0..50).map(|index| (index, Offset::ZERO)).collect();
     for (partition_bytes, share, expected) in [(10, 500_000, 1), (usize::MAX, 350_000, 3)] {
         let mut request = request(&positions, Duration::ZERO);
-        request.share = Share::new(share);
+        request.share = ReadAllowance::new(share);
         for position in &mut request.topics[0].1 {
             position.max_bytes = partition_bytes;
         }

@@ -4,8 +4,8 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, Commit, Delivered, GroupPoll, GroupPolled, Part, Poll, Polled, ProducerGrant,
-    Publish, ReadRequest, Receipt, Start,
+    Acks, Broker, Commit, Delivered, GroupPoll, GroupPolled, PartitionBatches, Poll, Polled,
+    ProducerGrant, Publish, ReadRequest, Receipt, Start,
 };
 use model::{PartitionIndex, Record, TopicName};
 use proptest::sample::Index;
@@ -259,7 +259,7 @@ fn found(polled: Polled) -> impl Debug {
     (records, gaps, cursor.positions().to_vec())
 }
 
-fn part(part: Part) -> impl Debug {
+fn part(part: PartitionBatches) -> impl Debug {
     let batches = part.batches.map(|batches| {
         let headers = batches.iter().map(|batch| batch.header());
         headers

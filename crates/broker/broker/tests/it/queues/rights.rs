@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use broker::{Acks, Client, Delayed, Due, NewQueue, Publish, QueueSettingsChange, Start};
+use broker::{
+    Acks, Client, DelayedMessage, DeliveryTime, NewQueue, Publish, QueueSettingsChange, Start,
+};
 use model::{Header, Record};
 
 use super::{create, take};
@@ -88,8 +90,8 @@ async fn a_writer_of_the_failed_topic_cannot_add_a_message_to_the_queue() {
         "not_authorized"
     );
     for target in ["dead", "archive"].map(topic) {
-        let delayed = Delayed {
-            due: Due::After(Duration::from_millis(1)),
+        let delayed = DelayedMessage {
+            due: DeliveryTime::After(Duration::from_millis(1)),
             partition: None,
             record: copy_for("q"),
         };

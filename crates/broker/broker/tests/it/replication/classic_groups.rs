@@ -8,7 +8,7 @@ use broker::{
 use groups::consumer_protocol::{
     decode_assignment, decode_subscription, encode_assignment, encode_subscription,
 };
-use groups::{Assignment, Fence, GroupName, Join, MemberSubscription};
+use groups::{Assignment, GroupName, Join, MemberFence, MemberSubscription};
 use model::{ErrorCode, NodeId, PartitionIndex};
 use test_broker::{eventually, options};
 
@@ -21,7 +21,11 @@ use crate::node::{offset, topic};
 const FIRST: PartitionIndex = PartitionIndex(0);
 
 /// Joins as the only member, and takes partition 0 of each topic.
-async fn join(client: &Client, group: &GroupName, topics: &[&str]) -> Result<Fence, ClassicError> {
+async fn join(
+    client: &Client,
+    group: &GroupName,
+    topics: &[&str],
+) -> Result<MemberFence, ClassicError> {
     let topics = || topics.iter().map(|name| topic(name));
     let joining = client.classic_join(Join {
         group: group.clone(),
@@ -39,7 +43,7 @@ async fn join(client: &Client, group: &GroupName, topics: &[&str]) -> Result<Fen
         member_id_required: false,
     });
     let joined = joining.await?;
-    let fence = Fence {
+    let fence = MemberFence {
         member: joined.member.clone(),
         instance: None,
         generation: joined.generation,

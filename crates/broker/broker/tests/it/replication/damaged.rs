@@ -50,7 +50,7 @@ async fn a_read_repairs_damage_from_another_replica() {
     }
     cluster.damage(leader, 0);
     let mut fetch = fetch(&cluster.name, &[(cluster.id.index.0, 0)]);
-    (fetch.max_bytes, fetch.wait) = (broker::Share::new(1000), Duration::ZERO);
+    (fetch.max_bytes, fetch.wait) = (broker::ReadAllowance::new(1000), Duration::ZERO);
     let broker = &cluster.node(leader).broker;
     let fetched = broker.fetch(fetch).await.unwrap();
     assert_eq!(

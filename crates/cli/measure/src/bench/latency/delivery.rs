@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use hark_client::sse::Parser;
 use reqwest::Response;
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 

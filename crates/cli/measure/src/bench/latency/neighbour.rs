@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use terminal::exit::{Outcome, While as _};
+use terminal::exit::{FailureContext as _, Outcome};
 use tokio::task::JoinHandle;
 
 use super::schedule::Schedule;

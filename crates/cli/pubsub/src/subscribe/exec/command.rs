@@ -10,7 +10,7 @@ use std::time::Duration;
 use hark_client::Backoff;
 use hark_client::consumer::Selection;
 use http_api::RecordAnswer;
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::note;
 use tokio::sync::watch;
 use tokio::time::sleep;

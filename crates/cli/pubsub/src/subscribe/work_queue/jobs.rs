@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use hark_client::{CallError, Lease, Verdict, Worker};
 use http_api::LeasedRecordAnswer;
-use terminal::exit::{Outcome, While as _};
+use terminal::exit::{FailureContext as _, Outcome};
 use terminal::output::note;
 use terminal::stop::HURRY;
 use terminal::text::counted;

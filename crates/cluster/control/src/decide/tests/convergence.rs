@@ -62,7 +62,7 @@ fn scene(drawn: &[RandomNode], leader: prop::sample::Index) -> Option<Scene> {
             leading.heard.insert(first, Duration::ZERO);
         }
         let since = Instant::ZERO;
-        let belief = it.alive.map(|alive| (id, Liveliness { alive, since }));
+        let belief = it.alive.map(|alive| (id, MemberLiveness { alive, since }));
         scene.facts.members.extend(belief);
         let disk = match it.gone {
             Some(true) => continue,
@@ -136,7 +136,7 @@ impl Scene {
         let old = std::mem::replace(&mut self.facts.me, leader);
         // `members` omits the local node, so add the old leader as alive.
         let since = Instant::ZERO;
-        let alive = Liveliness { alive: true, since };
+        let alive = MemberLiveness { alive: true, since };
         self.facts.members.insert(old.node(), alive);
         self.leading().term += 1;
         self.leading().matched.insert(old, 1000);

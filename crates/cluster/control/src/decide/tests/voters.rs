@@ -14,7 +14,7 @@ fn voters_grow_only_with_eligible_nodes() {
     check(Scene::new(4, 3, 3), expect!["-"]);
     check(Scene::new(9, 3, 1), expect!["-, vote 1+2+3+8+9"]);
     // A joint configuration is completed first.
-    let half = |facts: &mut Facts| (facts.stable, facts.half_done) = (false, true);
+    let half = |facts: &mut ControllerInput| (facts.stable, facts.half_done) = (false, true);
     check(Scene::new(3, 1, 1).with(half), expect!["-, finish"]);
     // No growth during another change, or with a node that is lagging, down or draining.
     check(Scene::new(3, 1, 1).with(|f| f.stable = false), expect!["-"]);
@@ -110,7 +110,7 @@ fn removed_and_draining_nodes_are_replaced() {
         expect!["-, follow 8"],
     );
     // A removed voter is replaced if there is a spare. Otherwise a second voter is demoted too.
-    let removed = |facts: &mut Facts| facts.nodes.retain(|node| node.id.0 != 2);
+    let removed = |facts: &mut ControllerInput| facts.nodes.retain(|node| node.id.0 != 2);
     check(Scene::new(5, 5, 5).with(removed), expect!["-, vote 3+4+5"]);
     check(Scene::new(3, 3, 3).with(removed), expect!["-, vote 3"]);
     check(
@@ -118,7 +118,7 @@ fn removed_and_draining_nodes_are_replaced() {
         expect!["-, vote 1+3+4+5+6"],
     );
     // A removed learner leaves the group.
-    let gone = |facts: &mut Facts| facts.nodes.retain(|node| node.id.0 != 6);
+    let gone = |facts: &mut ControllerInput| facts.nodes.retain(|node| node.id.0 != 6);
     check(Scene::new(6, 5, 5).with(gone), expect!["-, forget 6"]);
     // A replacement disk joins as a learner under a new Raft id before the old id leaves.
     let mut replaced = Scene::new(3, 3, 3);
@@ -162,21 +162,21 @@ fn removed_and_draining_nodes_are_replaced() {
 
 #[test]
 fn a_draining_leader_transfers_leadership_to_a_responsive_voter() {
-    let leaves = |facts: &mut Facts| facts.nodes[2].state = NodeState::Draining;
+    let leaves = |facts: &mut ControllerInput| facts.nodes[2].state = NodeState::Draining;
     check(Scene::new(3, 3, 3).with(leaves), expect!["-, transfer 2"]);
     // Node 2 is alive in gossip but does not respond to Raft, so node 1 gets leadership.
     let mut silent = Scene::new(3, 3, 3).with(leaves);
     silent.hear(2, SILENT);
     check(silent, expect!["-, transfer 1"]);
     // All nodes are draining, so there is no better leader.
-    let drained = |facts: &mut Facts| {
+    let drained = |facts: &mut ControllerInput| {
         for node in &mut facts.nodes {
             node.state = NodeState::Draining;
         }
     };
     check(Scene::new(3, 3, 3).with(drained), expect!["-"]);
     // A leader that is not a voter transfers leadership even to a draining voter.
-    let gave = |facts: &mut Facts| facts.me = RaftId(2);
+    let gave = |facts: &mut ControllerInput| facts.me = RaftId(2);
     check(
         Scene::new(2, 1, 1).with(drained).with(gave),
         expect!["-, transfer 1"],

@@ -16,9 +16,9 @@ async fn commits_survive_reopening() {
         vec![Change::TruncateFrom(7), Change::Append(7, vec![1])],
         vec![Change::PurgeTo(3), put(Key::Vote, b"2")],
     ];
-    let mut expected = Saved::default();
+    let mut expected = SavedState::default();
     let store = SqliteStore::open(&path).unwrap();
-    assert_eq!(store.load().await, Ok(Saved::default()));
+    assert_eq!(store.load().await, Ok(SavedState::default()));
     for batch in batches {
         store.commit(batch.clone()).await.unwrap();
         batch.into_iter().for_each(|change| expected.apply(change));

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::RaftId;
-use control::{BoxFuture, Clock, Control, Entropy, Liveliness, Liveness, Network, NetworkError};
+use control::{
+    BoxFuture, Clock, Control, Entropy, Liveness, MemberLiveness, Network, NetworkError,
+};
 use model::{BootId, Instant, NodeId, Timestamp};
 use parking_lot::Mutex;
 
@@ -21,7 +23,7 @@ pub(super) struct WorldState {
     /// The cut links, as `(from, to)`.
     pub(super) cut: Mutex<BTreeSet<(u16, u16)>>,
     pub(super) latency: Mutex<Duration>,
-    pub(super) members: Mutex<BTreeMap<NodeId, Liveliness>>,
+    pub(super) members: Mutex<BTreeMap<NodeId, MemberLiveness>>,
     drawn: AtomicU64,
     pub(super) arrived: Mutex<BTreeMap<u16, u64>>,
     /// The number of delivered messages, and a hash of their contents, routes and times.
@@ -154,7 +156,7 @@ impl Network for Port {
 }
 
 impl Liveness for Port {
-    fn members(&self) -> Vec<(NodeId, Liveliness)> {
+    fn members(&self) -> Vec<(NodeId, MemberLiveness)> {
         let members = self.shared.members.lock();
         members.iter().map(|(id, is)| (*id, *is)).collect()
     }

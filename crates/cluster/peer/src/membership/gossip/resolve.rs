@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use super::Request;
-use crate::membership::{Listed, Registered};
+use crate::membership::{RegisteredMember, ResolvedMember};
 use crate::names;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -18,7 +18,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// The number of concurrent lookups, so that one slow name does not block the rest.
 const LOOK_UPS_AT_ONCE: usize = 16;
 
-type MemberList = Vec<Registered>;
+type MemberList = Vec<RegisteredMember>;
 
 /// Forwards each member list twice: immediately with cached addresses, and again after resolving its names. A name that
 /// no longer resolves keeps its last address.
@@ -69,7 +69,7 @@ async fn forward(
     found: &BTreeMap<String, SocketAddr>,
     to: &mpsc::Sender<Request>,
 ) -> bool {
-    let listed = |node: &Registered| Listed {
+    let listed = |node: &RegisteredMember| ResolvedMember {
         id: node.id,
         address: node
             .address
@@ -115,7 +115,7 @@ mod tests {
     type Requests = mpsc::Receiver<Request>;
 
     fn member_list(hosts: &[&str]) -> MemberList {
-        let listed = |(id, host): (u16, &&str)| Registered {
+        let listed = |(id, host): (u16, &&str)| RegisteredMember {
             id: NodeId(id),
             address: (*host).to_owned(),
             process: (Incarnation(1), BootId::from_bytes([1; 16])),
@@ -128,7 +128,7 @@ mod tests {
         let Some(Request::MemberList(listed)) = asked.recv().await else {
             panic!("no member list")
         };
-        let last = |listed: Listed| match listed.address?.ip() {
+        let last = |listed: ResolvedMember| match listed.address?.ip() {
             std::net::IpAddr::V4(ip) => Some(ip.octets()[3]),
             std::net::IpAddr::V6(_) => None,
         };

@@ -13,7 +13,7 @@ use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
-use super::{Clock, Exchange, GossipCounters, GossipOptions, Request};
+use super::{Clock, GossipCounters, GossipOptions, MemberSyncClient, Request};
 use crate::datagram::{NONCE_BYTES, Sealer};
 use crate::log_limiter::LogRateLimiter;
 use crate::membership::{Input, MemberRow, MemberView, Output, Swim};
@@ -28,7 +28,7 @@ pub(super) struct TaskContext {
     pub(super) publish: watch::Sender<Arc<MemberView>>,
     pub(super) counters: Arc<Mutex<GossipCounters>>,
     pub(super) clock: Arc<dyn Clock>,
-    pub(super) exchange: Arc<dyn Exchange>,
+    pub(super) exchange: Arc<dyn MemberSyncClient>,
 }
 
 enum Event {

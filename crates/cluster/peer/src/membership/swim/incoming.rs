@@ -4,7 +4,7 @@ use foca::{Header, Member, Message, State};
 use model::Instant;
 
 use super::timers::TimerKind;
-use super::{Listed, ListedNode, Swim};
+use super::{ListedNode, ResolvedMember, Swim};
 use crate::datagram::MESSAGE_BYTES_MAX;
 use crate::membership::MemberId;
 use crate::membership::codec::{self, Received};
@@ -116,7 +116,7 @@ impl Swim {
         }
     }
 
-    pub(super) fn on_member_list(&mut self, now: Instant, member_list: Vec<Listed>) {
+    pub(super) fn on_member_list(&mut self, now: Instant, member_list: Vec<ResolvedMember>) {
         let before = std::mem::take(&mut self.member_list);
         let mut awaited = Vec::new();
         for listed in member_list

@@ -27,15 +27,15 @@ fn at(millis: u64) -> Instant {
 
 /// Creates node 0 of a five-node cluster.
 fn swim() -> Swim {
-    let mut swim = Swim::new(at(0), id(0, 5), Profile::LAN, 1);
+    let mut swim = Swim::new(at(0), id(0, 5), SwimTimings::LAN, 1);
     let member_list = (0..5).map(|node| listed(id(node, 1)));
     swim.handle(at(0), Input::MemberList(member_list.collect()));
     drain(&mut swim);
     swim
 }
 
-fn listed(last: MemberId) -> Listed {
-    Listed {
+fn listed(last: MemberId) -> ResolvedMember {
+    ResolvedMember {
         id: last.node,
         address: Some(last.address),
         process: last.process(),
@@ -116,7 +116,7 @@ fn an_announce_is_as_long_as_the_longest_answer() {
         answers.iter().all(|answer| answer.len() <= short.len()),
         "{answers:?}"
     );
-    let mut other = Swim::new(at(0), id(1, 1), Profile::LAN, 1);
+    let mut other = Swim::new(at(0), id(1, 1), SwimTimings::LAN, 1);
     other.handle(at(0), Input::MemberList(vec![listed(id(0, 5))]));
     let announce = drain(&mut other)
         .into_iter()
@@ -135,7 +135,7 @@ fn an_announce_is_as_long_as_the_longest_answer() {
 
 #[test]
 fn longer_messages_of_earlier_releases_are_read_whole() {
-    let mut swim = Swim::new(at(0), id(0, 5), Profile::LAN, 1);
+    let mut swim = Swim::new(at(0), id(0, 5), SwimTimings::LAN, 1);
     let member_list = (0..40).map(|node| listed(id(node, 1)));
     swim.handle(at(0), Input::MemberList(member_list.collect()));
     drain(&mut swim);

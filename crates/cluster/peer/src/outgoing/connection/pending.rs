@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::error::{CallError, Delivery};
+use crate::error::{CallError, DeliveryState};
 use crate::outbox::{Outbox, Ticket};
 use crate::protocol::Frame;
 
@@ -57,7 +57,7 @@ impl Pending {
         if let Some(reason) = &state.closed {
             return Err(CallError::Lost {
                 reason: reason.clone(),
-                delivery: Delivery::NotSent,
+                delivery: DeliveryState::NotSent,
             });
         }
         let (sender, receiver) = oneshot::channel();
@@ -128,7 +128,7 @@ impl PendingCall<'_> {
 impl Drop for PendingCall<'_> {
     fn drop(&mut self) {
         let was_waiting = self.pending.0.lock().waiting.remove(&self.call).is_some();
-        if was_waiting && self.ticket.cancel() == Delivery::Unknown {
+        if was_waiting && self.ticket.cancel() == DeliveryState::Unknown {
             self.outbox.push(Frame::Cancel { call: self.call });
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::{Claim, Refusal};
+use catalog::{PeerIdentity, Refusal};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use model::{BootId, ClusterId, Incarnation, NodeId, StorageId};
@@ -13,8 +13,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    Admission, CallError, Caller, Delivery, Direct, Dispatch, Lane, Routes, Service, Services,
-    answer_passed,
+    Admission, CallError, Caller, DeliveryState, DirectLinks, Lane, Routes, SentFlag, Service,
+    Services, answer_passed,
 };
 
 /// The time that a message takes on a link that is not slowed down.
@@ -115,7 +115,7 @@ impl Port {
         to: u16,
         service: Service,
         body: Bytes,
-        dispatch: &Dispatch,
+        dispatch: &SentFlag,
     ) -> Result<Bytes, CallError> {
         if self.net.state().ended.contains(&to) {
             return Err(CallError::Unreachable {
@@ -128,7 +128,7 @@ impl Port {
             self.travel(to).await;
             self.net.state().connections.insert(link, Instant::now());
         }
-        dispatch.set(Delivery::Unknown);
+        dispatch.set(DeliveryState::Unknown);
         self.travel(to).await;
         self.net.state().arrived.push(service);
         let (there, by) = (self.net.port(to), caller(self.me));
@@ -148,14 +148,14 @@ impl Port {
     }
 }
 
-impl Direct for Port {
+impl DirectLinks for Port {
     fn call<'a>(
         &'a self,
         to: NodeId,
         (_, service): (Lane, Service),
         body: Bytes,
         limit: Duration,
-        dispatch: &'a Dispatch,
+        dispatch: &'a SentFlag,
     ) -> BoxFuture<'a, Result<Bytes, CallError>> {
         let carried = timeout(limit, self.carry(to.0, service, body, dispatch));
         let timed_out = |_| {
@@ -204,11 +204,11 @@ impl Services for Echo {
 }
 
 impl Admission for Gate {
-    fn claim(&self) -> Claim {
+    fn claim(&self) -> PeerIdentity {
         caller(0).claim
     }
 
-    fn admit(&self, claim: &Claim) -> Result<(), Refusal> {
+    fn admit(&self, claim: &PeerIdentity) -> Result<(), Refusal> {
         match claim.id {
             Some(NodeId(66)) => Err(Refusal::Removed(NodeId(66))),
             _ => Ok(()),
@@ -217,7 +217,7 @@ impl Admission for Gate {
 }
 
 pub(super) fn caller(id: u16) -> Caller {
-    let claim = Claim {
+    let claim = PeerIdentity {
         cluster: Some(ClusterId::from_bytes([1; 16])),
         id: Some(NodeId(id)),
         storage: StorageId::from_bytes([2; 16]),

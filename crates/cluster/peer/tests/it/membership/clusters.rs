@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use peer::membership::Profile;
+use peer::membership::SwimTimings;
 
 use super::net::Net;
 
@@ -15,7 +15,7 @@ pub(crate) const fn secs(seconds: u64) -> Duration {
 
 /// Returns a cluster that has converged and then run for ten seconds.
 pub(crate) fn formed(nodes: u16, seed: u64) -> Net {
-    let mut net = Net::new(nodes, Profile::LAN, seed);
+    let mut net = Net::new(nodes, SwimTimings::LAN, seed);
     net.run_until("all see all", secs(15), Net::all_see_all);
     net.run(secs(10));
     net

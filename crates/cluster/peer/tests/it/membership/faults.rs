@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::{Incarnation, NodeId};
-use peer::membership::{Input, Liveness, Profile};
+use peer::membership::{Input, Liveness, SwimTimings};
 
 use super::clusters::{SEEDS, clusters_of_five, formed, secs};
 use super::net::Net;
@@ -179,7 +179,7 @@ fn calls_take_the_place_of_datagrams() {
 #[test]
 fn a_cluster_without_datagrams_forms_and_heals() {
     for seed in SEEDS {
-        let mut net = Net::new(3, Profile::LAN, seed);
+        let mut net = Net::new(3, SwimTimings::LAN, seed);
         let lose = |net: &mut Net| (0..3).for_each(|process| net.lose_datagrams_of(process));
         lose(&mut net);
         net.run_until("all see all", secs(15), Net::all_see_all);
@@ -201,7 +201,7 @@ fn a_cluster_without_datagrams_forms_and_heals() {
 #[test]
 fn a_wrong_advertised_address_is_ignored() {
     for seed in SEEDS {
-        let mut net = Net::new(0, Profile::LAN, seed);
+        let mut net = Net::new(0, SwimTimings::LAN, seed);
         net.set_own_address("127.0.1.1:7946".parse().unwrap());
         net.set_nodes((0..3).map(NodeId).collect());
         for node in 0..3 {
@@ -293,9 +293,9 @@ fn a_link_suspicion_is_local_and_expires() {
 #[test]
 fn the_failure_grace_covers_a_pause_but_not_an_exit() {
     for seed in SEEDS {
-        let profile = Profile {
+        let profile = SwimTimings {
             failure_grace: secs(10),
-            ..Profile::LAN
+            ..SwimTimings::LAN
         };
         let mut net = Net::new(5, profile, seed);
         net.run_until("all see all", secs(15), Net::all_see_all);

@@ -10,7 +10,8 @@ use futures_util::future::BoxFuture;
 use model::{BootId, ClusterId, Incarnation, NodeId, Timestamp};
 use parking_lot::Mutex;
 use peer::membership::{
-    Exchange, Gossip, GossipOptions, Liveness, MemberId, Membership, Profile, Registered,
+    Gossip, GossipOptions, Liveness, MemberId, MemberSyncClient, Membership, RegisteredMember,
+    SwimTimings,
 };
 use peer::{ClusterKey, ClusterKeys};
 use test_support::eventually;
@@ -22,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Default)]
 struct Cluster {
     calls: Calls,
-    member_list: Vec<Registered>,
+    member_list: Vec<RegisteredMember>,
 }
 
 #[derive(Clone, Default)]
@@ -30,7 +31,7 @@ struct Calls(Arc<Mutex<Vec<Process>>>);
 
 type Process = (NodeId, Arc<Gossip>);
 
-impl Exchange for Calls {
+impl MemberSyncClient for Calls {
     fn exchange(&self, with: NodeId, body: Bytes) -> BoxFuture<'static, Option<Bytes>> {
         let all = self.0.lock();
         let found = all.iter().rev().find(|(node, _)| *node == with);
@@ -62,7 +63,7 @@ impl Cluster {
             me,
             cluster: ClusterId::from_bytes([1; 16]),
             keys,
-            profile: Profile::FAST,
+            profile: SwimTimings::FAST,
             seed: u64::from(node),
         };
         let clock = Arc::new(system::SystemClock::new());
@@ -88,7 +89,7 @@ impl Cluster {
             .lock()
             .push((NodeId(node), Arc::clone(&gossip)));
         self.member_list.retain(|known| known.id != NodeId(node));
-        self.member_list.push(Registered {
+        self.member_list.push(RegisteredMember {
             id: NodeId(node),
             address: me.address.to_string(),
             process: me.process(),
@@ -202,7 +203,7 @@ async fn a_forged_claim_of_a_later_boot_has_no_effect() {
     all_see(&[&first], 1, Liveness::Alive).await;
     // This process claims to both nodes that it is a later boot of node 1.
     let (liar, _) = cluster.process(1, 9, keys(&[1])).await;
-    let as_node = |id, known: &Registered| Registered {
+    let as_node = |id, known: &RegisteredMember| RegisteredMember {
         id: NodeId(id),
         ..known.clone()
     };

@@ -9,7 +9,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use model::{BootId, Incarnation, Instant, NodeId};
-use peer::membership::{Input, Listed, Liveness, MemberId, Profile, Swim, SwimCounters};
+use peer::membership::{
+    Input, Liveness, MemberId, ResolvedMember, Swim, SwimCounters, SwimTimings,
+};
 
 use self::wire::{Event, address};
 
@@ -39,7 +41,7 @@ pub(crate) struct Net {
     queue: BTreeMap<(Instant, u64), Event>,
     queued: u64,
     random: u64,
-    profile: Profile,
+    profile: SwimTimings,
     nodes: Vec<NodeId>,
     latency: (Duration, Duration),
     loss_permille: u64,
@@ -74,7 +76,7 @@ fn boot(process: Process) -> BootId {
 
 impl Net {
     /// Starts nodes `0..nodes`, each with the full member list.
-    pub(crate) fn new(nodes: u16, profile: Profile, seed: u64) -> Self {
+    pub(crate) fn new(nodes: u16, profile: SwimTimings, seed: u64) -> Self {
         let mut net = Self {
             seed,
             now: Instant::from_nanos(1_000_000_000),
@@ -314,12 +316,12 @@ impl Net {
         rows.collect()
     }
 
-    fn member_list(&self) -> Vec<Listed> {
+    fn member_list(&self) -> Vec<ResolvedMember> {
         let listed = |node: &NodeId| {
             // List a node that has not started yet under the identity that it will get.
             let next = (usize::from(node.0), Incarnation(1));
             let (process, incarnation) = self.latest(*node).unwrap_or(next);
-            Listed {
+            ResolvedMember {
                 id: *node,
                 address: Some(address(process)),
                 process: (incarnation, boot(process)),

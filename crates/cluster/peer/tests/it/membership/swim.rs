@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::{Incarnation, NodeId};
-use peer::membership::{Liveness, Profile};
+use peer::membership::{Liveness, SwimTimings};
 
 use super::clusters::{SEEDS, clusters_of_five, formed, secs};
 use super::net::Net;
@@ -12,7 +12,7 @@ use super::net::Net;
 fn a_cluster_forms_at_once_and_stays() {
     for seed in SEEDS {
         for nodes in [1, 2, 3, 5, 9] {
-            let mut net = Net::new(nodes, Profile::LAN, seed);
+            let mut net = Net::new(nodes, SwimTimings::LAN, seed);
             let took = net.run_until("all see all", secs(5), Net::all_see_all);
             assert!(took < secs(2), "{nodes} nodes: {took:?}");
             let since = net.now;
@@ -92,7 +92,7 @@ fn a_node_that_leaves_is_down_at_once() {
 #[test]
 fn equal_seeds_give_equal_traces() {
     let trace = |seed| {
-        let mut net = Net::new(9, Profile::LAN, seed);
+        let mut net = Net::new(9, SwimTimings::LAN, seed);
         net.set_loss(100);
         net.run(secs(20));
         net.kill(3);

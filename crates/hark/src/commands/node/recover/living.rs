@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use catalog::Node;
-use control::Survivor;
+use control::StoppedNode;
 use futures_util::future::join_all;
 use hark_client::{Access, CallError, Client, Request};
 use http_api::{HealthAnswer, StatusAnswer};
@@ -25,7 +25,7 @@ enum State {
 
 /// Probes every other node in the catalog, ignoring unreachable ones. Fails if a response implies a live majority, or
 /// if TLS prevents querying a running node.
-pub(super) async fn check(survivor: &Survivor, access: &Access) -> Outcome {
+pub(super) async fn check(survivor: &StoppedNode, access: &Access) -> Outcome {
     let member = survivor.member();
     let cluster = member.cluster.to_string();
     let others = survivor.catalog().nodes();

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use catalog::RaftId;
-use control::Survivor;
+use control::StoppedNode;
 use model::{ClusterId, NodeId};
 use serde::Serialize;
 use terminal::output::Table;
@@ -53,7 +53,7 @@ struct NodeAnswer {
 }
 
 impl RecoverAnswer {
-    pub(super) fn of(data: &Path, survivor: &Survivor) -> Self {
+    pub(super) fn of(data: &Path, survivor: &StoppedNode) -> Self {
         let (member, catalog) = (survivor.member(), survivor.catalog());
         let votes = |id: RaftId| survivor.voters().contains(&id);
         let nodes = catalog.nodes().map(|node| NodeAnswer {

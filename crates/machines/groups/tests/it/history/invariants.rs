@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use groups::{Answer, Commit, Error, StateRecord};
+use groups::{Commit, Error, GroupReply, StateRecord};
 use model::PartitionId;
 
 use super::world::{PendingRequest, World, instance_of};
 use crate::error_name;
 
 impl World {
-    pub(super) fn on_reply(&mut self, pending: &PendingRequest, result: Result<Answer, Error>) {
+    pub(super) fn on_reply(&mut self, pending: &PendingRequest, result: Result<GroupReply, Error>) {
         match result {
             Ok(answer) => self.on_answer(pending, answer),
             Err(error) => {
@@ -31,9 +31,9 @@ impl World {
         }
     }
 
-    pub(super) fn on_answer(&mut self, pending: &PendingRequest, answer: Answer) {
+    pub(super) fn on_answer(&mut self, pending: &PendingRequest, answer: GroupReply) {
         match answer {
-            Answer::Joined(joined) => {
+            GroupReply::Joined(joined) => {
                 if joined.skip_assignment {
                     self.note("skip assignment");
                 } else if !joined.members.is_empty() {
@@ -64,21 +64,21 @@ impl World {
                     self.check_owner(pending, joined.generation, &partitions);
                 }
             }
-            Answer::Alive(alive) => {
+            GroupReply::Alive(alive) => {
                 let partitions = alive.partitions.unwrap_or_default();
                 self.check_owner(pending, alive.generation, &partitions);
             }
-            Answer::Synced(synced) => {
+            GroupReply::Synced(synced) => {
                 let partitions = synced.assignment.partitions().cloned().unwrap_or_default();
                 self.check_owner(pending, pending.generation, &partitions);
             }
-            Answer::Committed(rows) => self.check_commit(pending, &rows),
-            Answer::Commits(rows) => self.check_commits(pending, &rows),
-            Answer::Deleted => {
+            GroupReply::Committed(rows) => self.check_commit(pending, &rows),
+            GroupReply::Commits(rows) => self.check_commits(pending, &rows),
+            GroupReply::Deleted => {
                 self.note("deleted");
                 self.forget(&pending.group);
             }
-            Answer::Left(_) | Answer::Description(_) | Answer::List(_) => {}
+            GroupReply::Left(_) | GroupReply::Description(_) | GroupReply::List(_) => {}
         }
     }
 

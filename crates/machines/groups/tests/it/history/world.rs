@@ -5,9 +5,9 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use groups::{
-    Commit, CommitRequest, Coordinator, CoordinatorLoader, Departure, Fence, FetchCommits,
-    GroupName, Input, InstanceId, Join, Leave, MemberId, MemberSubscription, Options, Output,
-    Request, StateRecord, Sync, Ticket, Token,
+    CallId, Commit, CommitRequest, Coordinator, CoordinatorLoader, FetchCommits, GroupName, Input,
+    InstanceId, Join, Leave, LeavingMember, MemberFence, MemberId, MemberSubscription, Options,
+    Output, Request, StateRecord, Sync, WriteId,
 };
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 
@@ -38,11 +38,11 @@ pub(super) struct World {
     pub(super) processes: u64,
     pub(super) topics: BTreeMap<u8, u32>,
     pub(super) clients: Vec<Client>,
-    pub(super) pending: BTreeMap<Token, PendingRequest>,
+    pub(super) pending: BTreeMap<CallId, PendingRequest>,
     pub(super) tokens: u64,
-    pub(super) writes: BTreeMap<Ticket, Vec<StateRecord>>,
+    pub(super) writes: BTreeMap<WriteId, Vec<StateRecord>>,
     /// The persisted records, by process and ticket.
-    pub(super) log: BTreeMap<(u64, Ticket), Vec<StateRecord>>,
+    pub(super) log: BTreeMap<(u64, WriteId), Vec<StateRecord>>,
     pub(super) highest_generation: BTreeMap<GroupName, u32>,
     pub(super) owners: BTreeMap<(GroupName, u32, PartitionId), String>,
     pub(super) seen: BTreeMap<String, usize>,
@@ -174,7 +174,7 @@ impl World {
         let Some(member) = self.clients[client].member.take() else {
             return;
         };
-        let members = vec![Departure {
+        let members = vec![LeavingMember {
             member: Some(member),
             instance: None,
         }];
@@ -251,14 +251,14 @@ impl World {
     }
 
     /// Returns the client's member id and generation as of `memory` joins ago.
-    pub(super) fn fence(&self, client: usize, memory: usize) -> Option<Fence> {
+    pub(super) fn fence(&self, client: usize, memory: usize) -> Option<MemberFence> {
         let (member, generation) = self.clients[client]
             .past_joins
             .iter()
             .rev()
             .nth(memory)?
             .clone();
-        Some(Fence {
+        Some(MemberFence {
             member,
             instance: instance_of(client),
             generation,
@@ -270,7 +270,7 @@ impl World {
         &mut self,
         client: Option<usize>,
         group: GroupName,
-        fence: Option<Fence>,
+        fence: Option<MemberFence>,
         partition: PartitionId,
     ) {
         let offset = Offset::new(self.tokens).unwrap();
@@ -299,7 +299,7 @@ impl World {
         offsets: Vec<(PartitionId, Commit)>,
         request: Request,
     ) {
-        let token = Token(self.tokens);
+        let token = CallId(self.tokens);
         self.tokens += 1;
         let highest_generation = self.highest_generation.get(&group).copied().unwrap_or(0);
         self.pending.insert(
@@ -326,7 +326,7 @@ impl World {
         self.handle(Input::Tick);
     }
 
-    pub(super) fn end_write(&mut self, ticket: Ticket, ok: bool) {
+    pub(super) fn end_write(&mut self, ticket: WriteId, ok: bool) {
         let records = self.writes.remove(&ticket).unwrap();
         if ok {
             self.log.insert((self.processes, ticket), records);

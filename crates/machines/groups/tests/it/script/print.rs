@@ -3,18 +3,18 @@
 use std::fmt::Write;
 
 use groups::{
-    Answer, Assignment, Commit, Description, Error, Joined, MemberId, StateRecord, Summary,
+    Assignment, Commit, Description, Error, GroupReply, JoinReply, MemberId, StateRecord, Summary,
 };
 use model::{Instant, PartitionId};
 
 use super::Script;
 
 impl Script {
-    pub(super) fn answer(&self, answer: &Answer) -> String {
+    pub(super) fn answer(&self, answer: &GroupReply) -> String {
         match answer {
-            Answer::Joined(joined) => self.joined(joined),
-            Answer::Synced(synced) => format!("ok{}", self.assignment(&synced.assignment)),
-            Answer::Alive(alive) => {
+            GroupReply::Joined(joined) => self.joined(joined),
+            GroupReply::Synced(synced) => format!("ok{}", self.assignment(&synced.assignment)),
+            GroupReply::Alive(alive) => {
                 let partitions = alive.partitions.as_ref().map(|p| self.partitions(p));
                 format!(
                     "generation {}{}",
@@ -22,17 +22,17 @@ impl Script {
                     partitions.unwrap_or_default()
                 )
             }
-            Answer::Left(results) => {
+            GroupReply::Left(results) => {
                 let codes = results.iter().map(|(_, result)| code(result));
                 codes.collect::<Vec<_>>().join(", ")
             }
-            Answer::Committed(rows) => {
+            GroupReply::Committed(rows) => {
                 let rows = rows
                     .iter()
                     .map(|(id, r)| format!("{} {}", self.partition_name(*id), code(r)));
                 rows.collect::<Vec<_>>().join(", ")
             }
-            Answer::Commits(rows) => {
+            GroupReply::Commits(rows) => {
                 let row = |(id, commit): &(PartitionId, Option<Commit>)| {
                     let offset = commit
                         .as_ref()
@@ -41,19 +41,19 @@ impl Script {
                 };
                 format!("[{}]", rows.iter().map(row).collect::<Vec<_>>().join(" "))
             }
-            Answer::Description(group) => self.description(group),
-            Answer::List(groups) => {
+            GroupReply::Description(group) => self.description(group),
+            GroupReply::List(groups) => {
                 let row = |g: &Summary| format!("{} {} {}", g.group, g.state.as_str(), g.members);
                 format!(
                     "[{}]",
                     groups.iter().map(row).collect::<Vec<_>>().join(", ")
                 )
             }
-            Answer::Deleted => "deleted".into(),
+            GroupReply::Deleted => "deleted".into(),
         }
     }
 
-    pub(super) fn joined(&self, joined: &Joined) -> String {
+    pub(super) fn joined(&self, joined: &JoinReply) -> String {
         let mut text = format!(
             "{} generation {}",
             self.name(&joined.member),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::Instant;
-use queue::{Grant, KeyHash, Lease, Verdict};
+use queue::{GrantedLease, KeyHash, Lease, Verdict};
 
 #[derive(Debug, Default)]
 pub(super) struct Workers {
@@ -21,7 +21,7 @@ pub(super) struct Workers {
 }
 
 impl Workers {
-    pub(super) fn on_delivery(&mut self, grant: &Grant, now: Instant) {
+    pub(super) fn on_delivery(&mut self, grant: &GrantedLease, now: Instant) {
         let offset = grant.message.offset.get();
         assert!(!self.acked.contains(&offset), "{grant:?} follows its ack");
         self.leases.push(grant.lease);

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use queue::{Answer, Error, Input, Lease, MessageNumber, Request, Settings, Take, Token, Verdict};
+use queue::{
+    CallId, Error, Input, Lease, MessageNumber, QueueReply, Request, Settings, Take, Verdict,
+};
 
 use super::reference::{Delivery, Reference};
 use super::workers::Workers;
@@ -12,16 +14,16 @@ pub(super) struct World {
     pub(super) host: Host,
     pub(super) workers: Workers,
     /// The takes without a reply.
-    pub(super) takes: BTreeMap<Token, Take>,
+    pub(super) takes: BTreeMap<CallId, Take>,
     /// The takes whose worker received nothing because of a fault.
     pub(super) interrupted: Vec<Take>,
     pub(super) loses_replies: bool,
     reference: Reference,
-    waiting: BTreeMap<Token, Take>,
+    waiting: BTreeMap<CallId, Take>,
     /// The reference model as of the last stored write, and as of the write in flight.
     stored: Reference,
     writing: Option<Reference>,
-    pending: BTreeMap<Token, Pending>,
+    pending: BTreeMap<CallId, Pending>,
 }
 
 /// The reply that a request must get.
@@ -36,7 +38,7 @@ struct Pending {
 #[derive(Debug, PartialEq)]
 enum Expected {
     Leases(Vec<Delivery>),
-    Answer(Answer),
+    Answer(QueueReply),
 }
 
 impl World {
@@ -109,7 +111,7 @@ impl World {
         !self.pending.is_empty()
     }
 
-    fn predict(&mut self, token: Token, request: &Request) {
+    fn predict(&mut self, token: CallId, request: &Request) {
         let (reference, now) = (&mut self.reference, self.host.now);
         let answer = match request {
             Request::Take(take) => {
@@ -125,19 +127,19 @@ impl World {
                     self.workers.on_answer_sent(*it, verdict);
                     reference.answer(*it, verdict, now)
                 });
-                Answer::Answered(results.collect())
+                QueueReply::Answered(results.collect())
             }
             Request::Configure(change) => {
                 reference.settings = reference.settings.changed(change, None).unwrap();
                 reference.version += 1;
-                Answer::Done
+                QueueReply::Done
             }
             Request::Redrive { max } => {
                 let numbers = reference.redrive(*max);
                 self.workers.redriven.extend(&numbers);
-                Answer::Count(numbers.len() as u64)
+                QueueReply::Count(numbers.len() as u64)
             }
-            _ => Answer::Done,
+            _ => QueueReply::Done,
         };
         let pending = self.expect(token, Expected::Answer(answer));
         if let Request::Answer { leases, verdict } = request
@@ -147,7 +149,7 @@ impl World {
         }
     }
 
-    fn expect(&mut self, token: Token, expected: Expected) -> &mut Pending {
+    fn expect(&mut self, token: CallId, expected: Expected) -> &mut Pending {
         self.pending.entry(token).or_insert_with(|| Pending {
             expected: Ok(expected),
             version: self.reference.version,
@@ -171,10 +173,10 @@ impl World {
         }
     }
 
-    fn check_reply(&mut self, token: Token, result: Result<Answer, Error>) {
+    fn check_reply(&mut self, token: CallId, result: Result<QueueReply, Error>) {
         let pending = self.pending.remove(&token).unwrap();
         let actual = result.clone().map(|answer| match answer {
-            Answer::Leased(it) => {
+            QueueReply::Leased(it) => {
                 Expected::Leases(it.iter().map(|it| (it.lease, it.attempt)).collect())
             }
             other => Expected::Answer(other),
@@ -191,7 +193,7 @@ impl World {
                 }
             }
             (Some(take), _) => self.interrupted.push(take),
-            (None, Ok(Answer::Answered(results))) => {
+            (None, Ok(QueueReply::Answered(results))) => {
                 let confirmed = pending.acks.iter().zip(results).filter(|it| it.1.is_ok());
                 (self.workers.acked).extend(confirmed.map(|(lease, _)| lease.number.0));
             }

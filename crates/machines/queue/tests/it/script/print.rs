@@ -1,17 +1,18 @@
 //! Formats replies and the state of a queue for a scenario's trace.
 
 use queue::{
-    Answer, Error, Grant, KeyHash, Lease, Message, MessageNumber, OpenMessage, Queue, State,
+    Error, GrantedLease, KeyHash, Lease, Message, MessageNumber, OpenMessage, Queue, QueueReply,
+    State,
 };
 
 use crate::host::PARTITION;
 
-pub(super) fn reply(result: &Result<Answer, Error>) -> String {
+pub(super) fn reply(result: &Result<QueueReply, Error>) -> String {
     match result {
-        Ok(Answer::Done) => "ok".to_owned(),
-        Ok(Answer::Count(count)) => count.to_string(),
-        Ok(Answer::Leased(grants)) => join(grants.iter().map(grant)),
-        Ok(Answer::Answered(results)) => join(results.iter().map(|it| match it {
+        Ok(QueueReply::Done) => "ok".to_owned(),
+        Ok(QueueReply::Count(count)) => count.to_string(),
+        Ok(QueueReply::Leased(grants)) => join(grants.iter().map(grant)),
+        Ok(QueueReply::Answered(results)) => join(results.iter().map(|it| match it {
             Ok(()) => "ok".to_owned(),
             Err(error) => format!("{error:?}"),
         })),
@@ -54,7 +55,7 @@ pub(super) fn summary(queue: &Queue) -> String {
     text
 }
 
-fn grant(grant: &Grant) -> String {
+fn grant(grant: &GrantedLease) -> String {
     let name = name(grant.lease, &grant.message);
     format!("{name} attempt {}", grant.attempt)
 }

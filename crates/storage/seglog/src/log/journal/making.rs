@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::atomic::Ordering;
 
-use crate::{Disk, DiskFile, Progress};
+use crate::{Disk, DiskFile, StepOutcome};
 
 use super::super::Log;
 use super::super::group::GROUP_ALIGN;
@@ -33,10 +33,10 @@ enum PreallocationStep {
 impl Log {
     /// Writes one piece of the next journal file, if the ring needs one. Returns `Blocked` if the disk is full; commits
     /// then wait for a checkpoint to free an existing file.
-    pub fn make_journal_step(&self) -> Progress {
+    pub fn make_journal_step(&self) -> StepOutcome {
         let mut making = self.making.lock();
         if self.poison.is_set() {
-            return Progress::Idle;
+            return StepOutcome::Idle;
         }
         let bytes = self.options.journal_file_bytes;
         let next = if let Some(begun) = making.take() {
@@ -44,7 +44,7 @@ impl Log {
         } else {
             let missing = self.journal.lock().missing(self.covered());
             let Some(number) = missing else {
-                return Progress::Idle;
+                return StepOutcome::Idle;
             };
             Preallocation::begin(&*self.disk, number, bytes)
         };
@@ -58,12 +58,12 @@ impl Log {
                 let journal = self.journal.lock();
                 return match journal.file_count() {
                     0 => self.enter_full_between_groups(&journal, RejectScope::All),
-                    _ => Progress::Blocked,
+                    _ => StepOutcome::Blocked,
                 };
             }
             Err(Failure::Fatal(reason)) => return self.fail(reason),
         }
-        Progress::Worked
+        StepOutcome::Worked
     }
 
     /// Returns true if the journal is filling so fast that a pause could leave the next file unfinished.

@@ -18,7 +18,7 @@ fn nearly_full(prepare: Prepare, room: u64) -> Rig {
     rig.create(&[partition(0), partition(1)], settings(4096));
     for base in 0..6 {
         rig.queue(1, base, 3000).unwrap();
-        assert_eq!(rig.commit(), Progress::Worked);
+        assert_eq!(rig.commit(), StepOutcome::Worked);
     }
     rig.acked();
     rig.append(0..3, 700);

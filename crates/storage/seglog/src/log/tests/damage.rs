@@ -184,7 +184,7 @@ fn without_key_check_encryption_is_detected_from_the_journal() {
         .unwrap();
     log.append(partition(0), batch(0, 100), Box::new(|_| ()))
         .unwrap();
-    assert_eq!(log.commit_step(), Progress::Worked);
+    assert_eq!(log.commit_step(), StepOutcome::Worked);
     drop(log);
     let disk = disk.crash(Crash::LoseAll, 1);
     disk.remove(crate::seal::KEY_CHECK_FILE).unwrap();

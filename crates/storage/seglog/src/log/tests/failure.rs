@@ -17,7 +17,7 @@ fn a_full_disk_refuses_all_that_is_queued_and_recovers() {
         rig.log.flush_step();
         rig.log.checkpoint_step();
         if rig.log.health() == Health::Ok {
-            while rig.log.commit_step() == Progress::Worked {}
+            while rig.log.commit_step() == StepOutcome::Worked {}
         }
         base = rig.end();
         let acked = rig.acked();
@@ -120,7 +120,7 @@ fn a_panicking_callback_poisons_the_log() {
     store
         .create_partitions(&[partition(0)], settings(4096))
         .unwrap();
-    let done: Done = Box::new(|_| panic!("a caller's mistake"));
+    let done: AppendDone = Box::new(|_| panic!("a caller's mistake"));
     store.append(partition(0), batch(0, 10), done).unwrap();
     test_support::eventually("the log ends", Duration::from_secs(5), || {
         matches!(store.health(), Health::Failed(_))
@@ -139,7 +139,7 @@ fn a_full_disk_allows_changes_that_free_space() {
     rig.create(&[partition(1)], settings(4096));
     for base in 0..9 {
         rig.queue(1, base, 3000).unwrap();
-        assert_eq!(rig.commit(), Progress::Worked);
+        assert_eq!(rig.commit(), StepOutcome::Worked);
     }
     assert_eq!(rig.log.stats().journal_files, 3);
     rig.flush_and_save();
@@ -206,7 +206,7 @@ fn the_reserve_outlasts_restarts_on_a_disk_that_others_fill() {
         assert_eq!(rig.log.health(), Health::Full, "{case}");
         rig.disk.set_capacity(Some(rig.disk.used()));
         rig.log.drop_partitions(&[partition(0)]).expect(&case);
-        while rig.log.flush_step() == Progress::Worked {}
+        while rig.log.flush_step() == StepOutcome::Worked {}
         assert_eq!(rig.log.health(), Health::Ok, "{case}");
     }
 }
@@ -235,7 +235,7 @@ fn the_reserve_is_kept_for_checkpoints() {
     rig.append(end..end + 1, 500);
     rig.log.flush_step();
     rig.disk.set_capacity(Some(rig.disk.used()));
-    assert_eq!(rig.log.checkpoint_step(), Progress::Worked);
+    assert_eq!(rig.log.checkpoint_step(), StepOutcome::Worked);
     assert_eq!((rig.log.health(), reserved(&rig)), (Health::Full, false));
     rig.disk.set_capacity(None);
     rig.log.flush_step();
@@ -259,7 +259,7 @@ fn a_full_disk_is_tried_again_though_nothing_waits_to_flush() {
         .create_partitions(&[partition(0)], one_segment)
         .unwrap();
     for base in 0..20 {
-        let done: Done = Box::new(|result| result.unwrap());
+        let done: AppendDone = Box::new(|result| result.unwrap());
         store.append(partition(0), batch(base, 500), done).unwrap();
     }
     test_support::eventually("all is flushed, and nothing more comes", soon, || {
@@ -280,7 +280,7 @@ fn a_full_disk_is_tried_again_though_nothing_waits_to_flush() {
 #[test]
 fn a_change_queued_behind_a_panicking_callback_fails() {
     let rig = Rig::new();
-    let done: Done = Box::new(|_| panic!("a caller's mistake"));
+    let done: AppendDone = Box::new(|_| panic!("a caller's mistake"));
     rig.log.append(partition(0), batch(0, 10), done).unwrap();
     let ticket = rig
         .log
@@ -294,7 +294,7 @@ fn a_change_queued_behind_a_panicking_callback_fails() {
 /// Returns compacted batches for `offsets`: the first batch, then a gap.
 fn compacted(offsets: &std::ops::Range<Offset>, bytes: usize) -> Vec<Result<Batch, ReadError>> {
     let first = batch(offsets.start.get(), bytes);
-    let gap = Gap {
+    let gap = CompactedRange {
         offsets: offsets.start.saturating_add(1)..offsets.end,
         epoch: LeaderEpoch(3),
     };
@@ -390,8 +390,8 @@ fn with_whole_ring() -> Rig {
     let rig = Rig::new();
     for base in 0..60 {
         rig.queue(0, base, 3000).unwrap();
-        while rig.commit() == Progress::Blocked {
-            assert_eq!(rig.log.run_background_steps(), Progress::Worked);
+        while rig.commit() == StepOutcome::Blocked {
+            assert_eq!(rig.log.run_background_steps(), StepOutcome::Worked);
         }
     }
     rig.acked();

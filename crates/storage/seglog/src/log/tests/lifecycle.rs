@@ -7,13 +7,13 @@ fn a_batch_is_readable_once_it_is_durable_and_not_before() {
     let rig = Rig::new();
     rig.queue(0, 0, 100).unwrap();
     assert_eq!(rig.end(), 0);
-    assert_eq!(rig.log.commit_step(), Progress::Worked);
+    assert_eq!(rig.log.commit_step(), StepOutcome::Worked);
     assert_eq!((rig.acked(), rig.end()), (vec![Ok(())], 1));
     rig.check_records(0..1, 100);
-    assert_eq!(rig.log.flush_step(), Progress::Worked);
+    assert_eq!(rig.log.flush_step(), StepOutcome::Worked);
     rig.check_records(0..1, 100);
-    assert_eq!(rig.log.commit_step(), Progress::Idle);
-    assert_eq!(rig.log.flush_step(), Progress::Idle);
+    assert_eq!(rig.log.commit_step(), StepOutcome::Idle);
+    assert_eq!(rig.log.flush_step(), StepOutcome::Idle);
 }
 
 #[test]
@@ -274,9 +274,9 @@ fn new_appends_do_not_starve_a_flush_at_the_open_file_limit() {
     // Each flush can write two of the six partitions.
     for base in 0..3 {
         (0..6).for_each(|index| rig.queue(index, base, 10).unwrap());
-        while rig.log.commit_step() == Progress::Worked {}
-        assert_eq!(rig.log.flush_step(), Progress::Blocked);
-        assert_eq!(rig.log.checkpoint_step(), Progress::Worked);
+        while rig.log.commit_step() == StepOutcome::Worked {}
+        assert_eq!(rig.log.flush_step(), StepOutcome::Blocked);
+        assert_eq!(rig.log.checkpoint_step(), StepOutcome::Worked);
     }
     for partition in rig.log.all_partitions() {
         assert_eq!(partition.state.lock().flushed, offset(1));

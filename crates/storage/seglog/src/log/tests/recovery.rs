@@ -55,8 +55,8 @@ fn two_groups(marked: bool) -> (Rig, String, u64) {
     let rig = Rig::new();
     rig.append(0..2, 3000);
     if marked {
-        assert_eq!(rig.log.mark_durable_end(), Progress::Worked);
-        assert_eq!(rig.log.mark_durable_end(), Progress::Idle);
+        assert_eq!(rig.log.mark_durable_end(), StepOutcome::Worked);
+        assert_eq!(rig.log.mark_durable_end(), StepOutcome::Idle);
     }
     let path = rig.file(".journal");
     // The first page holds the creation of the partition.
@@ -193,11 +193,11 @@ fn a_close_is_clean_however_few_files_may_be_open() {
     rig.create(&ids, settings(4096));
     for base in 0..3 {
         (0..5).for_each(|index| rig.queue(index, base, 700).unwrap());
-        while rig.log.commit_step() == Progress::Worked {}
-        assert_eq!(rig.log.flush_step(), Progress::Blocked);
+        while rig.log.commit_step() == StepOutcome::Worked {}
+        assert_eq!(rig.log.flush_step(), StepOutcome::Blocked);
         let dirty = rig.log.flushing.lock().dirty.len();
         assert_eq!(dirty, 2, "files that wait for a sync");
-        assert_eq!(rig.log.checkpoint_step(), Progress::Worked);
+        assert_eq!(rig.log.checkpoint_step(), StepOutcome::Worked);
     }
     rig.log.close();
     let checkpoint = rig.disk.contents("checkpoint").unwrap();

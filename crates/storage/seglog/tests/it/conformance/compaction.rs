@@ -5,7 +5,7 @@ use std::ops::Range;
 use model::{LeaderEpoch, Offset};
 use seglog::{FinishedPart, ReadError, StoreError};
 use test_support::eventually;
-use wire::{Batch, Gap};
+use wire::{Batch, CompactedRange};
 
 use crate::engines::Engine;
 use crate::fixture::{TIMEOUT, TestStore, offset, partition, values};
@@ -41,7 +41,7 @@ fn thinned(all: &[Batch], offsets: &Range<Offset>, stays: impl Fn(&Batch) -> boo
     let mut next = offsets.start;
     let gap = |offsets: Range<Offset>| {
         let epoch = LeaderEpoch(0);
-        Gap { offsets, epoch }.to_batch()
+        CompactedRange { offsets, epoch }.to_batch()
     };
     let within = all
         .iter()
@@ -116,7 +116,7 @@ pub(super) fn a_read_inside_a_gap_begins_there(engine: Engine) {
     replace(&bench, offsets, &thinned(&all, offsets, |_| false)).unwrap();
     for at in offsets.start.get()..offsets.end.get() {
         let read = bench.store().read(partition(0), offset(at), 1).unwrap();
-        let gap = Gap::read(&read[0]).unwrap();
+        let gap = CompactedRange::read(&read[0]).unwrap();
         assert_eq!(gap.offsets, offset(at)..offsets.end);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use catalog::{Command, Outcome, RaftId, Refusal};
-use control::decide::{Action, Facts, Leading, NodeFacts, decide};
+use control::decide::{Action, ControllerInput, LeaderProgress, NodeFacts, decide};
 use model::Instant;
 
 use super::super::check::{B1, B3};
@@ -194,7 +194,7 @@ impl World {
         Ok(())
     }
 
-    fn facts(&self, leader: Process) -> Option<Facts> {
+    fn facts(&self, leader: Process) -> Option<ControllerInput> {
         let process = self.processes.get(&leader)?;
         let last = self.agreement.log.len();
         let voters = self.joined_voters(leader);
@@ -210,10 +210,10 @@ impl World {
             fenced: node.fenced,
             awaits_disk: node.awaits_disk,
         };
-        Some(Facts {
+        Some(ControllerInput {
             now: self.now,
             me: self.raft_id(leader)?,
-            leading: Some(Leading {
+            leading: Some(LeaderProgress {
                 term: self.agreement.term,
                 quorum_heard: (voters.len() * 2 > self.agreement.voters.len())
                     .then_some(Duration::ZERO),

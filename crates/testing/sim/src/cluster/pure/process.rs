@@ -1,7 +1,7 @@
 //! Simulated machines, disks and processes.
 
-use catalog::{Catalog, Claim, RaftId};
-use control::decide::Memory;
+use catalog::{Catalog, PeerIdentity, RaftId};
+use control::decide::ControllerState;
 use model::{BootId, ClusterId, Incarnation, Instant, NodeId, StorageId};
 
 use super::super::links::Machine;
@@ -45,8 +45,8 @@ impl Disk {
     }
 
     /// Returns the identity that a process on this disk presents in a handshake.
-    pub(super) fn claim(&self, cluster: Option<ClusterId>, boot: BootId) -> Claim {
-        Claim {
+    pub(super) fn claim(&self, cluster: Option<ClusterId>, boot: BootId) -> PeerIdentity {
+        PeerIdentity {
             cluster,
             id: self.member.map(RaftId::node),
             storage: self.storage,
@@ -76,5 +76,5 @@ pub(super) struct PureProcess {
     /// The catalog after the first `applied` commands.
     pub(super) catalog: Catalog,
     pub(super) applied: usize,
-    pub(super) memory: Memory,
+    pub(super) memory: ControllerState,
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use catalog::{Command, RaftId};
 use control::Timings;
-use control::decide::Memory;
+use control::decide::ControllerState;
 use model::{BootId, ClusterId, Instant, NodeId, Rng, StorageId};
-use peer::membership::Profile;
+use peer::membership::SwimTimings;
 
 use super::super::commands::CommandGenerator;
 use super::super::ledger::{BootHistory, Ledger};
@@ -54,7 +54,7 @@ impl World {
         Self {
             now: Instant::from_nanos(1_000_000_000),
             links: Links::new(rng.next(), machines as usize),
-            gossips: GossipNetwork::new(rng.next(), Profile::LAN),
+            gossips: GossipNetwork::new(rng.next(), SwimTimings::LAN),
             machines: (0..machines).map(machine).collect(),
             processes: BTreeMap::new(),
             agreement: MockRaft::default(),
@@ -187,7 +187,7 @@ impl World {
             paused: false,
             catalog: catalog::Catalog::default(),
             applied: 0,
-            memory: Memory::default(),
+            memory: ControllerState::default(),
         };
         for command in &self.agreement.log[..disk.holds] {
             let _ = process.catalog.apply(command);

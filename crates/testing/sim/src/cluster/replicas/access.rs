@@ -10,7 +10,7 @@ use broker::{
     AccessError, Broker, Caller, Client, LoginOptions, NewTopic, TopicChanges, UserChanges,
 };
 use catalog::{AclEntry, Catalog, Command, Effect, Operation, Resource};
-use login::{Account, Proof, Token};
+use login::{Account, LoginProof, Token};
 use model::TopicName;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -151,7 +151,7 @@ impl World {
                 continue;
             };
             let anonymous = broker.client(LoginOptions::default());
-            let Some(principal) = anonymous.recognise(&Proof::Token(token), None) else {
+            let Some(principal) = anonymous.recognise(&LoginProof::Token(token), None) else {
                 continue;
             };
             let client = anonymous.for_caller(Caller {

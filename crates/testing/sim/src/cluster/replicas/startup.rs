@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use broker::environment::{Clock, Entropy};
 use broker::{Broker, BrokerOptions, TopicSettings};
-use catalog::{Addresses, Claim, Command, Outcome, Registration};
+use catalog::{Addresses, Command, Outcome, PeerIdentity, Registration};
 use model::{Instant, Rng, Site, Timestamp};
 use parking_lot::Mutex;
-use seglog::Progress;
+use seglog::StepOutcome;
 use simdisk::Crash;
 use tokio::time::{sleep, timeout};
 
@@ -49,7 +49,7 @@ impl World {
     }
 
     /// Performs the local part of a boot: recovers the store and records the boot id.
-    fn prepare(&self, machine: Machine) -> Result<Option<(Process, Claim, u64)>, Violation> {
+    fn prepare(&self, machine: Machine) -> Result<Option<(Process, PeerIdentity, u64)>, Violation> {
         let broken = |error: &dyn std::fmt::Display| Violation::new(HARNESS, error);
         let mut state = self.lock();
         let state = &mut *state;
@@ -70,7 +70,7 @@ impl World {
         })?;
         let files = place.next_files().map_err(|error| broken(&error))?;
         let boot = catalog::new_boot_id(bytes(seed, 2), catalog::Encryption::Off);
-        let claim = Claim {
+        let claim = PeerIdentity {
             cluster,
             id: Some(place.id),
             storage: place.storage,
@@ -103,7 +103,7 @@ impl World {
         &self,
         machine: Machine,
         process: Process,
-        claim: Claim,
+        claim: PeerIdentity,
         seed: u64,
     ) -> Result<(), Violation> {
         let claim_id = claim.id;
@@ -150,7 +150,7 @@ impl World {
     }
 
     /// Retries until the controller has registered this boot.
-    async fn register(self, machine: Machine, process: Process, claim: Claim) {
+    async fn register(self, machine: Machine, process: Process, claim: PeerIdentity) {
         let registration = Registration {
             id: claim.id,
             site: Site::EVERYWHERE,
@@ -203,7 +203,7 @@ impl World {
                 }
                 match process.store.commit() {
                     None => return,
-                    Some(Progress::Idle) => break,
+                    Some(StepOutcome::Idle) => break,
                     Some(_) => {}
                 }
             }
@@ -251,7 +251,7 @@ fn options(scenario: Scenario) -> BrokerOptions {
         initial_rebalance_delay: Duration::ZERO,
         slow_leader_wait: BrokerOptions::default().slow_leader_wait,
         topic_defaults: TopicSettings::default(),
-        memory: memory::Plan::default(),
+        memory: memory::MemoryPlan::default(),
     }
 }
 

@@ -9,8 +9,8 @@ use model::{Offset, PartitionId, Timestamp};
 use parking_lot::Mutex;
 use seglog::log::{Log, LogOptions};
 use seglog::{
-    AppendError, Appender, Bounds, Done, Health, PartitionSettings, Progress, ReadError, Reader,
-    RetentionCutoff, Store, StoreError,
+    AppendDone, AppendError, Appender, Bounds, Health, PartitionSettings, ReadError, Reader,
+    RetentionCutoff, StepOutcome, Store, StoreError,
 };
 use simdisk::SimDisk;
 use tokio::sync::Notify;
@@ -89,13 +89,13 @@ impl SimStore {
     }
 
     /// Runs one commit step and frees journal space if it was blocked. Returns `None` after the process has exited.
-    pub(super) fn commit(&self) -> Option<Progress> {
+    pub(super) fn commit(&self) -> Option<StepOutcome> {
         let log = self.log()?;
         let progress = log.commit_step();
-        if progress == Progress::Blocked {
+        if progress == StepOutcome::Blocked {
             log.flush_step();
             log.checkpoint_step();
-            while log.make_journal_step() == Progress::Worked {}
+            while log.make_journal_step() == StepOutcome::Worked {}
         }
         Some(progress)
     }
@@ -131,7 +131,12 @@ impl SimStore {
 const ENDED: &str = "the process has ended";
 
 impl Appender for SimStore {
-    fn append(&self, partition: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError> {
+    fn append(
+        &self,
+        partition: PartitionId,
+        batch: Batch,
+        done: AppendDone,
+    ) -> Result<(), AppendError> {
         let log = self
             .log()
             .ok_or_else(|| AppendError::Stopped(ENDED.to_owned()))?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::testing::MemoryDisk;
-use control::{BoxFuture, Change, Key, Saved, Store, StoreError};
+use control::{BoxFuture, Change, Key, SavedState, Store, StoreError};
 use model::BootId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -81,7 +81,7 @@ impl WholeDisk {
 }
 
 impl Record {
-    fn of(saved: Saved) -> Self {
+    fn of(saved: SavedState) -> Self {
         let mut record = Self::default();
         let values = saved
             .values
@@ -163,7 +163,7 @@ struct Recorder {
 }
 
 impl Store for Recorder {
-    fn load(&self) -> BoxFuture<'_, Result<Saved, StoreError>> {
+    fn load(&self) -> BoxFuture<'_, Result<SavedState, StoreError>> {
         self.inner.load()
     }
 

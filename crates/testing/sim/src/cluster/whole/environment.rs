@@ -1,6 +1,6 @@
 //! Implements `control`'s `Clock`, `Entropy` and `Liveness` traits for a simulated process.
 
-use control::{Clock, Entropy, Liveliness, Liveness};
+use control::{Clock, Entropy, Liveness, MemberLiveness};
 use model::{Instant, NodeId, Rng, Timestamp};
 use parking_lot::Mutex;
 
@@ -38,7 +38,7 @@ impl Entropy for ProcessEnvironment {
 }
 
 impl Liveness for ProcessEnvironment {
-    fn members(&self) -> Vec<(NodeId, Liveliness)> {
+    fn members(&self) -> Vec<(NodeId, MemberLiveness)> {
         self.world.lock().gossips.liveliness(self.process).collect()
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::{Addresses, Outcome, Registration};
-use control::{Control, ControlDeps, ControlError, ControlOptions, Introduction, Newcomer};
+use control::{Control, ControlDeps, ControlError, ControlOptions, JoinSettings, JoiningNode};
 use model::{Rng, Site};
 use parking_lot::Mutex;
 use peer::membership::MemberId;
@@ -169,9 +169,9 @@ async fn open(world: &World, process: Process, machine: Machine) -> Result<Contr
     Ok(control)
 }
 
-fn introduction(world: &World, machine: Machine) -> Introduction {
+fn introduction(world: &World, machine: Machine) -> JoinSettings {
     let state = world.lock();
-    Introduction {
+    JoinSettings {
         id: state
             .machines
             .get(machine)
@@ -189,11 +189,11 @@ async fn enter(
     world: &World,
     process: Process,
     control: &Control,
-    introduction: &Introduction,
+    introduction: &JoinSettings,
     founds: bool,
 ) -> Result<Outcome, ControlError> {
     if let Some(id) = control.identity().node() {
-        let introduction = Introduction {
+        let introduction = JoinSettings {
             id: Some(id),
             ..introduction.clone()
         };
@@ -235,7 +235,7 @@ async fn join(
         }
         let asked = registration.clone();
         let handling = world.spawn(other, async move {
-            let newcomer = Newcomer {
+            let newcomer = JoiningNode {
                 claim: &claim,
                 is_named: true,
             };
@@ -252,7 +252,7 @@ async fn join(
     Err(no_response())
 }
 
-fn claim_of(world: &World, process: Process) -> Result<catalog::Claim, ControlError> {
+fn claim_of(world: &World, process: Process) -> Result<catalog::PeerIdentity, ControlError> {
     let state = world.lock();
     let control = state
         .processes

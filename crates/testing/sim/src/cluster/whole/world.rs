@@ -11,7 +11,7 @@ use control::testing::Pause;
 use control::{Control, Timings};
 use model::{BootId, Instant, NodeId, Rng};
 use parking_lot::{Mutex, MutexGuard};
-use peer::membership::Profile;
+use peer::membership::SwimTimings;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
@@ -72,7 +72,7 @@ impl World {
         let state = State {
             origin,
             links: Links::new(rng.next(), machines),
-            gossips: GossipNetwork::new(rng.next(), Profile::LAN),
+            gossips: GossipNetwork::new(rng.next(), SwimTimings::LAN),
             machines: (0..machines)
                 .map(|number| WholeMachine::new(number, sync))
                 .collect(),

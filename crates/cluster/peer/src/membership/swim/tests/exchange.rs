@@ -41,7 +41,7 @@ fn next_exchange(swim: &mut Swim, from: Instant) -> (Instant, NodeId, Bytes) {
 fn an_exchange_merges_the_state_in_both_directions() {
     let mut one = swim();
     meet(&mut one, &[2, 3]);
-    let mut two = Swim::new(at(0), id(1, 1), Profile::LAN, 1);
+    let mut two = Swim::new(at(0), id(1, 1), SwimTimings::LAN, 1);
     let member_list = (0..5).map(|node| listed(id(node, 1)));
     two.handle(at(0), Input::MemberList(member_list.collect()));
     let hello = message(id(4, 1), two.me(), Message::Gossip, &[]);

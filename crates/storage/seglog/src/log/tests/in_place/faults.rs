@@ -47,7 +47,7 @@ fn a_failed_write_or_sync_of_a_run_stops_the_log() {
         rig.queue(0, 2, LARGE).unwrap();
         rig.commit();
         assert!(matches!(rig.acked()[..], [Err(AppendError::Stopped(_))]));
-        assert_eq!(rig.log.checkpoint_step(), Progress::Idle);
+        assert_eq!(rig.log.checkpoint_step(), StepOutcome::Idle);
         let rig = rig.crash(Crash::LoseAll);
         assert_eq!(
             (first_batch(&rig, 0, 1), rig.end()),
@@ -64,7 +64,7 @@ fn a_checkpoint_between_a_run_and_its_entry_loses_nothing() {
     rig.log.write_in_place(&mut items).unwrap();
     assert_eq!(
         rig.log.save(checkpoint::CheckpointMode::Always),
-        Progress::Worked
+        StepOutcome::Worked
     );
     Rig::on(rig.disk.crash(Crash::KeepAll, 0)).check_records(0..1, LARGE);
     rig.log.journal.lock().write(&items).unwrap();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{Acks, Broker, Delayed, Due, ID_HEADER, ScheduleError};
+use broker::{Acks, Broker, DelayedMessage, DeliveryTime, ID_HEADER, ScheduleError};
 use model::{Header, Mode, PartitionIndex, Record};
 use tokio::time::{sleep, timeout};
 
@@ -33,7 +33,7 @@ impl Workload {
     }
 
     /// Returns a new message, whose value is its id.
-    fn message(&self) -> (String, Delayed) {
+    fn message(&self) -> (String, DelayedMessage) {
         let id = self.world.lock().history.next_batch().to_string();
         let delay = Duration::from_millis(self.below(DELAY_MS_MAX));
         let time = self.world.wall().after(delay);
@@ -42,10 +42,10 @@ impl Workload {
             name: ID_HEADER.into(),
             value: Some(id.clone().into()),
         };
-        let message = Delayed {
+        let message = DelayedMessage {
             due: match self.chance(50) {
-                true => Due::After(delay),
-                false => Due::At(time),
+                true => DeliveryTime::After(delay),
+                false => DeliveryTime::At(time),
             },
             partition: self.chance(20).then_some(PartitionIndex(0)),
             record: Record {
@@ -58,7 +58,7 @@ impl Workload {
     }
 
     /// Returns true if the messages were acknowledged.
-    async fn schedule(&self, messages: Vec<Delayed>, is_retry: bool) -> bool {
+    async fn schedule(&self, messages: Vec<DelayedMessage>, is_retry: bool) -> bool {
         let sent =
             self.request(|it| async move { it.schedule(&self.topic, messages, Acks::Usual).await });
         let outcome = sent.await;
