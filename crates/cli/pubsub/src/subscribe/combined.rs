@@ -13,6 +13,7 @@ use hark_client::{CallError, Client, ErrorCode, Request};
 use http_api::{CommitRequest, PollAnswer};
 use model::limits::POLL_RECORDS_MAX;
 use model::{StartAt, TopicName};
+use serde_json::Value;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
 use terminal::stop::HURRY;
@@ -186,9 +187,21 @@ async fn has_earlier_coordinator(client: &Client, member: &Membership) -> bool {
     let describe = Request::group(&member.group, Request::get, &[]);
     let is_unavailable = |it: CallError| it.code() == Some(ErrorCode::CoordinatorUnavailable);
     error_of(&commit).await.is_some_and(is_unavailable)
+        // A fallback coordinator also describes groups during an outage.
+        && !has_only_recent_nodes(client).await
         && !error_of(&describe).await.is_some_and(|it| it.is_retryable())
         // An outage may have ended between the two requests.
         && error_of(&commit).await.is_some_and(is_unavailable)
+}
+
+/// Returns true if all nodes are known to announce their encryption, as they do from release 0.3.0 on.
+async fn has_only_recent_nodes(client: &Client) -> bool {
+    let listed = client.ask(&Request::get(&["admin", "nodes"])).await;
+    listed.is_ok_and(|listed: Value| {
+        let nodes = listed.get("nodes").and_then(Value::as_array);
+        let is_recent = |node: &Value| node.get("encrypted").is_some_and(Value::is_boolean);
+        nodes.is_some_and(|nodes| nodes.iter().all(is_recent))
+    })
 }
 
 /// Returns the result of a command that is stopped before its first poll.
@@ -259,12 +272,15 @@ mod tests {
 
     use super::*;
 
-    /// Sends these errors to successive connections.
-    async fn refuse(port: TcpListener, errors: &[(u16, &str)]) {
-        for (status, code) in errors {
+    /// Sends these responses to successive connections: a status with an error code, or 200 with a body.
+    async fn respond(port: TcpListener, responses: &[(u16, &str)]) {
+        for (status, text) in responses {
             let (mut stream, _) = port.accept().await.unwrap();
             stream.read_u8().await.unwrap();
-            let body = format!(r#"{{"error":{{"code":"{code}","message":""}}}}"#);
+            let body = match status {
+                200 => (*text).to_owned(),
+                _ => format!(r#"{{"error":{{"code":"{text}","message":""}}}}"#),
+            };
             let response = format!("HTTP/1.1 {status} X\r\nconnection: close\r\n\r\n{body}");
             stream.write_all(response.as_bytes()).await.unwrap();
             stream.shutdown().await.unwrap();
@@ -275,18 +291,26 @@ mod tests {
     #[tokio::test]
     async fn an_earlier_coordinator_is_told_apart_from_an_outage() {
         let (unavailable, unknown) = ((503, "coordinator_unavailable"), (404, "unknown_group"));
-        for (errors, is_earlier) in [
+        let recent = (
+            200,
+            r#"{"nodes":[{"encrypted":false},{"encrypted":false}]}"#,
+        );
+        let mixed = (200, r#"{"nodes":[{"encrypted":false},{}]}"#);
+        let denied = (403, "not_authorized");
+        for (responses, is_earlier) in [
             (&[unknown][..], false),
-            (&[unavailable, unavailable], false),
-            (&[unavailable, unknown, unknown], false),
-            (&[unavailable, unknown, unavailable], true),
+            (&[unavailable, recent], false),
+            (&[unavailable, mixed, unavailable], false),
+            (&[unavailable, mixed, unknown, unknown], false),
+            (&[unavailable, mixed, unknown, unavailable], true),
+            (&[unavailable, denied, unknown, unavailable], true),
         ] {
             let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let client = Client::new(&port.local_addr().unwrap().to_string().into()).unwrap();
             let member = Membership::new("g", "c".to_owned());
             let probe = has_earlier_coordinator(&client, &member);
-            let (found, ()) = tokio::join!(probe, refuse(port, errors));
-            assert_eq!(found, is_earlier, "{errors:?}");
+            let (found, ()) = tokio::join!(probe, respond(port, responses));
+            assert_eq!(found, is_earlier, "{responses:?}");
         }
     }
 }
