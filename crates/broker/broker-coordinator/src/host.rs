@@ -24,8 +24,9 @@ use crate::{StateLog, StateTopic};
 /// The pseudo partition of a coordinator that depends on no other node.
 pub const LOCAL_PARTITION: PartitionIndex = PartitionIndex(u32::MAX);
 
-/// The polling interval while a new leader commits the log that it inherited.
-const READY_INTERVAL: Duration = Duration::from_millis(5);
+/// The first and the longest polling interval while a new leader commits the log that it inherited.
+const READY_INTERVAL_MIN: Duration = Duration::from_millis(5);
+const READY_INTERVAL_MAX: Duration = Duration::from_millis(100);
 /// The pause before a log is replayed again after a failure.
 const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -164,6 +165,12 @@ impl<C: Coordinator> Host<C> {
         self.started.advance();
     }
 
+    /// Forgets a coordinator, unless another one has replaced it.
+    pub fn remove(&self, coordinator: &Arc<C>) {
+        let mut running = self.running.write();
+        running.retain(|_, it| !Arc::ptr_eq(it, coordinator));
+    }
+
     pub fn stop(&self) {
         let running = std::mem::take(&mut *self.running.write());
         running.values().for_each(|it| it.stop());
@@ -230,7 +237,7 @@ impl<C: Coordinator> Host<C> {
                 outcome = driver => outcome,
                 never = self.end_in_time(&coordinator, shutdown) => match never {},
             };
-            self.running.write().remove(&index);
+            self.remove(&coordinator);
             coordinator.stop();
             pause = Duration::ZERO;
             if let Err(why) = outcome {
@@ -250,10 +257,12 @@ impl<C: Coordinator> Host<C> {
         if !pause.is_zero() {
             sleep(pause).await;
         }
+        let began = Instant::now();
         while self.is_assigned(index) {
+            let interval = (began.elapsed() / 10).clamp(READY_INTERVAL_MIN, READY_INTERVAL_MAX);
             match self.open_log(index) {
                 Some(log) => return Some(Arc::clone(service).load(log).await),
-                None => sleep(READY_INTERVAL).await,
+                None => sleep(interval).await,
             }
         }
         None

@@ -122,11 +122,13 @@ impl Groups {
             "group coordinators are unreachable; this node is the fallback coordinator for gossip topics"
         );
         let (cluster, groups_too) = (Arc::clone(&self.node.cluster), Arc::clone(&groups));
+        let host = Arc::clone(&self.coordinators);
         tokio::spawn(async move {
             tokio::select! {
                 () = Arc::clone(&groups_too).drive() => {}
                 () = until_not_needed(&*cluster) => groups_too.stop(),
             }
+            host.remove(&groups_too);
         });
         Ok(groups)
     }
