@@ -16,7 +16,15 @@ pin_project_lite::pin_project! {
     #[derive(Debug)]
     pub struct Contained<F> {
         #[pin]
-        future: F,
+        future: Option<F>,
+    }
+
+    // The destructors of a cancelled request belong to it too.
+    impl<F> PinnedDrop for Contained<F> {
+        fn drop(this: Pin<&mut Self>) {
+            let _restore = Restore::after_marking(true);
+            this.project().future.set(None);
+        }
     }
 }
 
@@ -25,7 +33,9 @@ struct Restore(bool);
 
 /// Marks a task that serves only requests, so that a panic in it leaves the node running.
 pub const fn contain<F: Future>(future: F) -> Contained<F> {
-    Contained { future }
+    Contained {
+        future: Some(future),
+    }
 }
 
 /// Returns whether this thread is serving a request.
@@ -47,7 +57,8 @@ impl<F: Future> Future for Contained<F> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         let _restore = Restore::after_marking(true);
-        self.project().future.poll(context)
+        let future = self.project().future.as_pin_mut();
+        future.map_or(Poll::Pending, |future| future.poll(context))
     }
 }
 

@@ -56,6 +56,14 @@ mod tests {
         panic!("planted");
     }
 
+    struct FailsOnDrop;
+
+    impl Drop for FailsOnDrop {
+        fn drop(&mut self) {
+            fail();
+        }
+    }
+
     /// One test, because the hook belongs to the process.
     #[tokio::test]
     async fn only_a_panic_outside_a_request_ends_the_node() {
@@ -63,6 +71,13 @@ mod tests {
             assert!(spawn(contain(async { fail() })).await.is_err());
             let blocking = contain(async { spawn_blocking(inherit(fail)).await });
             assert!(blocking.await.is_err());
+            let guard = FailsOnDrop;
+            let cancelled = spawn(contain(async move {
+                let _guard = guard;
+                pending::<()>().await;
+            }));
+            cancelled.abort();
+            assert!(cancelled.await.is_err());
             tokio::task::yield_now().await;
         };
         assert_eq!(supervise(Box::pin(requests)).await, Ok(()));

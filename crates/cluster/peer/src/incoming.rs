@@ -97,12 +97,8 @@ pub(crate) async fn listen(listener: TcpListener, server: Arc<Server>) {
         match event {
             Event::Arrived(Ok((stream, address))) => {
                 if let Some(permit) = ConnectionPermit::take(&server, address) {
-                    connections.spawn(serve_connection(
-                        stream,
-                        address,
-                        Arc::clone(&server),
-                        permit,
-                    ));
+                    let served = serve_connection(stream, address, Arc::clone(&server), permit);
+                    connections.spawn(system::panics::contain(served));
                 }
             }
             Event::Arrived(Err(error)) => {
