@@ -14,7 +14,7 @@ use super::programs::Test;
 use super::queue::Queue;
 use super::stall::Stalls;
 use super::totals::Totals;
-use crate::processes::descendants;
+use crate::processes::{descendants, processor_time};
 use crate::say;
 use crate::supervisor::Supervisor;
 
@@ -58,7 +58,9 @@ impl<'a> Runner<'a> {
             while let Some((test, settings)) = queue.pop(&self.running_settings()) {
                 self.start(test, settings)?;
             }
+            let used_before = processor_time();
             let (mut ended, passed) = self.wait(&mut stalls)?;
+            let used = processor_time().saturating_sub(used_before).as_secs_f64();
             let verdict = match passed {
                 true => "PASS",
                 false if ended.is_overdue() => "TIMEOUT",
@@ -66,7 +68,7 @@ impl<'a> Runner<'a> {
             };
             let (seconds, test) = (ended.started.elapsed().as_secs_f64(), &ended.test);
             say(&format!(
-                "{verdict:>8} [{seconds:8.3}s] ({number}/{count}) {test}"
+                "{verdict:>8} [{seconds:8.3}s, {used:6.2}s CPU] ({number}/{count}) {test}"
             ));
             if !passed {
                 failures.push(format!("{verdict:>8} {test}"));
