@@ -1,31 +1,22 @@
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::node::{execute, node};
+use crate::node::{assert_error, execute, node};
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_is_created_changed_and_deleted() {
     let node = node().await;
     let request = json!({"name": "orders", "partitions": 3, "rf": 1, "mode": "leader",
         "config": {"retention_ms": 60_000, "segment_bytes": 1 << 20}});
-    let response = node
-        .request(Method::POST, "/admin/topics")
-        .json(&request)
-        .send()
-        .await
-        .unwrap();
-    assert_eq!(response.status(), 201);
-    let created: Value = response.json().await.unwrap();
+    let (status, created) = node.post("/admin/topics", request.clone()).await;
+    assert_eq!(status, 201);
     assert_eq!(created["partitions"].as_array().unwrap().len(), 3);
     assert_eq!(
         created["config"],
         json!({"retention_ms": 60_000, "segment_bytes": 1 << 20})
     );
-    let (status, again) = node.post("/admin/topics", request).await;
-    assert_eq!(
-        (status, &again["error"]["code"]),
-        (409, &json!("topic_exists"))
-    );
+    let again = node.post("/admin/topics", request).await;
+    assert_error(&again, 409, "topic_exists");
 
     let change = json!({"retention_ms": null, "retention_bytes": 1_000_000});
     let changed = node.ok(Method::PATCH, "/admin/topics/orders", change).await;
@@ -47,9 +38,7 @@ async fn a_topic_is_created_changed_and_deleted() {
     assert_eq!(replicas["partitions"][2]["leader"], 0);
     assert_eq!(replicas["partitions"].as_array().unwrap().len(), 3);
 
-    let gone = node
-        .ok(Method::DELETE, "/admin/topics/orders", Value::Null)
-        .await;
+    let gone = node.delete_ok("/admin/topics/orders").await;
     assert_eq!(gone, json!({"deleted": "orders"}));
     assert_eq!(node.get("/admin/topics/orders").await.0, 404);
     assert_eq!(node.get("/topics").await.1, json!({"topics": []}));
@@ -58,16 +47,10 @@ async fn a_topic_is_created_changed_and_deleted() {
 #[tokio::test(start_paused = true)]
 async fn a_topic_is_created_by_query() {
     let node = node().await;
-    let created = node
-        .post_ok("/admin/topics?name=a&partitions=2&rf=1", Value::Null)
-        .await;
-    assert_eq!(
-        (
-            &created["name"],
-            created["partitions"].as_array().unwrap().len()
-        ),
-        (&json!("a"), 2)
-    );
+    let path = "/admin/topics?name=a&partitions=2&rf=1";
+    let created = node.post_ok(path, Value::Null).await;
+    assert_eq!(created["name"], "a");
+    assert_eq!(created["partitions"].as_array().unwrap().len(), 2);
     let more = "/admin/topics?name=b&replication_factor=1&mode=leader";
     node.post_ok(more, Value::Null).await;
 }
@@ -119,9 +102,8 @@ async fn the_first_release_gets_only_settings_that_it_knows() {
 async fn a_topic_names_its_publishers() {
     let node = node().await;
     let send = async |agent: &str, path: &str, media: &str, body: &'static str| {
-        let request = node.request(Method::POST, path).body(body);
-        let request = request.header("user-agent", agent);
-        let (status, response) = execute(request.header("content-type", media)).await;
+        let request = node.upload(path, media, body);
+        let (status, response) = execute(request.header("user-agent", agent)).await;
         assert_eq!(status, 200, "{response}");
     };
     let one = r#"{"topic":"t","message":1}"#;
@@ -133,14 +115,8 @@ async fn a_topic_names_its_publishers() {
     send("two/2", "/topics/t/records", "application/x-ndjson", lines).await;
     let (_, topic) = node.get("/admin/topics/t").await;
     let publishers = topic["publishers"].as_array().unwrap();
-    let known = publishers.iter().map(|it| {
-        (
-            it["client"].clone(),
-            it["agent"].clone(),
-            it["records"].clone(),
-        )
-    });
-    let expected = ["two/2", "one/1"].map(|agent| (json!("127.0.0.1"), json!(agent), json!(2)));
-    assert_eq!(known.collect::<Vec<_>>(), expected);
+    let row = |it: &Value| json!([it["client"], it["agent"], it["records"]]);
+    let expected = ["two/2", "one/1"].map(|agent| json!(["127.0.0.1", agent, 2]));
+    assert_eq!(Vec::from_iter(publishers.iter().map(row)), expected);
     assert!(publishers.iter().all(|it| it["last"].as_i64().unwrap() > 0));
 }

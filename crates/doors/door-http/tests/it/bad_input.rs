@@ -2,21 +2,20 @@
 
 use std::time::Duration;
 
-use door_http::Limits;
 use serde_json::Value;
 
-use crate::node::{Node, cursor, node_with};
+use crate::node::{Node, assert_status, cursor, node_with};
 
 /// A raw request and its expected response. `{H}` expands to the `host` and `connection: close` headers.
-struct Case {
-    name: &'static str,
+struct Case<'a> {
+    name: &'a str,
     request: Vec<u8>,
     status: u16,
     /// Empty if the HTTP parser rejects the request, in which case the response has no body.
-    code: &'static str,
+    code: &'a str,
 }
 
-fn case(name: &'static str, request: impl AsRef<[u8]>, status: u16, code: &'static str) -> Case {
+fn case<'a>(name: &'a str, request: impl AsRef<[u8]>, status: u16, code: &'a str) -> Case<'a> {
     let text = request.as_ref();
     let at = text.windows(3).position(|window| window == b"{H}");
     let request = match at {
@@ -34,16 +33,18 @@ fn case(name: &'static str, request: impl AsRef<[u8]>, status: u16, code: &'stat
     }
 }
 
-fn get(name: &'static str, target: &str, status: u16, code: &'static str) -> Case {
-    case(
-        name,
-        format!("GET {target} HTTP/1.1\r\n{{H}}\r\n"),
-        status,
-        code,
-    )
+/// Parses a table of requests without headers or body. Each row is `STATUS CODE | METHOD TARGET | NAME`.
+fn cases(rows: &str) -> Vec<Case<'_>> {
+    let cases = rows.trim().lines().map(|row| {
+        let columns = Vec::from_iter(row.trim().split(" | "));
+        let (status, code) = columns[0].split_once(' ').unwrap();
+        let request = format!("{} HTTP/1.1\r\n{{H}}\r\n", columns[1]);
+        case(columns[2], request, status.parse().unwrap(), code)
+    });
+    cases.collect()
 }
 
-fn post(name: &'static str, path: &str, body: &str, status: u16, code: &'static str) -> Case {
+fn post<'a>(name: &'a str, path: &str, body: &str, status: u16, code: &'a str) -> Case<'a> {
     let length = body.len();
     let request = format!(
         "POST {path} HTTP/1.1\r\n{{H}}content-type: application/json\r\ncontent-length: {length}\r\n\r\n{body}"
@@ -51,44 +52,31 @@ fn post(name: &'static str, path: &str, body: &str, status: u16, code: &'static 
     case(name, request, status, code)
 }
 
-fn options() -> Limits {
-    Limits {
-        header_timeout: Duration::from_millis(200),
-        body_timeout: Duration::from_millis(200),
-        body_bytes_max: 64 * 1024,
-        ..Limits::default()
-    }
+async fn node() -> Node {
+    let node = node_with(|it| {
+        it.limits.body_timeout = Duration::from_millis(200);
+        it.limits.body_bytes_max = 64 * 1024;
+    });
+    node.await
 }
 
-async fn check(node: &Node, cases: Vec<Case>) {
+async fn check(node: &Node, cases: Vec<Case<'_>>) {
     for case in cases {
         let response = node.raw(&case.request).await;
-        let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
+        let context = format!("{}: {response}", case.name);
+        let (head, body) = response.split_once("\r\n\r\n").expect(&context);
         let status = head.split(' ').nth(1).unwrap_or_default();
-        assert_eq!(status, case.status.to_string(), "{}: {response}", case.name);
+        assert_eq!(status, case.status.to_string(), "{context}");
         if case.code.is_empty() {
-            assert_eq!(body, "", "{}", case.name);
+            assert_eq!(body, "", "{context}");
             continue;
         }
-        let json: Value =
-            serde_json::from_str(body).unwrap_or_else(|_| panic!("{}: {response}", case.name));
-        assert_eq!(
-            json["error"]["code"], case.code,
-            "{}: {response}",
-            case.name
-        );
+        let json: Value = serde_json::from_str(body).expect(&context);
+        assert_eq!(json["error"]["code"], case.code, "{context}");
         let message = json["error"]["message"].as_str().unwrap();
-        assert!(
-            !message.is_empty() && !message.chars().any(char::is_control),
-            "{}: {message:?}",
-            case.name
-        );
-        assert!(
-            head.to_lowercase()
-                .contains("content-type: application/json"),
-            "{}: {head}",
-            case.name
-        );
+        let is_printable = !message.is_empty() && !message.contains(char::is_control);
+        assert!(is_printable, "{context}");
+        assert!(head.contains("content-type: application/json"), "{context}");
     }
     let (status, _) = node.get("/healthz").await;
     assert_eq!(status, 200, "the node is still healthy");
@@ -96,180 +84,107 @@ async fn check(node: &Node, cases: Vec<Case>) {
 
 #[tokio::test(start_paused = true)]
 async fn requests_that_are_not_http() {
-    let node = node_with(options()).await;
-    let long_head = format!("GET / HTTP/1.1\r\n{{H}}x: {}\r\n\r\n", "y".repeat(20_000));
-    let endless_head = format!("GET / HTTP/1.1\r\n{{H}}x: {}", "y".repeat(200_000));
-    let many = format!("GET / HTTP/1.1\r\n{{H}}{}\r\n", "a: b\r\n".repeat(200));
-    let long_target = format!("/{}", "a".repeat(70_000));
-    check(
-        &node,
-        vec![
-            case("garbage", "\x16\x03\x01 hello\r\n\r\n", 400, ""),
-            case("a head over the limit", long_head, 431, ""),
-            case("a head without end", endless_head, 431, ""),
-            case("ten times the usual headers", many, 431, ""),
-            get("a target over the limit", &long_target, 431, ""),
-            case(
-                "a space in a header name",
-                "GET / HTTP/1.1\r\n{H}a b: c\r\n\r\n",
-                400,
-                "",
-            ),
-            case(
-                "two lengths",
-                "POST /publish HTTP/1.1\r\n{H}content-length: 1\r\ncontent-length: 2\r\n\r\nab",
-                400,
-                "",
-            ),
-            case(
-                "a length that is no number",
-                "POST /publish HTTP/1.1\r\n{H}content-length: -1\r\n\r\n",
-                400,
-                "",
-            ),
-            case(
-                "an unknown transfer coding",
-                "POST /publish HTTP/1.1\r\n{H}transfer-encoding: gzip\r\n\r\n",
-                400,
-                "",
-            ),
-            case("another version", "GET / HTTP/3.0\r\n{H}\r\n", 400, ""),
-        ],
-    )
-    .await;
+    let get = |headers: String| format!("GET / HTTP/1.1\r\n{{H}}{headers}");
+    let post = |rest| format!("POST /publish HTTP/1.1\r\n{{H}}{rest}");
+    let long = |bytes| "y".repeat(bytes);
+    let two_lengths = "content-length: 1\r\ncontent-length: 2\r\n\r\nab";
+    let malformed = [
+        ("garbage", "\x16\x03\x01 hello\r\n\r\n".to_owned()),
+        ("a space in a header name", post("a b: c\r\n\r\n")),
+        ("two lengths", post(two_lengths)),
+        ("a negative length", post("content-length: -1\r\n\r\n")),
+        ("an unknown coding", post("transfer-encoding: gzip\r\n\r\n")),
+        ("another version", "GET / HTTP/3.0\r\n{H}\r\n".to_owned()),
+    ];
+    let long_target = format!("GET /{} HTTP/1.1\r\n{{H}}\r\n", long(70_000));
+    let too_large = [
+        ("a long head", get(format!("x: {}\r\n\r\n", long(20_000)))),
+        ("a head without end", get(format!("x: {}", long(200_000)))),
+        ("too many headers", get("a: b\r\n".repeat(200) + "\r\n")),
+        ("a long target", long_target),
+    ];
+    let node = node().await;
+    for (rows, status) in [(&malformed[..], 400), (&too_large, 431)] {
+        let cases = rows.iter().map(|(name, it)| case(name, it, status, ""));
+        check(&node, cases.collect()).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
-#[expect(clippy::too_many_lines, reason = "it is a table")]
 async fn paths_and_methods() {
-    let node = node_with(options()).await;
-    check(
-        &node,
-        vec![
-            get("no such path", "/nothing/here", 404, "not_found"),
-            get("a trailing slash", "/topics/", 404, "not_found"),
-            case(
-                "another method",
-                "DELETE /publish HTTP/1.1\r\n{H}\r\n",
-                405,
-                "method_not_allowed",
-            ),
-            case(
-                "an unknown method",
-                "BREW /publish HTTP/1.1\r\n{H}\r\n",
-                405,
-                "method_not_allowed",
-            ),
-            get("two dots", "/topics/../last", 400, "invalid_path"),
-            get(
-                "two dots, escaped",
-                "/topics/%2e%2e/last",
-                400,
-                "invalid_path",
-            ),
-            get(
-                "two dots, half escaped",
-                "/topics/.%2E/last",
-                400,
-                "invalid_path",
-            ),
-            get("path traversal", "/%2e%2e/%2e%2e/etc/passwd", 400, "invalid_path"),
-            get("NUL", "/topics/a%00b/last", 400, "invalid_path"),
-            get(
-                "a slash in a name",
-                "/topics/a%2fb/last",
-                400,
-                "invalid_topic_name",
-            ),
-            get(
-                "a line end in a name",
-                "/topics/a%0d%0ab/last",
-                400,
-                "invalid_topic_name",
-            ),
-            get(
-                "a terminal's escape in a name",
-                "/topics/%1b[31m/last",
-                400,
-                "invalid_topic_name",
-            ),
-            get(
-                "letters that look alike",
-                "/topics/%d0%b0/last",
-                400,
-                "invalid_topic_name",
-            ),
-            get("not UTF-8", "/topics/%ff%fe/last", 400, "invalid_path"),
-            get(
-                "a long name",
-                &format!("/topics/{}/last", "a".repeat(250)),
-                400,
-                "invalid_topic_name",
-            ),
-            get(
-                "an unknown topic",
-                "/topics/none/last",
-                404,
-                "unknown_topic",
-            ),
-            get(
-                "a reserved topic",
-                "/topics/__groups/last",
-                404,
-                "unknown_topic",
-            ),
-            get(
-                "a group with a line end",
-                "/admin/groups/a%0ab",
-                400,
-                "invalid_group_name",
-            ),
-            get("no WebSocket", "/topics/t/ws", 426, "websocket_required"),
-            case(
-                "a page of another site",
-                "POST /publish HTTP/1.1\r\n{H}origin: http://evil.example\r\n\r\n",
-                403,
-                "cross_origin",
-            ),
-            case(
-                "a page without a site",
-                "GET /status HTTP/1.1\r\n{H}origin: null\r\n\r\n",
-                403,
-                "cross_origin",
-            ),
-            case(
-                "an image of another site",
-                "GET /poll?topic=t&group=g&consumer=c&auto_commit=true HTTP/1.1\r\n{H}sec-fetch-site: cross-site\r\nsec-fetch-mode: no-cors\r\nsec-fetch-dest: image\r\n\r\n",
-                403,
-                "cross_origin",
-            ),
-            case(
-                "a frame in a page of another port",
-                "GET /poll?topic=t HTTP/1.1\r\n{H}sec-fetch-site: same-site\r\nsec-fetch-mode: navigate\r\nsec-fetch-dest: iframe\r\n\r\n",
-                403,
-                "cross_origin",
-            ),
-        ],
-    )
-    .await;
-    let welcome = [
-        "host: localhost:7070\r\norigin: http://localhost:7070",
-        "host: localhost\r\nsec-fetch-site: same-origin\r\nsec-fetch-mode: cors\r\nsec-fetch-dest: empty",
-        "host: localhost\r\nsec-fetch-site: cross-site\r\nsec-fetch-mode: navigate\r\nsec-fetch-dest: document",
+    let (node, long) = (node().await, "a".repeat(250));
+    let rows = format!(
+        "
+        404 not_found | GET /nothing/here | no such path
+        404 not_found | GET /topics/ | a trailing slash
+        405 method_not_allowed | DELETE /publish | another method
+        405 method_not_allowed | BREW /publish | an unknown method
+        400 invalid_path | GET /topics/../last | two dots
+        400 invalid_path | GET /topics/%2e%2e/last | two dots, escaped
+        400 invalid_path | GET /topics/.%2E/last | two dots, half escaped
+        400 invalid_path | GET /%2e%2e/%2e%2e/etc/passwd | path traversal
+        400 invalid_path | GET /topics/a%00b/last | NUL
+        400 invalid_topic_name | GET /topics/a%2fb/last | a slash in a name
+        400 invalid_topic_name | GET /topics/a%0d%0ab/last | a line end in a name
+        400 invalid_topic_name | GET /topics/%1b[31m/last | a terminal's escape in a name
+        400 invalid_topic_name | GET /topics/%d0%b0/last | letters that look alike
+        400 invalid_path | GET /topics/%ff%fe/last | not UTF-8
+        400 invalid_topic_name | GET /topics/{long}/last | a long name
+        404 unknown_topic | GET /topics/none/last | an unknown topic
+        404 unknown_topic | GET /topics/__groups/last | a reserved topic
+        400 invalid_group_name | GET /admin/groups/a%0ab | a group with a line end
+        426 websocket_required | GET /topics/t/ws | no WebSocket
+    "
+    );
+    check(&node, cases(&rows)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_navigations_from_other_sites_are_allowed() {
+    let node = node().await;
+    let fetch = |site, mode, destination| {
+        format!("sec-fetch-site: {site}\r\nsec-fetch-mode: {mode}\r\nsec-fetch-dest: {destination}")
+    };
+    let (image, frame) = (
+        fetch("cross-site", "no-cors", "image"),
+        fetch("same-site", "navigate", "iframe"),
+    );
+    let group_poll = "GET /poll?topic=t&group=g&consumer=c&auto_commit=true";
+    let refused = [
+        (
+            "a foreign page",
+            "POST /publish",
+            "origin: http://evil.example",
+        ),
+        ("a page without a site", "GET /status", "origin: null"),
+        ("an image of another site", group_poll, &image),
+        (
+            "a frame in a page of another port",
+            "GET /poll?topic=t",
+            &frame,
+        ),
     ];
-    for headers in welcome {
-        let request = format!("GET /healthz HTTP/1.1\r\n{headers}\r\nconnection: close\r\n\r\n");
-        let response = node.raw(request.as_bytes()).await;
-        assert!(
-            response.starts_with("HTTP/1.1 200"),
-            "{headers}: {response}"
+    let refused = refused.map(|(name, line, headers)| {
+        let request = format!("{line} HTTP/1.1\r\n{{H}}{headers}\r\n\r\n");
+        case(name, request, 403, "cross_origin")
+    });
+    check(&node, refused.into()).await;
+
+    for (host, headers) in [
+        ("localhost:7070", "origin: http://localhost:7070".to_owned()),
+        ("localhost", fetch("same-origin", "cors", "empty")),
+        ("localhost", fetch("cross-site", "navigate", "document")),
+    ] {
+        let request = format!(
+            "GET /healthz HTTP/1.1\r\nhost: {host}\r\n{headers}\r\nconnection: close\r\n\r\n"
         );
+        assert_status(&node.raw(request.as_bytes()).await, 200);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn responses_have_the_headers_that_their_status_requires() {
-    let node = node_with(options()).await;
+    let node = node().await;
     let cases = [
         ("DELETE /publish", "allow: POST"),
         ("PUT /admin/topics/t", "allow: GET,HEAD,PATCH,DELETE"),
@@ -277,19 +192,14 @@ async fn responses_have_the_headers_that_their_status_requires() {
         ("GET /status", "cache-control: no-store"),
     ];
     for (request, header) in cases {
-        let request = format!("{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
-        let response = node.raw(request.as_bytes()).await;
-        assert!(
-            response.lines().any(|line| line == header),
-            "{header}: {response}"
-        );
+        let response = node.exchange(request, "\r\n").await;
+        assert!(response.lines().any(|it| it == header), "{response}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-#[expect(clippy::too_many_lines, reason = "it is a table")]
 async fn query_parameters() {
-    let node = node_with(options()).await;
+    let node = node().await;
     node.publish("t", "m").await;
     node.publish("u", "m").await;
     let (_, polled) = node.get("/poll?topic=u&from=earliest").await;
@@ -297,212 +207,50 @@ async fn query_parameters() {
     let mut damaged = foreign.to_owned();
     let last = damaged.pop().unwrap();
     damaged.push(if last == 'A' { 'Q' } else { 'A' });
-    check(
-        &node,
-        vec![
-            get("no topic", "/poll", 400, "invalid_query"),
-            get(
-                "an unknown parameter",
-                "/poll?topic=t&tiemout_ms=5",
-                400,
-                "invalid_query",
-            ),
-            get(
-                "a terminal's escape",
-                "/poll?topic=t&%1b[31m=5",
-                400,
-                "invalid_query",
-            ),
-            get(
-                "a parameter twice",
-                "/poll?topic=t&topic=u",
-                400,
-                "invalid_query",
-            ),
-            get("no number", "/poll?topic=t&max=many", 400, "invalid_query"),
-            get(
-                "a negative number",
-                "/poll?topic=t&max=-1",
-                400,
-                "invalid_query",
-            ),
-            get(
-                "a maximum of zero",
-                "/poll?topic=t&max=0",
-                400,
-                "invalid_query",
-            ),
-            case(
-                "a key that is no text",
-                "POST /topics/t/records?key=%ff HTTP/1.1\r\n{H}\r\n",
-                400,
-                "invalid_query",
-            ),
-            get(
-                "a huge number",
-                "/poll?topic=t&max=99999999999999999999",
-                400,
-                "invalid_query",
-            ),
-            get(
-                "cursor and from",
-                "/poll?topic=t&cursor=x&from=latest",
-                400,
-                "invalid_query",
-            ),
-            get(
-                "a consumer without group",
-                "/poll?topic=t&consumer=c",
-                400,
-                "invalid_query",
-            ),
-            get(
-                "a group without consumer",
-                "/poll?topic=t&group=g",
-                400,
-                "invalid_query",
-            ),
-            get(
-                "a partition in a group",
-                "/poll?topic=t&group=g&consumer=c&partition=0",
-                400,
-                "invalid_query",
-            ),
-            get("a bad name", "/poll?topic=a/b", 400, "invalid_topic_name"),
-            get(
-                "a bad start",
-                "/poll?topic=t&from=yesterday",
-                400,
-                "invalid_from",
-            ),
-            get(
-                "no cursor",
-                "/poll?topic=t&cursor=!!!",
-                400,
-                "invalid_cursor",
-            ),
-            get(
-                "a damaged cursor",
-                &format!("/poll?topic=t&cursor={damaged}"),
-                400,
-                "invalid_cursor",
-            ),
-            get(
-                "a cursor of another topic",
-                &format!("/poll?topic=t&cursor={foreign}"),
-                400,
-                "foreign_cursor",
-            ),
-            get(
-                "a stream with it",
-                &format!("/topics/t/stream?cursor={foreign}"),
-                400,
-                "foreign_cursor",
-            ),
-            get(
-                "an offset past the end",
-                "/poll?topic=t&from=7",
-                409,
-                "offset_out_of_range",
-            ),
-            get(
-                "a huge offset",
-                "/poll?topic=t&from=9223372036854775808",
-                400,
-                "invalid_from",
-            ),
-            get(
-                "an unknown topic",
-                "/poll?topic=__none",
-                404,
-                "unknown_topic",
-            ),
-            get(
-                "an unknown partition",
-                "/poll?topic=t&partition=9",
-                404,
-                "unknown_partition",
-            ),
-            get(
-                "no partition",
-                "/poll?topic=t&partition=0,x",
-                400,
-                "invalid_query",
-            ),
-            get(
-                "a group name too long",
-                &format!("/poll?topic=t&consumer=c&group={}", "g".repeat(250)),
-                400,
-                "invalid_group_name",
-            ),
-            get(
-                "a session too short",
-                "/poll?topic=t&group=g&consumer=c&session_timeout_ms=1",
-                400,
-                "invalid_session_timeout",
-            ),
-            get(
-                "parameters where there are none",
-                "/status?verbose=1",
-                400,
-                "invalid_query",
-            ),
-            case(
-                "a topic without name",
-                "POST /admin/topics?partitions=3 HTTP/1.1\r\n{H}\r\n",
-                400,
-                "invalid_query",
-            ),
-            case(
-                "too many copies",
-                "POST /admin/topics?name=x&rf=3 HTTP/1.1\r\n{H}\r\n",
-                400,
-                "invalid_replication_factor",
-            ),
-            case(
-                "no partitions",
-                "POST /admin/topics?name=x&partitions=0 HTTP/1.1\r\n{H}\r\n",
-                400,
-                "invalid_partitions",
-            ),
-            case(
-                "too many partitions",
-                "POST /admin/topics?name=x&partitions=4000000000 HTTP/1.1\r\n{H}\r\n",
-                400,
-                "invalid_partitions",
-            ),
-            case(
-                "acknowledgements that do not exist",
-                "POST /publish?acks=copies=0 HTTP/1.1\r\n{H}\r\n",
-                400,
-                "invalid_query",
-            ),
-            case(
-                "partitions of a gossip topic",
-                "POST /admin/topics?name=x&mode=gossip&partitions=2 HTTP/1.1\r\n{H}\r\n",
-                400,
-                "invalid_setting",
-            ),
-            case(
-                "an unknown mode",
-                "POST /admin/topics?name=x&mode=maybe HTTP/1.1\r\n{H}\r\n",
-                400,
-                "invalid_query",
-            ),
-            case(
-                "a reserved name",
-                "POST /admin/topics?name=__x HTTP/1.1\r\n{H}\r\n",
-                400,
-                "reserved_name",
-            ),
-        ],
-    )
-    .await;
+    let long = "g".repeat(250);
+    let rows = format!("
+        400 invalid_query | GET /poll | no topic
+        400 invalid_query | GET /poll?topic=t&tiemout_ms=5 | an unknown parameter
+        400 invalid_query | GET /poll?topic=t&%1b[31m=5 | a terminal's escape
+        400 invalid_query | GET /poll?topic=t&topic=u | a parameter twice
+        400 invalid_query | GET /poll?topic=t&max=many | no number
+        400 invalid_query | GET /poll?topic=t&max=-1 | a negative number
+        400 invalid_query | GET /poll?topic=t&max=0 | a maximum of zero
+        400 invalid_query | POST /topics/t/records?key=%ff | a key that is no text
+        400 invalid_query | GET /poll?topic=t&max=99999999999999999999 | a huge number
+        400 invalid_query | GET /poll?topic=t&cursor=x&from=latest | cursor and from
+        400 invalid_query | GET /poll?topic=t&consumer=c | a consumer without group
+        400 invalid_query | GET /poll?topic=t&group=g | a group without consumer
+        400 invalid_query | GET /poll?topic=t&group=g&consumer=c&partition=0 | a partition in a group
+        400 invalid_topic_name | GET /poll?topic=a/b | a bad name
+        400 invalid_from | GET /poll?topic=t&from=yesterday | a bad start
+        400 invalid_cursor | GET /poll?topic=t&cursor=!!! | no cursor
+        400 invalid_cursor | GET /poll?topic=t&cursor={damaged} | a damaged cursor
+        400 foreign_cursor | GET /poll?topic=t&cursor={foreign} | a cursor of another topic
+        400 foreign_cursor | GET /topics/t/stream?cursor={foreign} | a stream with it
+        409 offset_out_of_range | GET /poll?topic=t&from=7 | an offset past the end
+        400 invalid_from | GET /poll?topic=t&from=9223372036854775808 | a huge offset
+        404 unknown_topic | GET /poll?topic=__none | an unknown topic
+        404 unknown_partition | GET /poll?topic=t&partition=9 | an unknown partition
+        400 invalid_query | GET /poll?topic=t&partition=0,x | no partition
+        400 invalid_group_name | GET /poll?topic=t&consumer=c&group={long} | a group name too long
+        400 invalid_session_timeout | GET /poll?topic=t&group=g&consumer=c&session_timeout_ms=1 | a session too short
+        400 invalid_query | GET /status?verbose=1 | parameters where there are none
+        400 invalid_query | POST /admin/topics?partitions=3 | a topic without name
+        400 invalid_replication_factor | POST /admin/topics?name=x&rf=3 | too many copies
+        400 invalid_partitions | POST /admin/topics?name=x&partitions=0 | no partitions
+        400 invalid_partitions | POST /admin/topics?name=x&partitions=4000000000 | too many partitions
+        400 invalid_query | POST /publish?acks=copies=0 | acknowledgements that do not exist
+        400 invalid_setting | POST /admin/topics?name=x&mode=gossip&partitions=2 | partitions of a gossip topic
+        400 invalid_query | POST /admin/topics?name=x&mode=maybe | an unknown mode
+        400 reserved_name | POST /admin/topics?name=__x | a reserved name
+    ");
+    check(&node, cases(&rows)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn json_bodies() {
-    let node = node_with(options()).await;
+    let node = node().await;
     node.publish("t", "m").await;
     let deep = format!(
         "{{\"topic\":\"t\",\"message\":{}1{}}}",
@@ -549,7 +297,7 @@ async fn json_bodies() {
 
 #[tokio::test(start_paused = true)]
 async fn bodies_too_large_too_slow_or_without_end() {
-    let node = node_with(options()).await;
+    let node = node().await;
     let chunk = format!("1000\r\n{}\r\n", "x".repeat(0x1000));
     let chunked = |path: &str, media: &str, chunks: usize| {
         format!(
@@ -572,7 +320,7 @@ async fn bodies_too_large_too_slow_or_without_end() {
 /// Request smuggling: chunked encoding overrides `content-length`, and the connection closes afterwards.
 #[tokio::test(start_paused = true)]
 async fn ambiguous_framing_cannot_smuggle_a_request() {
-    let node = node_with(options()).await;
+    let node = node().await;
     let chunk = "{\"topic\":\"t\",\"message\":\"m\"}";
     for lengths in [
         "content-length: 5\r\ntransfer-encoding: chunked",

@@ -2,14 +2,12 @@
 
 use broker::Health;
 use bytes::Bytes;
-use door_http::Limits;
 use model::{ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
-use reqwest::Method;
 use serde_json::{Value, json};
 use wire::batch::Producer;
 use wire::{Batch, BatchBuilder, Compression};
 
-use crate::node::{Node, execute, messages, node, node_with};
+use crate::node::{Node, assert_error, execute, messages, node, node_with};
 
 fn builder(texts: &[&str]) -> BatchBuilder {
     let now = Timestamp::from_millis(7).unwrap();
@@ -39,31 +37,13 @@ fn numbered(producer: &Value, base: i32, texts: &[&str]) -> Bytes {
 }
 
 async fn send(node: &Node, target: &str, batch: Bytes) -> (u16, Value) {
-    let request = node.request(Method::POST, &format!("/topics/{target}"));
-    let request = request.header("content-type", "application/octet-stream");
-    execute(request.body(batch)).await
-}
-
-async fn code(node: &Node, target: &str, batch: impl Into<Bytes>) -> (u16, String) {
-    let (status, response) = send(node, target, batch.into()).await;
-    let code = response["error"]["code"].as_str();
-    (
-        status,
-        code.unwrap_or_else(|| panic!("{response}")).to_owned(),
-    )
+    let path = format!("/topics/{target}");
+    execute(node.upload(&path, "application/octet-stream", batch)).await
 }
 
 async fn producer(node: &Node, query: &str) -> Value {
     let path = format!("/producers{query}");
     node.post_ok(&path, Value::Null).await
-}
-
-async fn all(node: &Node, topic: &str) -> Value {
-    let (status, polled) = node
-        .get(&format!("/poll?topic={topic}&from=earliest&timeout_ms=0"))
-        .await;
-    assert_eq!(status, 200, "{polled}");
-    polled
 }
 
 #[tokio::test(start_paused = true)]
@@ -84,11 +64,8 @@ async fn a_new_producer_gets_its_id_and_the_topic_settings() {
     assert_eq!(created["topic"]["is_new"], true);
     let (_, described) = node.get("/admin/topics/new").await;
     assert_eq!(described["id"], created["topic"]["id"]);
-    let (status, response) = node.post("/producers?topic=__groups", json!(null)).await;
-    assert_eq!(
-        (status, &response["error"]["code"]),
-        (400, &json!("reserved_name"))
-    );
+    let response = node.post("/producers?topic=__groups", json!(null)).await;
+    assert_error(&response, 400, "reserved_name");
 }
 
 #[tokio::test(start_paused = true)]
@@ -96,10 +73,8 @@ async fn a_retry_gets_the_offset_of_the_original() {
     let node = node().await;
     node.publish("t", "before").await;
     let me = producer(&node, "?topic=t").await;
-    let target = format!(
-        "t/batches?partition=0&topic_id={}",
-        me["topic"]["id"].as_str().unwrap()
-    );
+    let id = me["topic"]["id"].as_str().unwrap();
+    let target = format!("t/batches?partition=0&topic_id={id}");
     let batch = numbered(&me, 0, &["a", "b", "c"]);
     let (status, receipt) = send(&node, &target, batch.clone()).await;
     let mut expected = json!({"topic": "t", "partition": 0, "offset": 1, "last_offset": 3,
@@ -113,8 +88,7 @@ async fn a_retry_gets_the_offset_of_the_original() {
     let next = numbered(&me, 3, &["d"]);
     assert_eq!(send(&node, &target, next).await.1["offset"], 4);
     assert_eq!(send(&node, &target, batch).await.1, expected);
-    let polled = all(&node, "t").await;
-    assert_eq!(messages(&polled), ["before", "a", "b", "c", "d"]);
+    assert_eq!(node.stored("t").await, ["before", "a", "b", "c", "d"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -124,14 +98,12 @@ async fn a_batch_refused_by_a_full_disk_is_accepted_on_retry() {
     let batch = numbered(&me, 0, &["a"]);
     node.store.set_health(Health::Full);
     let target = "t/batches?partition=0";
-    assert_eq!(
-        code(&node, target, batch.clone()).await,
-        (503, "disk_full".into())
-    );
+    let refused = send(&node, target, batch.clone()).await;
+    assert_error(&refused, 503, "disk_full");
     node.store.set_health(Health::Ok);
     let (_, receipt) = send(&node, target, batch).await;
     assert_eq!(receipt.get("duplicate"), None, "{receipt}");
-    assert_eq!(messages(&all(&node, "t").await), ["a"]);
+    assert_eq!(node.stored("t").await, ["a"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -140,18 +112,14 @@ async fn gaps_and_replaced_producers_are_refused() {
     let mut me = producer(&node, "").await;
     let target = "t/batches?partition=0";
     assert_eq!(send(&node, target, numbered(&me, 0, &["a"])).await.0, 200);
-    assert_eq!(
-        code(&node, target, numbered(&me, 2, &["c"])).await,
-        (409, "out_of_order_sequence".into())
-    );
+    let refused = send(&node, target, numbered(&me, 2, &["c"])).await;
+    assert_error(&refused, 409, "out_of_order_sequence");
     let old = me.clone();
     me["epoch"] = json!(1);
     assert_eq!(send(&node, target, numbered(&me, 0, &["b"])).await.0, 200);
-    assert_eq!(
-        code(&node, target, numbered(&old, 1, &["c"])).await,
-        (409, "producer_fenced".into())
-    );
-    assert_eq!(messages(&all(&node, "t").await), ["a", "b"]);
+    let refused = send(&node, target, numbered(&old, 1, &["c"])).await;
+    assert_error(&refused, 409, "producer_fenced");
+    assert_eq!(node.stored("t").await, ["a", "b"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -162,18 +130,14 @@ async fn a_recreated_topic_refuses_batches_for_the_old_id() {
     let target = format!("t/batches?partition=0&topic_id={id}");
     let batch = numbered(&me, 0, &["a"]);
     assert_eq!(send(&node, &target, batch.clone()).await.0, 200);
-    node.ok(Method::DELETE, "/admin/topics/t", Value::Null)
-        .await;
-    let unknown = code(&node, &target, batch.clone()).await;
-    assert_eq!(unknown, (404, "unknown_topic".into()));
-    assert_eq!(
-        node.get("/admin/topics/t").await.0,
-        404,
-        "the topic was created again"
-    );
+    node.delete_ok("/admin/topics/t").await;
+    let unknown = send(&node, &target, batch.clone()).await;
+    assert_error(&unknown, 404, "unknown_topic");
+    let (status, _) = node.get("/admin/topics/t").await;
+    assert_eq!(status, 404, "the topic was created again");
     node.publish("t", "of another").await;
-    let replaced = code(&node, &target, batch.clone()).await;
-    assert_eq!(replaced, (409, "topic_replaced".into()));
+    let replaced = send(&node, &target, batch.clone()).await;
+    assert_error(&replaced, 409, "topic_replaced");
     // Without `topic_id`, the batch goes to the current topic of that name, which is created if needed.
     let (_, receipt) = send(&node, "t/batches?partition=0", batch.clone()).await;
     assert_eq!(receipt["offset"], 1);
@@ -184,20 +148,13 @@ async fn a_recreated_topic_refuses_batches_for_the_old_id() {
 async fn batches_may_be_compressed() {
     let node = node().await;
     let text = "again and ".repeat(100);
-    let codecs = [
-        Compression::Gzip,
-        Compression::Snappy,
-        Compression::Lz4,
-        Compression::Zstd,
-    ];
-    for codec in codecs {
+    for &codec in &Compression::ALL[1..] {
         let batch = compress::build(builder(&[&text, &text]), codec).unwrap();
         assert_eq!(batch.header().compression, codec);
         let (status, receipt) = send(&node, "t/batches?partition=0", batch.bytes().clone()).await;
         assert_eq!(status, 200, "{receipt}");
     }
-    let polled = all(&node, "t").await;
-    assert_eq!(messages(&polled), [text.as_str(); 8]);
+    assert_eq!(node.stored("t").await, [text.as_str(); 8]);
 }
 
 /// Builds a batch with a valid checksum around an arbitrary payload.
@@ -233,18 +190,19 @@ async fn invalid_batches_are_refused() {
         ("a bomb", bomb, 400, "undecodable"),
         ("too large", large, 413, "message_too_large"),
     ];
-    for (name, body, status, expected) in cases {
-        let found = code(&node, "t/batches?partition=0", body).await;
-        assert_eq!(found, (status, expected.to_owned()), "{name}");
+    for (name, body, status, code) in cases {
+        let (found, body) = send(&node, "t/batches?partition=0", body).await;
+        assert_eq!(
+            (found, &body["error"]["code"]),
+            (status, &json!(code)),
+            "{name}"
+        );
     }
     for media in ["application/json", "application/x-ndjson"] {
-        let request = node.request(Method::POST, "/topics/t/batches?partition=0");
-        let request = request.header("content-type", media).body(good.clone());
-        let (status, response) = execute(request).await;
-        let code = &response["error"]["code"];
-        assert_eq!((status, code), (415, &json!("unsupported_media_type")));
+        let request = node.upload("/topics/t/batches?partition=0", media, good.clone());
+        assert_error(&execute(request).await, 415, "unsupported_media_type");
     }
-    assert_eq!(messages(&all(&node, "t").await), ["there"]);
+    assert_eq!(node.stored("t").await, ["there"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -262,10 +220,10 @@ async fn a_batch_needs_a_valid_topic_and_partition() {
         ("__groups/batches?partition=0", 400, "reserved_name"),
     ];
     for (target, status, expected) in cases {
-        let found = code(&node, target, plain(&["a"])).await;
-        assert_eq!(found, (status, expected.to_owned()), "{target}");
+        let found = send(&node, target, plain(&["a"])).await;
+        assert_error(&found, status, expected);
     }
-    assert_eq!(messages(&all(&node, "t").await), ["there"]);
+    assert_eq!(node.stored("t").await, ["there"]);
 }
 
 /// Overwrites bytes of a batch, and fixes its checksum.
@@ -283,8 +241,8 @@ async fn transactions_are_refused() {
     let node = node().await;
     for bit in [4, 5] {
         let batch = patched(&plain(&["a"]), 22, &[1 << bit]);
-        let found = code(&node, "t/batches?partition=0", batch).await;
-        assert_eq!(found, (400, "invalid_batch".to_owned()), "bit {bit}");
+        let found = send(&node, "t/batches?partition=0", batch).await;
+        assert_error(&found, 400, "invalid_batch");
     }
 }
 
@@ -312,7 +270,7 @@ async fn kafka_control_batches_are_accepted_and_hidden() {
             "{receipt}"
         );
     }
-    let polled = all(&node, "t").await;
+    let polled = node.get_ok("/poll?topic=t&from=earliest").await;
     assert_eq!(messages(&polled), ["a", "b"]);
     assert_eq!(polled["records"][1]["offset"], 2);
 }
@@ -324,7 +282,7 @@ async fn messages_without_a_timestamp_have_that_of_their_arrival() {
     let before = node.publish("t", "before").await;
     let (status, receipt) = send(&node, "t/batches?partition=0", batch).await;
     assert_eq!(status, 200, "{receipt}");
-    let polled = all(&node, "t").await;
+    let polled = node.get_ok("/poll?topic=t&from=earliest").await;
     assert_eq!(messages(&polled), ["before", "a", "b"]);
     for record in polled["records"].as_array().unwrap() {
         let timestamp = record["timestamp"].as_i64();
@@ -342,31 +300,22 @@ fn crc_of(bytes: &[u8]) -> u32 {
 
 #[tokio::test(start_paused = true)]
 async fn the_body_limit_applies_to_batches() {
-    let options = Limits {
-        body_bytes_max: 1000,
-        ..Limits::default()
-    };
-    let node = node_with(options).await;
+    let node = node_with(|it| it.limits.body_bytes_max = 1000).await;
     let batch = plain(&[&"x".repeat(1000)]);
-    let found = code(&node, "t/batches?partition=0", batch).await;
-    assert_eq!(found, (413, "body_too_large".into()));
+    let found = send(&node, "t/batches?partition=0", batch).await;
+    assert_error(&found, 413, "body_too_large");
 }
 
 #[tokio::test(start_paused = true)]
 async fn stored_batches_come_back_as_they_are() {
     let node = node().await;
     let sent = plain(&["a", "b"]);
-    assert_eq!(
-        send(&node, "t/batches?partition=0", sent.clone()).await.0,
-        200
-    );
+    let (status, _) = send(&node, "t/batches?partition=0", sent.clone()).await;
+    assert_eq!(status, 200);
     let read = async |query: &str| {
-        let request = node.request(Method::GET, &format!("/topics/t/batches?{query}"));
-        let response = request.send().await.unwrap();
-        assert_eq!(
-            response.headers()["content-type"],
-            "application/octet-stream"
-        );
+        let response = node.open(&format!("/topics/t/batches?{query}")).await;
+        let media_type = &response.headers()["content-type"];
+        assert_eq!(media_type, "application/octet-stream");
         let bytes = response.bytes().await.unwrap();
         let line = bytes.iter().position(|byte| *byte == b'\n').unwrap();
         let head: Value = serde_json::from_slice(&bytes[..line]).unwrap();
@@ -382,9 +331,6 @@ async fn stored_batches_come_back_as_they_are() {
     let cursor = head["cursor"].as_str().unwrap();
     let (head, batches) = read(&format!("cursor={cursor}&timeout_ms=0")).await;
     assert_eq!((&head["batches"], batches.len()), (&json!([]), 0));
-    let (status, response) = node.get("/topics/__none/batches").await;
-    assert_eq!(
-        (status, &response["error"]["code"]),
-        (404, &json!("unknown_topic"))
-    );
+    let response = node.get("/topics/__none/batches").await;
+    assert_error(&response, 404, "unknown_topic");
 }

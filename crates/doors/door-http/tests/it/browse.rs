@@ -1,12 +1,9 @@
 //! `/topics/{topic}/browse`: parameters, the shape of responses, and large pages.
 
-use door_http::Limits;
-use memory::MemoryPlan;
-use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::node::{cursor, messages, node, node_with, waiting_polls};
-use crate::slow::metric;
+use crate::node::{assert_error, cursor, messages, node, node_with, waiting_polls};
+use crate::slow::READ_AGAIN;
 
 fn text<'a>(response: &'a Value, field: &str) -> &'a str {
     response[field].as_str().unwrap()
@@ -20,26 +17,20 @@ async fn pages_go_back_and_the_head_follows() {
     }
     let first = node.get_ok("/topics/t/browse?max=2").await;
     assert_eq!(messages(&first), ["2", "1"]);
-    let second = node.post_ok(
-        "/topics/t/browse",
-        json!({"cursor": first["next"], "max": 2}),
-    );
-    let second = second.await;
+    let body = json!({"cursor": first["next"], "max": 2});
+    let second = node.post_ok("/topics/t/browse", body).await;
     assert_eq!(messages(&second), ["0"]);
     assert_eq!(second.get("next"), Some(&Value::Null));
 
     let path = format!("/topics/t/browse?since={}", text(&first, "head"));
-    let waiting = tokio::spawn(node.request(Method::GET, &path).send());
+    let waiting = node.spawn_get(&path);
     waiting_polls(&node, 1).await;
     node.publish("t", "3").await;
-    let new: Value = waiting.await.unwrap().unwrap().json().await.unwrap();
-    assert_eq!(messages(&new), ["3"]);
+    assert_eq!(messages(&waiting.await.unwrap().1), ["3"]);
     node.publish("t", "4").await;
     let newest = node.get_ok(&format!("{path}&max=1")).await;
-    assert_eq!(
-        (messages(&newest), &newest["skipped"]),
-        (vec!["4"], &json!(1))
-    );
+    assert_eq!(messages(&newest), ["4"]);
+    assert_eq!(newest["skipped"], 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -64,11 +55,8 @@ async fn a_search_sees_the_bytes_that_truncation_cuts() {
         let body = json!({"search": search, "search_in": parts, "truncate": 3});
         let page = node.post_ok("/topics/t/browse", body).await;
         let expected = json!(Vec::from_iter(is_found.then_some(&record)));
-        assert_eq!(
-            (&page["records"], &page["scanned"]),
-            (&expected, &json!(1)),
-            "{search} {parts}"
-        );
+        assert_eq!(page["records"], expected, "{search} {parts}");
+        assert_eq!(page["scanned"], 1, "{search} {parts}");
     }
 }
 
@@ -97,37 +85,23 @@ async fn bad_parameters_are_rejected() {
         let (_, response) = node.get(&format!("/topics/t/browse?{query}")).await;
         assert_eq!(response["error"]["code"], code, "{query}");
     }
-    let (status, response) = node.get("/topics/missing/browse").await;
-    assert_eq!(
-        (status, text(&response["error"], "code")),
-        (404, "unknown_topic")
-    );
+    let missing = node.get("/topics/missing/browse").await;
+    assert_error(&missing, 404, "unknown_topic");
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_evicted_page_is_read_again_from_the_topic_and_its_predecessor() {
-    let memory = MemoryPlan {
-        answers: 9_400_000,
-        ..MemoryPlan::default()
-    };
-    let node = node_with(Limits {
-        memory,
-        ..Limits::default()
-    })
-    .await;
+    let node = node_with(|it| it.limits.memory.answers = 9_400_000).await;
     for number in 0..8 {
         if number == 4 {
             node.post_ok("/admin/topics/t/mode", json!({"mode": "gossip"}))
                 .await;
         }
-        node.publish("t", &number.to_string().repeat(1_000_000))
-            .await;
+        let message = number.to_string().repeat(1_000_000);
+        node.publish_raw("t", message).await;
     }
-    let start = || {
-        node.request(Method::GET, "/topics/t/browse?truncate=900000")
-            .send()
-    };
-    let (slow, other) = (start().await.unwrap(), start().await.unwrap());
+    let start = || node.open("/topics/t/browse?truncate=900000");
+    let (slow, other) = (start().await, start().await);
     // The second page is shorter, because the first one holds most of the memory.
     for (response, records_min) in [(other, 1), (slow, 8)] {
         let page: Value = response.json().await.unwrap();
@@ -135,11 +109,9 @@ async fn an_evicted_page_is_read_again_from_the_topic_and_its_predecessor() {
         assert!(records.len() >= records_min, "{}", records.len());
         for (record, number) in records.iter().zip((0..8).rev()) {
             assert!(text(record, "message") == number.to_string().repeat(900_000));
-            assert_eq!(
-                (&record["size"], &record["truncated"]),
-                (&json!(1_000_000), &json!(true))
-            );
+            assert_eq!(record["size"], 1_000_000);
+            assert_eq!(record["truncated"], true);
         }
     }
-    assert!(metric(&node, "hark_http_answers_read_again_total").await > 0);
+    assert!(node.metric(READ_AGAIN).await > 0);
 }

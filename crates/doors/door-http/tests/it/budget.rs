@@ -2,28 +2,22 @@
 
 use std::time::Duration;
 
-use door_http::Limits;
-use memory::MemoryPlan;
 use reqwest::Method;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
 use crate::client::Request;
-use crate::node::{Node, execute, node_with, until_counted};
+use crate::node::{NDJSON, Node, execute, node_with, until_counted};
 
 const LARGE: usize = 700_000;
+const BODY_BYTES: &str = "hark_http_body_bytes";
 
 /// Starts a node with memory for one large request at a time.
 async fn small_node() -> Node {
-    let plan = MemoryPlan {
-        requests: 1_000_000,
-        ..MemoryPlan::default()
-    };
-    let node = node_with(Limits {
-        memory: plan,
-        memory_timeout: Duration::from_millis(300),
-        slow_timeout: Duration::from_millis(50),
-        ..Limits::default()
+    let node = node_with(|it| {
+        it.limits.memory.requests = 1_000_000;
+        it.limits.memory_timeout = Duration::from_millis(300);
+        it.limits.slow_timeout = Duration::from_millis(50);
     })
     .await;
     node.publish("t", "m").await;
@@ -43,27 +37,19 @@ async fn begin(node: &Node, head: &str, bytes: usize) -> DuplexStream {
     stream
 }
 
-async fn body_bytes(node: &Node) -> usize {
-    crate::slow::metric(node, "hark_http_body_bytes").await
-}
-
-async fn until_held(node: &Node, bytes: usize) {
-    crate::slow::until_metric(node, "hark_http_body_bytes", |held| held >= bytes).await;
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_request_without_memory_waits_and_is_refused_in_the_end() {
     let node = small_node().await;
     node.store.hold();
     let served = tokio::spawn(large_message(&node).send());
     until_counted(&node, |counters| counters.bytes_in_flight > LARGE as u64).await;
-    let refused = large_message(&node).send().await.unwrap();
+    let refused = large_message(&node).send().await;
     assert_eq!(refused.status(), 503);
     assert_eq!(refused.headers()["retry-after"], "1");
     assert!(refused.text().await.unwrap().contains("\"busy\""));
     assert_eq!(node.get("/status").await.0, 200);
     node.store.release();
-    assert_eq!(served.await.unwrap().unwrap().status(), 200);
+    assert_eq!(served.await.unwrap().status(), 200);
     assert_eq!(execute(large_message(&node)).await.0, 200);
 }
 
@@ -76,7 +62,7 @@ async fn a_declared_length_reserves_no_memory() {
         waiting.push(begin(&node, head, 100).await);
     }
     assert_eq!(execute(large_message(&node)).await.0, 200);
-    assert!(body_bytes(&node).await < 100_000);
+    assert!(node.metric(BODY_BYTES).await < 100_000);
 }
 
 /// On every route, a stalled upload loses its memory to other clients.
@@ -88,7 +74,7 @@ async fn slow_uploads_lose_their_memory_to_other_clients() {
     let lines = "POST /topics/t/records HTTP/1.1\r\ncontent-type: application/x-ndjson\r\ncontent-length: 900000";
     for head in [json, message, lines] {
         let mut slow = begin(&node, head, LARGE).await;
-        until_held(&node, LARGE).await;
+        node.until_metric(BODY_BYTES, |held| held >= LARGE).await;
         assert_eq!(execute(large_message(&node)).await.0, 200, "{head}");
         let mut refusal = [0; 12];
         slow.read_exact(&mut refusal).await.unwrap();
@@ -101,16 +87,14 @@ async fn slow_uploads_lose_their_memory_to_other_clients() {
     let head = [0x81, 0xff, 0, 0, 0, 0, 0, 0x0d, 0xbb, 0xa0, 0, 0, 0, 0];
     slow.write_all(&head).await.unwrap();
     slow.write_all(&[b' '; LARGE]).await.unwrap();
-    until_held(&node, LARGE).await;
+    node.until_metric(BODY_BYTES, |held| held >= LARGE).await;
     assert_eq!(execute(large_message(&node)).await.0, 200);
     // The socket stays open, and reports the error once the message is complete.
     slow.write_all(&[b' '; 900_000 - LARGE]).await.unwrap();
     let mut received = Vec::new();
     while !String::from_utf8_lossy(&received).contains("came slowly") {
-        assert!(
-            slow.read_buf(&mut received).await.unwrap() > 0,
-            "{received:?}"
-        );
+        let count = slow.read_buf(&mut received).await.unwrap();
+        assert!(count > 0, "{received:?}");
     }
 }
 
@@ -118,12 +102,9 @@ async fn slow_uploads_lose_their_memory_to_other_clients() {
 async fn a_long_stream_of_lines_needs_little_memory() {
     let node = small_node().await;
     let line = format!("{{\"message\":\"{}\"}}\n", "x".repeat(1000));
-    let lines = node
-        .request(Method::POST, "/topics/t/records")
-        .header("content-type", "application/x-ndjson")
-        .body(line.repeat(12_000));
+    let lines = node.upload("/topics/t/records", NDJSON, line.repeat(12_000));
     let (status, receipt) = execute(lines).await;
     assert_eq!((status, &receipt["count"]), (200, &json!(12_000)));
     until_counted(&node, |counters| counters.published.records == 12_001).await;
-    crate::slow::until_metric(&node, "hark_http_body_bytes", |held| held == 0).await;
+    node.until_metric(BODY_BYTES, |held| held == 0).await;
 }

@@ -1,33 +1,25 @@
 use broker::Health;
 use bytes::Bytes;
-use door_http::Limits;
-use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::node::{Node, cursor, execute, messages, node, node_with, until_counted};
+use crate::node::{NDJSON, Node, assert_error, cursor, execute, node, node_with, until_counted};
 
-async fn send(node: &Node, path: &str, body: impl Into<reqwest::Body>) -> (u16, Value) {
-    let request = node
-        .request(Method::POST, path)
-        .header("content-type", "application/x-ndjson");
-    execute(request.body(body)).await
+async fn send(node: &Node, body: impl Into<reqwest::Body>) -> (u16, Value) {
+    execute(node.upload("/topics/t/records", NDJSON, body)).await
 }
 
 #[tokio::test(start_paused = true)]
 async fn lines_are_published_in_order() {
     let node = node().await;
     let body = "{\"message\":\"a\",\"key\":\"k\"}\n\n{\"message\":\"b\",\"topic\":\"t\"}\r\n{\"message\":\"c\"}";
-    let (status, receipt) = send(&node, "/topics/t/records", body).await;
+    let (status, receipt) = send(&node, body).await;
     assert_eq!(status, 200, "{receipt}");
     let partitions = json!([{"partition": 0, "count": 3, "first_offset": 0, "last_offset": 2}]);
     assert_eq!(
         receipt,
         json!({"topic": "t", "count": 3, "partitions": partitions})
     );
-    assert_eq!(
-        messages(&node.get("/poll?topic=t&from=earliest").await.1),
-        ["a", "b", "c"]
-    );
+    assert_eq!(node.stored("t").await, ["a", "b", "c"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -38,23 +30,16 @@ async fn every_name_of_ndjson_means_many_messages() {
         "application/jsonl; charset=utf-8",
         "Application/X-JsonLines",
     ] {
-        let request = node
-            .request(Method::POST, "/topics/t/records")
-            .header("content-type", media)
-            .body("{\"message\":\"a\"}\n{\"message\":\"b\"}\n");
-        let (status, receipt) = execute(request).await;
-        assert_eq!(
-            (status, &receipt["count"]),
-            (200, &json!(2)),
-            "{media}: {receipt}"
-        );
+        let lines = "{\"message\":\"a\"}\n{\"message\":\"b\"}\n";
+        let (status, receipt) = execute(node.upload("/topics/t/records", media, lines)).await;
+        assert_eq!((status, &receipt["count"]), (200, &json!(2)), "{media}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_body_of_blank_lines_is_accepted() {
     let node = node().await;
-    let (status, receipt) = send(&node, "/topics/t/records", "\n\n").await;
+    let (status, receipt) = send(&node, "\n\n").await;
     assert_eq!(
         (status, receipt),
         (200, json!({"topic": "t", "count": 0, "partitions": []}))
@@ -68,21 +53,17 @@ async fn a_stream_of_many_lines_keeps_order_per_key() {
     node.post_ok("/admin/topics?name=t&partitions=8", json!(null))
         .await;
     let filler = "x".repeat(200);
-    let text: String = (0..LINES)
-        .map(|n| {
-            format!(
-                "{{\"key\":\"k{}\",\"message\":\"{n} {filler}\"}}\n",
-                n % 100
-            )
-        })
-        .collect();
-    let pieces: Vec<Result<Bytes, std::io::Error>> = text
-        .as_bytes()
-        .chunks(77_777)
-        .map(|piece| Ok(Bytes::copy_from_slice(piece)))
-        .collect();
+    let line = |n| {
+        format!(
+            "{{\"key\":\"k{}\",\"message\":\"{n} {filler}\"}}\n",
+            n % 100
+        )
+    };
+    let text: String = (0..LINES).map(line).collect();
+    let pieces = text.as_bytes().chunks(77_777).map(Bytes::copy_from_slice);
+    let pieces = Vec::from_iter(pieces.map(std::io::Result::Ok));
     let body = reqwest::Body::wrap_stream(futures_util::stream::iter(pieces));
-    let (status, receipt) = send(&node, "/topics/t/records", body).await;
+    let (status, receipt) = send(&node, body).await;
     assert_eq!(
         (status, &receipt["count"]),
         (200, &json!(LINES)),
@@ -92,20 +73,13 @@ async fn a_stream_of_many_lines_keeps_order_per_key() {
     let mut last_of_key = std::collections::HashMap::new();
     let (mut seen, mut at) = (0, "from=earliest".to_owned());
     while seen < LINES {
-        let (_, polled) = node
-            .get(&format!("/poll?topic=t&max=10000&{at}&timeout_ms=2000"))
-            .await;
+        let path = format!("/poll?topic=t&max=10000&{at}&timeout_ms=2000");
+        let polled = node.get_ok(&path).await;
         let records = polled["records"].as_array().unwrap();
         assert!(!records.is_empty(), "only {seen} came");
         for record in records {
-            let number: usize = record["message"]
-                .as_str()
-                .unwrap()
-                .split(' ')
-                .next()
-                .unwrap()
-                .parse()
-                .unwrap();
+            let (number, _) = record["message"].as_str().unwrap().split_once(' ').unwrap();
+            let number: usize = number.parse().unwrap();
             let before = last_of_key.insert(record["key"].to_string(), number);
             assert!(before.is_none_or(|before| before < number), "{record}");
         }
@@ -120,36 +94,19 @@ async fn a_bad_line_is_named_and_those_before_it_are_on_disk() {
     let cases = [
         ("{\"message\":\"c\"", 400, "invalid_json"),
         ("[1]", 400, "invalid_request"),
-        (
-            "{\"message\":\"c\",\"topic\":\"u\"}",
-            400,
-            "invalid_request",
-        ),
-        (
-            "{\"message\":\"c\",\"partition\":9}",
-            404,
-            "unknown_partition",
-        ),
+        (r#"{"message":"c","topic":"u"}"#, 400, "invalid_request"),
+        (r#"{"message":"c","partition":9}"#, 404, "unknown_partition"),
     ];
     for (bad, expected, code) in cases {
         let node = node().await;
         let body =
             format!("{{\"message\":\"a\"}}\n{{\"message\":\"b\"}}\n{bad}\n{{\"message\":\"d\"}}\n");
-        let (status, response) = send(&node, "/topics/t/records", body).await;
-        assert_eq!(
-            (status, &response["error"]["code"]),
-            (expected, &json!(code)),
-            "{bad}"
-        );
+        let refused = send(&node, body).await;
+        assert_error(&refused, expected, code);
         if code != "unknown_partition" {
-            let error = &response["error"];
-            assert_eq!(
-                (&error["line"], &error["acknowledged"]),
-                (&json!(3), &json!(2)),
-                "{bad}"
-            );
-            let (_, polled) = node.get("/poll?topic=t&from=earliest").await;
-            assert_eq!(messages(&polled), ["a", "b"], "{bad}");
+            assert_eq!(refused.1["error"]["line"], 3, "{bad}");
+            assert_eq!(refused.1["error"]["acknowledged"], 2, "{bad}");
+            assert_eq!(node.stored("t").await, ["a", "b"], "{bad}");
         }
     }
 }
@@ -160,43 +117,21 @@ async fn a_line_too_large_for_the_topic_is_named() {
     let large = "x".repeat(2 << 20);
     let body =
         format!("{{\"message\":\"a\"}}\n{{\"message\":\"{large}\"}}\n{{\"message\":\"b\"}}\n");
-    let (status, response) = send(&node, "/topics/t/records", body).await;
-    let error = &response["error"];
-    assert_eq!(
-        (status, &error["code"], &error["line"]),
-        (413, &json!("message_too_large"), &json!(2))
-    );
+    let refused = send(&node, body).await;
+    assert_error(&refused, 413, "message_too_large");
+    assert_eq!(refused.1["error"]["line"], 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_line_without_end_is_refused() {
-    let options = Limits {
-        body_bytes_max: 100_000,
-        ..Limits::default()
-    };
-    let node = node_with(options).await;
-    let body = format!(
-        "{{\"message\":\"a\"}}\n{{\"message\":\"{}",
-        "x".repeat(300_000)
-    );
-    let (status, response) = send(&node, "/topics/t/records", body).await;
-    let error = &response["error"];
-    assert_eq!(
-        (status, &error["code"]),
-        (413, &json!("body_too_large")),
-        "{response}"
-    );
-    assert_eq!(
-        (&error["line"], &error["acknowledged"]),
-        (&json!(2), &json!(1))
-    );
+    let node = node_with(|it| it.limits.body_bytes_max = 100_000).await;
+    let body = "{\"message\":\"a\"}\n{\"message\":\"".to_owned() + &"x".repeat(300_000);
+    let refused = send(&node, body).await;
+    assert_error(&refused, 413, "body_too_large");
+    assert_eq!(refused.1["error"]["line"], 2);
+    assert_eq!(refused.1["error"]["acknowledged"], 1);
     // The limit applies to each line, not to the whole body.
-    let (status, response) = send(
-        &node,
-        "/topics/t/records",
-        "{\"message\":\"b\"}\n".repeat(20_000),
-    )
-    .await;
+    let (status, response) = send(&node, "{\"message\":\"b\"}\n".repeat(20_000)).await;
     assert_eq!((status, &response["count"]), (200, &json!(20_000)));
 }
 
@@ -206,29 +141,21 @@ async fn lines_are_published_while_the_body_arrives() {
     let node = node().await;
     let (sender, receiver) = tokio::sync::mpsc::channel::<Result<Bytes, std::io::Error>>(1);
     let body = reqwest::Body::wrap_stream(tokio_stream::wrappers::ReceiverStream::new(receiver));
-    let request = node.request(Method::POST, "/topics/t/records");
-    let request = request
-        .header("content-type", "application/x-ndjson")
-        .body(body);
-    let sent = tokio::spawn(execute(request));
-    sender
-        .send(Ok(Bytes::from("{\"message\":\"a\"}\n{\"mess")))
-        .await
-        .unwrap();
+    let sent = tokio::spawn(execute(node.upload("/topics/t/records", NDJSON, body)));
+
+    let (first, rest) = (
+        "{\"message\":\"a\"}\n{\"mess",
+        "age\":\"b\"}\n{\"message\":\"c\"}\n",
+    );
+    sender.send(Ok(first.into())).await.unwrap();
     until_counted(&node, |counters| counters.published.records >= 1).await;
     node.store.set_health(Health::Full);
-    sender
-        .send(Ok(Bytes::from("age\":\"b\"}\n{\"message\":\"c\"}\n")))
-        .await
-        .unwrap();
+    sender.send(Ok(rest.into())).await.unwrap();
     drop(sender);
-    let (status, response) = sent.await.unwrap();
-    let error = &response["error"];
-    assert_eq!(
-        (status, &error["code"]),
-        (503, &json!("disk_full")),
-        "{response}"
-    );
+
+    let refused = sent.await.unwrap();
+    assert_error(&refused, 503, "disk_full");
+    let error = &refused.1["error"];
     assert_eq!(error["acknowledged"], 1);
     let message = error["message"].as_str().unwrap();
     assert!(
@@ -237,7 +164,7 @@ async fn lines_are_published_while_the_body_arrives() {
     );
     assert!(!message.contains("nothing"), "{message}");
 
-    let (_, response) = send(&node, "/topics/t/records", "{\"message\":\"d\"}\n").await;
+    let (_, response) = send(&node, "{\"message\":\"d\"}\n").await;
     let message = response["error"]["message"].as_str().unwrap();
     assert!(message.ends_with("try again"), "{message}");
 }
@@ -246,26 +173,20 @@ async fn lines_are_published_while_the_body_arrives() {
 async fn every_kind_of_line_end_works_and_blank_lines_are_counted() {
     let node = node().await;
     for (topic, end) in [("lf", "\n"), ("crlf", "\r\n"), ("cr", "\r")] {
-        let lines = [
-            r#"{"message":"a"}"#,
-            "",
-            " ",
-            r#"{"message":"b"}"#,
-            "{",
-            "{}",
-        ];
-        let (_, response) = send(&node, &format!("/topics/{topic}/records"), lines.join(end)).await;
+        let (a, b) = (r#"{"message":"a"}"#, r#"{"message":"b"}"#);
+        let (lines, path) = (
+            [a, "", " ", b, "{", "{}"],
+            format!("/topics/{topic}/records"),
+        );
+        let (_, response) = execute(node.upload(&path, NDJSON, lines.join(end))).await;
         let error = &response["error"];
         assert_eq!(
             (&error["code"], &error["line"], &error["acknowledged"]),
             (&json!("invalid_json"), &json!(5), &json!(4)),
             "{topic}"
         );
-        let (_, polled) = node
-            .get(&format!("/poll?topic={topic}&from=earliest"))
-            .await;
-        assert_eq!(messages(&polled), ["a", "b"], "{topic}");
+        assert_eq!(node.stored(topic).await, ["a", "b"], "{topic}");
     }
-    let (_, receipt) = send(&node, "/topics/t/records", "{\"message\":\r\"a\"}\n").await;
+    let (_, receipt) = send(&node, "{\"message\":\r\"a\"}\n").await;
     assert_eq!(receipt["count"], 1, "{receipt}");
 }

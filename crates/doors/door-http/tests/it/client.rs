@@ -36,16 +36,16 @@ impl Client {
         Request(self.clone(), self.builder.request(method, url))
     }
 
-    async fn idle_connection(&self) -> hyper::Result<SendRequest<Body>> {
+    async fn idle_connection(&self) -> SendRequest<Body> {
         self.pool.lock().retain(|it| !it.is_closed());
         let idle = self.pool.lock().extract_if(.., |it| it.is_ready()).next();
         if let Some(idle) = idle {
-            return Ok(idle);
+            return idle;
         }
-        let (sender, connection) = handshake(TokioIo::new((self.connect)())).await?;
+        let (sender, connection) = handshake(TokioIo::new((self.connect)())).await.unwrap();
         // The timeout fails a test that waits for the rest of a response in vain.
         tokio::spawn(timeout(30 * TIMEOUT, connection));
-        Ok(sender)
+        sender
     }
 }
 
@@ -70,7 +70,12 @@ impl Request {
         Self(self.0, self.1.json(body))
     }
 
-    pub(crate) async fn send(self) -> hyper::Result<Response> {
+    pub(crate) fn media_type(self, media_type: &str) -> Self {
+        self.header("content-type", media_type)
+    }
+
+    /// Returns the response as soon as its head has arrived.
+    pub(crate) async fn send(self) -> Response {
         let Self(client, builder) = self;
         let mut request = hyper::Request::<Body>::try_from(builder.build().unwrap()).unwrap();
         let uri = request.uri().clone();
@@ -79,9 +84,10 @@ impl Request {
         for (name, value) in [(HOST, host), (ACCEPT, HeaderValue::from_static("*/*"))] {
             request.headers_mut().entry(name).or_insert(value);
         }
-        let mut connection = client.idle_connection().await?;
+        let mut connection = client.idle_connection().await;
         let response = timeout(TIMEOUT, connection.send_request(request)).await;
         client.pool.lock().push(connection);
-        Ok(response.expect("no response")?.map(Body::wrap).into())
+        let response = response.expect("no response").unwrap();
+        response.map(Body::wrap).into()
     }
 }

@@ -1,26 +1,19 @@
 //! The files of the console, and the parts of the API that exist for browsers.
 
-use door_http::ServerOptions;
-
-use crate::node::{Node, node, node_with};
+use crate::node::{Node, assert_status, node, node_with};
 
 const BROWSER: &str = "accept: text/html,application/xhtml+xml,*/*;q=0.8\r\n";
 
 /// Sends `request`, such as `GET /`, with these header lines.
 async fn send(node: &Node, request: &str, headers: &str) -> String {
-    let head =
-        format!("{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{headers}\r\n");
-    node.raw(head.as_bytes()).await
+    node.exchange(request, &format!("{headers}\r\n")).await
 }
 
 async fn check(node: &Node, rows: &[(&str, &str, u16, &str)]) {
     for (request, headers, status, text) in rows {
         let response = send(node, request, headers).await;
-        let has_status = response.starts_with(&format!("HTTP/1.1 {status} "));
-        assert!(
-            has_status && response.contains(text),
-            "{request} {headers}: {response}"
-        );
+        assert_status(&response, *status);
+        assert!(response.contains(text), "{request} {headers}: {response}");
     }
 }
 
@@ -57,25 +50,17 @@ async fn an_unchanged_file_is_not_sent_again() {
     assert!(response.contains("cache-control: no-cache"), "{response}");
     let etag = response.lines().find_map(|it| it.strip_prefix("etag: "));
     let current = format!("if-none-match: \"old\", W/{}\r\n", etag.unwrap());
+    let stale = "if-none-match: \"old\"\r\n";
     let rows = [
         ("GET /ui/main.js", current.as_str(), 304, "etag"),
-        (
-            "GET /ui/main.js",
-            "if-none-match: \"old\"\r\n",
-            200,
-            "import",
-        ),
+        ("GET /ui/main.js", stale, 200, "import"),
     ];
     check(&node, &rows).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_console_can_be_turned_off() {
-    let options = ServerOptions {
-        serves_console: false,
-        ..ServerOptions::default()
-    };
-    let node = node_with(options).await;
+    let node = node_with(|it| it.options.serves_console = false).await;
     check(&node, &[("GET /ui/", BROWSER, 404, "not_found")]).await;
     let index = send(&node, "GET /", BROWSER).await;
     assert!(index.contains("This is Hark") && !index.contains("/ui/"));

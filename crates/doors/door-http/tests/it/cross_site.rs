@@ -1,10 +1,9 @@
 //! Requests that pages of other sites can make a browser send.
 
-use door_http::ServerOptions;
 use reqwest::Method;
 use serde_json::json;
 
-use crate::node::{Node, cursor, messages, node, node_on, node_with};
+use crate::node::{Node, assert_error, assert_status, cursor, execute, messages, node, node_with};
 
 async fn status_as(node: &Node, host: &str) -> String {
     let request = format!(
@@ -18,16 +17,13 @@ async fn status_as(node: &Node, host: &str) -> String {
 #[tokio::test(start_paused = true)]
 async fn a_name_that_is_not_the_nodes_own_is_refused_on_every_address() {
     for address in ["127.0.0.1:0", "0.0.0.0:0"] {
-        let options = ServerOptions {
-            hosts: vec!["hark.example".parse().unwrap()],
-            ..ServerOptions::default()
-        };
-        let node = node_on(address, options.into()).await;
+        let node = node_with(|it| {
+            it.address = address;
+            it.options.hosts = vec!["hark.example".parse().unwrap()];
+        })
+        .await;
         let response = status_as(&node, "evil.example").await;
-        assert!(
-            response.starts_with("HTTP/1.1 403"),
-            "{address}: {response}"
-        );
+        assert_status(&response, 403);
         assert!(response.contains("\"forbidden_host\""), "{response}");
         assert!(response.contains("--allow-host evil.example"), "{response}");
         for host in [
@@ -38,7 +34,7 @@ async fn a_name_that_is_not_the_nodes_own_is_refused_on_every_address() {
             "hark.example:80",
         ] {
             let response = status_as(&node, host).await;
-            assert!(response.starts_with("HTTP/1.1 200"), "{host}: {response}");
+            assert_status(&response, 200);
         }
     }
 }
@@ -50,11 +46,10 @@ async fn a_link_changes_no_group() {
     node.publish("t", "unread").await;
     let poll = "/poll?topic=t&group=g&consumer=c&timeout_ms=0&auto_commit=true";
     let as_browser = "user-agent: Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/140.0";
-    let image = format!(
-        "GET {poll} HTTP/1.1\r\nhost: localhost\r\n{as_browser}\r\nconnection: close\r\n\r\n"
-    );
-    let response = node.raw(image.as_bytes()).await;
-    assert!(response.starts_with("HTTP/1.1 405"), "{response}");
+    let response = node
+        .exchange(&format!("GET {poll}"), &format!("{as_browser}\r\n\r\n"))
+        .await;
+    assert_status(&response, 405);
     assert!(response.contains("POST /poll"), "{response}");
     assert_eq!(node.get("/admin/groups/g").await.0, 404);
 
@@ -62,7 +57,7 @@ async fn a_link_changes_no_group() {
     let request = node
         .request(Method::POST, "/poll?topic=t&group=g&consumer=c&max=1")
         .header("user-agent", "Mozilla/5.0");
-    let (status, first) = crate::node::execute(request).await;
+    let (status, first) = execute(request).await;
     assert_eq!((status, messages(&first)), (200, vec!["unread"]), "{first}");
     let released = node.get_ok(poll).await;
     assert_eq!(messages(&released), ["unread"]);
@@ -84,18 +79,14 @@ async fn a_link_subscribes_no_node() {
         "/topics/t/batches?from=earliest",
     ] {
         let request = node.request(Method::GET, path);
-        let request = request.header("user-agent", "Mozilla/5.0");
-        let response = request.send().await.unwrap().bytes().await.unwrap();
-        assert!(
-            String::from_utf8_lossy(&response).contains("hello"),
-            "{path}"
-        );
+        let response = request.header("user-agent", "Mozilla/5.0").send().await;
+        assert!(response.text().await.unwrap().contains("hello"), "{path}");
         assert_eq!(subscribers().await, json!([]), "{path}");
     }
     let path = "/topics/t/stream?from=earliest";
     let stream = node.request(Method::GET, path);
-    let stream = stream.header("user-agent", "Mozilla/5.0").send().await;
-    assert!(stream.unwrap().chunk().await.unwrap().is_some());
+    let mut stream = stream.header("user-agent", "Mozilla/5.0").send().await;
+    assert!(stream.chunk().await.unwrap().is_some());
     assert_eq!(subscribers().await, json!([]));
     node.get("/poll?topic=t&from=earliest").await;
     assert_eq!(subscribers().await, json!([0]));
@@ -104,8 +95,7 @@ async fn a_link_subscribes_no_node() {
 #[tokio::test(start_paused = true)]
 async fn parameters_of_a_poll_may_come_in_a_body() {
     let node = node().await;
-    let topic = json!({"name": "t", "partitions": 3});
-    node.create(topic).await;
+    node.create(json!({"name": "t", "partitions": 3})).await;
     for partition in 0..3 {
         let message = json!({"topic": "t", "message": partition, "partition": partition});
         node.post_ok("/publish", message).await;
@@ -116,52 +106,34 @@ async fn parameters_of_a_poll_may_come_in_a_body() {
     came.sort_unstable();
     assert_eq!(came, ["0", "2"]);
     let next = json!({"topic": "t", "partition": "0,2", "cursor": cursor(&response)});
-    let message = json!({"topic": "t", "message": "3", "partition": 2});
-    node.post_ok("/publish", message).await;
+    node.publish_to(2, "3").await;
     let response = node.post_ok("/poll", next.clone()).await;
     assert_eq!(messages(&response), ["3"], "{response}");
-    let (status, refused) = node.post("/poll?max=1", next).await;
-    assert_eq!(
-        (status, &refused["error"]["code"]),
-        (400, &json!("invalid_query"))
-    );
+    let refused = node.post("/poll?max=1", next).await;
+    assert_error(&refused, 400, "invalid_query");
 }
 
 /// Browsers send a preflight before a cross-origin JSON request, and expose only responses with CORS headers.
 #[tokio::test(start_paused = true)]
 async fn pages_of_allowed_sites_are_welcome() {
-    let node = node_with(ServerOptions {
-        origins: vec!["http://app.example".parse().unwrap()],
-        ..ServerOptions::default()
-    })
-    .await;
+    let (own, foreign) = ("http://app.example", "http://evil.example");
+    let node = node_with(|it| it.options.origins = vec![own.parse().unwrap()]).await;
     let preflight =
         "access-control-request-method: POST\r\naccess-control-request-headers: content-type\r\n";
     let message = "content-type: application/json\r\ncontent-length: 27\r\n";
     let body = r#"{"topic":"t","message":"m"}"#;
     let cases = [
-        ("OPTIONS /publish", "http://app.example", preflight, "", 200),
-        ("POST /publish", "http://app.example", message, body, 200),
-        ("GET /topics/none/last", "http://app.example", "", "", 404),
-        (
-            "OPTIONS /publish",
-            "http://evil.example",
-            preflight,
-            "",
-            403,
-        ),
-        ("POST /publish", "http://evil.example", message, body, 403),
+        ("OPTIONS /publish", own, preflight, "", 200),
+        ("POST /publish", own, message, body, 200),
+        ("GET /topics/none/last", own, "", "", 404),
+        ("OPTIONS /publish", foreign, preflight, "", 403),
+        ("POST /publish", foreign, message, body, 403),
         ("POST /publish", "https://app.example", message, body, 403),
     ];
     for (line, origin, headers, body, status) in cases {
-        let request = format!(
-            "{line} HTTP/1.1\r\nhost: localhost\r\norigin: {origin}\r\nconnection: close\r\n{headers}\r\n{body}"
-        );
-        let response = node.raw(request.as_bytes()).await;
-        assert!(
-            response.starts_with(&format!("HTTP/1.1 {status}")),
-            "{line} {origin}: {response}"
-        );
+        let rest = format!("origin: {origin}\r\n{headers}\r\n{body}");
+        let response = node.exchange(line, &rest).await;
+        assert_status(&response, status);
         let allows = format!("access-control-allow-origin: {origin}\r\n");
         assert_eq!(response.contains(&allows), status != 403, "{response}");
     }

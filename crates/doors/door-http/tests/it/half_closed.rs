@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use door_http::ServerOptions;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use crate::node::{Node, TIMEOUT, node, node_with, until_counted, waiting_polls};
+use crate::node::{
+    Node, TIMEOUT, assert_status, node, node_with, raw_over, until_counted, waiting_polls,
+};
 
 async fn send_and_half_close(node: &Node, line: &str, rest: &str) -> TcpStream {
     let mut stream = TcpStream::connect(node.address).await.unwrap();
@@ -26,11 +27,7 @@ async fn read_until(stream: &mut TcpStream, wanted: &str) -> String {
             return text;
         }
         let read = tokio::time::timeout(TIMEOUT, stream.read_buf(&mut bytes)).await;
-        assert_ne!(
-            read.unwrap().unwrap(),
-            0,
-            "it ends without {wanted:?}: {text}"
-        );
+        assert_ne!(read.unwrap().unwrap(), 0, "no {wanted:?} in {text}");
     }
 }
 
@@ -68,23 +65,15 @@ async fn half_closed_clients_get_their_responses() {
     node.publish("t", "more").await;
     read_until(&mut stream, "more").await;
     // A truncated body is an error, and is not treated as a half-close.
-    let mut broken = send_and_half_close(
-        &node,
-        "POST /publish HTTP/1.1",
-        "content-length: 9\r\n\r\n{",
-    )
-    .await;
+    let truncated = "content-length: 9\r\n\r\n{";
+    let mut broken = send_and_half_close(&node, "POST /publish HTTP/1.1", truncated).await;
     read_until(&mut broken, "body_incomplete").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disconnected_client_frees_its_slot() {
     // Disable heartbeats, so that only the probe can detect the disconnect in time.
-    let node = node_with(ServerOptions {
-        heartbeat: Duration::from_secs(3600),
-        ..ServerOptions::default()
-    })
-    .await;
+    let node = node_with(|it| it.options.heartbeat = Duration::from_secs(3600)).await;
     node.publish("t", "old").await;
     for path in [
         "/poll?topic=t&timeout_ms=300000",
@@ -130,6 +119,6 @@ async fn a_prompt_response_comes_without_a_probe() {
         b"POST /topics/t/records HTTP/1.1\r\nhost: localhost\r\ncontent-length: 1\r\n\r\nx";
     stream.write_all(request).await.unwrap();
     stream.shutdown().await.unwrap();
-    let response = crate::node::raw_over(stream, b"").await;
-    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    let response = raw_over(stream, b"").await;
+    assert_status(&response, 200);
 }

@@ -3,7 +3,7 @@
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::node::{Node, execute, messages, node};
+use crate::node::{Node, assert_error, execute, messages, node};
 
 const RECORDS: &str = "/topics/t/records";
 const NDJSON: (&str, &str) = ("content-type", "application/x-ndjson");
@@ -27,10 +27,8 @@ async fn every_way_to_name_an_id_finds_the_first_receipt() {
     let (_, mut first) = post(&node, RECORDS, &[key(r#"a"1"#)], "m").await;
     assert_eq!(first.get("duplicate"), None);
     first["duplicate"] = true.into();
-    let (plain, with_id) = (
-        r#"{"topic":"t","message":"m"}"#,
-        r#"{"topic":"t","message":"m","id":"a\"1"}"#,
-    );
+    let plain = r#"{"topic":"t","message":"m"}"#;
+    let with_id = r#"{"topic":"t","message":"m","id":"a\"1"}"#;
     let with_header = r#"{"topic":"t","message":"m","headers":{"hark-id":"a\"1"}}"#;
     let quoted = [key(r#""a\"1""#)];
     for (path, headers, body) in [
@@ -40,17 +38,11 @@ async fn every_way_to_name_an_id_finds_the_first_receipt() {
         ("/publish", &[], with_id),
         ("/publish", &[], with_header),
     ] {
-        assert_eq!(
-            post(&node, path, headers, body).await,
-            (200, first.clone()),
-            "{body}"
-        );
+        let response = post(&node, path, headers, body).await;
+        assert_eq!(response, (200, first.clone()), "{body}");
     }
-    let (status, refusal) = post(&node, RECORDS, &quoted, "other").await;
-    assert_eq!(
-        (status, &refusal["error"]["code"]),
-        (409, &json!("id_reused"))
-    );
+    let refusal = post(&node, RECORDS, &quoted, "other").await;
+    assert_error(&refusal, 409, "id_reused");
     let polled = node.get_ok("/poll?topic=t&from=earliest").await;
     assert_eq!(messages(&polled), ["m"]);
     assert_eq!(polled["records"][0]["headers"], json!({"hark-id": "a\"1"}));
@@ -60,6 +52,7 @@ async fn every_way_to_name_an_id_finds_the_first_receipt() {
 async fn an_invalid_id_is_refused() {
     let node = node().await;
     let long = "x".repeat(broker::ID_BYTES_MAX + 1);
+    let other_id = r#"{"topic":"t","message":"m","id":"b"}"#;
     for (path, headers, body) in [
         (RECORDS, &[key("")][..], "m"),
         (RECORDS, &[key("\"\"")], "m"),
@@ -70,17 +63,10 @@ async fn an_invalid_id_is_refused() {
         (RECORDS, &[key(""), NDJSON], r#"{"message":"m"}"#),
         (RECORDS, &[key(&long), NDJSON], r#"{"message":"m"}"#),
         (RECORDS, &[NDJSON], r#"{"message":"m","id":""}"#),
-        (
-            "/publish",
-            &[key("a")],
-            r#"{"topic":"t","message":"m","id":"b"}"#,
-        ),
+        ("/publish", &[key("a")], other_id),
     ] {
-        let (_, refusal) = post(&node, path, headers, body).await;
-        assert_eq!(
-            refusal["error"]["code"], "invalid_request",
-            "{headers:?} {body}"
-        );
+        let refused = post(&node, path, headers, body).await;
+        assert_error(&refused, 400, "invalid_request");
     }
     assert_eq!(node.get("/admin/topics/t").await.0, 404);
 }

@@ -119,11 +119,11 @@ async fn send(node: &Node, route: &str, [begin, middle, end]: [&str; 3]) -> (Sta
     let body = Bytes::from([begin, &middle.repeat(count), end].concat());
     let (method, path) = route.split_once(' ').unwrap();
     let request = node.request(method.parse::<Method>().unwrap(), path);
-    let request = request.header("content-type", "application/json");
+    let request = request.media_type("application/json");
 
     MEMORY.reset_peak_usage();
     let before = MEMORY.current_usage();
-    let response = request.body(body).send().await.unwrap();
+    let response = request.body(body).send().await;
     let status = response.status();
     response.bytes().await.unwrap();
     (status, MEMORY.peak_usage() - before)

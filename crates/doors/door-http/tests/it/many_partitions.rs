@@ -13,8 +13,7 @@ async fn node_with_topic() -> Node {
     let topic = json!({"name": "t", "partitions": PARTITIONS_PER_TOPIC_MAX});
     node.create(topic).await;
     for partition in [0, PARTITIONS_PER_TOPIC_MAX - 1] {
-        let message = json!({"topic": "t", "message": "m", "partition": partition});
-        node.post_ok("/publish", message).await;
+        node.publish_to(partition, "m").await;
     }
     node
 }

@@ -14,46 +14,34 @@ async fn topics(node: &Node) -> Value {
 #[tokio::test(start_paused = true)]
 async fn a_poll_waits_for_the_topic_and_gets_all_of_it() {
     let node = node().await;
-    for (at, from) in [
+    let starts = [
         "",
         "&from=latest",
         "&from=earliest",
         "&from=7",
         "&from=1h",
         "&partition=0",
-    ]
-    .into_iter()
-    .enumerate()
-    {
+    ];
+    for (at, from) in starts.into_iter().enumerate() {
         let topic = format!("t{at}");
-        let (status, first) = node
-            .get(&format!("/poll?topic={topic}&timeout_ms=0{from}"))
+        let query = format!("topic={topic}");
+        let first = node
+            .get_ok(&format!("/poll?{query}&timeout_ms=0{from}"))
             .await;
-        assert_eq!(
-            (status, messages(&first).len()),
-            (200, 0),
-            "{from}: {first}"
-        );
-        assert_eq!(
-            topics(&node).await.as_array().unwrap().len(),
-            at,
-            "a read must not create the topic"
-        );
-        let waiting = node.request(Method::GET, &format!("/poll?topic={topic}{from}"));
-        let waiting = tokio::spawn(execute(waiting));
+        assert!(messages(&first).is_empty(), "{from}: {first}");
+        let count = topics(&node).await.as_array().unwrap().len();
+        assert_eq!(count, at, "a read must not create the topic");
+
+        let waiting = node.spawn_get(&format!("/poll?{query}{from}"));
         waiting_polls(&node, 1).await;
         node.publish(&topic, "first").await;
         let (_, polled) = waiting.await.unwrap();
         assert_eq!(messages(&polled), ["first"], "{from}");
         node.publish(&topic, "second").await;
         // A cursor obtained before the topic existed also reads it from its first message.
-        let (_, later) = node
-            .get(&format!("/poll?topic={topic}&cursor={}", cursor(&first)))
-            .await;
+        let later = node.poll_after(&query, &first).await;
         assert_eq!(messages(&later), ["first", "second"], "{from}");
-        let (_, next) = node
-            .get(&format!("/poll?topic={topic}&cursor={}", cursor(&polled)))
-            .await;
+        let next = node.poll_after(&query, &polled).await;
         assert_eq!(messages(&next), ["second"], "{from}");
     }
 }
@@ -61,22 +49,17 @@ async fn a_poll_waits_for_the_topic_and_gets_all_of_it() {
 #[tokio::test(start_paused = true)]
 async fn subscriptions_follow_a_topic_across_recreation() {
     let node = node().await;
-    let stream = node
-        .request(Method::GET, "/topics/t/stream")
-        .send()
-        .await
-        .unwrap();
+    let stream = node.open("/topics/t/stream").await;
     assert_eq!(stream.status(), 200);
     let mut stream = stream.bytes_stream();
     let mut socket = crate::ws::open(&node, "/topics/t/ws?partition=0").await;
-    let batches = tokio::spawn(node.request(Method::GET, "/topics/t/batches").send());
+    let batches = node.spawn_get("/topics/t/batches");
     waiting_polls(&node, 3).await;
     let (mut streamed, mut received) = (String::new(), String::new());
     for message in ["first", "second"] {
         // A topic that is created and deleted without a message must not disturb the readers.
         node.create(json!({"name": "t"})).await;
-        node.ok(Method::DELETE, "/admin/topics/t", json!(null))
-            .await;
+        node.delete_ok("/admin/topics/t").await;
         node.publish("t", message).await;
         let all = async {
             // The deletion below must not overtake this read.
@@ -92,11 +75,9 @@ async fn subscriptions_follow_a_topic_across_recreation() {
             .await
             .expect("no message");
         assert!(!streamed.contains("event: error"), "{streamed}");
-        node.ok(Method::DELETE, "/admin/topics/t", json!(null))
-            .await;
+        node.delete_ok("/admin/topics/t").await;
     }
-    let batches = batches.await.unwrap().unwrap().bytes().await.unwrap();
-    assert!(String::from_utf8_lossy(&batches).contains("first"));
+    assert!(batches.await.unwrap().1.to_string().contains("first"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -151,8 +132,6 @@ async fn a_node_subscribes_before_the_topic_is_there() {
     until(subscribers, |it| it["topics"][0]["nodes"] == json!([0])).await;
     // The origin log does not start at offset 0, but the first response must still contain the message.
     node.publish("t", "hello").await;
-    let path = "/topics/t/batches?from=earliest";
-    let batches = node.request(Method::GET, path).send().await.unwrap();
-    let batches = batches.bytes().await.unwrap();
-    assert!(String::from_utf8_lossy(&batches).contains("hello"));
+    let batches = node.get_ok("/topics/t/batches?from=earliest").await;
+    assert!(batches.to_string().contains("hello"));
 }

@@ -80,49 +80,35 @@ async fn invalid_selections_starts_and_cursors_are_refused() {
     let first = node.get_ok("/poll?topic=a*&from=earliest").await;
     let one = node.get_ok("/poll?topic=audit&from=earliest").await;
     let many_patterns = Vec::from_iter((0..101).map(|number| format!("{number}*")));
+    let (name, query, bad_cursor) = ("invalid_topic_name", "invalid_query", "invalid_cursor");
+    let (one, first) = (cursor(&one), cursor(&first));
     let refused = [
-        (
-            json!({"topic": "a,", "timeout_ms": 0}),
-            "invalid_topic_name",
-        ),
-        (json!({"topic": "a*>"}), "invalid_topic_name"),
-        (json!({"topic": "a,!b"}), "invalid_topic_name"),
-        (json!({"topic": "a*", "max": 0}), "invalid_query"),
-        (json!({"topic": "a", "topic_ids": true}), "invalid_query"),
-        (json!({"topics": []}), "invalid_topic_name"),
-        (json!({"topic": "a", "topics": ["b"]}), "invalid_query"),
-        (json!({"topic": "a*", "partition": "0"}), "invalid_query"),
+        (json!({"topic": "a,", "timeout_ms": 0}), name),
+        (json!({"topic": "a*>"}), name),
+        (json!({"topic": "a,!b"}), name),
+        (json!({"topics": []}), name),
+        (json!({"topic": "a*", "max": 0}), query),
+        (json!({"topic": "a", "topic_ids": true}), query),
+        (json!({"topic": "a", "topics": ["b"]}), query),
+        (json!({"topic": "a*", "partition": "0"}), query),
         (json!({"topic": "a,__groups"}), "unknown_topic"),
         (json!({"topics": many_patterns}), "invalid_request"),
-        (
-            json!({"topic": "a*", "cursor": cursor(&one)}),
-            "invalid_cursor",
-        ),
-        (
-            json!({"topic": "audit", "cursor": cursor(&first)}),
-            "invalid_cursor",
-        ),
+        (json!({"topic": "a*", "cursor": one}), bad_cursor),
+        (json!({"topic": "audit", "cursor": first}), bad_cursor),
     ];
     for path in [
         "/poll?topic=a*&from=9",
         "/poll?topic=a*&from=9&group=g&consumer=c",
     ] {
         let error = &node.get(path).await.1["error"];
-        assert_eq!(
-            (&error["code"], &error["end"]),
-            (&json!("offset_out_of_range"), &json!(2))
-        );
-        assert!(
-            error["message"].as_str().unwrap().contains("topic 'audit'"),
-            "{error}"
-        );
+        assert_eq!(error["code"], "offset_out_of_range");
+        assert_eq!(error["end"], 2);
+        let message = error["message"].as_str().unwrap();
+        assert!(message.contains("topic 'audit'"), "{message}");
     }
     for (body, code) in refused {
-        assert_eq!(
-            node.post("/poll", body.clone()).await.1["error"]["code"],
-            code,
-            "{body}"
-        );
+        let (_, refused) = node.post("/poll", body.clone()).await;
+        assert_eq!(refused["error"]["code"], code, "{body}");
     }
 }
 

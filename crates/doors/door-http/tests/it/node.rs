@@ -8,9 +8,9 @@ use broker::{Broker, Counters, LoginOptions};
 use door_http::ServerOptions;
 use listener::{Limits, Listener};
 use listener_http::{ConnectionReuse, HttpService};
-use reqwest::Method;
+use reqwest::{Body, Method, Response};
 use seglog::LogStore;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_broker::{FaultyStore, TestBroker, options, until};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream};
@@ -21,6 +21,7 @@ use tokio::task::JoinHandle;
 use crate::client::{Client, Request};
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const NDJSON: &str = "application/x-ndjson";
 
 pub(crate) struct Node {
     pub(crate) address: SocketAddr,
@@ -33,55 +34,40 @@ pub(crate) struct Node {
 }
 
 pub(crate) async fn node() -> Node {
-    node_with(ServerOptions::default()).await
+    node_with(|_| ()).await
 }
 
-#[derive(Default)]
 pub(crate) struct Setup {
+    pub(crate) address: &'static str,
     pub(crate) limits: Limits,
     pub(crate) options: ServerOptions,
 }
 
-impl From<Limits> for Setup {
-    fn from(limits: Limits) -> Self {
-        Self {
-            limits,
-            ..Self::default()
-        }
-    }
+/// Starts a node whose default settings `change` has adjusted.
+pub(crate) fn node_with(change: impl FnOnce(&mut Setup)) -> impl Future<Output = Node> {
+    let mut setup = Setup {
+        address: "127.0.0.1:0",
+        limits: Limits::default(),
+        options: ServerOptions::default(),
+    };
+    change(&mut setup);
+    start(setup)
 }
 
-impl From<ServerOptions> for Setup {
-    fn from(options: ServerOptions) -> Self {
-        Self {
-            options,
-            ..Self::default()
-        }
-    }
-}
-
-pub(crate) async fn node_with(setup: impl Into<Setup>) -> Node {
-    node_on("127.0.0.1:0", setup.into()).await
-}
-
-pub(crate) async fn node_on(address: &str, setup: Setup) -> Node {
+async fn start(setup: Setup) -> Node {
     let TestBroker { broker, store, dir } = TestBroker::start(options()).await;
-    let listener = TcpListener::bind(address).await.unwrap();
+    let listener = TcpListener::bind(setup.address).await.unwrap();
     let address = listener.local_addr().unwrap();
     let (shutdown, stopped) = oneshot::channel();
     let stop = async {
         let _ = stopped.await;
     };
     let client = broker.client(LoginOptions::default());
-    let door = door::Door::new(
-        "hark".to_owned(),
-        address,
-        client,
-        Listener::new(setup.limits, None),
-    );
+    let connections = Listener::new(setup.limits, None);
+    let door = door::Door::new("hark".to_owned(), address, client, connections.clone());
     let handler = door_http::handler(door.clone(), setup.options);
     let service = HttpService::new(handler, ConnectionReuse::KeepAlive);
-    let connections = door.listener().clone();
+
     let server = tokio::spawn(door.serve(listener, service.clone(), stop));
     let client = Client::new(move || connections.connect_in_memory(address, service.clone()));
     Node {
@@ -109,6 +95,20 @@ impl Node {
         execute(self.request(Method::GET, path)).await
     }
 
+    /// Sends a GET, and reads only the response head.
+    pub(crate) async fn open(&self, path: &str) -> Response {
+        self.request(Method::GET, path).send().await
+    }
+
+    pub(crate) fn spawn_get(&self, path: &str) -> JoinHandle<(u16, Value)> {
+        tokio::spawn(execute(self.request(Method::GET, path)))
+    }
+
+    pub(crate) fn upload(&self, path: &str, media_type: &str, body: impl Into<Body>) -> Request {
+        let request = self.request(Method::POST, path);
+        request.media_type(media_type).body(body)
+    }
+
     pub(crate) async fn post(&self, path: &str, body: Value) -> (u16, Value) {
         execute(self.request(Method::POST, path).json(&body)).await
     }
@@ -131,18 +131,68 @@ impl Node {
         self.ok(Method::POST, path, body).await
     }
 
+    pub(crate) async fn delete_ok(&self, path: &str) -> Value {
+        self.ok(Method::DELETE, path, Value::Null).await
+    }
+
     pub(crate) async fn create(&self, topic: Value) -> Value {
         self.post_ok("/admin/topics", topic).await
     }
 
     pub(crate) async fn publish(&self, topic: &str, message: &str) -> Value {
-        let body = serde_json::json!({"topic": topic, "message": message});
+        let body = json!({"topic": topic, "message": message});
         self.post_ok("/publish", body).await
+    }
+
+    /// Publishes to the topic `t`.
+    pub(crate) async fn publish_to(&self, partition: u32, message: &str) {
+        let body = json!({"topic": "t", "message": message, "partition": partition});
+        self.post_ok("/publish", body).await;
+    }
+
+    /// Publishes without JSON, which is slow for a large message in unoptimised code.
+    pub(crate) async fn publish_raw(&self, topic: &str, message: String) {
+        let request = self.upload(&format!("/topics/{topic}/records"), "text/plain", message);
+        assert_eq!(execute(request).await.0, 200);
+    }
+
+    /// Polls for the records that follow an earlier response.
+    pub(crate) async fn poll_after(&self, query: &str, earlier: &Value) -> Value {
+        let path = format!("/poll?{query}&cursor={}", cursor(earlier));
+        self.get_ok(&path).await
+    }
+
+    /// Returns the messages of a topic.
+    pub(crate) async fn stored(&self, topic: &str) -> Vec<String> {
+        let path = format!("/poll?topic={topic}&from=earliest&max=10000");
+        let polled = self.get_ok(&path).await;
+        messages(&polled).into_iter().map(String::from).collect()
+    }
+
+    pub(crate) async fn metrics(&self) -> String {
+        self.open("/metrics").await.text().await.unwrap()
+    }
+
+    pub(crate) async fn metric(&self, name: &str) -> usize {
+        let page = self.metrics().await;
+        let line = page.lines().find_map(|line| line.strip_prefix(name));
+        let value = line.unwrap_or_else(|| panic!("{name} is missing: {page}"));
+        value.trim().parse().unwrap()
+    }
+
+    pub(crate) async fn until_metric(&self, name: &str, holds: impl Fn(usize) -> bool) {
+        until(async || self.metric(name).await, |it| holds(*it)).await;
     }
 
     /// Sends raw bytes, and reads until the node closes the connection.
     pub(crate) async fn raw(&self, request: &[u8]) -> String {
         raw_over(self.connect(), request).await
+    }
+
+    /// Sends a request such as `GET /` on its own connection. `rest` is further header lines, a blank line and the body.
+    pub(crate) async fn exchange(&self, request: &str, rest: &str) -> String {
+        let head = format!("{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n");
+        self.raw((head + rest).as_bytes()).await
     }
 
     /// Shuts down the door. The broker stays open.
@@ -168,21 +218,30 @@ pub(crate) async fn raw_over(
 }
 
 pub(crate) async fn execute(request: Request) -> (u16, Value) {
-    let response = request.send().await.unwrap();
+    let response = request.send().await;
     let status = response.status().as_u16();
     let text = response.text().await.unwrap();
     let body = serde_json::from_str(&text).unwrap_or(Value::String(text));
     (status, body)
 }
 
+#[track_caller]
+pub(crate) fn assert_error((status, body): &(u16, Value), expected: u16, code: &str) {
+    let found = (*status, body["error"]["code"].as_str());
+    assert_eq!(found, (expected, Some(code)), "{body}");
+}
+
+/// Checks the status line of a raw response.
+#[track_caller]
+pub(crate) fn assert_status(response: &str, status: u16) {
+    let has_status = response.starts_with(&format!("HTTP/1.1 {status} "));
+    assert!(has_status, "not {status}: {response}");
+}
+
 pub(crate) fn messages(response: &Value) -> Vec<&str> {
-    let records = response["records"]
-        .as_array()
-        .unwrap_or_else(|| panic!("no records: {response}"));
-    records
-        .iter()
-        .map(|record| record["message"].as_str().unwrap())
-        .collect()
+    let records = response["records"].as_array();
+    let records = records.unwrap_or_else(|| panic!("no records: {response}"));
+    Vec::from_iter(records.iter().map(|it| it["message"].as_str().unwrap()))
 }
 
 pub(crate) fn cursor(response: &Value) -> &str {

@@ -1,10 +1,9 @@
 //! The node administration routes, on a single-node cluster.
 
-use reqwest::Method;
 use serde_json::{Value, json};
 use test_broker::until;
 
-use crate::node::node;
+use crate::node::{assert_error, execute, node};
 
 #[tokio::test(start_paused = true)]
 async fn the_cluster_is_shown_in_the_status_and_alone() {
@@ -16,10 +15,7 @@ async fn the_cluster_is_shown_in_the_status_and_alone() {
     for key in ["id", "cluster", "controller", "term", "revision"] {
         assert_eq!(status[key], cluster[key], "{key}");
     }
-    assert_eq!(
-        (&cluster["id"], &cluster["controller"]),
-        (&json!(0), &json!(0))
-    );
+    assert_eq!([&cluster["id"], &cluster["controller"]], [0, 0]);
     let alone = &cluster["nodes"][0];
     let expected = json!({
         "id": 0, "corner": "000", "liveness": "alive", "since": alone["since"], "controller": true,
@@ -45,11 +41,8 @@ async fn a_drained_node_gets_nothing_new_until_it_is_active_again() {
     let node = node().await;
     let drained = node.post_ok("/admin/nodes/0/drain", Value::Null).await;
     assert_eq!(drained["nodes"][0]["state"], "draining");
-    let (status, refused) = node.post("/admin/topics", json!({"name": "t"})).await;
-    assert_eq!(
-        (status, &refused["error"]["code"]),
-        (503, &json!("no_place"))
-    );
+    let refused = node.post("/admin/topics", json!({"name": "t"})).await;
+    assert_error(&refused, 503, "no_place");
     let active = node.post_ok("/admin/nodes/0b0/activate", Value::Null).await;
     assert_eq!(active["nodes"][0]["state"], "active");
     node.create(json!({"name": "t"})).await;
@@ -58,47 +51,22 @@ async fn a_drained_node_gets_nothing_new_until_it_is_active_again() {
 #[tokio::test(start_paused = true)]
 async fn invalid_node_changes_are_refused() {
     let node = node().await;
-    let cases = [
-        (Method::DELETE, "/admin/nodes/0", 409, "node_in_use"),
-        (Method::POST, "/admin/nodes/7/replace", 404, "unknown_node"),
-        (Method::POST, "/admin/nodes/7/drain", 404, "unknown_node"),
-        (Method::POST, "/admin/nodes/7/activate", 404, "unknown_node"),
-        (
-            Method::DELETE,
-            "/admin/nodes/7?lose_partitions=true",
-            404,
-            "unknown_node",
-        ),
-        (
-            Method::DELETE,
-            "/admin/nodes/7?lose_partitions=perhaps",
-            400,
-            "invalid_query",
-        ),
-        (
-            Method::DELETE,
-            "/admin/nodes/7?yes=true",
-            400,
-            "invalid_query",
-        ),
-        (
-            Method::POST,
-            "/admin/nodes/7/drain?lose_partitions=true",
-            400,
-            "invalid_query",
-        ),
-        (Method::DELETE, "/admin/nodes/000", 400, "invalid_node_id"),
-        (Method::DELETE, "/admin/nodes/65536", 400, "invalid_node_id"),
-        (Method::DELETE, "/admin/nodes/all", 400, "invalid_node_id"),
+    let rows = [
+        ("DELETE", "0", 409, "node_in_use"),
+        ("POST", "7/replace", 404, "unknown_node"),
+        ("POST", "7/drain", 404, "unknown_node"),
+        ("POST", "7/activate", 404, "unknown_node"),
+        ("DELETE", "7?lose_partitions=true", 404, "unknown_node"),
+        ("DELETE", "7?lose_partitions=perhaps", 400, "invalid_query"),
+        ("DELETE", "7?yes=true", 400, "invalid_query"),
+        ("POST", "7/drain?lose_partitions=true", 400, "invalid_query"),
+        ("DELETE", "000", 400, "invalid_node_id"),
+        ("DELETE", "65536", 400, "invalid_node_id"),
+        ("DELETE", "all", 400, "invalid_node_id"),
     ];
-    for (method, path, expected, code) in cases {
-        let request = node.request(method.clone(), path);
-        let (status, response) = crate::node::execute(request).await;
-        let found = (
-            status,
-            response["error"]["code"].as_str().unwrap_or_default(),
-        );
-        assert_eq!(found, (expected, code), "{method} {path}: {response}");
+    for (method, rest, status, code) in rows {
+        let request = node.request(method.parse().unwrap(), &format!("/admin/nodes/{rest}"));
+        assert_error(&execute(request).await, status, code);
     }
 }
 
@@ -108,14 +76,8 @@ async fn a_topic_description_names_the_leader() {
     node.publish("t", "m").await;
     let (_, topic) = node.get("/admin/topics/t").await;
     let partition = &topic["partitions"][0];
-    assert_eq!(
-        (
-            &partition["leader"],
-            &partition["replicas"],
-            &partition["isr"]
-        ),
-        (&json!(0), &json!([0]), &json!([0]))
-    );
+    let placement = json!([partition["leader"], partition["replicas"], partition["isr"]]);
+    assert_eq!(placement, json!([0, [0], [0]]));
     let (_, replicas) = node.get("/replicas/t").await;
     let replica = &replicas["partitions"][0];
     for key in ["leader", "replicas", "isr", "epoch", "start"] {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use door_http::Limits;
 use serde_json::json;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -105,6 +104,11 @@ async fn measure() {
 async fn a_poll_that_waited_is_answered_like_one_that_did_not() {
     let node = node().await;
     node.create(json!({"name": "t"})).await;
+    let (both, upgrade) = (
+        "connection: keep-alive\r\nconnection: close\r\n",
+        "connection: upgrade\r\nupgrade: h2c\r\n",
+    );
+    let in_chunks = "transfer-encoding: chunked\r\n";
     let chunked = format!("{:x}\r\n{POLL_BODY}\r\n0\r\n\r\n", POLL_BODY.len());
     // The last column is true if the connection is kept alive.
     let rows = [
@@ -112,31 +116,13 @@ async fn a_poll_that_waited_is_answered_like_one_that_did_not() {
         ("GET", "1.1", "connection: Keep-Alive\r\n", "", true),
         ("GET", "1.1", "connection: close\r\n", "", false),
         ("GET", "1.1", "connection: te, close\r\n", "", false),
-        (
-            "GET",
-            "1.1",
-            "connection: keep-alive\r\nconnection: close\r\n",
-            "",
-            false,
-        ),
-        (
-            "GET",
-            "1.1",
-            "connection: upgrade\r\nupgrade: h2c\r\n",
-            "",
-            true,
-        ),
+        ("GET", "1.1", both, "", false),
+        ("GET", "1.1", upgrade, "", true),
         ("GET", "1.0", "", "", false),
         ("GET", "1.0", "connection: keep-alive\r\n", "", true),
         ("POST", "1.1", "", POLL_BODY, true),
         ("POST", "1.0", "", POLL_BODY, false),
-        (
-            "POST",
-            "1.1",
-            "transfer-encoding: chunked\r\n",
-            &chunked,
-            true,
-        ),
+        ("POST", "1.1", in_chunks, &chunked, true),
         // An ignored body must not be parsed as the next request.
         ("GET", "1.1", "", "GET /status HTTP/1.1\r\n\r\n", true),
     ];
@@ -208,19 +194,14 @@ async fn unread_responses_survive_parking() {
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_that_has_polled_still_has_its_timeouts() {
-    let limits = |header_timeout, idle_timeout| Limits {
-        header_timeout,
-        idle_timeout,
-        ..Limits::default()
-    };
     let (short, long) = (Duration::from_millis(500), Duration::from_secs(3600));
-    for (limits, afterwards) in [(limits(long, short), ""), (limits(short, long), "GET /")] {
-        let node = node_with(limits).await;
+    for (header, idle, afterwards) in [(long, short, ""), (short, long, "GET /")] {
+        let node =
+            node_with(|it| (it.limits.header_timeout, it.limits.idle_timeout) = (header, idle))
+                .await;
         node.create(json!({"name": "t"})).await;
-        let (mut stream, poll) = (
-            node.connect(),
-            request(&format!("GET {POLL} HTTP/1.1"), "", ""),
-        );
+        let poll = request(&format!("GET {POLL} HTTP/1.1"), "", "");
+        let mut stream = node.connect();
         stream.write_all(poll.as_bytes()).await.unwrap();
         waiting_polls(&node, 1).await;
         node.publish("t", "news").await;
@@ -233,10 +214,9 @@ async fn a_connection_that_has_polled_still_has_its_timeouts() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_that_has_polled_does_not_hold_up_a_stop() {
     let long = Duration::from_secs(3600);
-    let mut node = node_with(Limits {
-        header_timeout: long,
-        drain_timeout: long,
-        ..Limits::default()
+    let mut node = node_with(|it| {
+        it.limits.header_timeout = long;
+        it.limits.drain_timeout = long;
     })
     .await;
     node.create(json!({"name": "t"})).await;

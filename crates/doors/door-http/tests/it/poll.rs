@@ -1,10 +1,9 @@
 use std::time::Duration;
 
-use reqwest::Method;
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::node::{cursor, messages, node, waiting_polls};
+use crate::node::{messages, node, until_counted, waiting_polls};
 
 #[tokio::test(start_paused = true)]
 async fn a_cursor_resumes_after_the_previous_response() {
@@ -14,32 +13,23 @@ async fn a_cursor_resumes_after_the_previous_response() {
     }
     let (_, first) = node.get("/poll?topic=t&from=earliest&max=2").await;
     assert_eq!(messages(&first), ["0", "1"]);
-    let (_, second) = node
-        .get(&format!("/poll?topic=t&cursor={}", cursor(&first)))
-        .await;
+    let second = node.poll_after("topic=t", &first).await;
     assert_eq!(messages(&second), ["2", "3", "4"]);
-    let path = format!("/poll?topic=t&cursor={}&timeout_ms=0", cursor(&second));
-    let (status, third) = node.get(&path).await;
-    assert_eq!((status, messages(&third).len()), (200, 0));
-    assert_eq!(
-        messages(&node.get("/poll?topic=t&from=3").await.1),
-        ["3", "4"]
-    );
+    let third = node.poll_after("topic=t&timeout_ms=0", &second).await;
+    assert!(messages(&third).is_empty());
+    let from_offset = node.get_ok("/poll?topic=t&from=3").await;
+    assert_eq!(messages(&from_offset), ["3", "4"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_long_poll_wakes_with_the_first_record() {
     let node = node().await;
     node.create(json!({"name": "t", "partitions": 4})).await;
-    let poll = node
-        .request(Method::GET, "/poll?topic=t&timeout_ms=15000")
-        .send();
-    let poll = tokio::spawn(poll);
+    let poll = node.spawn_get("/poll?topic=t&timeout_ms=15000");
     waiting_polls(&node, 1).await;
     let started = Instant::now();
     node.publish("t", "now").await;
-    let response: serde_json::Value = poll.await.unwrap().unwrap().json().await.unwrap();
-    assert_eq!(messages(&response), ["now"]);
+    assert_eq!(messages(&poll.await.unwrap().1), ["now"]);
     assert_eq!(started.elapsed(), Duration::ZERO);
 }
 
@@ -52,9 +42,7 @@ async fn a_poll_ends_empty_when_its_time_is_over() {
     assert_eq!((status, messages(&response).len()), (200, 0));
     assert!(started.elapsed() >= Duration::from_millis(100));
     node.publish("t", "new").await;
-    let (_, response) = node
-        .get(&format!("/poll?topic=t&cursor={}", cursor(&response)))
-        .await;
+    let response = node.poll_after("topic=t", &response).await;
     assert_eq!(messages(&response), ["new"]);
 }
 
@@ -89,31 +77,25 @@ async fn deleted_records_are_reported_as_a_gap_once() {
     let body = json!({"partition": 0, "before": 3});
     let left = node.post_ok("/admin/topics/t/delete-records", body).await;
     assert_eq!((&left["start"], &left["end"]), (&json!(3), &json!(4)));
-    let (_, second) = node
-        .get(&format!("/poll?topic=t&cursor={}", cursor(&first)))
-        .await;
+    let second = node.poll_after("topic=t", &first).await;
     assert_eq!(
         second["gaps"],
         json!([{"partition": 0, "from": 1, "to": 3, "reason": "deleted"}])
     );
-    let (_, third) = match messages(&second).as_slice() {
-        ["3"] => return,
-        _ => {
-            node.get(&format!("/poll?topic=t&cursor={}", cursor(&second)))
-                .await
-        }
-    };
-    assert_eq!((messages(&third), third.get("gaps")), (vec!["3"], None));
+    if messages(&second) != ["3"] {
+        let third = node.poll_after("topic=t", &second).await;
+        assert_eq!((messages(&third), third.get("gaps")), (vec!["3"], None));
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_poll_whose_client_is_gone_stops_waiting() {
     let node = node().await;
     node.publish("t", "m").await;
-    let poll = tokio::spawn(node.request(Method::GET, "/poll?topic=t").send());
+    let poll = node.spawn_get("/poll?topic=t");
     waiting_polls(&node, 1).await;
     poll.abort();
     let started = Instant::now();
-    crate::node::until_counted(&node, |it| it.polls_waiting == 0).await;
+    until_counted(&node, |it| it.polls_waiting == 0).await;
     assert!(started.elapsed() < Duration::from_secs(1));
 }

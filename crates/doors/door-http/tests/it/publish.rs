@@ -2,7 +2,7 @@ use broker::Health;
 use reqwest::Method;
 use serde_json::json;
 
-use crate::node::{execute, messages, node};
+use crate::node::{assert_error, execute, messages, node};
 
 #[tokio::test(start_paused = true)]
 async fn a_publish_is_answered_with_a_receipt_and_can_be_read() {
@@ -29,25 +29,17 @@ async fn bytes_travel_as_base64_and_say_so() {
         .request(Method::POST, "/topics/t/records?key=%6b")
         .body(&b"\xfe\0"[..]);
     assert_eq!(execute(raw).await.1["offset"], 1);
-    node.post_ok(
-        "/publish",
-        json!({"topic": "t", "message": null, "key": "k"}),
-    )
-    .await;
+    let tombstone = json!({"topic": "t", "message": null, "key": "k"});
+    node.post_ok("/publish", tombstone).await;
 
     let (_, polled) = node.get("/poll?topic=t&from=0").await;
     let fields = |n: usize| {
         let record = &polled["records"][n];
-        [
-            &record["key"],
-            &record["message"],
-            &record["message_encoding"],
-        ]
-        .map(Clone::clone)
+        json!([record["key"], record["message"], record["message_encoding"]])
     };
-    assert_eq!(fields(0), [json!("k"), json!("AP8="), json!("base64")]);
-    assert_eq!(fields(1), [json!("k"), json!("/gA="), json!("base64")]);
-    assert_eq!(fields(2), [json!("k"), json!(null), json!(null)]);
+    assert_eq!(fields(0), json!(["k", "AP8=", "base64"]));
+    assert_eq!(fields(1), json!(["k", "/gA=", "base64"]));
+    assert_eq!(fields(2), json!(["k", null, null]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -60,13 +52,9 @@ async fn a_raw_body_is_one_message_whatever_its_type() {
         ("application/json", "{\"a\":1}"),
         ("x/y", ""),
     ] {
-        let request = node.request(Method::POST, "/topics/t/records?partition=2");
-        let (status, receipt) = execute(request.header("content-type", media).body(body)).await;
-        assert_eq!(
-            (status, &receipt["partition"]),
-            (200, &json!(2)),
-            "{receipt}"
-        );
+        let request = node.upload("/topics/t/records?partition=2", media, body);
+        let (status, receipt) = execute(request).await;
+        assert_eq!((status, &receipt["partition"]), (200, &json!(2)));
     }
     let (_, polled) = node.get("/poll?topic=t&partition=2&from=earliest").await;
     assert_eq!(messages(&polled), ["a\nb", "{\"a\":1}", ""]);
@@ -76,20 +64,12 @@ async fn a_raw_body_is_one_message_whatever_its_type() {
 async fn the_last_message_of_a_topic() {
     let node = node().await;
     node.create(json!({"name": "t"})).await;
-    assert_eq!(
-        node.get("/topics/t/last").await.1,
-        json!({"topic": "t", "record": null})
-    );
+    let last = async || node.get_ok("/topics/t/last").await;
+    assert_eq!(last().await, json!({"topic": "t", "record": null}));
     node.publish("t", "one").await;
     node.publish("t", "two").await;
-    assert_eq!(
-        node.get("/topics/t/last").await.1["record"]["message"],
-        "two"
-    );
-    assert_eq!(
-        node.get("/topics/none/last").await.1["error"]["code"],
-        "unknown_topic"
-    );
+    assert_eq!(last().await["record"]["message"], "two");
+    assert_error(&node.get("/topics/none/last").await, 404, "unknown_topic");
 }
 
 #[tokio::test(start_paused = true)]
@@ -100,7 +80,7 @@ async fn a_full_disk_is_reported_until_space_is_free() {
     let request = node
         .request(Method::POST, "/publish")
         .json(&json!({"topic": "t", "message": "m"}));
-    let response = request.send().await.unwrap();
+    let response = request.send().await;
     assert_eq!(response.status(), 503);
     assert_eq!(response.headers()["retry-after"], "1");
     assert!(response.text().await.unwrap().contains("disk_full"));
@@ -108,10 +88,7 @@ async fn a_full_disk_is_reported_until_space_is_free() {
         node.get("/readyz").await,
         (200, json!({"status": "disk_full"}))
     );
-    assert_eq!(
-        messages(&node.get("/poll?topic=t&from=earliest").await.1),
-        ["before"]
-    );
+    assert_eq!(node.stored("t").await, ["before"]);
     node.store.set_health(Health::Ok);
     assert_eq!(node.publish("t", "after").await["offset"], 1);
 }
@@ -122,22 +99,13 @@ async fn a_stopped_store_is_reported_and_the_node_is_not_ready() {
     node.publish("t", "before").await;
     node.store
         .set_health(Health::Failed("the test said so".to_owned()));
-    let (status, body) = node
+    let body = node
         .post("/publish", json!({"topic": "t", "message": "m"}))
         .await;
-    assert_eq!(
-        (status, &body["error"]["code"]),
-        (500, &json!("store_stopped"))
-    );
-    let (status, body) = node.get("/readyz").await;
-    assert_eq!(
-        (status, &body["error"]["code"]),
-        (503, &json!("store_stopped"))
-    );
+    assert_error(&body, 500, "store_stopped");
+    let body = node.get("/readyz").await;
+    assert_error(&body, 503, "store_stopped");
     assert_eq!(node.get("/healthz").await, (200, json!({"status": "ok"})));
     assert_eq!(node.get("/status").await.1["health"], "stopped");
-    assert_eq!(
-        messages(&node.get("/poll?topic=t&from=earliest").await.1),
-        ["before"]
-    );
+    assert_eq!(node.stored("t").await, ["before"]);
 }

@@ -6,13 +6,13 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use test_broker::until;
 
-use crate::node::{Node, TIMEOUT, execute, messages, node};
+use crate::node::{Node, TIMEOUT, assert_error, execute, messages, node};
 
 async fn take(node: &Node, more: Value) -> Value {
     let mut body = json!({"topic": "jobs", "group": "q", "lease_ms": 600_000});
-    body.as_object_mut()
-        .unwrap()
-        .extend(more.as_object().unwrap().clone());
+    for (name, value) in more.as_object().unwrap() {
+        body[name] = value.clone();
+    }
     node.post_ok("/take", body).await
 }
 
@@ -39,16 +39,12 @@ async fn twenty_workers_share_one_partition_and_finish_the_job_of_a_dead_one() {
         while done.lock().len() < 60 {
             let taken = take(&node, json!({"timeout_ms": 200})).await;
             for record in taken["records"].as_array().unwrap() {
-                assert_eq!(
-                    record["attempt"],
-                    if record["message"] == "0" { 2 } else { 1 }
-                );
+                let attempt = if record["message"] == "0" { 2 } else { 1 };
+                assert_eq!(record["attempt"], attempt);
                 let acked = answer(&node, "/ack", &[&record["lease"]]).await;
                 assert_eq!(acked, (200, json!({"results": [{"ok": true}]})));
-                assert!(
-                    done.lock().insert(record["message"].to_string()),
-                    "{record}"
-                );
+                let is_new = done.lock().insert(record["message"].to_string());
+                assert!(is_new, "{record}");
             }
         }
     };
@@ -56,11 +52,8 @@ async fn twenty_workers_share_one_partition_and_finish_the_job_of_a_dead_one() {
         .await
         .unwrap();
 
-    let (status, late) = answer(&node, "/ack", &[&abandoned["records"][0]["lease"]]).await;
-    assert_eq!(
-        (status, &late["error"]["code"]),
-        (409, &json!("lease_lost"))
-    );
+    let late = answer(&node, "/ack", &[&abandoned["records"][0]["lease"]]).await;
+    assert_error(&late, 409, "lease_lost");
     let group = node.get_ok("/admin/groups/q").await;
     assert_eq!(group["lag"], 0);
     assert_eq!(
@@ -73,13 +66,8 @@ async fn twenty_workers_share_one_partition_and_finish_the_job_of_a_dead_one() {
 async fn a_failed_message_is_listed_with_its_reason_and_redriven() {
     let node = node().await;
     let config = json!({"max_attempts": 1, "failed_topic": "dead"});
-    let (status, _) = node
-        .post(
-            "/admin/groups",
-            json!({"name": "q", "kind": "queue", "config": config}),
-        )
-        .await;
-    assert_eq!(status, 201);
+    let queue = json!({"name": "q", "kind": "queue", "config": config});
+    assert_eq!(node.post("/admin/groups", queue).await.0, 201);
     node.publish("jobs", "aé").await;
     let first = take(&node, json!({"consumer": "w"})).await;
     assert_eq!(node.get_ok("/admin/groups?failed=true").await["total"], 0);
@@ -160,25 +148,17 @@ fn bad_requests(lease: &Value) -> Vec<(&'static str, Value, &'static str)> {
 async fn bad_requests_get_their_errors_and_leave_the_lease_intact() {
     let node = node().await;
     node.publish("jobs", "a").await;
-    node.post_ok(
-        "/subscribe",
-        json!({"topic": "jobs", "group": "g", "consumer": "c"}),
-    )
-    .await;
+    let member = json!({"topic": "jobs", "group": "g", "consumer": "c"});
+    node.post_ok("/subscribe", member).await;
     let taken = take(&node, json!({})).await;
     let lease = &taken["records"][0]["lease"];
     for (route, body, code) in bad_requests(lease) {
-        assert_eq!(
-            node.post(route, body.clone()).await.1["error"]["code"],
-            code,
-            "{route} {body}"
-        );
+        let (_, refused) = node.post(route, body.clone()).await;
+        assert_eq!(refused["error"]["code"], code, "{route} {body}");
     }
     assert_eq!(node.get("/admin/groups/r").await.0, 404);
-    assert_eq!(
-        until_queue(&node, "leased", 1).await["queue"]["totals"]["acked"],
-        0
-    );
+    let group = until_queue(&node, "leased", 1).await;
+    assert_eq!(group["queue"]["totals"]["acked"], 0);
     let (status, mixed) = answer(&node, "/ack", &[&json!("nonsense"), lease]).await;
     assert_eq!(
         (status, &mixed["results"][0]["error"]["code"]),
@@ -201,8 +181,7 @@ async fn a_queue_has_its_own_metrics_and_none_of_a_consumer_group() {
     }
     take(&node, json!({})).await;
 
-    let (_, metrics) = node.get("/metrics").await;
-    let metrics = metrics.as_str().unwrap();
+    let metrics = node.metrics().await;
     let value = |series: &str| {
         let mut lines = metrics.lines();
         let found = lines.find_map(|it| it.strip_prefix("hark_queue_")?.strip_prefix(series));

@@ -123,10 +123,8 @@ async fn guarded(node: Node, rights: &[&str]) -> Node {
         node.broker.add_user(name, settings).await.unwrap();
     }
     for right in rights {
-        node.broker
-            .add_rule(&rule(Effect::Allow, right))
-            .await
-            .unwrap();
+        let rule = rule(Effect::Allow, right);
+        node.broker.add_rule(&rule).await.unwrap();
     }
     node
 }
@@ -161,23 +159,18 @@ fn rights_to(words: &str) -> Vec<String> {
     let mut rows = rows.filter(|row| !words.is_empty() && row.action.contains(words));
     let rights = rows.next().map(|row| row.rights).unwrap_or_default();
     assert_eq!(rights.is_empty(), words.is_empty(), "{words}");
-    let rights = rights
-        .into_iter()
-        .map(|(operation, kind)| match kind.as_str() {
-            "topic" => format!("{operation} topic t"),
-            "group" => format!("{operation} group g"),
-            _ => format!("{operation} {kind}"),
-        });
-    rights.collect()
+    let applied = |(operation, kind): (String, String)| match kind.as_str() {
+        "topic" => format!("{operation} topic t"),
+        "group" => format!("{operation} group g"),
+        _ => format!("{operation} {kind}"),
+    };
+    rights.into_iter().map(applied).collect()
 }
 
 #[test]
 fn every_row_of_the_manual_and_every_setting_is_tried() {
-    let tried = Vec::from_iter(
-        ROUTES
-            .lines()
-            .filter_map(|row| Some(row.rsplit_once("| ")?.1)),
-    );
+    let phrases = ROUTES.lines().filter_map(|row| row.rsplit_once("| "));
+    let tried = Vec::from_iter(phrases.map(|(_, phrase)| phrase));
     for row in required_rights() {
         let is_tried = |words: &&str| *words != "|" && row.action.contains(words);
         assert!(tried.iter().any(is_tried), "{row:?}");
@@ -195,12 +188,8 @@ fn every_row_of_the_manual_and_every_setting_is_tried() {
 #[tokio::test(start_paused = true)]
 async fn the_rights_in_the_manual_suffice() {
     let node = guarded(node().await, &["read topic u"]).await;
-    let cursor = node
-        .broker
-        .resolve(&"t".parse().unwrap(), &broker::Start::Earliest)
-        .await
-        .unwrap()
-        .to_string();
+    let (topic, start) = ("t".parse().unwrap(), broker::Start::Earliest);
+    let cursor = node.broker.resolve(&topic, &start).await.unwrap().encode();
     for row in ROUTES.trim().lines() {
         let row: Vec<_> = row.split('|').map(str::trim).collect();
         let rules = Vec::from_iter(rights_to(row[2]).iter().map(|it| rule(Effect::Allow, it)));
@@ -209,7 +198,7 @@ async fn the_rights_in_the_manual_suffice() {
         }
         let request = request(&node, row[0], &row[1].replace("CURSOR", &cursor));
         let response = request.basic_auth("ann", Some("secret")).send().await;
-        let status = response.unwrap().status().as_u16();
+        let status = response.status().as_u16();
         assert!(![401, 403].contains(&status), "{row:?}: {status}");
         for rule in &rules {
             node.broker.remove_rule(rule).await.unwrap();
@@ -221,24 +210,16 @@ async fn the_rights_in_the_manual_suffice() {
 async fn every_route_needs_a_login_and_each_of_its_rights() {
     let node = guarded(node().await, &EVERYTHING).await;
     let (_, polled) = as_ann(&node, "GET /poll?topic=t&from=earliest", "").await;
-    let state = || {
-        (
-            node.broker.topics(),
-            node.broker.users(),
-            node.broker.rules(),
-        )
-    };
+    let broker = &node.broker;
+    let state = || (broker.topics(), broker.users(), broker.rules());
     let (before, mut tried) = (state(), BTreeSet::new());
     for row in ROUTES.trim().lines() {
         let row: Vec<_> = row.split('|').map(str::trim).collect();
         let (route, body) = (row[0], row[1].replace("CURSOR", cursor(&polled)));
         tried.insert(route.split('?').next().unwrap().to_owned());
         let expected = if route.ends_with('z') { 200 } else { 401 };
-        assert_eq!(
-            execute(request(&node, route, &body)).await.0,
-            expected,
-            "{route}"
-        );
+        let (status, _) = execute(request(&node, route, &body)).await;
+        assert_eq!(status, expected, "{route}");
         if row[2].is_empty() {
             assert_eq!(as_ann(&node, route, &body).await.0, 200, "{route}");
         }
@@ -267,18 +248,14 @@ async fn lists_leave_out_what_the_client_may_not_see() {
     node.publish("t", "first").await;
     for name in ["open", "secret"] {
         node.create(json!({"name": name, "mode": "gossip"})).await;
-        node.post_ok(
-            "/subscribe",
-            json!({"topic": "t", "group": name, "consumer": "c"}),
-        )
-        .await;
+        let member = json!({"topic": "t", "group": name, "consumer": "c"});
+        node.post_ok("/subscribe", member).await;
     }
     for name in ["open", "secret"] {
         node.publish(name, "m").await;
-        let member = format!("/poll?topic={name}&group=open&consumer=c");
-        let polled = node.get_ok(&member).await;
-        node.get_ok(&format!("{member}&timeout_ms=0&cursor={}", cursor(&polled)))
-            .await;
+        let member = format!("topic={name}&group=open&consumer=c");
+        let polled = node.get_ok(&format!("/poll?{member}")).await;
+        node.poll_after(&(member + "&timeout_ms=0"), &polled).await;
     }
     let of_root =
         json!({"principal": "root", "operation": "read", "resource": "topic", "name": "secret"});
@@ -296,10 +273,8 @@ async fn lists_leave_out_what_the_client_may_not_see() {
         "/topic-names",
         "/admin/acls",
     ] {
-        let list = as_ann(&node, &format!("GET {path}"), "")
-            .await
-            .1
-            .to_string();
+        let (_, list) = as_ann(&node, &format!("GET {path}"), "").await;
+        let list = list.to_string();
         assert!(list.contains("open") && !list.contains("secret"), "{list}");
     }
     for (path, total) in [
@@ -324,16 +299,11 @@ async fn descriptions_list_the_allowed_operations() {
     assert_eq!(node.get_ok("/whoami").await["can_create_topics"], true);
     let node = guarded(node, &["write topic t", "delete group g"]).await;
     for (route, expected) in [
-        ("GET /whoami", &[][..]),
-        (
-            "GET /admin/topics/t",
-            &["write", "describe", "describe-configs"],
-        ),
-        (
-            "GET /admin/groups/g",
-            &["delete", "describe", "describe-configs"],
-        ),
+        ("GET /whoami", ""),
+        ("GET /admin/topics/t", "write describe describe-configs"),
+        ("GET /admin/groups/g", "delete describe describe-configs"),
     ] {
+        let expected = Vec::from_iter(expected.split_whitespace());
         assert_eq!(as_ann(&node, route, "").await.1["allowed"], json!(expected));
         let as_root = request(&node, route, "").basic_auth("root", Some("secret"));
         let all = execute(as_root).await.1["allowed"].take();
@@ -369,24 +339,16 @@ async fn a_token_cannot_prolong_itself() {
     let new = |name: &str| json!({"name": name, "expires_in_ms": 60_000}).to_string();
     let (status, created) = as_ann(&node, "POST /admin/users/ann/tokens", &new("ci")).await;
     assert_eq!(status, 201);
-    assert_eq!(
-        as_ann(&node, "PATCH /admin/users/ann", r#"{"admin":true}"#)
-            .await
-            .0,
-        403
-    );
+    let promoted = as_ann(&node, "PATCH /admin/users/ann", r#"{"admin":true}"#).await;
+    assert_eq!(promoted.0, 403);
     let rows = [
-        ("POST /admin/users/ann/tokens", new("more"), 403),
-        (
-            "PATCH /admin/users/ann",
-            r#"{"password":"mine"}"#.to_owned(),
-            403,
-        ),
-        ("DELETE /admin/users/ann/tokens?name=ci", String::new(), 200),
-        ("GET /whoami", String::new(), 401),
+        ("POST /admin/users/ann/tokens", &*new("more"), 403),
+        ("PATCH /admin/users/ann", r#"{"password":"mine"}"#, 403),
+        ("DELETE /admin/users/ann/tokens?name=ci", "", 200),
+        ("GET /whoami", "", 401),
     ];
     for (route, body, expected) in rows {
-        let request = request(&node, route, &body).bearer_auth(created["token"].as_str().unwrap());
+        let request = request(&node, route, body).bearer_auth(created["token"].as_str().unwrap());
         assert_eq!(execute(request).await.0, expected, "{route}");
     }
 }
@@ -395,15 +357,12 @@ async fn a_token_cannot_prolong_itself() {
 async fn the_token_of_an_administrator_provisions_only_other_users() {
     let node = guarded(node().await, &[]).await;
     let (_, token) = node.broker.add_token("root", "ci", None).await.unwrap();
+    let with_flag = r#"{"password":"mine","admin":true}"#;
     let new_token = r#"{"name":"more","expires_in_ms":1000}"#;
     let rows = [
         ("POST /admin/users/root/tokens", new_token, 403),
         ("PATCH /admin/users/root", r#"{"password":"mine"}"#, 403),
-        (
-            "PATCH /admin/users/root",
-            r#"{"password":"mine","admin":true}"#,
-            403,
-        ),
+        ("PATCH /admin/users/root", with_flag, 403),
         ("POST /admin/users/ann/tokens", new_token, 201),
         ("PATCH /admin/users/ann", r#"{"password":"hers"}"#, 200),
     ];
@@ -449,17 +408,11 @@ async fn streams_and_polls_end_with_the_right_or_the_login() {
     for end in ["rule", "revoked", "deleted", "expired"] {
         let node = guarded(node().await, &["all topic t", "read group g"]).await;
         let lifetime = (end == "expired").then_some(std::time::Duration::from_secs(3));
-        let (_, token) = node
-            .broker
-            .add_token("ann", "page", lifetime)
-            .await
-            .unwrap();
+        let broker = &node.broker;
+        let (_, token) = broker.add_token("ann", "page", lifetime).await.unwrap();
         let token = token.exposed();
-        let stream = node.request(
-            Method::GET,
-            &format!("/topics/t/stream?access_token={token}"),
-        );
-        let stream = stream.send().await.unwrap();
+        let path = format!("/topics/t/stream?access_token={token}");
+        let stream = node.open(&path).await;
         let mut sockets = Vec::new();
         for from in ["latest", "none"] {
             let path = format!("/topics/t/ws?access_token={token}&from={from}");
@@ -473,17 +426,13 @@ async fn streams_and_polls_end_with_the_right_or_the_login() {
         .map(|path| tokio::spawn(execute(node.request(Method::GET, path).bearer_auth(token))));
         waiting_polls(&node, 5).await;
 
+        let right = rule(Effect::Allow, "all topic t");
         match end {
-            "rule" => {
-                node.broker
-                    .remove_rule(&rule(Effect::Allow, "all topic t"))
-                    .await
-            }
-            "revoked" => node.broker.revoke_token("ann", "page").await,
-            "deleted" => node.broker.delete_user("ann", false).await,
-            _ => Ok(()),
+            "rule" => broker.remove_rule(&right).await.unwrap(),
+            "revoked" => broker.revoke_token("ann", "page").await.unwrap(),
+            "deleted" => broker.delete_user("ann", false).await.unwrap(),
+            _ => {}
         }
-        .unwrap();
         let mut texts = vec![stream.text().await.unwrap()];
         for poll in polls {
             texts.push(poll.await.unwrap().1.to_string());
@@ -493,14 +442,10 @@ async fn streams_and_polls_end_with_the_right_or_the_login() {
             texts.push(frame.unwrap().unwrap().to_string());
             assert!(socket.next().await.unwrap().unwrap().is_close());
         }
-        let code = if end == "rule" {
-            "not_authorized"
-        } else {
-            "not_authenticated"
+        let code = match end {
+            "rule" => "not_authorized",
+            _ => "not_authenticated",
         };
-        assert!(
-            texts.iter().all(|text| text.contains(code)),
-            "{end}: {texts:?}"
-        );
+        assert!(texts.iter().all(|it| it.contains(code)), "{end}: {texts:?}");
     }
 }

@@ -4,17 +4,12 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use test_broker::until;
 
-use crate::node::{Node, execute, messages, node};
+use crate::node::{NDJSON, Node, execute, node};
 
 const LIST: &str = "/topics/t/scheduled";
 
 async fn send(node: &Node, method: Method, path: &str, body: &str) -> (u16, Value) {
-    let request = node.request(method, path).body(body.to_owned());
-    let request = match body.ends_with('\n') {
-        true => request.header("content-type", "application/x-ndjson"),
-        false => request,
-    };
-    execute(request).await
+    execute(node.request(method, path).body(body.to_owned())).await
 }
 
 #[tokio::test(start_paused = true)]
@@ -30,21 +25,13 @@ async fn messages_are_scheduled_listed_and_cancelled() {
     let path = format!("/topics/t/records?key=k&deliver_at={}", due + 1);
     let (_, raw) = send(&node, Method::POST, &path, "b").await;
     let lines = "{\"message\":\"c\",\"id\":\"x/y\"}\n{\"message\":\"now\",\"deliver_at\":\"1970-01-01T02:00:00+01:00\"}\n";
-    let (_, bulk) = send(
-        &node,
-        Method::POST,
-        "/topics/t/records?delay_ms=7200000",
-        lines,
-    )
-    .await;
+    let path = "/topics/t/records?delay_ms=7200000";
+    let (_, bulk) = execute(node.upload(path, NDJSON, lines)).await;
     assert_eq!(
         bulk,
         json!({"topic": "t", "count": 2, "scheduled": 2, "partitions": []})
     );
-    let polled = node
-        .get_ok("/poll?topic=t&from=earliest&timeout_ms=30000")
-        .await;
-    assert_eq!(messages(&polled), ["now"]);
+    assert_eq!(node.stored("t").await, ["now"]);
 
     for (path, id) in [("-?id=..", ".."), ("x%2Fy", "x/y")] {
         let cancelled = send(&node, Method::DELETE, &format!("{LIST}/{path}"), "").await;
@@ -64,29 +51,18 @@ async fn messages_are_scheduled_listed_and_cancelled() {
 async fn bad_input_is_refused() {
     let node = node().await;
     node.create(json!({"name": "t"})).await;
+    let (query, request) = ("invalid_query", "invalid_request");
     let rows = [
-        ("POST", "records?delay_ms=1&deliver_at=1", "invalid_request"),
-        ("POST", "records?delay_ms=-1", "invalid_query"),
-        ("POST", "records?deliver_at=10m", "invalid_query"),
-        (
-            "POST",
-            "records?deliver_at=2027-01-31T12:00:00",
-            "invalid_query",
-        ),
-        (
-            "POST",
-            "records?delay_ms=18446744073709551615",
-            "invalid_request",
-        ),
-        (
-            "POST",
-            "records?deliver_at=1800000000000000",
-            "invalid_request",
-        ),
-        ("GET", "scheduled?max=0", "invalid_request"),
+        ("POST", "records?delay_ms=1&deliver_at=1", request),
+        ("POST", "records?delay_ms=-1", query),
+        ("POST", "records?deliver_at=10m", query),
+        ("POST", "records?deliver_at=2027-01-31T12:00:00", query),
+        ("POST", "records?delay_ms=18446744073709551615", request),
+        ("POST", "records?deliver_at=1800000000000000", request),
+        ("GET", "scheduled?max=0", request),
         ("GET", "scheduled?after=x", "invalid_cursor"),
         ("DELETE", "scheduled/x", "unknown_message"),
-        ("DELETE", "scheduled/x?id=y", "invalid_query"),
+        ("DELETE", "scheduled/x?id=y", query),
     ];
     for (method, path, code) in rows {
         let (method, path) = (method.parse().unwrap(), format!("/topics/t/{path}"));

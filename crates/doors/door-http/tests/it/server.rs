@@ -4,14 +4,14 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use door_http::Limits;
-use reqwest::Method;
-use serde_json::json;
-use test_broker::until;
+use test_broker::{eventually, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use crate::node::{Node, TIMEOUT, execute, messages, node, node_with, waiting_polls};
+use crate::node::{
+    Node, TIMEOUT, assert_error, assert_status, messages, node, node_with, raw_over, waiting_polls,
+};
 
 /// Returns the lifetime of a connection that sends `first`, and then `piece` repeatedly.
 async fn lifetime(node: &Node, first: &[u8], piece: &[u8]) -> Duration {
@@ -35,19 +35,14 @@ async fn lifetime(node: &Node, first: &[u8], piece: &[u8]) -> Duration {
 #[tokio::test(start_paused = true)]
 async fn slow_heads_are_cut_off_and_idle_connections_end() {
     let limit = Duration::from_millis(200);
-    let options = Limits {
-        header_timeout: limit,
-        idle_timeout: 2 * limit,
-        ..Limits::default()
-    };
-    let node = node_with(options).await;
-    let silent = lifetime(&node, b"", b"").await;
-    let slow = lifetime(
-        &node,
-        b"GET /healthz HTTP/1.1\r\nhost: localhost\r\n",
-        b"x: y\r\n",
-    )
+    let node = node_with(|it| {
+        it.limits.header_timeout = limit;
+        it.limits.idle_timeout = 2 * limit;
+    })
     .await;
+    let silent = lifetime(&node, b"", b"").await;
+    let unfinished = b"GET /healthz HTTP/1.1\r\nhost: localhost\r\n";
+    let slow = lifetime(&node, unfinished, b"x: y\r\n").await;
     let request = b"GET /healthz HTTP/1.1\r\nhost: localhost\r\n\r\n";
     let idle = lifetime(&node, request, b"").await;
     let second_head = lifetime(&node, &[request, &b"GET "[..]].concat(), b"a").await;
@@ -66,13 +61,12 @@ async fn slow_heads_are_cut_off_and_idle_connections_end() {
 
 #[tokio::test(start_paused = true)]
 async fn a_long_poll_outlasts_the_connection_timeouts() {
-    let options = Limits {
-        header_timeout: Duration::from_millis(50),
-        idle_timeout: Duration::from_millis(50),
-        write_timeout: Duration::from_millis(50),
-        ..Limits::default()
-    };
-    let node = node_with(options).await;
+    let node = node_with(|it| {
+        it.limits.header_timeout = Duration::from_millis(50);
+        it.limits.idle_timeout = Duration::from_millis(50);
+        it.limits.write_timeout = Duration::from_millis(50);
+    })
+    .await;
     node.publish("t", "m").await;
     let (status, polled) = node.get("/poll?topic=t&timeout_ms=500").await;
     assert_eq!((status, messages(&polled).len()), (200, 0));
@@ -83,13 +77,7 @@ async fn five_hundred_waiting_polls_all_get_the_record() {
     const POLLS: usize = 500;
     let node = node().await;
     node.publish("t", "old").await;
-    let polls: Vec<_> = (0..POLLS)
-        .map(|_| {
-            tokio::spawn(execute(
-                node.request(Method::GET, "/poll?topic=t&timeout_ms=15000"),
-            ))
-        })
-        .collect();
+    let polls = [(); POLLS].map(|()| node.spawn_get("/poll?topic=t&timeout_ms=15000"));
     waiting_polls(&node, POLLS as u64).await;
     node.publish("t", "news").await;
     for poll in polls {
@@ -101,54 +89,37 @@ async fn five_hundred_waiting_polls_all_get_the_record() {
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_beyond_the_limit_gets_an_error_response() {
-    let node = node_with(Limits {
-        connections_max: 2,
-        ..Limits::default()
-    })
-    .await;
+    let node = node_with(|it| it.limits.connections_max = 2).await;
     let first = node.connect();
     let second = node.connect();
     let response = node.raw(b"").await;
-    assert!(response.starts_with("HTTP/1.1 503"), "{response}");
+    assert_status(&response, 503);
     let (_, body) = response.split_once("\r\n\r\n").unwrap();
     let body: serde_json::Value = serde_json::from_str(body).unwrap();
     assert_eq!(body["error"]["code"], "too_many_connections");
     drop((first, second));
-    until(
-        async || node.get("/topics").await.0,
-        |status| *status == 200,
-    )
-    .await;
+    until(async || node.get("/topics").await, |it| it.0 == 200).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn clients_that_wait_leave_connections_to_others() {
     const READERS: usize = 15;
-    let node = node_with(Limits {
-        connections_max: READERS + 1,
-        ..Limits::default()
-    })
-    .await;
+    let node = node_with(|it| it.limits.connections_max = READERS + 1).await;
     node.publish("t", "old").await;
-    let stream = node.request(Method::GET, "/topics/t/stream").send().await;
-    let polls: Vec<_> = (1..READERS)
-        .map(|_| tokio::spawn(execute(node.request(Method::GET, "/poll?topic=t"))))
-        .collect();
+    let stream = node.open("/topics/t/stream").await;
+    let polls = [(); READERS - 1].map(|()| node.spawn_get("/poll?topic=t"));
     waiting_polls(&node, READERS as u64).await;
 
     for path in ["/poll?topic=t", "/topics/t/batches", "/topics/t/stream"] {
-        let refused = node.request(Method::GET, path).send().await.unwrap();
+        let refused = node.open(path).await;
         assert_eq!(refused.status(), 503, "{path}");
         assert_eq!(refused.headers()["connection"], "close", "{path}");
         let body: serde_json::Value = refused.json().await.unwrap();
         assert_eq!(body["error"]["code"], "too_many_connections", "{path}");
     }
     // The last refused connection holds its slot until the node notices its end.
-    let there = until(
-        async || node.get("/poll?topic=t&from=earliest").await,
-        |it| it.0 != 503,
-    )
-    .await;
+    let poll = async || node.get("/poll?topic=t&from=earliest").await;
+    let there = until(poll, |it| it.0 != 503).await;
     assert_eq!((there.0, messages(&there.1)), (200, vec!["old"]));
     node.publish("t", "news").await;
     for poll in polls {
@@ -159,11 +130,7 @@ async fn clients_that_wait_leave_connections_to_others() {
 
 #[tokio::test(start_paused = true)]
 async fn health_checks_are_served_beyond_the_connection_limit() {
-    let node = node_with(Limits {
-        connections_max: 1,
-        ..Limits::default()
-    })
-    .await;
+    let node = node_with(|it| it.limits.connections_max = 1).await;
     let _only = node.connect();
     let exchange = async |request: &str| {
         let request = format!("{request} HTTP/1.1\r\nhost: localhost\r\n\r\n");
@@ -171,17 +138,11 @@ async fn health_checks_are_served_beyond_the_connection_limit() {
     };
     for question in ["GET /healthz", "GET /readyz", "HEAD /readyz"] {
         let response = exchange(question).await;
-        assert!(
-            response.starts_with("HTTP/1.1 200"),
-            "{question}: {response}"
-        );
+        assert_status(&response, 200);
     }
     for request in ["GET /status", "GET /topics", "POST /healthz"] {
         let response = exchange(request).await;
-        assert!(
-            response.starts_with("HTTP/1.1 503"),
-            "{request}: {response}"
-        );
+        assert_status(&response, 503);
         assert!(
             response.contains("at most 1 client connections"),
             "{response}"
@@ -193,22 +154,15 @@ async fn health_checks_are_served_beyond_the_connection_limit() {
 async fn shutdown_ends_polls_and_streams_promptly() {
     let mut node = node().await;
     node.publish("t", "m").await;
-    let poll = tokio::spawn(execute(node.request(Method::GET, "/poll?topic=t")));
-    let stream = node
-        .request(Method::GET, "/topics/t/stream")
-        .send()
-        .await
-        .unwrap();
+    let poll = node.spawn_get("/poll?topic=t");
+    let stream = node.open("/topics/t/stream").await;
     let _idle = node.connect();
     waiting_polls(&node, 2).await;
     let started = Instant::now();
     node.stop().await;
     assert!(started.elapsed() <= listener::LINGER);
-    let (status, refused) = poll.await.unwrap();
-    assert_eq!(
-        (status, &refused["error"]["code"]),
-        (503, &json!("shutting_down"))
-    );
+    let refused = poll.await.unwrap();
+    assert_error(&refused, 503, "shutting_down");
     let text = stream.text().await.unwrap();
     assert!(text.starts_with("retry: 1000\nid: "), "{text}");
     assert!(
@@ -250,37 +204,17 @@ async fn a_shortage_of_descriptors_is_survived() {
     let held: Vec<_> = (0..200)
         .map(|_| std::net::TcpStream::connect(&address).unwrap())
         .collect();
-    let started = Instant::now();
-    let mut rejection_log = false;
-    while !rejection_log && started.elapsed() < TIMEOUT {
-        rejection_log = held.iter().any(|mut stream| {
-            stream.set_nonblocking(true).unwrap();
-            let mut bytes = [0; 512];
-            let read = stream.read(&mut bytes).unwrap_or(0);
-            String::from_utf8_lossy(&bytes[..read]).contains("too_many_connections")
-        });
-        tokio::task::yield_now().await;
-    }
-    assert!(rejection_log, "no client received a refusal");
+    let is_refused = |mut stream: &std::net::TcpStream| {
+        stream.set_nonblocking(true).unwrap();
+        let mut bytes = [0; 512];
+        let read = stream.read(&mut bytes).unwrap_or(0);
+        String::from_utf8_lossy(&bytes[..read]).contains("too_many_connections")
+    };
+    eventually("a client is refused", || held.iter().any(is_refused)).await;
     drop(held);
 
-    let started = Instant::now();
-    loop {
-        let mut stream = std::net::TcpStream::connect(&address).unwrap();
-        stream
-            .set_read_timeout(Some(Duration::from_secs(2)))
-            .unwrap();
-        stream.write_all(request).unwrap();
-        let mut text = String::new();
-        let _ = stream.read_to_string(&mut text);
-        if text.starts_with("HTTP/1.1 200") {
-            break;
-        }
-        assert!(
-            started.elapsed() < TIMEOUT,
-            "the node does not recover: {text}"
-        );
-    }
+    let check = async || raw_over(TcpStream::connect(&address).await.unwrap(), request).await;
+    until(check, |response| response.starts_with("HTTP/1.1 200")).await;
     drop(child.stdin.take());
     assert!(child.wait().unwrap().success());
 }

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use door_http::Limits;
 use futures_util::StreamExt as _;
-use memory::MemoryPlan;
+use memchr::memchr;
 use reqwest::{Method, Response};
 use serde_json::{Value, json};
-use test_broker::until;
 
 use crate::node::{Node, TIMEOUT, node_with};
 
@@ -17,45 +15,24 @@ const MESSAGE_BYTES: usize = 1_000_000;
 const CLIENTS: usize = 3;
 /// Enough memory for one such response.
 const ANSWER_BYTES_MAX: usize = 9_400_000;
+pub(crate) const READ_AGAIN: &str = "hark_http_answers_read_again_total";
+const CUT_OFF: &str = "hark_http_clients_cut_off_total";
 
 /// Sends a GET, and reads only the response head.
 async fn start_get(node: &Node, path: &str) -> Response {
-    let response = node.request(Method::GET, path).send().await.unwrap();
+    let response = node.open(path).await;
     assert_eq!(response.status(), 200, "{path}");
     response
 }
 
-pub(crate) async fn metric(node: &Node, name: &str) -> usize {
-    let page = start_get(node, "/metrics").await.text().await.unwrap();
-    let line = page.lines().find_map(|line| line.strip_prefix(name));
-    let value = line.unwrap_or_else(|| panic!("{name} is missing: {page}"));
-    value.trim().parse().unwrap()
-}
-
-pub(crate) async fn until_metric(node: &Node, name: &str, holds: impl Fn(usize) -> bool) {
-    until(async || metric(node, name).await, |it| holds(*it)).await;
-}
-
-fn room_for_one_response() -> Limits {
-    Limits {
-        memory: MemoryPlan {
-            answers: ANSWER_BYTES_MAX,
-            ..MemoryPlan::default()
-        },
-        ..Limits::default()
-    }
-}
-
-async fn node_with_large_messages(limits: Limits) -> Node {
-    let node = node_with(limits).await;
-    publish_large_messages(&node).await;
-    node
+async fn node_with_room_for_one_response() -> Node {
+    node_with(|it| it.limits.memory.answers = ANSWER_BYTES_MAX).await
 }
 
 async fn publish_large_messages(node: &Node) {
     for number in 0..MESSAGES {
         let message = number.to_string().repeat(MESSAGE_BYTES);
-        node.publish("t", &message).await;
+        node.publish_raw("t", message).await;
     }
 }
 
@@ -63,15 +40,10 @@ async fn publish_large_messages(node: &Node) {
 async fn read(path: &str, response: Response) -> Vec<u8> {
     if !path.contains("/stream") {
         let body = response.bytes().await.unwrap();
+        // The records are the first list of a JSON response, or follow the first line.
         return match serde_json::from_slice::<Value>(&body) {
-            Ok(polled) => {
-                let records = polled["records"].to_string();
-                records.trim_end_matches(']').as_bytes().to_vec()
-            }
-            Err(_) => {
-                let head = body.iter().position(|byte| *byte == b'\n').unwrap();
-                body[head..].to_vec()
-            }
+            Ok(_) => body[..memchr(b']', &body).unwrap()].to_vec(),
+            Err(_) => body[memchr(b'\n', &body).unwrap()..].to_vec(),
         };
     }
     let (mut stream, mut text) = (response.bytes_stream(), Vec::new());
@@ -84,7 +56,8 @@ async fn read(path: &str, response: Response) -> Vec<u8> {
 
 #[tokio::test(start_paused = true)]
 async fn slow_clients_share_little_memory_and_get_everything() {
-    let node = node_with_large_messages(room_for_one_response()).await;
+    let node = node_with_room_for_one_response().await;
+    publish_large_messages(&node).await;
     for path in [
         "/poll?topic=t&from=earliest",
         "/poll?topic=t&from=earliest&consumer=c&group=",
@@ -98,14 +71,13 @@ async fn slow_clients_share_little_memory_and_get_everything() {
         let expected = read(path, start_get(&node, &path_of(CLIENTS)).await).await;
         assert!(expected.len() > 2 * MESSAGE_BYTES, "{path}");
 
-        let before = metric(&node, "hark_http_answers_read_again_total").await;
+        let before = node.metric(READ_AGAIN).await;
         let mut clients = Vec::new();
         for client in 0..CLIENTS {
             clients.push(start_get(&node, &path_of(client)).await);
         }
-        let lost = |lost| lost > before;
-        until_metric(&node, "hark_http_answers_read_again_total", lost).await;
-        assert!(metric(&node, "hark_http_answer_bytes").await <= ANSWER_BYTES_MAX);
+        node.until_metric(READ_AGAIN, |count| count > before).await;
+        assert!(node.metric("hark_http_answer_bytes").await <= ANSWER_BYTES_MAX);
         node.publish("other", "small").await;
 
         for client in clients {
@@ -118,13 +90,10 @@ async fn slow_clients_share_little_memory_and_get_everything() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_stops_reading_is_disconnected() {
-    let node = node_with_large_messages(Limits {
-        write_timeout: Duration::from_millis(200),
-        ..Limits::default()
-    })
-    .await;
+    let node = node_with(|it| it.limits.write_timeout = Duration::from_millis(200)).await;
+    publish_large_messages(&node).await;
     let stuck = start_get(&node, "/poll?topic=t&from=earliest").await;
-    until_metric(&node, "hark_http_clients_cut_off_total", |count| count == 1).await;
+    node.until_metric(CUT_OFF, |count| count == 1).await;
     assert!(
         stuck.bytes().await.is_err(),
         "the client received the whole response"
@@ -133,7 +102,8 @@ async fn a_client_that_stops_reading_is_disconnected() {
 
 #[tokio::test(start_paused = true)]
 async fn a_response_is_aborted_if_its_evicted_records_are_deleted() {
-    let node = node_with_large_messages(room_for_one_response()).await;
+    let node = node_with_room_for_one_response().await;
+    publish_large_messages(&node).await;
     let path = "/poll?topic=t&from=earliest";
     let slow = start_get(&node, path).await;
     // The budget fits only one response, so completing the second evicts the first.
@@ -150,9 +120,9 @@ async fn a_response_is_aborted_if_its_evicted_records_are_deleted() {
 
 #[tokio::test(start_paused = true)]
 async fn evicted_records_of_several_topics_are_read_again_from_their_own() {
-    let node = node_with(room_for_one_response()).await;
+    let node = node_with_room_for_one_response().await;
     for topic in ["a", "b", "c", "d"].repeat(2) {
-        node.publish(topic, &topic.repeat(MESSAGE_BYTES)).await;
+        node.publish_raw(topic, topic.repeat(MESSAGE_BYTES)).await;
     }
     let path = "/poll?topic=*&from=earliest";
     let stalled = start_get(&node, path).await;
@@ -161,7 +131,7 @@ async fn evicted_records_of_several_topics_are_read_again_from_their_own() {
     let polled: Value = stalled.json().await.unwrap();
     let records = polled["records"].as_array().unwrap();
     assert_eq!(records.len(), 8);
-    assert!(metric(&node, "hark_http_answers_read_again_total").await > 0);
+    assert!(node.metric(READ_AGAIN).await > 0);
     for record in records {
         let topic = record["topic"].as_str().unwrap();
         assert!(record["message"] == topic.repeat(MESSAGE_BYTES), "{topic}");
@@ -171,26 +141,26 @@ async fn evicted_records_of_several_topics_are_read_again_from_their_own() {
 /// A read for an `<img>` must not subscribe the node to a gossip topic, even when it rereads evicted records.
 #[tokio::test(start_paused = true)]
 async fn a_slow_image_subscribes_no_node() {
-    let node = node_with(room_for_one_response()).await;
+    let node = node_with_room_for_one_response().await;
     node.create(json!({"name": "t", "mode": "gossip"})).await;
     publish_large_messages(&node).await;
     let image = async |path: &str| {
         let request = node.request(Method::GET, path);
         let request = request.header("user-agent", "Mozilla/5.0");
-        request.send().await.unwrap()
+        request.send().await
     };
     for path in [
         "/poll?topic=t&from=earliest",
         "/topics/t/batches?from=earliest",
         "/topics/t/stream?from=earliest",
     ] {
-        let before = metric(&node, "hark_http_answers_read_again_total").await;
+        let before = node.metric(READ_AGAIN).await;
         let slow = image(path).await;
         // The budget fits only one response, so completing the second evicts the first.
         let other = read(path, image(path).await).await;
         assert!(other.len() > MESSAGE_BYTES, "{path}");
         assert!(read(path, slow).await.len() > MESSAGE_BYTES, "{path}");
-        let again = metric(&node, "hark_http_answers_read_again_total").await;
+        let again = node.metric(READ_AGAIN).await;
         assert!(again > before, "{path} was not read again");
         let subscribers = node.get("/subscribers").await.1;
         assert_eq!(subscribers["topics"][0]["nodes"], json!([]), "{path}");
@@ -201,13 +171,9 @@ async fn a_slow_image_subscribes_no_node() {
 #[tokio::test(start_paused = true)]
 async fn slow_clients_of_large_lists_are_cut_off_when_others_need_the_memory() {
     const PATH: &str = "/admin/topics/wide";
-    let node = node_with(Limits {
-        memory: MemoryPlan {
-            answers: 3 << 20,
-            ..MemoryPlan::default()
-        },
-        slow_timeout: Duration::from_millis(50),
-        ..Limits::default()
+    let node = node_with(|it| {
+        it.limits.memory.answers = 3 << 20;
+        it.limits.slow_timeout = Duration::from_millis(50);
     })
     .await;
     let wide = json!({"name": "wide", "partitions": 10_000});
@@ -231,8 +197,5 @@ async fn slow_clients_of_large_lists_are_cut_off_when_others_need_the_memory() {
         }
     }
     assert!((1..6).contains(&cut_off), "{cut_off}");
-    assert_eq!(
-        metric(&node, "hark_http_clients_cut_off_total").await,
-        cut_off
-    );
+    assert_eq!(node.metric(CUT_OFF).await, cut_off);
 }

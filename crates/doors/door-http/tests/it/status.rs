@@ -1,23 +1,17 @@
 use broker::Health;
 use model::NodeId;
-use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::json;
+use test_broker::until;
 
-use crate::node::{node, until_counted};
+use crate::node::node;
 
 #[tokio::test(start_paused = true)]
 async fn the_status_reports_health_and_counters() {
     let node = node().await;
     node.publish("t", "m").await;
     let (_, status) = node.get("/status").await;
-    assert_eq!(
-        (&status["node"], &status["health"]),
-        (&json!("hark"), &json!("ok"))
-    );
-    assert_eq!(
-        (&status["topics"], &status["partitions"]),
-        (&json!(1), &json!(1))
-    );
+    assert_eq!([&status["node"], &status["health"]], ["hark", "ok"]);
+    assert_eq!([&status["topics"], &status["partitions"]], [1, 1]);
     assert_eq!(status["counters"]["records_published"], 1);
     assert!(status["connections"].as_u64().unwrap() >= 1, "{status}");
     assert_eq!(node.get("/readyz").await, (200, json!({"status": "ok"})));
@@ -29,8 +23,7 @@ async fn metrics_count_requests_by_route_and_not_by_path() {
     node.publish("t", "m").await;
     node.get("/topics/secret-name/last").await;
     node.get("/no/such/place").await;
-    let response = node.request(Method::GET, "/metrics").send().await.unwrap();
-    let page = response.text().await.unwrap();
+    let page = node.metrics().await;
     for line in [
         "hark_records_published_total 1",
         "hark_http_requests_total{route=\"/publish\",status=\"200\"} 1",
@@ -46,10 +39,7 @@ async fn metrics_count_requests_by_route_and_not_by_path() {
         "hark_partitions_led 1",
         "hark_http_body_bytes 0",
     ] {
-        assert!(
-            page.lines().any(|found| found == line),
-            "{line} is not in\n{page}"
-        );
+        assert!(page.lines().any(|it| it == line), "{line}: {page}");
     }
     assert!(!page.contains("secret-name"));
 }
@@ -57,26 +47,16 @@ async fn metrics_count_requests_by_route_and_not_by_path() {
 #[tokio::test(start_paused = true)]
 async fn the_disk_is_shown_and_named_when_it_is_full() {
     let node = node().await;
-    let look = until_counted(&node, |_| {
-        node.broker
-            .monitor()
-            .health_of(NodeId(0))
-            .unwrap()
-            .disk
-            .is_some()
-    });
-    look.await;
+    let health = async || node.broker.monitor().health_of(NodeId(0)).unwrap();
+    until(health, |it| it.disk.is_some()).await;
     node.store.set_health(Health::Full);
     let (_, status) = node.get("/status").await;
     let own = &status["nodes"][0];
     assert_eq!(own["health"], "disk_full");
     for name in ["used", "free"] {
         assert!(own["disk"][format!("{name}_bytes")].is_u64(), "{status}");
-        let page = node.request(Method::GET, "/metrics").send().await.unwrap();
-        let (page, line) = (
-            page.text().await.unwrap(),
-            format!("\nhark_node_disk_{name}_bytes{{node=\"0\"}} "),
-        );
+        let page = node.metrics().await;
+        let line = format!("\nhark_node_disk_{name}_bytes{{node=\"0\"}} ");
         assert!(page.contains(&line), "{page}");
     }
 }
@@ -84,10 +64,7 @@ async fn the_disk_is_shown_and_named_when_it_is_full() {
 #[tokio::test(start_paused = true)]
 async fn the_front_page_and_the_description() {
     let node = node().await;
-    let (_, page) = node.get("/").await;
-    let Value::String(page) = page else {
-        panic!("the page is JSON")
-    };
+    let page = node.open("/").await.text().await.unwrap();
     assert!(page.contains("POST   /publish\n"), "{page}");
     assert_eq!(node.get("/openapi.json").await.1["openapi"], "3.1.0");
 }

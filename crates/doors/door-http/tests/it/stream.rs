@@ -4,7 +4,7 @@ use futures_util::StreamExt;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::node::{Node, TIMEOUT, messages, node, node_with};
+use crate::node::{Node, TIMEOUT, assert_error, messages, node, node_with};
 
 #[derive(Debug, Default, Clone, PartialEq)]
 pub(crate) struct Event {
@@ -24,7 +24,7 @@ pub(crate) async fn events(
     if let Some(id) = last_id {
         request = request.header("last-event-id", id);
     }
-    let response = request.send().await.unwrap();
+    let response = request.send().await;
     assert_eq!(response.status(), 200);
     assert_eq!(response.headers()["content-type"], "text/event-stream");
     let (mut bytes, mut text, mut events) = (response.bytes_stream(), String::new(), Vec::new());
@@ -66,11 +66,9 @@ fn texts(events: &[Event]) -> Vec<String> {
 /// Starts a node with the messages `0..count`, spread round-robin over three partitions.
 async fn node_with_messages(count: u32) -> Node {
     let node = node().await;
-    let topic = json!({"name": "t", "partitions": 3});
-    node.create(topic).await;
+    node.create(json!({"name": "t", "partitions": 3})).await;
     for n in 0..count {
-        let body = json!({"topic": "t", "message": n.to_string(), "partition": n % 3});
-        node.post_ok("/publish", body).await;
+        node.publish_to(n % 3, &n.to_string()).await;
     }
     node
 }
@@ -88,10 +86,7 @@ async fn every_event_can_be_resumed_from() {
             continue;
         }
         // The header must take precedence over the query, which a browser resends unchanged.
-        let resumed = events(&node, path, Some(id), |seen| {
-            texts(seen).len() >= rest.len()
-        })
-        .await;
+        let resumed = events(&node, path, Some(id), |it| texts(it).len() >= rest.len()).await;
         let sorted = |mut texts: Vec<String>| {
             texts.sort();
             texts
@@ -104,21 +99,11 @@ async fn every_event_can_be_resumed_from() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_is_live_and_nothing_is_missed_before_the_first_record() {
-    let options = door_http::ServerOptions {
-        heartbeat: Duration::from_millis(30),
-        ..Default::default()
-    };
-    let node = node_with(options).await;
+    let node = node_with(|it| it.options.heartbeat = Duration::from_millis(30)).await;
     node.publish("t", "old").await;
     let path = "/topics/t/stream";
-    let quiet = events(&node, path, None, |seen| {
-        seen.iter().any(|event| event.is_comment)
-    })
-    .await;
-    let first = quiet[0]
-        .id
-        .clone()
-        .expect("the stream begins without an id");
+    let quiet = events(&node, path, None, |it| it.iter().any(|it| it.is_comment)).await;
+    let first = quiet[0].id.clone().expect("no first id");
     node.publish("t", "while away").await;
     let seen = events(&node, path, Some(&first), |seen| !texts(seen).is_empty()).await;
     assert_eq!(texts(&seen), ["while away"]);
@@ -130,20 +115,15 @@ async fn a_gap_is_an_event() {
     for n in 0..4 {
         node.publish("t", &n.to_string()).await;
     }
-    let start = events(&node, "/topics/t/stream?from=earliest", None, |seen| {
-        !seen.is_empty()
-    })
-    .await;
+    let path = "/topics/t/stream?from=earliest";
+    let start = events(&node, path, None, |seen| !seen.is_empty()).await;
     let body = json!({"partition": 0, "before": 2});
     node.post_ok("/admin/topics/t/delete-records", body).await;
     let id = start[0].id.as_deref();
     let seen = events(&node, "/topics/t/stream", id, |seen| texts(seen).len() == 3).await;
-    let gap = seen
-        .iter()
-        .find(|event| event.name.as_deref() == Some("gap"))
-        .unwrap();
+    let gap = seen.iter().find(|it| it.name.as_deref() == Some("gap"));
     let expected = json!({"partition": 0, "from": 0, "to": 2, "reason": "deleted"});
-    assert_eq!(gap.data, Some(expected));
+    assert_eq!(gap.unwrap().data, Some(expected));
     assert_eq!(texts(&seen), ["?", "2", "3"]);
 }
 
@@ -156,11 +136,8 @@ async fn one_partition_can_be_followed() {
     let id = seen[1].id.as_deref();
     let resumed = events(&node, path, id, |seen| !texts(seen).is_empty()).await;
     assert_eq!(texts(&resumed), ["4"]);
-    let (status, response) = node.get("/topics/t/stream?partition=3").await;
-    assert_eq!(
-        (status, &response["error"]["code"]),
-        (404, &json!("unknown_partition"))
-    );
+    let response = node.get("/topics/t/stream?partition=3").await;
+    assert_error(&response, 404, "unknown_partition");
 }
 
 #[tokio::test(start_paused = true)]
@@ -168,17 +145,12 @@ async fn a_burst_of_a_very_wide_topic_ends_with_an_id() {
     let node = node().await;
     node.create(json!({"name": "t", "partitions": 70})).await;
     for n in 0..3 {
-        let body = json!({"topic": "t", "message": n.to_string(), "partition": n * 30});
-        node.post_ok("/publish", body).await;
+        node.publish_to(n * 30, &n.to_string()).await;
     }
     let path = "/topics/t/stream?from=earliest";
     let seen = events(&node, path, None, |seen| texts(seen).len() == 3).await;
-    let id = seen
-        .last()
-        .unwrap()
-        .id
-        .as_deref()
-        .expect("the burst ends without an id");
+    let last = seen.last().unwrap();
+    let id = last.id.as_deref().expect("the burst ends without an id");
     node.publish("t", "next").await;
     let resumed = events(&node, path, Some(id), |seen| !texts(seen).is_empty()).await;
     assert_eq!(texts(&resumed), ["next"]);

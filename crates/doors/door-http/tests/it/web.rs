@@ -3,25 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use door_http::{Limits, ServerOptions, serve_short_requests, waiting_handler};
-use reqwest::Method;
+use door_http::{Limits, serve_short_requests, waiting_handler};
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
 
-use crate::node::{Node, Setup, messages, node, node_with, raw_over};
+use crate::node::{NDJSON, Node, execute, node, node_with, raw_over};
 
 const PAGE: &str = "http://app.example";
 const STREAM: &str = "/topics/t/stream";
 const BROWSER: &str = "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/140.0";
 
-async fn for_pages(limits: Limits) -> Node {
-    let options = ServerOptions {
-        origins: vec![PAGE.parse().unwrap()],
-        ..ServerOptions::default()
-    };
-    node_with(Setup { limits, options }).await
+/// Starts a node that allows the origin [`PAGE`].
+async fn for_pages(change: fn(&mut Limits)) -> Node {
+    let node = node_with(|it| {
+        it.options.origins = vec![PAGE.parse().unwrap()];
+        change(&mut it.limits);
+    });
+    node.await
 }
 
 /// Returns all paths with their methods, with example values for the path parameters.
@@ -61,7 +61,7 @@ async fn exchange_over(
 
 #[tokio::test(start_paused = true)]
 async fn every_path_lists_its_allowed_methods() {
-    let node = for_pages(Limits::default()).await;
+    let node = for_pages(|_| ()).await;
     for (path, mut methods) in routes() {
         if methods.contains("GET") {
             methods.insert("HEAD".to_owned());
@@ -84,105 +84,57 @@ async fn every_path_lists_its_allowed_methods() {
 
 /// Every error response must have CORS headers, whichever layer produces it.
 #[tokio::test(start_paused = true)]
-#[expect(clippy::too_many_lines, reason = "it is a table")]
 async fn pages_of_allowed_sites_read_every_refusal() {
-    let node = for_pages(Limits {
-        body_timeout: Duration::from_millis(100),
-        body_bytes_max: 1000,
-        ..Limits::default()
+    let node = for_pages(|it| {
+        it.body_timeout = Duration::from_millis(100);
+        it.body_bytes_max = 1000;
     })
     .await;
-    let host = "host: localhost\r\n";
-    let chunks = "transfer-encoding: gzip, chunked\r\n";
-    let cases = [
-        ("GET /no/such/path HTTP/1.1", host, "", 404, None),
-        ("GET /topics/%2e%2e/last HTTP/1.1", host, "", 400, None),
-        ("GET /poll?topic=%ff HTTP/1.1", host, "", 400, None),
-        ("GET /poll?topic=t&x=y HTTP/1.1", host, "", 400, None),
-        ("GET /topics/none/last HTTP/1.1", host, "", 404, None),
-        ("GET /status HTTP/1.1", "host: a.example\r\n", "", 403, None),
-        ("GET /status HTTP/1.1", "", "", 400, None),
-        ("GET /status HTTP/1.1", "host: a b\r\n", "", 400, None),
-        (
-            "GET /status HTTP/1.1",
-            "host: localhost\r\nhost: localhost\r\n",
-            "",
-            400,
-            None,
-        ),
-        (
-            "GET /topics/t/ws HTTP/1.1",
-            host,
-            "",
-            426,
-            Some(("sec-websocket-version", "13")),
-        ),
-        (
-            "GET /topics/t/ws HTTP/1.1",
-            host,
-            "",
-            426,
-            Some(("upgrade", "websocket")),
-        ),
-        (
-            "POST /publish HTTP/1.1",
-            host,
-            "content-length: 2000\r\n",
-            413,
-            None,
-        ),
-        (
-            "POST /publish HTTP/1.1",
-            host,
-            "content-length: 20\r\n",
-            408,
-            None,
-        ),
-        (
-            "POST /publish HTTP/1.1",
-            host,
-            "content-type: text/css\r\n",
-            415,
-            None,
-        ),
-        (
-            "POST /publish HTTP/1.1",
-            host,
-            "content-encoding: zstd\r\n",
-            415,
-            Some(("accept-encoding", "gzip")),
-        ),
-        (
-            "POST /topics/t/records HTTP/1.1",
-            host,
-            "content-encoding: identity\r\ncontent-encoding: br\r\n",
-            415,
-            Some(("accept-encoding", "gzip")),
-        ),
-        ("POST /topics/t/records HTTP/1.1", host, chunks, 501, None),
-        ("POST /publish HTTP/1.1", host, chunks, 501, None),
-    ];
-    for (line, host, more, expected, header) in cases {
-        let request = format!("{line}\r\n{host}origin: {PAGE}\r\nconnection: close\r\n{more}\r\n");
+    let check = async |line: &str, more: &str, expected: u16| {
+        let request =
+            format!("{line} HTTP/1.1\r\n{more}origin: {PAGE}\r\nconnection: close\r\n\r\n");
         let (status, headers, body) = exchange(&node, &request).await;
-        let name = format!("{line} {host:?} {more:?}: {status} {headers:?} {body}");
-        assert_eq!(status, expected, "{name}");
-        assert_eq!(
-            headers
-                .get("access-control-allow-origin")
-                .map(String::as_str),
-            Some(PAGE),
-            "{name}"
-        );
-        assert!(body.contains("\"code\""), "{name}");
-        if let Some((header, value)) = header {
-            assert_eq!(
-                headers.get(header).map(String::as_str),
-                Some(value),
-                "{name}"
-            );
-        }
+        assert_eq!(status, expected, "{request}{body}");
+        assert_eq!(headers["access-control-allow-origin"], PAGE, "{request}");
+        assert!(body.contains("\"code\""), "{request}{body}");
+        headers
+    };
+    let host = "host: localhost\r\n";
+    check("GET /status", "host: a.example\r\n", 403).await;
+    for invalid in ["", "host: a b\r\n", &host.repeat(2)] {
+        check("GET /status", invalid, 400).await;
     }
+
+    let (records, chunks) = (
+        "POST /topics/t/records",
+        "transfer-encoding: gzip, chunked\r\n",
+    );
+    for (line, more, status) in [
+        ("GET /no/such/path", "", 404),
+        ("GET /topics/%2e%2e/last", "", 400),
+        ("GET /poll?topic=%ff", "", 400),
+        ("GET /poll?topic=t&x=y", "", 400),
+        ("GET /topics/none/last", "", 404),
+        ("POST /publish", "content-length: 2000\r\n", 413),
+        ("POST /publish", "content-length: 20\r\n", 408),
+        ("POST /publish", "content-type: text/css\r\n", 415),
+        ("POST /publish", chunks, 501),
+        (records, chunks, 501),
+    ] {
+        check(line, &format!("{host}{more}"), status).await;
+    }
+
+    let headers = check("GET /topics/t/ws", host, 426).await;
+    assert_eq!(headers["sec-websocket-version"], "13");
+    assert_eq!(headers["upgrade"], "websocket");
+    for (line, coding) in [
+        ("POST /publish", "zstd"),
+        (records, "identity\r\ncontent-encoding: br"),
+    ] {
+        let headers = check(line, &format!("{host}content-encoding: {coding}\r\n"), 415).await;
+        assert_eq!(headers["accept-encoding"], "gzip");
+    }
+
     // HTTP/1.0 needs no `host` header.
     let (status, ..) = exchange(&node, "GET /healthz HTTP/1.0\r\n\r\n").await;
     assert_eq!(status, 200);
@@ -193,13 +145,9 @@ async fn pages_of_allowed_sites_read_every_refusal() {
 /// `EventSource` never reconnects after a status other than 200.
 #[tokio::test(start_paused = true)]
 async fn browsers_come_back_after_a_refused_stream() {
-    let full = for_pages(Limits {
-        connections_max: 1,
-        ..Limits::default()
-    })
-    .await;
+    let full = for_pages(|it| it.connections_max = 1).await;
     let _only = full.connect();
-    let stopped = for_pages(Limits::default()).await;
+    let stopped = for_pages(|_| ()).await;
     stopped.broker.close().await;
     check_refusal(async || full.connect(), STREAM, "too_many_connections").await;
     check_refusal(async || stopped.connect(), "/readyz", "store_stopped").await;
@@ -256,10 +204,8 @@ async fn head_changes_nothing_and_waits_for_nothing() {
     node.post_ok("/unsubscribe", json!({"group": "g", "consumer": "c"}))
         .await;
     let state = async || {
-        (
-            node.get("/admin/groups/g").await,
-            node.get("/admin/topics").await,
-        )
+        let group = node.get("/admin/groups/g").await;
+        (group, node.get("/admin/topics").await)
     };
     let before = state().await;
     let queries = [
@@ -301,47 +247,27 @@ async fn head_changes_nothing_and_waits_for_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn compressed_bodies_are_read_within_the_limit() {
-    let node = node_with(Limits {
-        body_bytes_max: 200_000,
-        ..Limits::default()
-    })
-    .await;
+    let node = node_with(|it| it.limits.body_bytes_max = 200_000).await;
     let packed = |text: &str| compress::compress(wire::Compression::Gzip, text.as_bytes());
-    let lines: String = (0..5000)
-        .map(|n| format!("{{\"message\":\"{n}\"}}\n"))
-        .collect();
+    let lines = String::from_iter((0..5000).map(|n| format!("{{\"message\":\"{n}\"}}\n")));
     let bomb = "x".repeat(300_000);
     let message = r#"{"topic":"t","message":"json"}"#;
     let cases = [
         ("/publish", "application/json", packed(message), 200),
         ("/topics/t/records", "text/plain", packed("raw"), 200),
-        (
-            "/topics/many/records",
-            "application/x-ndjson",
-            packed(&lines),
-            200,
-        ),
+        ("/topics/many/records", NDJSON, packed(&lines), 200),
         ("/topics/t/records", "text/plain", packed(&bomb), 413),
-        (
-            "/topics/t/records",
-            "application/x-ndjson",
-            packed(&bomb),
-            413,
-        ),
+        ("/topics/t/records", NDJSON, packed(&bomb), 413),
         ("/topics/t/records", "text/plain", b"no gzip".to_vec(), 400),
     ];
     for (path, media, body, expected) in cases {
-        let request = node.request(Method::POST, path).body(body);
-        let request = request
-            .header("content-type", media)
-            .header("content-encoding", "gzip");
-        let (status, response) = crate::node::execute(request).await;
+        let request = node.upload(path, media, body);
+        let request = request.header("content-encoding", "gzip");
+        let (status, response) = execute(request).await;
         assert_eq!(status, expected, "{path} {media}: {response}");
     }
-    let polled = node.get("/poll?topic=t&from=earliest").await.1;
-    assert_eq!(messages(&polled), ["json", "raw"]);
-    let polled = node.get("/poll?topic=many&from=earliest&max=10000").await.1;
-    assert_eq!(messages(&polled).len(), 5000);
+    assert_eq!(node.stored("t").await, ["json", "raw"]);
+    assert_eq!(node.stored("many").await.len(), 5000);
 }
 
 /// Clients and proxies normalize `..` in a path, so a group with that name must be reachable by query.
@@ -359,7 +285,7 @@ async fn groups_with_path_like_names_can_be_described_reset_and_deleted() {
         let reset = json!({"topic": "t", "from": "latest"});
         let path_of_reset = format!("/admin/groups/-/reset?group={name}");
         node.post_ok(&path_of_reset, reset).await;
-        node.ok(Method::DELETE, &path, json!(null)).await;
+        node.delete_ok(&path).await;
         assert_eq!(node.get(&path).await.0, 404);
     }
     assert_eq!(node.get("/admin/groups/a?group=b").await.0, 400);

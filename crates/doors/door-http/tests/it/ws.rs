@@ -1,8 +1,6 @@
 use std::time::Duration;
 
-use door_http::{Limits, ServerOptions};
 use futures_util::{SinkExt, StreamExt};
-use memory::MemoryPlan;
 use serde_json::{Value, json};
 use tokio::io::{AsyncWriteExt as _, DuplexStream};
 use tokio_tungstenite::tungstenite::Message;
@@ -10,29 +8,29 @@ use tokio_tungstenite::tungstenite::protocol::frame::Frame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{Control, Data, OpCode};
 use tokio_tungstenite::{WebSocketStream, client_async};
 
-use crate::node::{Node, TIMEOUT, node, node_with, until_counted};
-use crate::slow::until_metric;
+use crate::node::{Node, TIMEOUT, assert_status, node, node_with, until_counted};
+use crate::slow::READ_AGAIN;
 
 type Socket = WebSocketStream<DuplexStream>;
 
+const HEARTBEAT: Duration = Duration::from_millis(300);
+
 pub(crate) async fn open(node: &Node, path: &str) -> Socket {
-    let stream = node.connect();
-    client_async(format!("ws://{}{path}", node.address), stream)
-        .await
-        .unwrap()
-        .0
+    let url = format!("ws://{}{path}", node.address);
+    client_async(url, node.connect()).await.unwrap().0
+}
+
+/// Returns the next frame of any kind, or `None` at the end of the connection.
+async fn next_frame(socket: &mut Socket) -> Option<Message> {
+    let frame = tokio::time::timeout(TIMEOUT, socket.next()).await;
+    frame.expect("no frame arrived in time").map(Result::unwrap)
 }
 
 pub(crate) async fn next(socket: &mut Socket) -> Value {
     loop {
-        let message = tokio::time::timeout(TIMEOUT, socket.next()).await;
-        match message
-            .expect("no frame arrived in time")
-            .expect("the socket ended")
-            .unwrap()
-        {
-            Message::Text(text) => return serde_json::from_str(&text).unwrap(),
-            Message::Ping(_) | Message::Pong(_) => {}
+        match next_frame(socket).await {
+            Some(Message::Text(text)) => return serde_json::from_str(&text).unwrap(),
+            Some(Message::Ping(_) | Message::Pong(_)) => {}
             other => panic!("{other:?}"),
         }
     }
@@ -72,17 +70,11 @@ async fn pipelined_messages_keep_their_order_in_a_new_or_repartitioned_topic() {
         }
         let mut offsets = Vec::new();
         for _ in 0..100 {
-            offsets.push(
-                next(&mut socket).await["receipt"]["offset"]
-                    .as_u64()
-                    .unwrap(),
-            );
+            offsets.push(receipt(&mut socket).await["offset"].as_u64().unwrap());
         }
         assert!(offsets.is_sorted(), "{offsets:?}");
-        node.broker
-            .repartition(&"t".parse().unwrap(), partitions)
-            .await
-            .unwrap();
+        let topic = "t".parse().unwrap();
+        node.broker.repartition(&topic, partitions).await.unwrap();
     }
 }
 
@@ -102,11 +94,8 @@ async fn a_delayed_message_gets_a_receipt_and_arrives() {
     let node = node().await;
     node.create(json!({"name": "t"})).await;
     let mut socket = open(&node, "/topics/t/ws?from=earliest").await;
-    send(
-        &mut socket,
-        json!({"message": "a", "id": "1", "deliver_at": 0}),
-    )
-    .await;
+    let delayed = json!({"message": "a", "id": "1", "deliver_at": 0});
+    send(&mut socket, delayed).await;
     let frames = [next(&mut socket).await, next(&mut socket).await];
     assert!(frames.iter().any(|it| it["receipt"]["id"] == "1"));
     assert!(frames.iter().any(|it| it["record"]["message"] == "a"));
@@ -150,20 +139,12 @@ async fn a_binary_frame_is_refused_and_the_socket_stays_open() {
         "unsupported_media_type"
     );
     send(&mut socket, json!({"message": "a"})).await;
-    let frames = [next(&mut socket).await, next(&mut socket).await];
-    assert!(
-        frames.iter().any(|frame| frame["receipt"]["offset"] == 1),
-        "{frames:?}"
-    );
+    assert_eq!(receipt(&mut socket).await["offset"], 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_ignores_pings_is_disconnected() {
-    let options = ServerOptions {
-        heartbeat: Duration::from_millis(20),
-        ..Default::default()
-    };
-    let node = node_with(options).await;
+    let node = node_with(|it| it.options.heartbeat = Duration::from_millis(20)).await;
     node.publish("t", "m").await;
     // Send only the handshake, and never respond to pings.
     let request = format!(
@@ -172,17 +153,12 @@ async fn a_client_that_ignores_pings_is_disconnected() {
         node.address
     );
     let response = node.raw(request.as_bytes()).await;
-    assert!(response.starts_with("HTTP/1.1 101"), "{response}");
+    assert_status(&response, 101);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_listener_survives_a_pause_after_a_busy_time() {
-    const HEARTBEAT: Duration = Duration::from_millis(300);
-    let node = node_with(ServerOptions {
-        heartbeat: HEARTBEAT,
-        ..Default::default()
-    })
-    .await;
+    let node = node_with(|it| it.options.heartbeat = HEARTBEAT).await;
     node.publish("t", "m").await;
     let mut socket = open(&node, "/topics/t/ws").await;
     let publish = async {
@@ -200,12 +176,7 @@ async fn a_listener_survives_a_pause_after_a_busy_time() {
 /// Neither client can answer a ping: one has unread records before it, the other is in the middle of a frame.
 #[tokio::test(start_paused = true)]
 async fn slow_readers_and_slow_writers_stay_connected() {
-    const HEARTBEAT: Duration = Duration::from_millis(300);
-    let node = node_with(ServerOptions {
-        heartbeat: HEARTBEAT,
-        ..Default::default()
-    })
-    .await;
+    let node = node_with(|it| it.options.heartbeat = HEARTBEAT).await;
     node.publish("t", &"x".repeat(100_000)).await;
     let mut reader = open(&node, "/topics/t/ws?from=earliest").await;
     let mut writer = open(&node, "/topics/t/ws?from=none").await;
@@ -252,21 +223,15 @@ async fn unacknowledged_bytes_are_bounded() {
 #[tokio::test(start_paused = true)]
 async fn a_frame_without_memory_waits_and_is_refused_in_the_end() {
     const FRAME: usize = 200_000;
-    let node = node_with(Limits {
-        memory: MemoryPlan {
-            requests: FRAME + FRAME / 2,
-            ..MemoryPlan::default()
-        },
-        memory_timeout: Duration::from_millis(100),
-        ..Limits::default()
+    let node = node_with(|it| {
+        it.limits.memory.requests = FRAME + FRAME / 2;
+        it.limits.memory_timeout = Duration::from_millis(100);
     })
     .await;
     node.publish("t", "m").await;
     let message = json!({"message": "x".repeat(FRAME)});
-    let (mut first, mut second) = (
-        open(&node, "/topics/t/ws").await,
-        open(&node, "/topics/t/ws").await,
-    );
+    let mut first = open(&node, "/topics/t/ws").await;
+    let mut second = open(&node, "/topics/t/ws").await;
     node.store.hold();
     send(&mut first, message.clone()).await;
     // Compare with the frame size, because the earlier small message may still be counted.
@@ -295,11 +260,7 @@ async fn a_client_that_closes_is_answered() {
     node.publish("t", "m").await;
     let mut socket = open(&node, "/topics/t/ws").await;
     socket.close(None).await.unwrap();
-    let response = tokio::time::timeout(TIMEOUT, socket.next()).await.unwrap();
-    assert!(
-        matches!(response, Some(Ok(Message::Close(_)))),
-        "{response:?}"
-    );
+    assert!(next_frame(&mut socket).await.unwrap().is_close());
 }
 
 #[tokio::test(start_paused = true)]
@@ -329,12 +290,8 @@ async fn messages_sent_before_a_close_are_published() {
 
 async fn close_frame(socket: &mut Socket) -> (u16, String) {
     loop {
-        match tokio::time::timeout(TIMEOUT, socket.next()).await.unwrap() {
-            Some(Ok(Message::Close(Some(frame)))) => {
-                break (frame.code.into(), frame.reason.to_string());
-            }
-            Some(Ok(_)) => {}
-            other => panic!("{other:?}"),
+        if let Message::Close(Some(frame)) = next_frame(socket).await.unwrap() {
+            return (frame.code.into(), frame.reason.to_string());
         }
     }
 }
@@ -351,11 +308,7 @@ async fn shutdown_sends_a_close_frame() {
 #[tokio::test(start_paused = true)]
 async fn close_frames_carry_the_code_and_reason() {
     const MAX: usize = 100_000;
-    let node = node_with(Limits {
-        body_bytes_max: MAX,
-        ..Limits::default()
-    })
-    .await;
+    let node = node_with(|it| it.limits.body_bytes_max = MAX).await;
     node.publish("t", "m").await;
     let text = |bytes: &[u8]| Frame::message(bytes.to_vec(), OpCode::Data(Data::Text), true);
     let close = |bytes: &[u8]| {
@@ -363,6 +316,7 @@ async fn close_frames_carry_the_code_and_reason() {
         frame.header_mut().opcode = OpCode::Control(Control::Close);
         frame
     };
+    let continuation = Frame::message(Vec::new(), OpCode::Data(Data::Continue), true);
     let cases = [
         (close(&1005_u16.to_be_bytes()), 1002, "close code"),
         (close(b"\x03"), 1002, "two bytes"),
@@ -370,11 +324,7 @@ async fn close_frames_carry_the_code_and_reason() {
         (close(&4000_u16.to_be_bytes()), 4000, ""),
         (text(&vec![b' '; 10 * MAX]), 1009, "at most 100000 bytes"),
         (text(b"\xff"), 1007, "UTF-8"),
-        (
-            Frame::message(Vec::new(), OpCode::Data(Data::Continue), true),
-            1002,
-            "",
-        ),
+        (continuation, 1002, ""),
     ];
     for (frame, code, why) in cases {
         let mut socket = open(&node, "/topics/t/ws").await;
@@ -399,25 +349,17 @@ async fn a_publish_only_client_receives_only_receipts() {
 /// Large records are sent as fragments, so they can be evicted while a client is slow.
 #[tokio::test(start_paused = true)]
 async fn slow_clients_share_little_memory_and_get_everything() {
-    let plan = MemoryPlan {
-        answers: 3 << 20,
-        ..MemoryPlan::default()
-    };
-    let node = node_with(Limits {
-        memory: plan,
-        ..Limits::default()
-    })
-    .await;
+    let node = node_with(|it| it.limits.memory.answers = 3 << 20).await;
     // Larger than the socket buffers, and larger still after JSON escaping.
     let large = "x\n\"é".repeat(170_000);
     for _ in 0..4 {
-        node.publish("t", &large).await;
+        node.publish_raw("t", large.clone()).await;
     }
     let mut slow = Vec::new();
     for _ in 0..6 {
         slow.push(open(&node, "/topics/t/ws?from=earliest").await);
     }
-    until_metric(&node, "hark_http_answers_read_again_total", |it| it >= 2).await;
+    node.until_metric(READ_AGAIN, |it| it >= 2).await;
     for mut socket in slow {
         for offset in 0..4 {
             let frame = next(&mut socket).await;
