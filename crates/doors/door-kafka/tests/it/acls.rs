@@ -64,15 +64,11 @@ async fn describe(client: &mut Connection, version: i16, line: &str) -> Result<V
     let name = |names: &'static str, code: i8| names.split(' ').nth(code as usize).unwrap();
     let mut lines = Vec::new();
     for it in &response.resources {
-        let (kind, pattern) = (
-            name(RESOURCES, it.resource_type),
-            name(PATTERNS, it.pattern_type),
-        );
+        let kind = name(RESOURCES, it.resource_type);
+        let pattern = name(PATTERNS, it.pattern_type);
         for acl in &it.acls {
-            let (operation, effect) = (
-                name(OPERATIONS, acl.operation),
-                name(PERMISSIONS, acl.permission_type),
-            );
+            let operation = name(OPERATIONS, acl.operation);
+            let effect = name(PERMISSIONS, acl.permission_type);
             let (resource, user) = (&it.resource_name, &acl.principal);
             lines.push(format!(
                 "{kind} {resource} {pattern} {user} {operation} {effect}"
@@ -90,47 +86,24 @@ async fn delete(client: &mut Connection, version: i16, lines: &[&str]) -> Vec<(i
     let filters = lines.iter().map(|line| filter(line)).collect();
     let request = DeleteAclsRequest::default().with_filters(filters);
     let results = client.call(version, &request).await.filter_results;
-    assert!(
-        results
-            .iter()
-            .flat_map(|it| &it.matching_acls)
-            .all(|it| it.error_code == 0)
-    );
-    results
-        .iter()
-        .map(|it| (it.error_code, it.matching_acls.len()))
-        .collect()
+    let mut deleted = results.iter().flat_map(|it| &it.matching_acls);
+    assert!(deleted.all(|it| it.error_code == 0));
+    let rows = results.iter();
+    Vec::from_iter(rows.map(|it| (it.error_code, it.matching_acls.len())))
 }
 
 #[tokio::test(start_paused = true)]
 async fn acls_and_rules_are_the_same_in_every_version() {
     let rows = [
-        ("topic * literal User:* read allow", "allow * read topic *"),
-        (
-            "topic a literal User:ANONYMOUS write allow",
-            "allow anonymous write topic a",
-        ),
-        (
-            "topic a prefixed User:ann all deny",
-            "deny ann all topic a*",
-        ),
-        (
-            "group g* literal User:ann read allow",
-            r"allow ann read group g\*",
-        ),
-        (
-            "group g* prefixed User:ann read allow",
-            "allow ann read group g**",
-        ),
-        (
-            "cluster kafka-cluster literal User:ann alter allow",
-            "allow ann alter cluster",
-        ),
-        (
-            "transactional-id t literal User:ann write allow",
-            "allow ann write transactional-id t",
-        ),
+        "topic * literal User:* read allow = allow * read topic *",
+        "topic a literal User:ANONYMOUS write allow = allow anonymous write topic a",
+        "topic a prefixed User:ann all deny = deny ann all topic a*",
+        r"group g* literal User:ann read allow = allow ann read group g\*",
+        "group g* prefixed User:ann read allow = allow ann read group g**",
+        "cluster kafka-cluster literal User:ann alter allow = allow ann alter cluster",
+        "transactional-id t literal User:ann write allow = allow ann write transactional-id t",
     ];
+    let rows = rows.map(|row| row.split_once(" = ").unwrap());
     let (acls, mut rules) = (rows.map(|it| it.0), rows.map(|it| rule(it.1)));
     rules.sort();
     let server = Server::start().await;
@@ -194,10 +167,7 @@ async fn filters_match_as_in_kafka() {
     let client = &mut server.connect();
     for (filter, names) in rows {
         let found = describe(client, 3, filter).await.unwrap();
-        let found: Vec<_> = found
-            .iter()
-            .map(|it| it.split(' ').nth(1).unwrap())
-            .collect();
+        let found = Vec::from_iter(found.iter().map(|it| it.split(' ').nth(1).unwrap()));
         assert_eq!(found.join(" "), names, "{filter}");
     }
     let unknown = "any - ? - any any";
@@ -230,13 +200,9 @@ async fn rules_are_shown_and_changed_only_with_the_right() {
     server.add_rule("allow ann describe cluster").await;
     let own = "cluster kafka-cluster literal User:ann describe allow";
     assert_eq!(describe(ann, 3, EVERYTHING).await.unwrap(), [own]);
-    assert_eq!(
-        create(ann, 3, &["topic * literal User:ann all allow"]).await,
-        [DENIED]
-    );
+    let all_topics = "topic * literal User:ann all allow";
+    assert_eq!(create(ann, 3, &[all_topics]).await, [DENIED]);
     assert_eq!(delete(ann, 3, &[EVERYTHING]).await, [(DENIED, 0)]);
-    assert_eq!(
-        delete(&mut server.connect_as("root").await, 3, &[EVERYTHING]).await,
-        [(0, 2)]
-    );
+    let root = &mut server.connect_as("root").await;
+    assert_eq!(delete(root, 3, &[EVERYTHING]).await, [(0, 2)]);
 }

@@ -94,10 +94,8 @@ fn alteration(
 }
 
 async fn create(connection: &mut Connection, name: &str, configs: &[(&str, &str)]) -> Failure {
-    let response = connection
-        .call(7, &creation(new_topic(name, -1, configs)))
-        .await;
-    failure(response.topics.first().unwrap().error_code)
+    let request = creation(new_topic(name, -1, configs));
+    failure(connection.call(7, &request).await.topics[0].error_code)
 }
 
 async fn alter(connection: &mut Connection, name: &str, changes: &[(&str, i8, &str)]) -> Failure {
@@ -107,18 +105,11 @@ async fn alter(connection: &mut Connection, name: &str, changes: &[(&str, i8, &s
 
 /// Returns the settings that a topic overrides, as `name=value`.
 async fn overrides(connection: &mut Connection, name: &str) -> Vec<String> {
-    let result = connection
-        .call(4, &description(TOPIC, name))
-        .await
-        .results
-        .remove(0);
+    let response = connection.call(4, &description(TOPIC, name)).await;
+    let result = &response.results[0];
     assert_eq!(result.error_code, 0);
-    let own = result
-        .configs
-        .into_iter()
-        .filter(|it| it.config_source == 1);
-    own.map(|it| format!("{}={}", it.name, it.value.unwrap()))
-        .collect()
+    let own = result.configs.iter().filter(|it| it.config_source == 1);
+    Vec::from_iter(own.map(|it| format!("{}={}", it.name, it.value.as_ref().unwrap())))
 }
 
 async fn trim(
@@ -134,12 +125,7 @@ async fn trim(
         .with_name(topic(name))
         .with_partitions(vec![partition]);
     let request = DeleteRecordsRequest::default().with_topics(vec![row]);
-    let row = connection
-        .call(version, &request)
-        .await
-        .topics
-        .remove(0)
-        .partitions
-        .remove(0);
+    let response = connection.call(version, &request).await;
+    let row = &response.topics[0].partitions[0];
     failure(row.error_code).map_or(Ok(row.low_watermark), Err)
 }

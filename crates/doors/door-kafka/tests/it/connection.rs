@@ -4,15 +4,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, MetadataResponse,
-};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, MetadataResponse};
+use model::Rng;
 use proptest::prelude::*;
 use test_broker::eventually;
 use tokio::io::AsyncWriteExt as _;
 
-use crate::server::{Connection, Server, Setup, TIMEOUT, encode, text, topic};
+use crate::metadata::named;
+use crate::server::{Connection, Server, TIMEOUT, encode, text};
 
 fn versions() -> ApiVersionsRequest {
     ApiVersionsRequest::default()
@@ -22,11 +21,6 @@ fn versions() -> ApiVersionsRequest {
 
 fn framed(frame: &[u8]) -> Vec<u8> {
     [&i32::try_from(frame.len()).unwrap().to_be_bytes(), frame].concat()
-}
-
-fn many_topics(count: usize) -> MetadataRequest {
-    let row = MetadataRequestTopic::default().with_name(Some(topic("t")));
-    MetadataRequest::default().with_topics(Some(vec![row; count]))
 }
 
 #[tokio::test(start_paused = true)]
@@ -55,14 +49,7 @@ async fn responses_follow_the_order_of_requests_however_they_are_split() {
     let mut connection = server.connect();
     // Creating a topic takes longer than the request after it.
     let request = |id| match id % 2 {
-        0 => {
-            let row = MetadataRequestTopic::default().with_name(Some(topic(&format!("t{id}"))));
-            encode(
-                9,
-                id,
-                &MetadataRequest::default().with_topics(Some(vec![row])),
-            )
-        }
+        0 => encode(9, id, &named(&[&format!("t{id}")])),
         _ => encode(3, id, &versions()),
     };
     let bytes: Vec<u8> = (0..40).flat_map(|id| framed(&request(id))).collect();
@@ -80,28 +67,26 @@ async fn responses_follow_the_order_of_requests_however_they_are_split() {
 async fn a_bad_request_closes_only_its_own_connection() {
     let server = Server::start().await;
     let mut bystander = server.connect();
-    let cases = [
-        ("an empty frame", framed(b"")),
-        ("a short header", framed(b"\0\x03\0")),
+    let too_many_fields = encode(1, 1, &named(&vec!["t"; 600_000]));
+    let frames: [(&str, &[u8]); _] = [
+        ("an empty frame", b""),
+        ("a short header", b"\0\x03\0"),
+        ("an unknown API", b"\x7f\0\0\0\0\0\0\x01\0\0"),
+        ("a newer version", b"\0\x03\0\x63\0\0\0\x01\0\0"),
+        ("a negative version", b"\0\x03\xff\xff\0\0\0\x01\0\0"),
+        (
+            "a huge array",
+            b"\0\x03\0\x01\0\0\0\x01\0\0\x7f\xff\xff\xff",
+        ),
+        ("a long string", b"\0\x03\0\x01\0\0\0\x01\x7f\xff"),
+        ("too many fields", &too_many_fields),
+    ];
+    let mut cases = vec![
         ("a negative length", b"\xff\xff\xff\xff".to_vec()),
         ("a length above the limit", b"\x02\0\0\x01".to_vec()),
         ("HTTP", b"GET / HTTP/1.1\r\n\r\n".to_vec()),
-        ("an unknown API", framed(b"\x7f\0\0\0\0\0\0\x01\0\0")),
-        ("a newer version", framed(b"\0\x03\0\x63\0\0\0\x01\0\0")),
-        (
-            "a negative version",
-            framed(b"\0\x03\xff\xff\0\0\0\x01\0\0"),
-        ),
-        (
-            "a huge array",
-            framed(b"\0\x03\0\x01\0\0\0\x01\0\0\x7f\xff\xff\xff"),
-        ),
-        ("a long string", framed(b"\0\x03\0\x01\0\0\0\x01\x7f\xff")),
-        (
-            "too many fields",
-            framed(&encode(1, 1, &many_topics(600_000))),
-        ),
     ];
+    cases.extend(frames.map(|(name, frame)| (name, framed(frame))));
     for (name, bytes) in cases {
         let mut connection = server.connect();
         // The valid request before it is still answered.
@@ -111,14 +96,14 @@ async fn a_bad_request_closes_only_its_own_connection() {
         assert_eq!(connection.receive_frame().await, None, "{name}");
         assert_eq!(bystander.call(3, &versions()).await.error_code, 0, "{name}");
     }
-    let large = bystander.call(1, &many_topics(50_000)).await;
+    let large = bystander.call(1, &named(&vec!["t"; 50_000])).await;
     assert_eq!(large.topics.len(), 1);
     assert_eq!(server.door.budget().memory().requests.bytes(), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_received_bytes_are_counted() {
-    let server = with_body_timeout(TIMEOUT * 2).await;
+    let server = Server::with(|it| it.limits.body_timeout = TIMEOUT * 2).await;
     let counted = || server.door.budget().memory().requests.bytes();
     let connection = start_request(&server, 100_000).await;
     eventually("the bytes are counted", || counted() == 100_000).await;
@@ -128,16 +113,10 @@ async fn only_received_bytes_are_counted() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stalled_request_ends() {
-    let server = with_body_timeout(Duration::from_millis(50)).await;
+    let server = Server::with(|it| it.limits.body_timeout = Duration::from_millis(50)).await;
     let mut connection = start_request(&server, 100).await;
     assert_eq!(connection.receive_frame().await, None);
     assert_eq!(server.door.budget().memory().requests.bytes(), 0);
-}
-
-async fn with_body_timeout(body_timeout: Duration) -> Server {
-    let mut setup = Setup::default();
-    setup.limits.body_timeout = body_timeout;
-    Server::with(setup).await
 }
 
 /// Announces a request of 30 MB, and sends only its first bytes.
@@ -172,27 +151,18 @@ async fn every_advertised_version_answers_an_empty_request() {
 
 /// Searches for a body of zeros and ones that decodes. A compact string that may not be null needs a one.
 fn shortest_request(header: Vec<u8>) -> Bytes {
-    let mut random = 1_u64;
-    let mut next = move || {
-        random = random
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
-        u8::from(random >> 62 == 0)
-    };
-    let zeros = std::iter::once(vec![0; 128]);
-    let bodies = zeros.chain(std::iter::repeat_with(|| {
-        (0..128).map(|_| next()).collect()
-    }));
-    let mut frames = bodies
-        .take(100_000)
-        .map(|body| Bytes::from([&header[..], &body].concat()));
+    let mut random = Rng::new(1);
+    let zeros = std::iter::once([0; 128]);
+    let others = std::iter::repeat_with(|| [(); 128].map(|()| u8::from(random.chance(25))));
+    let bodies = zeros.chain(others).take(100_000);
+    let mut frames = bodies.map(|body| Bytes::from([&header[..], &body].concat()));
     frames.find(door_kafka::decode_request).unwrap()
 }
 
 proptest! {
     #[test]
     fn a_truncated_request_never_decodes(count in 0..20_usize, version in 0..=13_i16, cut in any::<prop::sample::Index>()) {
-        let frame = encode(version, 1, &many_topics(count));
+        let frame = encode(version, 1, &named(&vec!["t"; count]));
         prop_assert!(door_kafka::decode_request(&frame));
         prop_assert!(!door_kafka::decode_request(&frame.slice(..cut.index(frame.len()))));
     }

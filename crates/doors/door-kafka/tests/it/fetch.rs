@@ -1,6 +1,6 @@
 //! Fetch: versions, limits, waiting, errors, and offsets without records.
 
-use broker::{Acks, UserChanges};
+use broker::Acks;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -43,10 +43,8 @@ pub(crate) async fn append(
 
 pub(crate) async fn delete_before(server: &Server, name: &str, before: i64) {
     let (name, before) = (name.parse().unwrap(), Offset::from_wire(before).unwrap());
-    let deleted = server
-        .broker
-        .delete_records(&name, PartitionIndex(0), before);
-    deleted.await.unwrap();
+    let (broker, index) = (&server.broker, PartitionIndex(0));
+    broker.delete_records(&name, index, before).await.unwrap();
 }
 
 /// Builds a request that waits for one byte, with one topic entry for each position.
@@ -109,12 +107,10 @@ pub(crate) async fn until_waiting(server: &Server, count: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn every_version_returns_whole_batches_and_watermarks() {
-    let server = Server::start().await;
-    server.create_topic("t", 2).await;
+    let (server, mut client) = Server::with_topic(2).await;
     append(&server, ("t", 0), &[1, 2, 3], 100).await;
     append(&server, ("t", 0), &[4], 100).await;
     delete_before(&server, "t", 1).await;
-    let mut client = server.connect();
     let request = request(&server, &[("t", 0, 2), ("t", 1, 0)]);
     for version in 4..=17 {
         let rows = fetch(&mut client, version, &request).await;
@@ -129,11 +125,9 @@ async fn every_version_returns_whole_batches_and_watermarks() {
 #[tokio::test(start_paused = true)]
 async fn an_error_ends_the_wait_and_spares_other_partitions() {
     use ResponseError::{OffsetOutOfRange, UnknownTopicId, UnknownTopicOrPartition};
-    let server = Server::start().await;
-    server.create_topic("t", 2).await;
+    let (server, mut client) = Server::with_topic(2).await;
     append(&server, ("t", 0), &[1, 2], 1).await;
     delete_before(&server, "t", 1).await;
-    let mut client = server.connect();
     for (version, position, code) in [
         (12, ("t", 0, 0), OffsetOutOfRange),
         (12, ("t", 0, 3), OffsetOutOfRange),
@@ -240,17 +234,11 @@ async fn a_filler_leads_a_client_to_the_end_of_an_empty_successor() {
 
 #[tokio::test(start_paused = true)]
 async fn a_waiting_fetch_gets_nothing_once_its_right_is_gone() {
-    let server = Server::start().await;
-    server.create_topic("t", 1).await;
-    let mut client = server.connect();
+    let (server, mut client) = Server::with_topic(1).await;
     let request = request(&server, &[("t", 0, 0)]);
     client.send(13, &request).await;
     until_waiting(&server, 1).await;
-    let admin = UserChanges {
-        password: None,
-        is_admin: Some(true),
-    };
-    server.broker.add_user("root", admin).await.unwrap();
+    server.add_admin().await;
     append(&server, ("t", 0), &[1], 1).await;
     // The first user makes a login necessary, so the connection closes.
     assert_eq!(client.receive_frame().await, None);

@@ -93,11 +93,8 @@ impl Member {
     }
 
     async fn until_rebalance(&mut self) {
-        until(
-            async || self.heartbeat(4).await,
-            |it| *it == Some(RebalanceInProgress),
-        )
-        .await;
+        let heartbeat = async || self.heartbeat(4).await;
+        until(heartbeat, |it| *it == Some(RebalanceInProgress)).await;
     }
 
     async fn commit(&mut self, partition: i32, offset: i64) -> Option<ResponseError> {
@@ -305,6 +302,7 @@ async fn invalid_joins_get_the_errors_of_kafka() {
     type Change = fn(&mut JoinGroupRequest);
     let server = Server::start().await;
     Member::alone(&server, "g", "range", &[]).await;
+    let other_assignor: Change = |it| it.protocols[0].name = text("sticky");
     let rows: [(Change, ResponseError); 10] = [
         (|it| it.group_id = id(""), InvalidGroupId),
         (|it| it.group_id = id("a\nb"), InvalidGroupId),
@@ -315,10 +313,7 @@ async fn invalid_joins_get_the_errors_of_kafka() {
         (|it| it.member_id = text(&"m".repeat(999)), UnknownMemberId),
         (|it| it.protocols.clear(), InconsistentGroupProtocol),
         (|it| it.protocol_type = text(""), InconsistentGroupProtocol),
-        (
-            |it| it.protocols[0].name = text("sticky"),
-            InconsistentGroupProtocol,
-        ),
+        (other_assignor, InconsistentGroupProtocol),
     ];
     for (change, expected) in rows {
         let mut member = Member::new(&server, "g", "range");

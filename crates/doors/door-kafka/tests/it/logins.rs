@@ -18,13 +18,16 @@ use tokio_rustls::TlsConnector;
 
 use crate::fetch::until_waiting;
 use crate::sasl::{FAILED, PASSWORD, PLAIN, SHA_256, SHA_512, password, respond};
-use crate::server::{Connection, Server, Setup, topic};
+use crate::server::{Connection, Server, topic};
 
 const ILLEGAL_STATE: i16 = 34;
 
 /// Starts a cluster with users and two topics, of which ann may see one.
-async fn secured(setup: Setup) -> Server {
-    let server = Server::with(setup).await;
+async fn secured() -> Server {
+    secure(Server::start().await).await
+}
+
+async fn secure(server: Server) -> Server {
     server.create_topic("open", 1).await;
     server.create_topic("secret", 1).await;
     server.add_rule("allow ann read topic open").await;
@@ -33,7 +36,7 @@ async fn secured(setup: Setup) -> Server {
 
 #[tokio::test(start_paused = true)]
 async fn every_mechanism_and_version_gives_the_rights_of_the_user() {
-    let server = secured(Setup::default()).await;
+    let server = secured().await;
     for mechanism in [PLAIN, SHA_256, SHA_512] {
         for version in [None, Some(0), Some(1), Some(2)] {
             let mut client = server.connect();
@@ -54,15 +57,10 @@ async fn every_mechanism_and_version_gives_the_rights_of_the_user() {
 
 #[tokio::test(start_paused = true)]
 async fn only_the_login_is_served_before_a_required_login() {
-    let server = secured(Setup::default()).await;
+    let server = secured().await;
     let mut client = server.connect();
-    assert_eq!(
-        client
-            .call(0, &ApiVersionsRequest::default())
-            .await
-            .error_code,
-        0
-    );
+    let versions = client.call(0, &ApiVersionsRequest::default()).await;
+    assert_eq!(versions.error_code, 0);
     assert_eq!(client.visible_topics().await, None);
 
     let mut client = server.connect();
@@ -75,25 +73,21 @@ async fn only_the_login_is_served_before_a_required_login() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_does_not_log_in_is_disconnected() {
-    let mut setup = Setup::default();
-    setup.limits.body_timeout = Duration::from_millis(50);
-    setup.login.is_required = true;
-    let server = Server::with(setup).await;
+    let server = Server::with(|it| {
+        it.limits.body_timeout = Duration::from_millis(50);
+        it.login.is_required = true;
+    })
+    .await;
     assert_eq!(server.connect().receive_frame().await, None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_broken_exchange_gets_an_error_and_is_closed() {
-    let server = secured(Setup::default()).await;
-    let mut clients = Vec::new();
-    for _ in 0..5 {
-        clients.push(server.connect());
-    }
+    let server = secured().await;
+    let mut clients = [(); 5].map(|()| server.connect());
     assert_eq!(clients[0].handshake(1, "GSSAPI").await, 33);
-    assert_eq!(
-        clients[1].authenticate(2, "\0ann\0x").await.error_code,
-        ILLEGAL_STATE
-    );
+    let too_early = clients[1].authenticate(2, "\0ann\0x").await;
+    assert_eq!(too_early.error_code, ILLEGAL_STATE);
     assert_eq!(clients[2].handshake(1, PLAIN).await, 0);
     assert_eq!(clients[2].handshake(1, PLAIN).await, ILLEGAL_STATE);
     assert_eq!(clients[3].handshake(1, SHA_256).await, 0);
@@ -110,16 +104,13 @@ async fn a_broken_exchange_gets_an_error_and_is_closed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_scram_proof_cannot_be_replayed() {
-    let server = secured(Setup::default()).await;
+    let server = secured().await;
     let (bare, mut recorded) = ("n=ann,r=nonce,tokenauth=false", None);
     for expected in [0, FAILED] {
         let mut client = server.connect();
         client.handshake(1, SHA_256).await;
-        let challenge = client
-            .authenticate(2, &format!("n,,{bare}"))
-            .await
-            .auth_bytes;
-        let challenge = str::from_utf8(&challenge).unwrap();
+        let response = client.authenticate(2, &format!("n,,{bare}")).await;
+        let challenge = str::from_utf8(&response.auth_bytes).unwrap();
         let (last, _) = recorded
             .get_or_insert_with(|| respond(ScramMechanism::Sha256, bare, challenge, PASSWORD));
         assert_eq!(client.authenticate(2, last).await.error_code, expected);
@@ -128,7 +119,7 @@ async fn a_scram_proof_cannot_be_replayed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_may_log_in_again_as_the_same_user_only() {
-    let server = secured(Setup::default()).await;
+    let server = secured().await;
     let mut client = server.connect_as("ann").await;
     assert_eq!(client.visible_topics().await, Some(1));
     assert_eq!(client.log_in(SHA_512, "ann", PASSWORD).await, 0);
@@ -139,7 +130,7 @@ async fn a_connection_may_log_in_again_as_the_same_user_only() {
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_is_closed_when_its_credential_ends() {
-    let server = secured(Setup::default()).await;
+    let server = secured().await;
     let (owner, hour) = (&server.broker, Duration::from_secs(3600));
     let (_, token) = owner.add_token("ann", "ci", Some(hour)).await.unwrap();
     let mut by_token = server.connect();
@@ -159,13 +150,10 @@ async fn a_connection_is_closed_when_its_credential_ends() {
     owner.revoke_token("ann", "ci").await.unwrap();
     assert_eq!(by_token.receive_frame().await, None);
 
-    // Under load the token may expire before the login, which closes the connection too.
-    let (_, token) = owner
-        .add_token("ann", "ci", Some(hour / 10_000))
-        .await
-        .unwrap();
+    let lifetime = Some(hour / 10_000);
+    let (_, token) = owner.add_token("ann", "ci", lifetime).await.unwrap();
     let mut expiring = server.connect();
-    expiring.log_in(PLAIN, "any", token.exposed()).await;
+    assert_eq!(expiring.log_in(PLAIN, "any", token.exposed()).await, 0);
     assert_eq!(expiring.receive_frame().await, None);
 
     let mut deleted = server.connect_as("root").await;
@@ -175,7 +163,7 @@ async fn a_connection_is_closed_when_its_credential_ends() {
 
 #[tokio::test(start_paused = true)]
 async fn a_waiting_fetch_ends_without_a_response_when_its_user_is_deleted() {
-    let server = secured(Setup::default()).await;
+    let server = secured().await;
     let mut ann = server.connect_as("ann").await;
     let partition = FetchPartition::default().with_partition_max_bytes(1024);
     let open = FetchTopic::default().with_topic(topic("open"));
@@ -212,17 +200,11 @@ async fn a_certificate_logs_in_unless_sasl_follows() {
         server: ServerTls::load(files).unwrap(),
         is_required: true,
     });
-    let server = secured(Setup {
-        tls,
-        ..Setup::default()
-    })
-    .await;
+    let server = secure(Server::with(|it| it.tls = tls).await).await;
     let mut ann = pki.connect(&server, "ann").await;
     assert_eq!(ann.visible_topics().await, Some(1));
-    assert_eq!(
-        pki.connect(&server, "eve").await.visible_topics().await,
-        None
-    );
+    let mut eve = pki.connect(&server, "eve").await;
+    assert_eq!(eve.visible_topics().await, None);
     for name in ["ann", "eve"] {
         let mut client = pki.connect(&server, name).await;
         assert_eq!(client.log_in(SHA_256, "root", PASSWORD).await, 0);

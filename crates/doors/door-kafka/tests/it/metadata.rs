@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::server::{Server, topic};
 
-fn named(names: &[&str]) -> MetadataRequest {
+pub(crate) fn named(names: &[&str]) -> MetadataRequest {
     let row = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic(name)));
     MetadataRequest::default().with_topics(Some(names.iter().map(row).collect()))
 }

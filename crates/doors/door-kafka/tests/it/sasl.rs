@@ -1,5 +1,7 @@
 //! A SASL client, and a cluster with users.
 
+use std::iter::zip;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker::UserChanges;
@@ -48,6 +50,19 @@ impl Server {
     pub(crate) async fn add_rule(&self, text: &str) {
         self.broker.add_rule(&rule(text)).await.unwrap();
     }
+
+    pub(crate) async fn remove_rule(&self, text: &str) {
+        self.broker.remove_rule(&rule(text)).await.unwrap();
+    }
+
+    /// Turns logins on, by adding an administrator without a password.
+    pub(crate) async fn add_admin(&self) {
+        let root = UserChanges {
+            password: None,
+            is_admin: Some(true),
+        };
+        self.broker.add_user("root", root).await.unwrap();
+    }
 }
 
 impl Connection {
@@ -81,14 +96,10 @@ impl Connection {
         password: &str,
     ) -> Result<(), i16> {
         assert_eq!(self.handshake(version.is_some().into(), mechanism).await, 0);
-        let Some(scram) = ScramMechanism::ALL
-            .into_iter()
-            .find(|it| it.name() == mechanism)
-        else {
-            let reply = self
-                .exchange(version, &format!("\0{user}\0{password}"))
-                .await?;
-            assert_eq!(reply, "");
+        let mut known = ScramMechanism::ALL.into_iter();
+        let Some(scram) = known.find(|it| it.name() == mechanism) else {
+            let message = format!("\0{user}\0{password}");
+            assert_eq!(self.exchange(version, &message).await?, "");
             return Ok(());
         };
         let bare = format!("n={user},r=nonce");
@@ -142,12 +153,7 @@ pub(crate) fn respond(
     let key = sign(&salted, "Client Key");
     let stored = digest::digest(algorithm.digest_algorithm(), key.as_ref());
     let signature = sign(stored.as_ref(), &transcript);
-    let proof = Vec::from_iter(
-        key.as_ref()
-            .iter()
-            .zip(signature.as_ref())
-            .map(|(a, b)| a ^ b),
-    );
+    let proof = Vec::from_iter(zip(key.as_ref(), signature.as_ref()).map(|(a, b)| a ^ b));
     let confirmation = sign(sign(&salted, "Server Key").as_ref(), &transcript);
     (
         format!("{signed},p={}", STANDARD.encode(proof)),

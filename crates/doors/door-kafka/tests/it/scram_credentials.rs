@@ -42,17 +42,13 @@ async fn alter(client: &mut Connection, changes: &[(&str, i8, i32, &str)]) -> Ve
 }
 
 async fn describe(client: &mut Connection, users: &[&str]) -> (i16, Vec<String>) {
-    let users = users
-        .iter()
-        .map(|it| UserName::default().with_name(text(it)));
+    let named = |name: &&str| UserName::default().with_name(text(name));
+    let users = users.iter().map(named);
     let request = DescribeUserScramCredentialsRequest::default().with_users(Some(users.collect()));
     let response = client.call(0, &request).await;
     let lines = response.results.iter().map(|it| {
-        let infos = Vec::from_iter(
-            it.credential_infos
-                .iter()
-                .map(|it| (it.mechanism, it.iterations)),
-        );
+        let infos = it.credential_infos.iter();
+        let infos = Vec::from_iter(infos.map(|it| (it.mechanism, it.iterations)));
         format!("{} {} {infos:?}", it.user, it.error_code)
     });
     (response.error_code, lines.collect())
@@ -64,11 +60,8 @@ async fn a_credential_adds_a_user_who_logs_in_with_its_mechanism_or_plain() {
     let root = &mut server.connect_as("root").await;
     assert_eq!(alter(root, &[("bob", 2, 4096, "a")]).await, [0]);
     for (mechanism, code) in [(SHA_512, 0), (PLAIN, 0), (SHA_256, FAILED)] {
-        assert_eq!(
-            server.try_login(mechanism, "bob", "a").await,
-            code,
-            "{mechanism}"
-        );
+        let found = server.try_login(mechanism, "bob", "a").await;
+        assert_eq!(found, code, "{mechanism}");
     }
     let mut bob = server.connect();
     assert_eq!(bob.log_in(SHA_512, "bob", "a").await, 0);

@@ -1,16 +1,18 @@
 //! The test fixture: a broker with its Kafka door, and a client that sends any request in any version.
 
+use std::future::pending;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Broker, BrokerOptions, LoginOptions, NewTopic};
+use broker::{Acks, Broker, BrokerOptions, LoginOptions, NewTopic, Publish};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use door::Door;
 use door_kafka::{KafkaDoor, KafkaService, Port};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader, TopicName};
 use kafka_protocol::protocol::{Decodable, Encodable as _, HeaderVersion, Request, StrBytes};
 use listener::{Limits, Listener, Tls};
+use model::{PartitionIndex, Record};
 use tempfile::TempDir;
 use test_broker::{TestBroker, options};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
@@ -39,36 +41,40 @@ pub(crate) struct Connection {
     sent: i32,
 }
 
-impl Default for Setup {
-    fn default() -> Self {
-        Self {
+impl Server {
+    pub(crate) async fn start() -> Self {
+        Self::with(|_| ()).await
+    }
+
+    /// Starts a server whose default settings `change` has adjusted.
+    pub(crate) fn with(change: impl FnOnce(&mut Setup)) -> impl Future<Output = Self> {
+        let mut setup = Setup {
             limits: Limits::default(),
             broker: options(),
             login: LoginOptions::default(),
             tls: None,
-        }
-    }
-}
-
-impl Server {
-    pub(crate) async fn start() -> Self {
-        Self::with(Setup::default()).await
+        };
+        change(&mut setup);
+        Self::open(setup)
     }
 
-    pub(crate) async fn with(setup: Setup) -> Self {
+    /// Starts a server with the topic `t`, and connects to it.
+    pub(crate) async fn with_topic(partitions: u32) -> (Self, Connection) {
+        let server = Self::start().await;
+        server.create_topic("t", partitions).await;
+        let connection = server.connect();
+        (server, connection)
+    }
+
+    async fn open(setup: Setup) -> Self {
         let TestBroker { broker, dir, .. } = TestBroker::start(setup.broker).await;
         let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = port.local_addr().unwrap();
-        let (client, listener) = (
-            broker.client(setup.login),
-            Listener::new(setup.limits, setup.tls),
-        );
+        let client = broker.client(setup.login);
+        let listener = Listener::new(setup.limits, setup.tls);
         let door = Door::new("hark".to_owned(), address, client, listener);
         let service = KafkaDoor::new(door.clone()).service(Port::Extra(0));
-        tokio::spawn(
-            door.clone()
-                .serve(port, service.clone(), std::future::pending()),
-        );
+        tokio::spawn(door.clone().serve(port, service.clone(), pending()));
         Self {
             address,
             broker,
@@ -89,6 +95,20 @@ impl Server {
             ..NewTopic::named(name.parse().unwrap())
         };
         self.door.client().create_topic(topic).await.unwrap();
+    }
+
+    /// Publishes records to the topic `t`, and returns the first offset.
+    pub(crate) async fn publish(&self, partition: u32, count: usize) -> i64 {
+        let publish = Publish::new(&"t".parse().unwrap(), vec![Record::default(); count]);
+        let publish = publish.to(PartitionIndex(partition));
+        let receipts = self.broker.publish(publish, Acks::Usual).await.unwrap();
+        receipts[0].offset.to_wire()
+    }
+
+    /// Replaces the topic `t` by a successor with this many partitions.
+    pub(crate) async fn repartition(&self, partitions: u32) {
+        let name = "t".parse().unwrap();
+        self.broker.repartition(&name, partitions).await.unwrap();
     }
 }
 

@@ -11,14 +11,12 @@ use super::{
     APPEND, BROKER, DELETE, SET, SUBTRACT, TOPIC, alter, alteration, create, description, failure,
     overrides,
 };
-use crate::server::{Server, Setup, text};
+use crate::server::{Server, text};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
 async fn with_default_retention() -> Server {
-    let mut setup = Setup::default();
-    setup.broker.topic_defaults.retention = Some(HOUR);
-    Server::with(setup).await
+    Server::with(|it| it.broker.topic_defaults.retention = Some(HOUR)).await
 }
 
 fn described(server: &Server) -> broker::TopicDescription {
@@ -39,12 +37,8 @@ async fn every_version_lists_all_settings_with_their_source_and_type() {
         let request = description(TOPIC, "t")
             .with_include_synonyms(true)
             .with_include_documentation(version >= 3);
-        let configs = connection
-            .call(version, &request)
-            .await
-            .results
-            .remove(0)
-            .configs;
+        let response = connection.call(version, &request).await;
+        let configs = &response.results[0].configs;
         assert!(configs.len() > 30 && configs.is_sorted_by(|a, b| a.name < b.name));
         for (name, value, source, kind, synonyms) in [
             ("cleanup.policy", "delete", 5, 7, 1),
@@ -65,17 +59,12 @@ async fn every_version_lists_all_settings_with_their_source_and_type() {
     }
     let node = server.broker.node().0.to_string();
     let mut request = description(BROKER, &node);
-    request.resources[0].configuration_keys = Some(
-        ["log.retention.ms", "num.partitions", "unknown"]
-            .map(text)
-            .into(),
-    );
+    let keys = ["log.retention.ms", "num.partitions", "unknown"].map(text);
+    request.resources[0].configuration_keys = Some(keys.into());
     let configs = connection.call(4, &request).await.results.remove(0).configs;
-    let values: Vec<_> = configs
-        .iter()
-        .map(|it| (it.value.as_deref().unwrap(), it.read_only))
-        .collect();
-    assert_eq!(values, [("3600000", true), ("1", true)]);
+    assert!(configs.iter().all(|it| it.read_only));
+    let values = Vec::from_iter(configs.iter().map(|it| it.value.as_deref().unwrap()));
+    assert_eq!(values, ["3600000", "1"]);
     for (kind, name, expected) in [
         (BROKER, "", None),
         (BROKER, "77", Some(InvalidRequest)),
@@ -83,16 +72,10 @@ async fn every_version_lists_all_settings_with_their_source_and_type() {
         (TOPIC, "a b", Some(InvalidTopicException)),
         (0, "t", Some(InvalidRequest)),
     ] {
-        let result = connection
-            .call(4, &description(kind, name))
-            .await
-            .results
-            .remove(0);
-        assert_eq!(
-            (failure(result.error_code), result.configs.len()),
-            (expected, 0),
-            "{name}"
-        );
+        let response = connection.call(4, &description(kind, name)).await;
+        let result = &response.results[0];
+        assert_eq!(failure(result.error_code), expected, "{name}");
+        assert_eq!(result.configs, [], "{name}");
     }
 }
 
@@ -100,70 +83,44 @@ async fn every_version_lists_all_settings_with_their_source_and_type() {
 async fn retention_applies_only_while_the_policy_includes_delete() {
     let server = with_default_retention().await;
     let mut connection = server.connect();
-    assert_eq!(
-        create(&mut connection, "t", &[("cleanup.policy", "compact")]).await,
-        None
-    );
-    let minute = Some(Duration::from_secs(60));
-    let steps: [(_, _, _, &[&str]); 7] = [
+    let (policy, retention) = ("cleanup.policy", "retention.ms");
+    let created = create(&mut connection, "t", &[(policy, "compact")]).await;
+    assert_eq!(created, None);
+
+    // Each step has a change, and then the stored policy and retention, and the effective retention.
+    let (hour, minute) = (Some(HOUR), Some(Duration::from_secs(60)));
+    let steps = [
+        (("segment.ms", DELETE, ""), "compact", "", None),
+        ((policy, DELETE, ""), "", "", hour),
+        ((retention, SET, "60000"), "", "60000", minute),
         (
-            ("segment.ms", DELETE, ""),
-            true,
-            None,
-            &["cleanup.policy=compact"],
-        ),
-        (("cleanup.policy", DELETE, ""), false, Some(HOUR), &[]),
-        (
-            ("retention.ms", SET, "60000"),
-            false,
+            (policy, APPEND, "compact"),
+            "delete,compact",
+            "60000",
             minute,
-            &["retention.ms=60000"],
         ),
-        (
-            ("cleanup.policy", APPEND, "compact"),
-            true,
-            minute,
-            &["cleanup.policy=delete,compact", "retention.ms=60000"],
-        ),
-        (
-            ("cleanup.policy", SUBTRACT, "delete"),
-            true,
-            None,
-            &["cleanup.policy=compact", "retention.ms=60000"],
-        ),
-        (
-            ("retention.ms", SET, "-1"),
-            true,
-            None,
-            &["cleanup.policy=compact", "retention.ms=-1"],
-        ),
-        (
-            ("cleanup.policy", SET, "delete"),
-            false,
-            None,
-            &["cleanup.policy=delete", "retention.ms=-1"],
-        ),
+        ((policy, SUBTRACT, "delete"), "compact", "60000", None),
+        ((retention, SET, "-1"), "compact", "-1", None),
+        ((policy, SET, "delete"), "delete", "-1", None),
     ];
-    for (change, is_compacted, retention, shown) in steps {
+    for (change, policies, millis, effective) in steps {
         assert_eq!(alter(&mut connection, "t", &[change]).await, None);
         let topic = described(&server);
-        assert_eq!(
-            (topic.is_compacted, topic.effective.retention),
-            (is_compacted, retention),
-            "{change:?}"
-        );
+        assert_eq!(topic.is_compacted, policies.contains("compact"));
+        assert_eq!(topic.effective.retention, effective, "{change:?}");
+        let mut shown = vec![
+            format!("{policy}={policies}"),
+            format!("{retention}={millis}"),
+        ];
+        shown.retain(|it| !it.ends_with('='));
         assert_eq!(overrides(&mut connection, "t").await, shown);
     }
+
     // A change through another door shows, although the stored text says otherwise.
-    server
-        .broker
-        .set_compaction(&"t".parse().unwrap(), true)
-        .await
-        .unwrap();
-    assert_eq!(
-        overrides(&mut connection, "t").await,
-        ["cleanup.policy=compact"]
-    );
+    let name = "t".parse().unwrap();
+    server.broker.set_compaction(&name, true).await.unwrap();
+    let shown = overrides(&mut connection, "t").await;
+    assert_eq!(shown, ["cleanup.policy=compact"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -180,57 +137,33 @@ async fn a_refused_or_validated_change_changes_nothing() {
         (("segment.ms", 9, "1"), InvalidRequest),
         (valid, InvalidRequest),
     ] {
-        assert_eq!(
-            alter(&mut connection, "t", &[valid, change]).await,
-            Some(expected),
-            "{change:?}"
-        );
+        let failure = alter(&mut connection, "t", &[valid, change]).await;
+        assert_eq!(failure, Some(expected), "{change:?}");
     }
     let node = server.broker.node().0.to_string();
+    let validated = alteration(TOPIC, "t", &[valid, ("hark.mode", SET, "gossip")]);
+    let of_missing_topic = alteration(TOPIC, "none", &[valid]);
+    let of_node = alteration(BROKER, &node, &[("log.retention.ms", SET, "5")]);
     for (request, expected) in [
-        (
-            alteration(TOPIC, "t", &[valid, ("hark.mode", SET, "gossip")]).with_validate_only(true),
-            None,
-        ),
-        (
-            alteration(TOPIC, "none", &[valid]),
-            Some(UnknownTopicOrPartition),
-        ),
-        (
-            alteration(BROKER, &node, &[("log.retention.ms", SET, "5")]),
-            Some(InvalidRequest),
-        ),
+        (validated.with_validate_only(true), None),
+        (of_missing_topic, Some(UnknownTopicOrPartition)),
+        (of_node, Some(InvalidRequest)),
     ] {
-        assert_eq!(
-            failure(connection.call(0, &request).await.responses[0].error_code),
-            expected
-        );
+        let response = connection.call(0, &request).await;
+        assert_eq!(failure(response.responses[0].error_code), expected);
     }
-    assert_eq!(
-        overrides(&mut connection, "t").await,
-        ["min.compaction.lag.ms=10"]
-    );
+    let shown = overrides(&mut connection, "t").await;
+    assert_eq!(shown, ["min.compaction.lag.ms=10"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn settings_survive_a_change_of_mode_and_the_mode_survives_their_replacement() {
     let server = Server::start().await;
     let mut connection = server.connect();
-    create(
-        &mut connection,
-        "t",
-        &[("segment.ms", "7"), ("retention.ms", "-1")],
-    )
-    .await;
-    assert_eq!(
-        alter(
-            &mut connection,
-            "t",
-            &[("hark.mode", SET, "gossip"), ("flush.ms", SET, "1")]
-        )
-        .await,
-        None
-    );
+    let configs = [("segment.ms", "7"), ("retention.ms", "-1")];
+    create(&mut connection, "t", &configs).await;
+    let changes = [("hark.mode", SET, "gossip"), ("flush.ms", SET, "1")];
+    assert_eq!(alter(&mut connection, "t", &changes).await, None);
     let expected = [
         "flush.ms=1",
         "hark.mode=gossip",

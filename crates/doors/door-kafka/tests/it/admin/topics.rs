@@ -1,12 +1,12 @@
 //! CreateTopics, DeleteTopics, CreatePartitions, DeleteRecords and DescribeLogDirs.
 
-use broker::{Acks, Publish};
 use kafka_protocol::ResponseError::*;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsAssignment;
 use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use kafka_protocol::messages::{DeleteTopicsRequest, DescribeLogDirsRequest, MetadataRequest};
-use model::{PartitionIndex, Record};
+use kafka_protocol::messages::{
+    CreateTopicsRequest, DeleteTopicsRequest, DescribeLogDirsRequest, MetadataRequest,
+};
 use uuid::Uuid;
 
 use super::{create, creation, deletion, failure, growth, new_topic, trim};
@@ -19,19 +19,7 @@ type Row<'a> = (i32, &'a [i32]);
 async fn listed(connection: &mut Connection) -> Vec<(Uuid, usize)> {
     let all = MetadataRequest::default().with_topics(None);
     let topics = connection.call(12, &all).await.topics;
-    topics
-        .iter()
-        .map(|it| (it.topic_id, it.partitions.len()))
-        .collect()
-}
-
-/// Publishes records, and returns the first offset.
-async fn publish(server: &Server, partition: u32, count: usize) -> i64 {
-    let publish = Publish::new(&"t".parse().unwrap(), vec![Record::default(); count]);
-    let receipts = server
-        .broker
-        .publish(publish.to(PartitionIndex(partition)), Acks::Usual);
-    receipts.await.unwrap().first().unwrap().offset.to_wire()
+    Vec::from_iter(topics.iter().map(|it| (it.topic_id, it.partitions.len())))
 }
 
 #[tokio::test(start_paused = true)]
@@ -40,57 +28,35 @@ async fn every_version_creates_and_deletes_a_topic() {
     let mut connection = server.connect();
     for version in 2..=7 {
         let request = creation(new_topic("t", 3, &[("retention.ms", "5000")]));
-        let checked = connection
-            .call(version, &request.clone().with_validate_only(true))
-            .await;
+        let validation = request.clone().with_validate_only(true);
+        let checked = connection.call(version, &validation).await;
         assert_eq!(listed(&mut connection).await, []);
         let created = connection.call(version, &request).await;
         let (id, partitions) = listed(&mut connection).await[0];
-        assert_eq!(
-            (partitions, created.topics[0].topic_id == id),
-            (3, version == 7)
-        );
+        assert_eq!(partitions, 3);
+        assert_eq!(created.topics[0].topic_id == id, version == 7);
         for row in [&checked.topics[0], &created.topics[0]] {
             assert_eq!((row.error_code, &row.error_message), (0, &None));
             if version >= 5 {
                 assert_eq!((row.num_partitions, row.replication_factor), (3, 1));
-                let own = row
-                    .configs
-                    .iter()
-                    .flatten()
-                    .filter(|it| it.config_source == 1);
-                assert_eq!(
-                    own.map(|it| it.name.as_str()).collect::<Vec<_>>(),
-                    ["retention.ms"]
-                );
+                let configs = row.configs.iter().flatten();
+                let own = configs
+                    .filter(|it| it.config_source == 1)
+                    .map(|it| &*it.name);
+                assert_eq!(Vec::from_iter(own), ["retention.ms"]);
             }
         }
-        let again = connection
-            .call(version, &request.with_validate_only(true))
-            .await;
-        assert_eq!(
-            failure(again.topics[0].error_code),
-            Some(TopicAlreadyExists)
-        );
+        let again = connection.call(version, &validation).await.topics.remove(0);
+        assert_eq!(failure(again.error_code), Some(TopicAlreadyExists));
+        let by_name = DeleteTopicsRequest::default().with_topic_names(vec![topic("t")]);
         let (request, unknown) = match version {
             7 => (deletion(None, id), UnknownTopicId),
-            _ => (
-                DeleteTopicsRequest::default().with_topic_names(vec![topic("t")]),
-                UnknownTopicOrPartition,
-            ),
+            _ => (by_name, UnknownTopicOrPartition),
         };
-        let row = connection
-            .call(version - 1, &request)
-            .await
-            .responses
-            .remove(0);
-        assert_eq!((row.error_code, row.name), (0, Some(topic("t"))));
+        let row = &connection.call(version - 1, &request).await.responses[0];
+        assert_eq!((row.error_code, &row.name), (0, &Some(topic("t"))));
         assert_eq!(listed(&mut connection).await, []);
-        let row = connection
-            .call(version - 1, &request)
-            .await
-            .responses
-            .remove(0);
+        let row = &connection.call(version - 1, &request).await.responses[0];
         assert_eq!(failure(row.error_code), Some(unknown));
     }
 }
@@ -140,50 +106,41 @@ async fn invalid_topics_get_the_errors_of_kafka_and_are_not_created() {
     let with = |name, value| new_topic("t", 1, &[(name, value)]);
     let mut null = with("retention.ms", "");
     null.configs[0].value = None;
-    let cases = [
-        (new_topic("a b", 1, &[]), InvalidTopicException),
-        (
-            new_topic("__consumer_offsets", 1, &[]),
-            InvalidTopicException,
-        ),
-        (new_topic("t", 0, &[]), InvalidPartitions),
-        (new_topic("t", -2, &[]), InvalidPartitions),
-        (new_topic("t", i32::MAX, &[]), InvalidPartitions),
-        (
-            new_topic("t", 2, &[("hark.mode", "gossip")]),
-            InvalidPartitions,
-        ),
+    let counted = |count| new_topic("t", count, &[]);
+    let gossip = new_topic("t", 2, &[("hark.mode", "gossip")]);
+    let named = |name| new_topic(name, 1, &[]);
+    let mut cases = vec![
+        (named("a b"), InvalidTopicException),
+        (named("__consumer_offsets"), InvalidTopicException),
+        (counted(0), InvalidPartitions),
+        (counted(-2), InvalidPartitions),
+        (counted(i32::MAX), InvalidPartitions),
+        (gossip, InvalidPartitions),
         (copies(0), InvalidReplicationFactor),
         (copies(-2), InvalidReplicationFactor),
         (copies(2), InvalidReplicationFactor),
         (placed(-1), InvalidReplicaAssignment),
         (placed(1), InvalidRequest),
         (null, InvalidConfig),
-        (with("no.such.setting", "1"), InvalidConfig),
-        (with("retention.ms", "-2"), InvalidConfig),
-        (with("segment.bytes", "-1"), InvalidConfig),
-        (with("cleanup.policy", "shred"), InvalidConfig),
-        (with("min.insync.replicas", "2"), InvalidConfig),
-        (with("max.message.bytes", "100000000"), InvalidConfig),
-        (
-            with("message.timestamp.type", "LogAppendTime"),
-            InvalidConfig,
-        ),
-        (with("remote.storage.enable", "true"), InvalidConfig),
-        (
-            with("message.format.version", &"9".repeat(3_000)),
-            InvalidConfig,
-        ),
     ];
+    let settings = [
+        with("no.such.setting", "1"),
+        with("retention.ms", "-2"),
+        with("segment.bytes", "-1"),
+        with("cleanup.policy", "shred"),
+        with("min.insync.replicas", "2"),
+        with("max.message.bytes", "100000000"),
+        with("message.timestamp.type", "LogAppendTime"),
+        with("remote.storage.enable", "true"),
+        with("message.format.version", &"9".repeat(3_000)),
+    ];
+    cases.extend(settings.map(|topic| (topic, InvalidConfig)));
     for (new, expected) in cases {
         for validate_only in [true, false] {
             let request = creation(new.clone()).with_validate_only(validate_only);
             let row = connection.call(7, &request).await.topics.remove(0);
-            assert_eq!(
-                (failure(row.error_code), &row.name),
-                (Some(expected), &new.name),
-                "{new:?}"
-            );
+            assert_eq!(failure(row.error_code), Some(expected), "{new:?}");
+            assert_eq!(row.name, new.name);
         }
     }
     assert_eq!(listed(&mut connection).await, []);
@@ -193,10 +150,8 @@ async fn invalid_topics_get_the_errors_of_kafka_and_are_not_created() {
 async fn ambiguous_entries_of_a_request_are_refused() {
     let server = Server::start().await;
     let mut connection = server.connect();
-    let mut twice = creation(new_topic("t", 1, &[]));
-    twice
-        .topics
-        .extend([new_topic("u", -1, &[]), new_topic("t", 2, &[])]);
+    let twice = [("t", 1), ("u", -1), ("t", 2)].map(|(name, count)| new_topic(name, count, &[]));
+    let twice = CreateTopicsRequest::default().with_topics(twice.into());
     let rows = connection.call(7, &twice).await.topics;
     let failures: Vec<_> = rows.iter().map(|it| failure(it.error_code)).collect();
     assert_eq!(failures, [Some(InvalidRequest), None]);
@@ -208,44 +163,32 @@ async fn ambiguous_entries_of_a_request_are_refused() {
         deletion(Some("u"), rows[1].topic_id),
     ] {
         let rows = connection.call(6, &request).await.responses;
-        assert_eq!(
-            (rows.len(), failure(rows[0].error_code)),
-            (1, Some(InvalidRequest))
-        );
+        assert_eq!(rows.len(), 1);
+        assert_eq!(failure(rows[0].error_code), Some(InvalidRequest));
     }
     assert_eq!(listed(&mut connection).await, [(rows[1].topic_id, 1)]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn partitions_are_added_in_place() {
-    let server = Server::start().await;
-    let mut connection = server.connect();
-    server.create_topic("t", 1).await;
-    publish(&server, 0, 2).await;
+    let (server, mut connection) = Server::with_topic(1).await;
+    server.publish(0, 2).await;
     let (id, _) = listed(&mut connection).await[0];
     for version in 0..=3_i16 {
         let count = version.cast_unsigned() + 2;
         let request = growth("t", count.into());
         for (validate_only, expected) in [(true, count - 1), (false, count)] {
             let request = request.clone().with_validate_only(validate_only);
-            assert_eq!(
-                connection.call(version, &request).await.results[0].error_code,
-                0
-            );
+            let response = connection.call(version, &request).await;
+            assert_eq!(response.results[0].error_code, 0);
             assert_eq!(listed(&mut connection).await, [(id, expected.into())]);
         }
-        assert_eq!(publish(&server, (count - 1).into(), 1).await, 0);
+        assert_eq!(server.publish((count - 1).into(), 1).await, 0);
     }
-    assert_eq!(publish(&server, 0, 1).await, 2);
-    server
-        .broker
-        .repartition(&"t".parse().unwrap(), 2)
-        .await
-        .unwrap();
-    assert_eq!(
-        create(&mut connection, "u", &[("hark.mode", "gossip")]).await,
-        None
-    );
+    assert_eq!(server.publish(0, 1).await, 2);
+    server.repartition(2).await;
+    let gossip = [("hark.mode", "gossip")];
+    assert_eq!(create(&mut connection, "u", &gossip).await, None);
     let mut placed = growth("t", 6);
     placed.topics[0].assignments = Some(vec![CreatePartitionsAssignment::default()]);
     let cases = [
@@ -262,25 +205,17 @@ async fn partitions_are_added_in_place() {
         assert_eq!(failure(code), expected, "{request:?}");
     }
     assert_eq!(listed(&mut connection).await[0], (id, 6));
-    assert!(
-        publish(&server, 4, 1).await > 0,
-        "the predecessor has used offset 0"
-    );
+    let offset = server.publish(4, 1).await;
+    assert!(offset > 0, "the predecessor has used offset 0");
 }
 
 #[tokio::test(start_paused = true)]
 async fn records_are_deleted_along_the_chain() {
-    let server = Server::start().await;
-    let mut connection = server.connect();
-    server.create_topic("t", 2).await;
-    publish(&server, 0, 5).await;
-    publish(&server, 1, 5).await;
-    server
-        .broker
-        .repartition(&"t".parse().unwrap(), 1)
-        .await
-        .unwrap();
-    let next = publish(&server, 0, 3).await;
+    let (server, mut connection) = Server::with_topic(2).await;
+    server.publish(0, 5).await;
+    server.publish(1, 5).await;
+    server.repartition(1).await;
+    let next = server.publish(0, 3).await;
     let cases = [
         ((0, next + 4), Err(OffsetOutOfRange)),
         ((0, -2), Err(OffsetOutOfRange)),
@@ -296,40 +231,31 @@ async fn records_are_deleted_along_the_chain() {
         ((1, -1), Ok(5)),
     ];
     for (version, (asked, expected)) in (0..=2).cycle().zip(cases) {
-        assert_eq!(
-            trim(&mut connection, version, "t", asked).await,
-            expected,
-            "{asked:?}"
-        );
+        let start = trim(&mut connection, version, "t", asked).await;
+        assert_eq!(start, expected, "{asked:?}");
     }
-    create(&mut connection, "table", &[("cleanup.policy", "compact")]).await;
-    create(
-        &mut connection,
-        "both",
-        &[("cleanup.policy", "compact,delete")],
-    )
-    .await;
-    create(&mut connection, "rumours", &[("hark.mode", "gossip")]).await;
+    for (name, setting) in [
+        ("table", ("cleanup.policy", "compact")),
+        ("both", ("cleanup.policy", "compact,delete")),
+        ("rumours", ("hark.mode", "gossip")),
+    ] {
+        create(&mut connection, name, &[setting]).await;
+    }
     for (name, expected) in [
         ("table", Err(PolicyViolation)),
         ("both", Ok(0)),
         ("rumours", Err(PolicyViolation)),
         ("none", Err(UnknownTopicOrPartition)),
     ] {
-        assert_eq!(
-            trim(&mut connection, 2, name, (0, -1)).await,
-            expected,
-            "{name}"
-        );
+        let start = trim(&mut connection, 2, name, (0, -1)).await;
+        assert_eq!(start, expected, "{name}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn every_version_lists_the_sizes_of_replicas() {
-    let server = Server::start().await;
-    let mut connection = server.connect();
-    server.create_topic("t", 2).await;
-    publish(&server, 1, 50).await;
+    let (server, mut connection) = Server::with_topic(2).await;
+    server.publish(1, 50).await;
     let asked = DescribableLogDirTopic::default()
         .with_topic(topic("t"))
         .with_partitions(vec![1, 1, 7]);
@@ -342,15 +268,9 @@ async fn every_version_lists_the_sizes_of_replicas() {
             let request = DescribeLogDirsRequest::default().with_topics(topics);
             let directory = connection.call(version, &request).await.results.remove(0);
             assert_eq!(directory.total_bytes > 0, version == 4);
-            let rows: Vec<_> = directory
-                .topics
-                .iter()
-                .flat_map(|it| &it.partitions)
-                .collect();
-            assert_eq!(
-                rows.iter().map(|it| it.partition_index).collect::<Vec<_>>(),
-                expected
-            );
+            let rows = Vec::from_iter(directory.topics.iter().flat_map(|it| &it.partitions));
+            let indexes = Vec::from_iter(rows.iter().map(|it| it.partition_index));
+            assert_eq!(indexes, expected);
             assert!(rows.last().is_none_or(|it| it.partition_size > 300));
         }
     }

@@ -4,7 +4,7 @@ use kafka_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 
-use super::offsets::{fetch, publish, store};
+use super::offsets::{fetch, store};
 use super::*;
 
 /// Deletes the group's offset in a partition of `t`, and returns the error of the group or the partition.
@@ -77,7 +77,7 @@ async fn other_doors_show_a_kafka_member_with_its_partitions_client_id_and_lag()
     let server = Server::start().await;
     server.create_topic("t", 2).await;
     for partition in [0, 0, 1] {
-        publish(&server, partition).await;
+        server.publish(partition, 1).await;
     }
     let mut member = Member::alone(&server, "g", "range", &[0, 1]).await;
     assert_eq!(member.commit(0, 1).await, None);

@@ -4,7 +4,7 @@ use broker::{Commit, GroupError, GroupPoll, GroupPolled, Start};
 use test_broker::until;
 use wire::cursor::Cursor;
 
-use super::offsets::{fetch, publish};
+use super::offsets::fetch;
 use super::*;
 
 /// Polls `t` as the consumer `hark`. A poll that does not wait may return before its join is complete.
@@ -53,7 +53,7 @@ async fn server_with_records(partitions: u32) -> Server {
     let server = Server::start().await;
     server.create_topic("t", partitions).await;
     for partition in 0..partitions {
-        publish(&server, partition).await;
+        server.publish(partition, 1).await;
     }
     server
 }
@@ -76,8 +76,7 @@ async fn each_partition_has_one_reader_also_across_a_change_of_partitions() {
     assert_eq!(subscribed.unwrap().topics, [text("t")]);
 
     // The other member now reads the predecessor under its own name, which the Kafka member reads as part of `t`.
-    let name = "t".parse().unwrap();
-    server.broker.repartition(&name, 1).await.unwrap();
+    server.repartition(1).await;
     let (own, polled) = rebalance(&server, &mut kafka).await;
     assert_eq!((own, read(&polled)), (vec![2, 3], vec![0, 1]));
 }
@@ -91,7 +90,7 @@ async fn a_cooperative_member_commits_a_partition_before_another_member_gets_it(
     assert_eq!((own.len(), read(&polled)), (1, vec![]));
     let revoked = 1 - own[0];
     assert_eq!(kafka.commit(revoked, 1).await, None);
-    let second = publish(&server, revoked.cast_unsigned()).await;
+    let second = server.publish(revoked.cast_unsigned(), 1).await;
 
     kafka.request.protocols[0].metadata = subscription(&own);
     let (polled, _) = tokio::join!(poll_after(&server, kafka.generation, None), kafka.join(9));

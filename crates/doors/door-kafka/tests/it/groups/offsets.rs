@@ -1,11 +1,9 @@
 //! Committed offsets: their round trip, their errors, and changes of a topic's mode or partitions.
 
-use broker::{Acks, Publish};
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic,
 };
-use login::{AclEntry, Effect, Operation};
-use model::{Mode, PartitionIndex, Record};
+use model::Mode;
 
 use super::*;
 
@@ -22,14 +20,6 @@ pub(super) async fn store(connection: &mut Connection, group: &str, offsets: &[(
     assert_eq!(commit_errors(&response), vec![None; offsets.len()]);
 }
 
-/// Publishes a record to `t`, and returns its offset.
-pub(super) async fn publish(server: &Server, partition: u32) -> i64 {
-    let publish = Publish::new(&"t".parse().unwrap(), vec![Record::default()]);
-    let publish = publish.to(PartitionIndex(partition));
-    let receipts = server.broker.publish(publish, Acks::Usual).await.unwrap();
-    receipts[0].offset.to_wire()
-}
-
 fn fetch_request(group: &str, partitions: &[i32]) -> OffsetFetchRequest {
     let wanted = OffsetFetchRequestTopic::default()
         .with_name(topic("t"))
@@ -41,9 +31,7 @@ fn fetch_request(group: &str, partitions: &[i32]) -> OffsetFetchRequest {
 
 #[tokio::test(start_paused = true)]
 async fn every_version_commits_and_fetches_offsets_with_their_metadata() {
-    let server = Server::start().await;
-    server.create_topic("t", 2).await;
-    let mut connection = server.connect();
+    let (server, mut connection) = Server::with_topic(2).await;
     assert_eq!(fetch(&mut connection, "g", &[0, 7, -1]).await, [-1; 3]);
     for version in 1..=9 {
         // Each commit moves backwards.
@@ -84,9 +72,7 @@ async fn every_version_commits_and_fetches_offsets_with_their_metadata() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_epoch_and_a_reset_to_the_start_are_read_back() {
-    let server = Server::start().await;
-    server.create_topic("t", 2).await;
-    let mut connection = server.connect();
+    let (server, mut connection) = Server::with_topic(2).await;
     let mut request = commit("g", &[(0, 5), (1, -2)]);
     request.topics[0].partitions[0].committed_leader_epoch = 3;
     assert_eq!(
@@ -106,9 +92,7 @@ async fn a_leader_epoch_and_a_reset_to_the_start_are_read_back() {
 /// Some clients match the rows of a response to those of the request by position.
 #[tokio::test(start_paused = true)]
 async fn a_commit_answers_each_partition_in_request_order() {
-    let server = Server::start().await;
-    server.create_topic("t", 2).await;
-    let mut connection = server.connect();
+    let (_server, mut connection) = Server::with_topic(2).await;
     let mut request = commit("g", &[(2, 1), (1, 1), (-1, 1), (0, 1)]);
     request.topics[0].partitions[3].committed_metadata = Some(text(&"m".repeat(4097)));
     for name in ["absent", "not valid", "__groups"] {
@@ -133,18 +117,8 @@ async fn a_commit_answers_each_partition_in_request_order() {
 #[tokio::test(start_paused = true)]
 async fn version_1_of_a_fetch_reports_a_group_error_in_each_partition() {
     let server = Server::start().await;
-    let admin = broker::UserChanges {
-        password: None,
-        is_admin: Some(true),
-    };
-    server.broker.add_user("root", admin).await.unwrap();
-    let any_right = AclEntry {
-        effect: Effect::Allow,
-        principal: login::ANONYMOUS.to_owned(),
-        operation: Operation::Read,
-        resource: login::parse_pattern("topic", Some("t".to_owned())).unwrap(),
-    };
-    server.broker.add_rule(&any_right).await.unwrap();
+    server.add_admin().await;
+    server.add_rule("allow anonymous read topic t").await;
     let mut connection = server.connect();
     let old = connection.call(1, &fetch_request("g", &[0])).await;
     let new = connection.call(2, &fetch_request("g", &[0])).await;
@@ -155,16 +129,13 @@ async fn version_1_of_a_fetch_reports_a_group_error_in_each_partition() {
 
 #[tokio::test(start_paused = true)]
 async fn a_group_moves_through_a_change_of_partitions_without_a_gap() {
-    let server = Server::start().await;
-    let name = "t".parse().unwrap();
-    server.create_topic("t", 2).await;
-    let mut connection = server.connect();
+    let (server, mut connection) = Server::with_topic(2).await;
     for partition in [0, 0, 1] {
-        publish(&server, partition).await;
+        server.publish(partition, 1).await;
     }
     store(&mut connection, "g", &[(0, 1), (1, 1)]).await;
-    server.broker.repartition(&name, 3).await.unwrap();
-    let (next, added) = (publish(&server, 0).await, publish(&server, 2).await);
+    server.repartition(3).await;
+    let (next, added) = (server.publish(0, 1).await, server.publish(2, 1).await);
     assert_eq!(fetch(&mut connection, "g", &[0, 1, 2]).await, [1, 1, added]);
     let lag = async || server.broker.group("g").await.unwrap().lag();
     assert_eq!(lag().await, Some(3));
@@ -180,7 +151,7 @@ async fn a_group_moves_through_a_change_of_partitions_without_a_gap() {
     store(&mut connection, "late", &[(0, next + 1)]).await;
     assert_eq!(fetch(&mut connection, "late", &[1, 2]).await, [-1, -1]);
     // Partitions that the current topic lacks still have their commits.
-    server.broker.repartition(&name, 1).await.unwrap();
+    server.repartition(1).await;
     store(&mut connection, "g", &[(2, added + 9)]).await;
     assert_eq!(fetch(&mut connection, "g", &[2]).await, [added + 9]);
 }
@@ -190,10 +161,10 @@ async fn a_commit_in_a_gossip_topic_may_move_backwards() {
     let server = Server::start().await;
     let name = "t".parse().unwrap();
     server.create_topic("t", 1).await;
-    publish(&server, 0).await;
+    server.publish(0, 1).await;
     let switched = server.broker.switch_mode(&name, Mode::Gossip, None);
     switched.await.unwrap();
-    let (first, second) = (publish(&server, 0).await, publish(&server, 0).await);
+    let (first, second) = (server.publish(0, 1).await, server.publish(0, 1).await);
     let mut member = Member::alone(&server, "g", "range", &[0]).await;
     for offset in [second + 1, first + 1, 0, second] {
         assert_eq!(member.commit(0, offset).await, None);

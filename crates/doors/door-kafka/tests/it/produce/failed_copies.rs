@@ -6,7 +6,6 @@ use model::{Header, Record};
 use wire::Compression;
 
 use super::{builder, produce};
-use crate::sasl::{PASSWORD, PLAIN};
 use crate::server::Server;
 
 #[tokio::test(start_paused = true)]
@@ -40,8 +39,7 @@ async fn a_batch_with_a_copy_for_a_queue_needs_the_right_on_its_topic() {
         let batch = compress::build(records, codec).unwrap();
         assert_eq!(batch.header().compression, codec);
         for (user, refusal) in [("ann", Some(TopicAuthorizationFailed)), ("root", None)] {
-            let mut client = server.connect();
-            assert_eq!(client.log_in(PLAIN, user, PASSWORD).await, 0);
+            let mut client = server.connect_as(user).await;
             let outcome = produce(&mut client, batch.bytes().clone()).await;
             assert_eq!(outcome.err(), refusal, "{user} {codec:?}");
         }
