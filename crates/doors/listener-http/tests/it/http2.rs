@@ -1,7 +1,6 @@
 //! Frame patterns of well-behaved HTTP/2 clients, written in one burst as a node sees them after a stall.
 
 use std::future::pending;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,12 +8,13 @@ use axum_core::body::Body;
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt as _;
 use hyper::{HeaderMap, Request, Response};
-use listener::{LimitError, Limits, Listener};
-use listener_http::{Connection, ConnectionReuse, Handler, HttpService};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use listener::{LimitError, Limits};
+use listener_http::{Connection, Handler};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, DuplexStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
+
+use crate::DEADLINE;
 
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
@@ -25,7 +25,6 @@ const GOAWAY: u8 = 7;
 const WINDOW_UPDATE: u8 = 8;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
-const DEADLINE: Duration = Duration::from_secs(60);
 
 /// `/hang` never responds, `/count` reads its body after `/go` was requested, and `/large` responds with 60 KB.
 #[derive(Default)]
@@ -62,7 +61,7 @@ impl Handler for Routes {
 }
 
 struct Client {
-    socket: BufReader<TcpStream>,
+    socket: BufReader<DuplexStream>,
     output: Vec<u8>,
     next_stream: u32,
 }
@@ -75,21 +74,18 @@ struct Frame {
     payload: Vec<u8>,
 }
 
-async fn listen(mut limits: Limits) -> SocketAddr {
+/// Starts a listener, and returns a function that connects a client to it.
+fn listen(mut limits: Limits) -> impl Fn() -> Client {
     // Selects the smallest stream window.
     limits.memory.unsent = 64 * 1024;
-    let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = port.local_addr().unwrap();
-    let (listener, routes) = (Listener::new(limits, None), Arc::new(Routes::default()));
-    let service = HttpService::new(routes, ConnectionReuse::KeepAlive);
-    tokio::spawn(async move { listener.accept(&port, service).await });
-    address
+    let connect = crate::listen(limits, Routes::default());
+    move || Client::new(connect())
 }
 
 impl Client {
-    async fn connect(address: SocketAddr) -> Self {
+    fn new(stream: DuplexStream) -> Self {
         let mut client = Self {
-            socket: BufReader::new(TcpStream::connect(address).await.unwrap()),
+            socket: BufReader::new(stream),
             output: b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(),
             next_stream: 1,
         };
@@ -154,9 +150,9 @@ impl Client {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cancelled_requests_and_pings_do_not_end_the_connection() {
-    let mut client = Client::connect(listen(Limits::default()).await).await;
+    let mut client = listen(Limits::default())();
     for _ in 0..5000 {
         let stream = client.open("/hang", END_STREAM);
         client.push(RESET, 0, stream, &8_u32.to_be_bytes());
@@ -167,10 +163,10 @@ async fn cancelled_requests_and_pings_do_not_end_the_connection() {
     assert_eq!(client.request("/go").await, "ok");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn tiny_and_empty_frames_wait_for_their_reader() {
     const FRAMES: usize = 20_000;
-    let mut client = Client::connect(listen(Limits::default()).await).await;
+    let mut client = listen(Limits::default())();
     let streams = [(); 3].map(|()| client.open("/count", 0));
     for stream in streams {
         for frame in 0..FRAMES {
@@ -189,9 +185,9 @@ async fn tiny_and_empty_frames_wait_for_their_reader() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_list_of_addresses_is_accepted_as_the_authority() {
-    let mut client = Client::connect(listen(Limits::default()).await).await;
+    let mut client = listen(Limits::default())();
     // The first request adds the authority to the dynamic table, and the second refers to that entry.
     let authorities: [(u32, &[u8]); 2] = [(1, b"\x41\x07a:1,b:2"), (3, b"\xbe")];
     for (stream, authority) in authorities {
@@ -201,9 +197,9 @@ async fn a_list_of_addresses_is_accepted_as_the_authority() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_connection_window_has_room_for_all_stream_windows() {
-    let mut client = Client::connect(listen(Limits::default()).await).await;
+    let mut client = listen(Limits::default())();
     let number = |bytes: &[u8]| u32::from_be_bytes(bytes.try_into().unwrap());
     let settings = client.expect(SETTINGS).await.payload;
     let setting = |id: u8| number(&settings.chunks(6).find(|it| it[1] == id).unwrap()[2..]);
@@ -212,18 +208,17 @@ async fn the_connection_window_has_room_for_all_stream_windows() {
     assert_eq!(65_535 + increment, streams * window);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_a_client_that_could_answer_a_ping_is_disconnected() {
-    let address = listen(Limits {
+    let connect = listen(Limits {
         ping_interval: Duration::from_millis(200),
         ..Limits::default()
-    })
-    .await;
-    let mut slow = Client::connect(address).await;
+    });
+    let mut slow = connect();
     slow.open("/large", END_STREAM);
     slow.expect(HEADERS).await;
 
-    let mut silent = Client::connect(address).await;
+    let mut silent = connect();
     silent.open("/hang", END_STREAM);
     silent.expect(PING).await;
     assert_eq!(silent.next().await.unwrap().kind, GOAWAY);
@@ -234,20 +229,19 @@ async fn only_a_client_that_could_answer_a_ping_is_disconnected() {
 }
 
 /// The response is in the send buffer, and waits for the client's window.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_connection_with_an_unsent_response_is_not_idle() {
-    let address = listen(Limits {
+    let connect = listen(Limits {
         idle_timeout: Duration::from_millis(500),
         ..Limits::default()
-    })
-    .await;
-    let mut slow = Client::connect(address).await;
+    });
+    let mut slow = connect();
     // An initial window of one byte.
     slow.push(SETTINGS, 0, 0, b"\0\x04\0\0\0\x01");
     let stream = slow.open("/large", END_STREAM);
     slow.expect(DATA).await;
 
-    let mut idle = Client::connect(address).await;
+    let mut idle = connect();
     while idle.next().await.is_some() {}
 
     slow.push(WINDOW_UPDATE, 0, stream, &60_000_u32.to_be_bytes());

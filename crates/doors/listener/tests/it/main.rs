@@ -85,6 +85,10 @@ async fn connect(address: SocketAddr) -> TcpStream {
 async fn call(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), request: u8) -> String {
     stream.write_u8(request).await.unwrap();
     stream.flush().await.unwrap();
+    read_line(stream).await
+}
+
+async fn read_line(stream: impl AsyncRead + Unpin) -> String {
     let mut line = String::new();
     BufReader::new(stream).read_line(&mut line).await.unwrap();
     line.trim_end().to_owned()
@@ -152,17 +156,12 @@ async fn connections_beyond_the_limit_are_refused_until_a_slot_is_free() {
     let (listener, address) = listen(limits, None).await;
     let mut first = connect(address).await;
     assert!(call(&mut first, WHOAMI).await.ends_with("None"));
-    assert_eq!(
-        call(&mut connect(address).await, WHOAMI).await,
-        "Connections(1)"
-    );
+    let refusal = call(&mut connect(address).await, WHOAMI).await;
+    assert_eq!(refusal, "Connections(1)");
     drop(first);
     until_no_connections(&listener).await;
-    assert!(
-        call(&mut connect(address).await, WHOAMI)
-            .await
-            .ends_with("None")
-    );
+    let mut next = connect(address).await;
+    assert!(call(&mut next, WHOAMI).await.ends_with("None"));
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
 
-use crate::{call, connect, identity};
+use crate::{call, connect, identity, read_line};
 
 /// Responds to each byte with its own name and that byte.
 struct Named(&'static str);
@@ -49,6 +49,15 @@ async fn listen(limits: Limits, tls: Option<Tls>) -> SocketAddr {
     let address = port.local_addr().unwrap();
     tokio::spawn(async move { Listener::new(limits, tls).accept(&port, service()).await });
     address
+}
+
+/// Connects and sends a byte. Blocks, so that the byte is there when the listener, on this thread, accepts the
+/// connection: beyond the limit, the listener waits only briefly for it.
+fn connect_with(address: SocketAddr, first: u8) -> TcpStream {
+    let mut client = std::net::TcpStream::connect(address).unwrap();
+    std::io::Write::write_all(&mut client, &[first]).unwrap();
+    client.set_nonblocking(true).unwrap();
+    TcpStream::from_std(client).unwrap()
 }
 
 async fn rest(mut stream: TcpStream) -> String {
@@ -107,21 +116,17 @@ async fn a_full_listener_refuses_each_client_in_its_own_protocol() {
     let address = listen(limits, None).await;
     let mut held = Vec::new();
     for count in 0..=HTTP_CONNECTIONS_RESERVED {
-        let mut client = connect(address).await;
+        let mut client = connect_with(address, 0);
         let expected = if count == 0 {
             "binary 0"
         } else {
             "no binary 0"
         };
-        assert_eq!(call(&mut client, 0).await, expected);
+        assert_eq!(read_line(&mut client).await, expected);
         held.push(client);
     }
     for (first, expected) in [(0, "binary"), (b'G', "text"), (listener::TLS_HANDSHAKE, "")] {
-        // Blocking, so that the byte is there when the listener, on this thread, accepts the connection.
-        let mut client = std::net::TcpStream::connect(address).unwrap();
-        std::io::Write::write_all(&mut client, &[first]).unwrap();
-        client.set_nonblocking(true).unwrap();
-        assert_eq!(rest(TcpStream::from_std(client).unwrap()).await, expected);
+        assert_eq!(rest(connect_with(address, first)).await, expected);
     }
     assert_eq!(rest(connect(address).await).await, "");
 }
