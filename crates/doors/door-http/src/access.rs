@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::HeaderValue;
 use broker::{AccessError, Client, Resource, TokenDescription, UserChanges, UserDescription};
 use http_api::{
     Acl, AclsAnswer, ChangeUserRequest, CreateTokenRequest, CreateUserRequest, DeletedAnswer,
@@ -54,7 +54,7 @@ pub(crate) async fn add_user(
     let Json(request, _memory) = body.map_err(|refusal| unquoted(refusal, fields))?;
     let settings = changes(request.password, Some(request.admin));
     let user = door.client().add_user(&request.name, settings).await?;
-    Ok(reply::json(StatusCode::CREATED, &user_answer(user)))
+    reply::created(&user_answer(user))
 }
 
 pub(crate) async fn change_user(
@@ -104,7 +104,7 @@ pub(crate) async fn add_token(
         token: Some(SecretText(text.exposed().to_owned())),
         ..token_answer(token)
     };
-    Ok(reply::json(StatusCode::CREATED, &answer))
+    reply::created(&answer)
 }
 
 #[derive(Debug, Deserialize)]

@@ -1,13 +1,12 @@
 //! The routes that create, describe, change and delete topics, and that show their last record and their replicas.
 
 use axum::extract::{FromRequest, Request};
-use axum::http::StatusCode;
 use http_api::{
     ConfigRequest, CreateTopicRequest, DeleteRecordsRequest, DeletedAnswer, LastAnswer, ModeName,
     ModeRequest, ReplicaAnswer, ReplicasAnswer, record_answer,
 };
 use listener::UNCOUNTED_BYTES;
-use model::{ErrorCode, Offset, PartitionIndex};
+use model::{Offset, PartitionIndex};
 use serde::Deserialize;
 
 use crate::convert::{
@@ -61,18 +60,12 @@ pub(crate) async fn create(
             request
         }
         None => {
-            return Err(HttpError::new(
-                ErrorCode::InvalidQuery,
-                "'name' is missing from the query",
-            ));
+            return Err(HttpError::invalid_query("'name' is missing from the query"));
         }
     };
     let new = new_topic(&request, door.client().default_mode())?;
     let topic = door.client().create_topic(new).await?;
-    Ok(reply::json(
-        StatusCode::CREATED,
-        &client.shown(topic_answer(&topic, door.client())),
-    ))
+    reply::created(&client.shown(topic_answer(&topic, door.client())))
 }
 
 pub(crate) async fn describe(
@@ -121,9 +114,8 @@ pub(crate) async fn delete_records(
     _: NoQuery,
     Json(request, _memory): Json<DeleteRecordsRequest>,
 ) -> Reply {
-    let before = Offset::new(request.before).ok_or_else(|| {
-        HttpError::new(ErrorCode::InvalidRequest, "'before' is past every offset")
-    })?;
+    let before = Offset::new(request.before)
+        .ok_or_else(|| HttpError::invalid_request("'before' is past every offset"))?;
     let partition = PartitionIndex(request.partition);
     let left = door
         .client()

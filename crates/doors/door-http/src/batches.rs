@@ -100,13 +100,13 @@ async fn checked(door: &Door, batch: Batch) -> Result<(Batch, FailedCopies), Htt
     let checked = door.budget().decompress(check).await;
     let checked = checked.map_err(|error| {
         tracing::error!(%error, "a batch could not be checked");
-        HttpError::new(ErrorCode::InternalError, "the batch could not be checked")
+        HttpError::internal("the batch could not be checked")
     })?;
     Ok(checked?)
 }
 
 fn topic_id(text: &str) -> Result<TopicId, HttpError> {
     text.parse().map_err(|error: model::TopicIdError| {
-        HttpError::new(ErrorCode::InvalidQuery, format!("query: topic_id: {error}"))
+        HttpError::invalid_query(format!("query: topic_id: {error}"))
     })
 }

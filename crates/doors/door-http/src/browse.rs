@@ -98,7 +98,7 @@ pub(crate) fn request(
     now: Timestamp,
 ) -> Result<Browse, HttpError> {
     if query.max == Some(0) {
-        return Err(invalid("'max' is at least 1"));
+        return Err(HttpError::invalid_query("'max' is at least 1"));
     }
     let max_records = query.max.unwrap_or(BROWSE_RECORDS_DEFAULT);
     let fields = query.search_in.as_deref().map(search_fields).transpose()?;
@@ -108,7 +108,7 @@ pub(crate) fn request(
         partitions: query.partition.as_deref().map(partitions).transpose()?,
         search: match query.search.filter(|text| !text.is_empty()) {
             Some(text) if text.len() > SEARCH_BYTES_MAX => {
-                return Err(invalid(format!(
+                return Err(HttpError::invalid_query(format!(
                     "'search' has at most {SEARCH_BYTES_MAX} bytes"
                 )));
             }
@@ -155,16 +155,20 @@ fn start(query: &BrowseQuery, now: Timestamp) -> Result<BrowseCursor, HttpError>
             let cursor = parse_cursor(text, "cursor", "next", |it| it != BrowseKind::Head)?;
             match kind.is_none_or(|kind| kind == cursor.kind) {
                 true => Ok(cursor),
-                false => Err(invalid("this cursor belongs to the other 'order'")),
+                false => Err(HttpError::invalid_query(
+                    "this cursor belongs to the other 'order'",
+                )),
             }
         }
-        (None, None, Some(_)) if kind == Some(BrowseKind::Oldest) => Err(invalid(
+        (None, None, Some(_)) if kind == Some(BrowseKind::Oldest) => Err(HttpError::invalid_query(
             "'since' returns the newest records first: leave out 'order'",
         )),
         (None, None, Some(text)) => {
             parse_cursor(text, "since", "head", |it| it == BrowseKind::Head)
         }
-        _ => Err(invalid("give only one of 'from', 'cursor' and 'since'")),
+        _ => Err(HttpError::invalid_query(
+            "give only one of 'from', 'cursor' and 'since'",
+        )),
     }
 }
 
@@ -192,7 +196,7 @@ fn search_fields(text: &str) -> Result<SearchFields, HttpError> {
             "headers" => headers = true,
             "message" => message = true,
             _ => {
-                return Err(invalid(
+                return Err(HttpError::invalid_query(
                     "'search_in' is key, headers or message, or several with commas between",
                 ));
             }
@@ -222,8 +226,4 @@ fn respond(door: &Door, topic: &TopicName, browsed: Browsed, truncate: Option<us
     }
     answer.records = browsed.records.iter().map(browsed_answer).collect();
     reply::ok(&answer)
-}
-
-fn invalid(message: impl Into<String>) -> HttpError {
-    HttpError::new(ErrorCode::InvalidQuery, message.into())
 }

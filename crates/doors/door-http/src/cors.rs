@@ -62,10 +62,7 @@ fn is_own_origin(origin: &HeaderValue, headers: &HeaderMap) -> bool {
 }
 
 fn is_origin_of(origin: &HeaderValue, host: Option<&HeaderValue>) -> bool {
-    let authority = origin
-        .to_str()
-        .ok()
-        .and_then(|origin| origin.split_once("://"));
+    let authority = origin.to_str().ok().and_then(|it| it.split_once("://"));
     let host = host.and_then(|host| host.to_str().ok());
     matches!((authority, host), (Some((_, authority)), Some(host)) if authority.eq_ignore_ascii_case(host))
 }
@@ -116,48 +113,25 @@ mod tests {
 
     #[test]
     fn requests_from_links_and_images_are_detected() {
-        const FIREFOX: (&str, &str) = (
+        let firefox = (
             "user-agent",
             "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0",
         );
+        let agent = |name| ("user-agent", name);
+        let (site, mode) = (|it| ("sec-fetch-site", it), |it| ("sec-fetch-mode", it));
+        let powershell = agent("Mozilla/5.0 (Windows NT; en-US) WindowsPowerShell/5.1");
         let cases: [(&[(&str, &str)], bool); 10] = [
             (&[], false),
-            (&[("user-agent", "curl/8.5.0")], false),
-            (
-                &[("user-agent", "AppleCoreMedia/1.0.0.8C148 (iPhone; U)")],
-                true,
-            ),
-            (
-                &[(
-                    "user-agent",
-                    "Mozilla/5.0 (Windows NT; en-US) WindowsPowerShell/5.1",
-                )],
-                false,
-            ),
+            (&[agent("curl/8.5.0")], false),
+            (&[agent("AppleCoreMedia/1.0.0.8C148 (iPhone; U)")], true),
+            (&[powershell], false),
             // An embedded image, requested from a remote node without TLS: no Fetch Metadata.
-            (&[FIREFOX, ("referer", "http://evil.example/")], true),
-            (
-                &[("sec-fetch-site", "none"), ("sec-fetch-mode", "navigate")],
-                true,
-            ),
-            (&[FIREFOX, ("sec-fetch-site", "cross-site")], true),
-            (
-                &[
-                    FIREFOX,
-                    ("sec-fetch-site", "same-origin"),
-                    ("sec-fetch-mode", "navigate"),
-                ],
-                true,
-            ),
-            (
-                &[
-                    FIREFOX,
-                    ("sec-fetch-site", "same-origin"),
-                    ("sec-fetch-mode", "cors"),
-                ],
-                false,
-            ),
-            (&[FIREFOX, ("origin", "http://app.example")], false),
+            (&[firefox, ("referer", "http://evil.example/")], true),
+            (&[site("none"), mode("navigate")], true),
+            (&[firefox, site("cross-site")], true),
+            (&[firefox, site("same-origin"), mode("navigate")], true),
+            (&[firefox, site("same-origin"), mode("cors")], false),
+            (&[firefox, ("origin", "http://app.example")], false),
         ];
         for (given, expected) in cases {
             let mut headers = HeaderMap::new();

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{Extensions, StatusCode};
-use model::ErrorCode;
 
 use crate::ServerOptions;
 use crate::error::HttpError;
@@ -46,7 +45,7 @@ impl Door {
 
     pub(crate) fn of(request: &Extensions) -> Result<Self, HttpError> {
         let door = request.get().cloned();
-        door.ok_or_else(|| HttpError::new(ErrorCode::InternalError, "the request has no caller"))
+        door.ok_or_else(|| HttpError::internal("the request has no caller"))
     }
 
     pub(crate) fn options(&self) -> &ServerOptions {

@@ -34,6 +34,18 @@ impl HttpError {
         Refusal::new(code, message).into()
     }
 
+    pub(crate) fn invalid_query(message: impl ToString) -> Self {
+        Self::new(ErrorCode::InvalidQuery, message)
+    }
+
+    pub(crate) fn invalid_request(message: impl ToString) -> Self {
+        Self::new(ErrorCode::InvalidRequest, message)
+    }
+
+    pub(crate) fn internal(message: &str) -> Self {
+        Self::new(ErrorCode::InternalError, message)
+    }
+
     /// Adds a header that the status calls for, such as `allow` for 405.
     pub(crate) fn with_header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.0.header = Some((name, value));
@@ -55,10 +67,8 @@ impl HttpError {
 
     /// Creates the error of a node whose current boot the controller has not registered yet.
     pub(crate) fn not_registered(waits_for: &str) -> Self {
-        Self::new(
-            ErrorCode::NotRegistered,
-            format!("not ready: waiting for {waits_for}"),
-        )
+        let message = format!("not ready: waiting for {waits_for}");
+        Self::new(ErrorCode::NotRegistered, message)
     }
 
     pub(crate) fn body(&self) -> &ErrorBody {
@@ -86,30 +96,22 @@ impl HttpError {
 
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
-        let ErrorParts {
-            status,
-            code,
-            body: error,
-            header: extra,
-        } = *self.0;
-
-        let answer = ErrorAnswer { error };
+        let (status, code) = (self.0.status, self.0.code);
+        let answer = ErrorAnswer { error: self.0.body };
         let text = serde_json::to_vec(&answer).unwrap_or_default();
         let mut response = crate::reply::plain(status, "application/json", text);
         let detail = ErrorDetail(Arc::new(answer.error));
         response.extensions_mut().insert(detail);
         let headers = response.headers_mut();
-        headers.extend(extra);
+        headers.extend(self.0.header);
         if code == ErrorCode::TooManyConnections {
             headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         match status {
             StatusCode::UNAUTHORIZED => {
                 for challenge in [PASSWORD_CHALLENGE, TOKEN_CHALLENGE] {
-                    headers.append(
-                        header::WWW_AUTHENTICATE,
-                        HeaderValue::from_static(challenge),
-                    );
+                    let challenge = HeaderValue::from_static(challenge);
+                    headers.append(header::WWW_AUTHENTICATE, challenge);
                 }
             }
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {

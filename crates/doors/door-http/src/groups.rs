@@ -7,7 +7,7 @@ use http_api::{
     AssignmentAnswer, CommitAnswer, CommitRequest, DeletedAnswer, NodeRef, ResetRequest,
     SubscribeRequest, UnsubscribeRequest,
 };
-use model::{ErrorCode, TopicName};
+use model::TopicName;
 use serde::Deserialize;
 
 use crate::access::allowed;
@@ -61,7 +61,7 @@ pub(crate) async fn unsubscribe(
     };
     if request.topic.is_some() || !request.topics.is_empty() {
         let why = "a consumer leaves its group with all topics: leave out 'topic' and 'topics'";
-        return Err(HttpError::new(ErrorCode::InvalidRequest, why));
+        return Err(HttpError::invalid_request(why));
     }
     door.client().group_unsubscribe(&group, &consumer).await?;
     reply::ok(&CommitAnswer {
@@ -83,7 +83,7 @@ fn member(
         (Some(_), None) => "a group needs a 'consumer'",
         (None, Some(_)) => "a consumer needs a 'group'",
     };
-    Err(HttpError::new(ErrorCode::InvalidRequest, why))
+    Err(HttpError::invalid_request(why))
 }
 
 fn topic_texts<'a>(
@@ -95,7 +95,7 @@ fn topic_texts<'a>(
         (None, topics) if !topics.is_empty() => Ok(topics),
         _ => {
             let why = "give either 'topic' or 'topics'";
-            Err(HttpError::new(ErrorCode::InvalidRequest, why))
+            Err(HttpError::invalid_request(why))
         }
     }
 }
@@ -145,8 +145,7 @@ pub(crate) fn group_named(in_path: String, in_query: Option<String>) -> Result<S
     match in_query {
         None => Ok(in_path),
         Some(name) if in_path == "-" => Ok(name),
-        Some(_) => Err(HttpError::new(
-            ErrorCode::InvalidQuery,
+        Some(_) => Err(HttpError::invalid_query(
             "with 'group' in the query, the path is /admin/groups/-",
         )),
     }

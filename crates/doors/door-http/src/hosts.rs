@@ -185,22 +185,15 @@ mod tests {
             assert_eq!(is_accepted(&hosts, "/status", &[host]), expected, "{text}");
         }
         assert!(is_accepted_with(Version::HTTP_10, &hosts, "/status", &[]));
-        assert!(
-            !is_accepted(&hosts, "/status", &[]),
-            "only HTTP/1.0 has none"
-        );
+        assert!(!is_accepted(&hosts, "/status", &[]));
         assert!(!is_accepted(&hosts, "/", &[b"localhost", b"localhost"]));
         assert!(!is_accepted(&hosts, "/", &[b"localhost", b"evil.example"]));
-        assert!(!is_accepted(
-            &hosts,
-            "http://evil.example/",
-            &[b"localhost"]
-        ));
-        assert!(is_accepted(
-            &hosts,
-            "http://localhost:1/",
-            &[b"localhost:1"]
-        ));
+        for (uri, expected) in [
+            ("http://evil.example/", false),
+            ("http://localhost:1/", true),
+        ] {
+            assert_eq!(is_accepted(&hosts, uri, &[b"localhost:1"]), expected);
+        }
     }
 
     #[test]

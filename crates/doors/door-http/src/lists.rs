@@ -2,7 +2,6 @@
 
 use broker::{GroupFilter, NameFilter, TopicFilter};
 use http_api::{ModeName, TopicNamesAnswer, TopicsAnswer};
-use model::ErrorCode;
 use model::limits::LIST_ENTRIES_MAX;
 use serde::Deserialize;
 
@@ -118,7 +117,7 @@ pub(crate) async fn groups(door: Door, Query(query): Query<GroupsQuery>) -> Repl
     };
     if filter.by_lag && filter.names.after.is_some() {
         let why = "'after' cannot be combined with 'sort=lag', because lags change between pages";
-        return Err(HttpError::new(ErrorCode::InvalidQuery, why));
+        return Err(HttpError::invalid_query(why));
     }
     let list = door.client().group_page(&filter).await;
     let mut answer = groups_answer(list.page.entries, list.silent, door.client());
@@ -133,7 +132,7 @@ fn name_filter(
 ) -> Result<NameFilter, HttpError> {
     if max.is_some_and(|max| !(1..=LIST_ENTRIES_MAX).contains(&max)) {
         let why = format!("'max' must be between 1 and {LIST_ENTRIES_MAX}");
-        return Err(HttpError::new(ErrorCode::InvalidQuery, why));
+        return Err(HttpError::invalid_query(why));
     }
     Ok(NameFilter {
         contains,

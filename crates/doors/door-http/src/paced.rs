@@ -13,7 +13,6 @@ use std::fmt;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::StatusCode;
 use broker::{
     BrowsedRecord, Delivered, FetchError, PartitionBatches, Poll, ReadAllowance, ReadMode,
     ReadRequest, Start,
@@ -25,7 +24,7 @@ use http_api::{LastAnswer, PollAnswer};
 use listener::{PIECE_BYTES, UNCOUNTED_BYTES};
 use memory::Evictable;
 use model::limits::HTTP_ANSWER_SHARE_MIN;
-use model::{ErrorCode, PartitionIndex, TopicId, TopicName};
+use model::{PartitionIndex, TopicId, TopicName};
 use serde::Serialize;
 use wire::Batch;
 use wire::cursor::Cursor;
@@ -243,12 +242,9 @@ impl PacedResponse {
             bytes += location.bytes;
             is_next && fits
         };
-        let count = self
-            .locations
-            .clone()
-            .take(left)
-            .take_while(follows)
-            .count();
+        let in_topic = self.locations.clone().take(left);
+        let count = in_topic.take_while(follows).count();
+        let wanted = self.locations.clone().take(count);
         let position = (first.partition, first.offset);
         let poll = Poll {
             topic: self.topic.clone(),
@@ -257,15 +253,9 @@ impl PacedResponse {
             max_records: count,
             wait: REREAD_TIMEOUT,
         };
-        let bytes = memory_cost(
-            self.locations
-                .clone()
-                .take(count)
-                .map(|location| location.bytes),
-        );
+        let bytes = memory_cost(wanted.clone().map(|location| location.bytes));
         let memory = self.door.budget().response_memory(bytes).await;
         let found = read_items(&self.door, poll, self.form).await;
-        let wanted = self.locations.clone().take(count);
         let found = found.map_err(|_| RecordsLost)?.into_iter().zip(wanted);
         let is_same = |(item, location): &(Item, Location)| item.location() == *location;
         let items: VecDeque<_> = found.take_while(is_same).map(|(item, _)| item).collect();
@@ -310,11 +300,7 @@ pub(crate) fn last(
     begin.truncate(begin.len().saturating_sub(NONE.len()));
     let paced = PacedResponse::new(door, topic, id, begin, [Item::Record(record)].into());
     let paced = paced.with_end(b"}".to_vec());
-    Ok(reply::plain(
-        StatusCode::OK,
-        "application/json",
-        paced.into_body(),
-    ))
+    reply::encoded(paced.into_body())
 }
 
 /// Builds a paced response for a poll. `rest` holds all fields except the records.
@@ -331,11 +317,7 @@ pub(crate) fn poll(
         separator: b",",
         ..PacedResponse::new(door, topic, id, RECORDS_BEGIN.to_vec(), items).with_end(end)
     };
-    Ok(reply::plain(
-        StatusCode::OK,
-        "application/json",
-        paced.into_body(),
-    ))
+    reply::encoded(paced.into_body())
 }
 
 /// Returns the JSON that follows the records of a response. The first field of `rest` is an empty list of records.
@@ -344,7 +326,7 @@ fn after_records(rest: &impl Serialize) -> Result<Vec<u8>, HttpError> {
     let Some(end) = rest.strip_prefix(RECORDS_BEGIN) else {
         tracing::error!("a response cannot be written as JSON");
         let message = "the response cannot be written as JSON";
-        return Err(HttpError::new(ErrorCode::InternalError, message));
+        return Err(HttpError::internal(message));
     };
     Ok(end.to_vec())
 }

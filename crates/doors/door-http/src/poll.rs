@@ -10,7 +10,7 @@ use http_api::{
     record_answer, too_many,
 };
 use model::limits::{PARTITIONS_PER_TOPIC_MAX, POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX};
-use model::{ErrorCode, PartitionIndex, Timestamp, TopicName};
+use model::{PartitionIndex, Timestamp, TopicName};
 use serde::Deserialize;
 
 use crate::convert::{assignment, cursor, gap_answer, unavailable};
@@ -92,7 +92,7 @@ pub(crate) fn read_options(
     order: Option<Order>,
 ) -> Result<ReadOptions, HttpError> {
     let options = ReadOptions::new(door.resolve_replica(prefer)?, order == Some(Order::Hlc));
-    options.map_err(invalid)
+    options.map_err(HttpError::invalid_query)
 }
 
 /// Waits for records. Without a group, starts at `cursor`, at `from`, or by default at the end of the topic. In a
@@ -107,7 +107,7 @@ pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQ
     };
     if query.topic_ids == Some(true) {
         let why = "'topic_ids' needs several topics or a pattern";
-        return Err(invalid(why));
+        return Err(HttpError::invalid_query(why));
     }
     if query.group.is_some() {
         // A link must have no side effects, but joining rebalances the group, and a cursor commits offsets.
@@ -140,8 +140,10 @@ impl PollQuery {
         match (&self.topic, &self.topics) {
             (Some(topic), None) => Ok(TopicSelection::parse([topic.as_str()])?),
             (None, Some(topics)) => Ok(TopicSelection::parse(topics.0.iter().map(String::as_str))?),
-            (Some(_), Some(_)) => Err(invalid("give 'topic' or 'topics', not both")),
-            (None, None) => Err(invalid("missing field `topic`")),
+            (Some(_), Some(_)) => Err(HttpError::invalid_query(
+                "give 'topic' or 'topics', not both",
+            )),
+            (None, None) => Err(HttpError::invalid_query("missing field `topic`")),
         }
     }
 
@@ -168,7 +170,9 @@ fn check_plain_query(query: &PollQuery) -> Result<(), HttpError> {
         ("after", query.after.is_some()),
     ];
     if let Some((name, _)) = of_groups.iter().find(|(_, given)| *given) {
-        return Err(invalid(format!("'{name}' is given without 'group'")));
+        return Err(HttpError::invalid_query(format!(
+            "'{name}' is given without 'group'"
+        )));
     }
     Ok(())
 }
@@ -189,25 +193,18 @@ pub(crate) fn plain_poll(
 }
 
 fn check_group_query(query: &PollQuery) -> Result<(), HttpError> {
-    if query.partition.is_some() {
-        return Err(invalid(
-            "a group assigns the partitions: leave out 'partition'",
-        ));
-    }
-    if query.commit == Some(false) && query.auto_commit == Some(true) {
-        return Err(invalid(
-            "give 'commit=false' or 'auto_commit=true', not both",
-        ));
-    }
-    if query.order == Some(Order::Hlc) {
-        return Err(invalid(
-            "a group shares the partitions among its members: leave out 'order'",
-        ));
-    }
-    match query.consumer {
-        Some(_) => Ok(()),
-        None => Err(invalid("'group' needs 'consumer'")),
-    }
+    let why = if query.partition.is_some() {
+        "a group assigns the partitions: leave out 'partition'"
+    } else if query.commit == Some(false) && query.auto_commit == Some(true) {
+        "give 'commit=false' or 'auto_commit=true', not both"
+    } else if query.order == Some(Order::Hlc) {
+        "a group shares the partitions among its members: leave out 'order'"
+    } else if query.consumer.is_none() {
+        "'group' needs 'consumer'"
+    } else {
+        return Ok(());
+    };
+    Err(HttpError::invalid_query(why))
 }
 
 pub(crate) fn group_start(from: Option<&str>, now: Timestamp) -> Result<Start, HttpError> {
@@ -290,7 +287,9 @@ pub(crate) fn start(
     from: Option<&str>,
 ) -> Result<Start, HttpError> {
     match (at, from) {
-        (Some(_), Some(_)) => Err(invalid("give 'cursor' or 'from', not both")),
+        (Some(_), Some(_)) => Err(HttpError::invalid_query(
+            "give 'cursor' or 'from', not both",
+        )),
         (Some(text), None) => cursor(text).map(Start::Cursor),
         (None, Some(text)) => parse_from(text, now),
         (None, None) => Ok(Start::Latest),
@@ -301,19 +300,14 @@ pub(crate) fn start(
 pub(crate) fn partitions(text: &str) -> Result<Vec<PartitionIndex>, HttpError> {
     let inner = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
     let text = inner.unwrap_or(text);
-    if text
-        .split(',')
-        .nth(PARTITIONS_PER_TOPIC_MAX as usize)
-        .is_some()
-    {
-        return Err(invalid(too_many::<Partitions>()));
+    let surplus = text.split(',').nth(PARTITIONS_PER_TOPIC_MAX as usize);
+    if surplus.is_some() {
+        return Err(HttpError::invalid_query(too_many::<Partitions>()));
     }
     let one = |number: &str| number.parse().map(PartitionIndex);
-    let mut list: Vec<_> = text
-        .split(',')
-        .map(one)
-        .collect::<Result<_, _>>()
-        .map_err(|_| invalid("'partition' is a number, or several with commas between"))?;
+    let list: Result<Vec<_>, _> = text.split(',').map(one).collect();
+    let why = "'partition' is a number, or several with commas between";
+    let mut list = list.map_err(|_| HttpError::invalid_query(why))?;
     list.sort_unstable();
     list.dedup();
     Ok(list)
@@ -321,11 +315,7 @@ pub(crate) fn partitions(text: &str) -> Result<Vec<PartitionIndex>, HttpError> {
 
 fn max_records(max: Option<usize>) -> Result<usize, HttpError> {
     match max {
-        Some(0) => Err(invalid("'max' is at least 1")),
+        Some(0) => Err(HttpError::invalid_query("'max' is at least 1")),
         max => Ok(max.unwrap_or(POLL_RECORDS_DEFAULT).min(POLL_RECORDS_MAX)),
     }
-}
-
-fn invalid(message: impl ToString) -> HttpError {
-    HttpError::new(ErrorCode::InvalidQuery, message)
 }

@@ -20,7 +20,7 @@ use door::round::MessageReceipt;
 use http_api::{BulkReceipt, DeliverAt, PublishRequest, ScheduleReceipt};
 use listener_http::BodyReader;
 use memory::Reservation;
-use model::{ErrorCode, PartitionIndex, Record, TopicName};
+use model::{PartitionIndex, Record, TopicName};
 use serde::Deserialize;
 
 use self::idempotency_key::IdempotencyKey;
@@ -83,7 +83,7 @@ impl Placement {
     ) -> Result<Self, HttpError> {
         if delay_ms.is_some() && deliver_at.is_some() {
             let message = "give 'delay_ms' or 'deliver_at', not both";
-            return Err(HttpError::new(ErrorCode::InvalidRequest, message));
+            return Err(HttpError::invalid_request(message));
         }
         let after = delay_ms.map(|millis| DeliveryTime::After(Duration::from_millis(millis)));
         Ok(Self {
@@ -149,7 +149,7 @@ pub(crate) async fn records(
     if is_many {
         if query.key.is_some() {
             let message = "NDJSON lines carry their own keys: leave out 'key'";
-            return Err(HttpError::new(ErrorCode::InvalidQuery, message));
+            return Err(HttpError::invalid_query(message));
         }
         let id = id.into_prefix()?;
         let reader = BodyReader::pieces(body, coding, door.budget()).await?;

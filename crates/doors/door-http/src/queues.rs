@@ -1,13 +1,11 @@
 //! The routes that create and configure queues, and list, redrive and discard their messages.
 
 use axum::extract::{FromRequest as _, Request};
-use axum::http::StatusCode;
 use broker::{Delivered, MessageQuery, MessageState, NewQueue, Redriven, Start, truncated_copy};
 use http_api::{
     CreateGroupRequest, GroupKind, QueueConfigRequest, QueueMessagesAnswer, RedriveAnswer,
     RedriveRequest,
 };
-use model::ErrorCode;
 use model::limits::BROWSE_RECORDS_DEFAULT;
 use serde::Deserialize;
 
@@ -42,7 +40,7 @@ pub(crate) async fn create(
     _: NoQuery,
     Json(request, _memory): Json<CreateGroupRequest>,
 ) -> Reply {
-    let invalid = |why| Err(HttpError::new(ErrorCode::InvalidRequest, why));
+    let invalid = |why| Err(HttpError::invalid_request(why));
     if request.kind != GroupKind::Queue {
         return invalid("'kind' must be 'queue'; a consumer group is created by its first member");
     }
@@ -64,10 +62,7 @@ pub(crate) async fn create(
             settings,
         })
         .await?;
-    Ok(reply::json(
-        StatusCode::CREATED,
-        &group_answer(created.into()),
-    ))
+    reply::created(&group_answer(created.into()))
 }
 
 pub(crate) async fn configure(
@@ -88,10 +83,7 @@ pub(crate) async fn messages(
     Query(query): Query<MessagesQuery>,
 ) -> Reply {
     if query.max == Some(0) {
-        return Err(HttpError::new(
-            ErrorCode::InvalidQuery,
-            "'max' is at least 1",
-        ));
+        return Err(HttpError::invalid_query("'max' is at least 1"));
     }
     let truncate = query.truncate;
     let query = MessageQuery {
@@ -148,5 +140,5 @@ fn redriven(Redriven { count, remaining }: Redriven) -> Reply {
 fn state_named(name: &str) -> Result<MessageState, HttpError> {
     let why = "'state' is ready, blocked, leased, waiting or failed";
     let found = MessageState::ALL.into_iter().find(|it| it.as_str() == name);
-    found.ok_or_else(|| HttpError::new(ErrorCode::InvalidQuery, why))
+    found.ok_or_else(|| HttpError::invalid_query(why))
 }

@@ -7,7 +7,6 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use futures_util::stream;
-use model::ErrorCode;
 use serde::Serialize;
 
 use crate::error::HttpError;
@@ -16,6 +15,15 @@ pub(crate) type Reply = Result<Response, HttpError>;
 
 pub(crate) fn ok(body: &impl Serialize) -> Reply {
     Ok(json(StatusCode::OK, body))
+}
+
+pub(crate) fn created(body: &impl Serialize) -> Reply {
+    Ok(json(StatusCode::CREATED, body))
+}
+
+/// Responds with a body that is JSON already.
+pub(crate) fn encoded(json: impl Into<Body>) -> Reply {
+    Ok(plain(StatusCode::OK, "application/json", json))
 }
 
 pub(crate) fn json(status: StatusCode, body: &impl Serialize) -> Response {
@@ -29,7 +37,7 @@ pub(crate) fn to_json(body: &impl Serialize) -> Result<Vec<u8>, HttpError> {
     serde_json::to_vec(body).map_err(|error| {
         tracing::error!(%error, "a response cannot be written as JSON");
         let message = "the response cannot be written as JSON";
-        HttpError::new(ErrorCode::InternalError, message)
+        HttpError::internal(message)
     })
 }
 

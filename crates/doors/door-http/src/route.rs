@@ -12,7 +12,7 @@ use crate::hosts::Hosts;
 use crate::input::{check_path, check_query, check_transfer};
 use crate::{
     access, admin, batches, brokers, browse, cors, fetch, groups, leases, lists, metrics, nodes,
-    poll, publish, queues, status, stream, subscriptions, ws,
+    poll, progress, publish, queues, scheduled, stats, status, stream, subscriptions, ws,
 };
 
 pub(crate) struct Route {
@@ -51,11 +51,9 @@ pub(crate) const ROUTES: &[Route] = &[
     route("GET", "/topics/{topic}/last", || get(admin::last)),
     route("GET", "/topics/{topic}/browse", || get(browse::browse)),
     route("POST", "/topics/{topic}/browse", || post(browse::browse)),
-    route("GET", "/topics/{topic}/scheduled", || {
-        get(crate::scheduled::list)
-    }),
+    route("GET", "/topics/{topic}/scheduled", || get(scheduled::list)),
     route("DELETE", "/topics/{topic}/scheduled/{id}", || {
-        delete(crate::scheduled::cancel)
+        delete(scheduled::cancel)
     }),
     route("GET", "/admin/topics", || get(lists::topics)),
     route("POST", "/admin/topics", || post(admin::create)),
@@ -66,7 +64,7 @@ pub(crate) const ROUTES: &[Route] = &[
         post(admin::switch_mode)
     }),
     route("GET", "/admin/topics/{topic}/progress", || {
-        get(crate::progress::progress)
+        get(progress::progress)
     }),
     route("POST", "/admin/topics/{topic}/delete-records", || {
         post(admin::delete_records)
@@ -99,7 +97,7 @@ pub(crate) const ROUTES: &[Route] = &[
     route("POST", "/admin/nodes/{node}/replace", || {
         post(nodes::replace)
     }),
-    route("GET", "/admin/stats", || get(crate::stats::stats)),
+    route("GET", "/admin/stats", || get(stats::stats)),
     route("GET", "/admin/users", || get(access::users)),
     route("POST", "/admin/users", || post(access::add_user)),
     route("PATCH", "/admin/users/{user}", || {
@@ -143,13 +141,9 @@ pub(crate) fn router(origins: &[Origin]) -> Router {
     let table = ROUTES.iter().fold(Router::new(), |router, route| {
         router.route(route.path, (route.router)())
     });
+    let unknown = "this path does not exist; GET / lists all paths";
     let table = table
-        .fallback(async || {
-            HttpError::new(
-                ErrorCode::NotFound,
-                "this path does not exist; GET / lists all paths",
-            )
-        })
+        .fallback(async move || HttpError::new(ErrorCode::NotFound, unknown))
         .method_not_allowed_fallback(async |method: Method, uri: Uri| {
             let message = "this path does not accept this method";
             not_allowed(&method, label(uri.path()), message)
@@ -219,4 +213,24 @@ pub(crate) fn label(path: &str) -> &'static str {
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_label_is_a_path_of_the_table() {
+        let cases = [
+            ("/", "/"),
+            ("/poll", "/poll"),
+            ("/topics", "/topics"),
+            ("/topics/x/last", "/topics/{topic}/last"),
+            ("/admin/groups/g/reset", "/admin/groups/{group}/reset"),
+            ("/topics/", UNMATCHED),
+            ("/topics//last", UNMATCHED),
+            ("/topics/x/last/more", UNMATCHED),
+            ("*", UNMATCHED),
+        ];
+        for (path, expected) in cases {
+            assert_eq!(label(path), expected, "{path}");
+        }
+    }
+}

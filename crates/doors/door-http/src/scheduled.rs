@@ -66,7 +66,7 @@ pub(crate) async fn cancel(
         Some(id) if in_path == "-" => id,
         Some(_) => {
             let message = "with 'id' in the query, the path ends in /scheduled/-";
-            return Err(HttpError::new(ErrorCode::InvalidQuery, message));
+            return Err(HttpError::invalid_query(message));
         }
     };
     door.client().cancel_scheduled(&topic, &id).await?;

@@ -17,7 +17,6 @@ use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use listener::{Budget, LimitError, UNCOUNTED_BYTES};
 use listener_http::{Connection, Handler};
-use model::ErrorCode;
 
 use crate::cors::{self, is_by_link};
 use crate::door::Door;
@@ -192,11 +191,7 @@ pub(crate) fn refused(
 async fn counted(budget: &Budget, response: Response) -> Response {
     let (mut parts, body) = response.into_parts();
     let Ok(whole) = body.collect().await.map(|it| it.to_bytes()) else {
-        return HttpError::new(
-            ErrorCode::InternalError,
-            "the response body could not be built",
-        )
-        .into_response();
+        return HttpError::internal("the response body could not be built").into_response();
     };
     let length = whole.len().into();
     parts.headers.insert(header::CONTENT_LENGTH, length);

@@ -30,7 +30,7 @@ pub(crate) async fn stats(door: Door, _: NoQuery) -> Reply {
 fn node_answer(node: &NodeStats) -> NodeStatsAnswer {
     NodeStatsAnswer {
         id: node.id.0,
-        uptime_ms: u64::try_from(node.uptime.as_millis()).unwrap_or(u64::MAX),
+        uptime_ms: door::millis(node.uptime),
         connections: node.connections,
         partitions_led: node.partitions_led as u64,
         counters: counters(node.counters),

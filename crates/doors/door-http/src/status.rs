@@ -35,6 +35,8 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
     let monitor = door.client().describe_cluster()?;
     let status = monitor.status();
     let (health, reason) = health(&status.store.health);
+    let (options, tls) = (door.options(), door.listener().tls());
+    let certificate_expires = tls.and_then(|tls| tls.server.report().expires());
     reply::ok(&StatusAnswer {
         node: door.name().to_owned(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -49,21 +51,16 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
         clocks_off: status.clocks_off.into_iter().map(clock).collect(),
         login: Some(door.client().login_mode().as_str().to_owned()),
         tls: Some(door.tls_mode().to_owned()),
-        kafka: door.options().kafka_address.clone(),
-        cluster_dir: door
-            .options()
+        kafka: options.kafka_address.clone(),
+        cluster_dir: options
             .cluster_dir
             .as_ref()
             .map(|dir| dir.display().to_string()),
-        shared_settings: door.options().shared_settings.clone(),
-        certificate_expires: door
-            .listener()
-            .tls()
-            .and_then(|tls| tls.server.report().expires())
-            .map(|end| end.as_millis()),
+        shared_settings: options.shared_settings.clone(),
+        certificate_expires: certificate_expires.map(|end| end.as_millis()),
         warnings: door.warnings(),
         started: status.started.as_millis(),
-        uptime_ms: u64::try_from(status.uptime.as_millis()).unwrap_or(u64::MAX),
+        uptime_ms: door::millis(status.uptime),
         topics: status.topics as u64,
         partitions: status.partitions.all as u64,
         partitions_led: status.partitions.led as u64,
@@ -89,10 +86,8 @@ pub(crate) async fn readyz(door: Door, Query(query): Query<ReadyQuery>) -> Reply
     let status = door.client().readiness();
     match status.obstacle() {
         Some(NotReadyCause::StoreFailed(why)) => {
-            let stopped = HttpError::from(PublishError::Stopped(broker::StoreFailure::Reported(
-                why.into(),
-            )));
-            Err(stopped.with_status(StatusCode::SERVICE_UNAVAILABLE))
+            let stopped = PublishError::Stopped(broker::StoreFailure::Reported(why.into()));
+            Err(HttpError::from(stopped).with_status(StatusCode::SERVICE_UNAVAILABLE))
         }
         Some(NotReadyCause::NotRegistered(what)) => Err(HttpError::not_registered(what)),
         Some(NotReadyCause::NoMajority) => Err(HttpError::new(
@@ -112,7 +107,7 @@ pub(crate) async fn readyz(door: Door, Query(query): Query<ReadyQuery>) -> Reply
 }
 
 pub(crate) async fn openapi(_: NoQuery) -> Reply {
-    Ok(reply::plain(StatusCode::OK, "application/json", OPENAPI))
+    reply::encoded(OPENAPI)
 }
 
 /// `GET /`: a plain-text index with examples and all routes.

@@ -116,12 +116,8 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLost>, Step)> {
                     Err(_) => return None,
                     Ok(Err(error)) => {
                         let mut block = Vec::new();
-                        event(
-                            &mut block,
-                            "error",
-                            None,
-                            &HttpError::from(error).into_body(),
-                        );
+                        let error = HttpError::from(error).into_body();
+                        event(&mut block, "error", None, &error);
                         (Bytes::from(block), Step::End)
                     }
                     Ok(Ok(true)) => match next_events(&client.door, &mut subscription) {
@@ -177,19 +173,13 @@ fn next_events(door: &Door, subscription: &mut Subscription) -> Events {
                 return Events::Large(Box::new(paced.with_end(END_OF_EVENT.to_vec())));
             }
             Delivery::Record(record) => {
-                event(
-                    &mut text,
-                    "",
-                    id.as_deref(),
-                    &popped_record(subscription, &record),
-                );
+                let record = popped_record(subscription, &record);
+                event(&mut text, "", id.as_deref(), &record);
             }
-            Delivery::Gap(gap) => event(
-                &mut text,
-                "gap",
-                id.as_deref(),
-                &popped_gap(subscription, &gap),
-            ),
+            Delivery::Gap(gap) => {
+                let gap = popped_gap(subscription, &gap);
+                event(&mut text, "gap", id.as_deref(), &gap);
+            }
             Delivery::Unavailable(away) => {
                 let frame = unavailable_frame(&away);
                 event(&mut text, "unavailable", id.as_deref(), &frame);

@@ -250,9 +250,7 @@ pub(crate) fn followers(lags: &[Lag]) -> Vec<FollowerAnswer> {
     let follower = |lag: &Lag| FollowerAnswer {
         node: lag.node.0,
         lag: lag.records,
-        lag_ms: lag
-            .time
-            .map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
+        lag_ms: lag.time.map(millis),
     };
     lags.iter().map(follower).collect()
 }

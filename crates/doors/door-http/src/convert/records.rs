@@ -12,7 +12,7 @@ use http_api::{
     Base64, BatchReceipt, Encoding, GapAnswer, HeaderValue, Headers, PublishLine, PublishRequest,
     Receipt, RecordAnswer, SocketFrame, UnavailableAnswer, record_answer,
 };
-use model::{ErrorCode, Header, Record, Timestamp, TopicName};
+use model::{Header, Record, Timestamp, TopicName};
 use wire::cursor::Cursor;
 
 use super::mode_name;
@@ -62,12 +62,9 @@ fn bytes_of(text: Cow<'_, str>, block: &Bytes) -> Bytes {
 fn decode(field: &str, bytes: Bytes, encoding: Encoding) -> Result<Bytes, HttpError> {
     match encoding {
         Encoding::Utf8 => Ok(bytes),
-        Encoding::Base64 => match STANDARD.decode(&bytes) {
-            Ok(decoded) => Ok(Bytes::from(decoded)),
-            Err(_) => Err(invalid(format!(
-                "{field} is not base64 (standard alphabet, padded)"
-            ))),
-        },
+        Encoding::Base64 => STANDARD.decode(&bytes).map(Bytes::from).map_err(|_| {
+            HttpError::invalid_request(format!("{field} is not base64 (standard alphabet, padded)"))
+        }),
     }
 }
 
@@ -93,14 +90,11 @@ fn headers(headers: Headers) -> Result<Vec<Header>, HttpError> {
 
 fn timestamp(millis: Option<i64>) -> Result<Option<Timestamp>, HttpError> {
     let one = |millis| {
-        Timestamp::from_millis(millis)
-            .ok_or_else(|| invalid("a timestamp is not negative: milliseconds since 1970".into()))
+        Timestamp::from_millis(millis).ok_or_else(|| {
+            HttpError::invalid_request("a timestamp is not negative: milliseconds since 1970")
+        })
     };
     millis.map(one).transpose()
-}
-
-fn invalid(message: String) -> HttpError {
-    HttpError::new(ErrorCode::InvalidRequest, message)
 }
 
 pub(crate) fn receipt(topic: &TopicName, receipt: &broker::Receipt) -> Receipt {
@@ -162,10 +156,7 @@ pub(crate) fn popped_gap(subscription: &Subscription, gap: &Gap) -> GapAnswer {
 }
 
 pub(crate) fn unavailable(partitions: &[Unavailable]) -> Vec<UnavailableAnswer> {
-    partitions
-        .iter()
-        .map(|it| unavailable_answer(None, it))
-        .collect()
+    Vec::from_iter(partitions.iter().map(|it| unavailable_answer(None, it)))
 }
 
 pub(crate) fn unavailable_in(partitions: &[(TopicName, Unavailable)]) -> Vec<UnavailableAnswer> {

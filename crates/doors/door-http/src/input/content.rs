@@ -11,13 +11,8 @@ pub(crate) fn media_type(headers: &HeaderMap) -> Option<String> {
     let value = headers.get(header::CONTENT_TYPE)?;
     // A value that is not ASCII must count as an unknown type, not as a missing one.
     let text = value.to_str().unwrap_or("unreadable");
-    Some(
-        text.split(';')
-            .next()
-            .unwrap_or_default()
-            .trim()
-            .to_ascii_lowercase(),
-    )
+    let media = text.split(';').next().unwrap_or_default();
+    Some(media.trim().to_ascii_lowercase())
 }
 
 /// Rejects transfer codings other than `chunked`: hyper would pass the body on without decoding it.

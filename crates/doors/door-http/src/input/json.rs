@@ -67,7 +67,7 @@ pub(crate) fn refuse_list(text: &[u8]) -> Result<(), HttpError> {
         Some(b'[') => {
             let message = "write an object, {…}, not a list; POST /topics/{topic}/records takes several messages, one on \
                            each line";
-            Err(HttpError::new(ErrorCode::InvalidRequest, message))
+            Err(HttpError::invalid_request(message))
         }
         _ => Ok(()),
     }
@@ -83,10 +83,9 @@ pub(crate) fn json_text(bytes: &[u8]) -> Result<&[u8], HttpError> {
 
 /// Converts a parser error: `invalid_json` for bad syntax, `invalid_request` for bad content.
 pub(crate) fn json_refusal(text: &[u8], error: &serde_json::Error) -> HttpError {
-    let code = if error.is_data() {
-        ErrorCode::InvalidRequest
-    } else {
-        ErrorCode::InvalidJson
+    let code = match error.is_data() {
+        true => ErrorCode::InvalidRequest,
+        false => ErrorCode::InvalidJson,
     };
     HttpError::new(code, explained(text, error))
 }

@@ -3,7 +3,6 @@
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::Method;
 use listener_http::BodyReader;
-use model::ErrorCode;
 use serde::de::DeserializeOwned;
 
 use super::content::coding;
@@ -49,5 +48,5 @@ pub(crate) async fn refuse_body(door: &Door, request: Request) -> Result<(), Htt
 
 fn in_both() -> HttpError {
     let message = "give the parameters in the query or in the body, not in both";
-    HttpError::new(ErrorCode::InvalidQuery, message)
+    HttpError::invalid_query(message)
 }

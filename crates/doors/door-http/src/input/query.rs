@@ -28,7 +28,7 @@ pub(crate) fn read_query<T: DeserializeOwned>(uri: &Uri) -> Result<T, HttpError>
         let text = rejection.body_text();
         let why = text.split_once(": ").map_or(text.as_str(), |(_, why)| why);
         let why = plain_words(why.to_owned());
-        HttpError::new(ErrorCode::InvalidQuery, format!("query: {why}"))
+        HttpError::invalid_query(format!("query: {why}"))
     })
 }
 
@@ -71,10 +71,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Param {
                 ErrorCode::InvalidPath,
                 "the path is not UTF-8",
             )),
-            Err(_) => Err(HttpError::new(
-                ErrorCode::InternalError,
-                "the route has no path parameter",
-            )),
+            Err(_) => Err(HttpError::internal("the route has no path parameter")),
         }
     }
 }
@@ -106,7 +103,7 @@ pub(crate) fn check_query(uri: &Uri) -> Result<(), HttpError> {
     let query = uri.query().unwrap_or_default();
     if query.contains('%') && String::from_utf8(unescaped(query.as_bytes())).is_err() {
         let message = "the query is not UTF-8; send such a key as base64 in JSON";
-        return Err(HttpError::new(ErrorCode::InvalidQuery, message));
+        return Err(HttpError::invalid_query(message));
     }
     Ok(())
 }

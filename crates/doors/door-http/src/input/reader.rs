@@ -7,7 +7,7 @@ use axum::http::Method;
 use axum::http::request::Parts;
 use broker::TopicSet;
 use listener_http::Connection;
-use model::{ErrorCode, TopicName};
+use model::TopicName;
 
 use crate::cors::is_by_link;
 use crate::door::Door;
@@ -66,7 +66,7 @@ impl FromRequestParts<()> for Reader {
     type Rejection = HttpError;
 
     async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, HttpError> {
-        let missing = || HttpError::new(ErrorCode::InternalError, "the request has no connection");
+        let missing = || HttpError::internal("the request has no connection");
         Ok(Self {
             connection: parts.extensions.remove().ok_or_else(missing)?,
             method: parts.method.clone(),

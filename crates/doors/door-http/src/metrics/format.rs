@@ -48,57 +48,44 @@ mod tests {
 
     #[test]
     fn each_client_gets_the_format_that_it_prefers() {
-        let cases = [
-            ("", PLAIN),
-            ("*/*", PLAIN),
-            ("text/plain", PLAIN),
-            ("text/plain;version=0.0.4", PLAIN),
-            ("application/json", PLAIN),
-            (
-                "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8",
-                PLAIN,
-            ),
-            ("application/openmetrics-text", OPEN_METRICS),
-            (
-                "Application/OpenMetrics-Text; Version=\"1.0.0\"",
-                OPEN_METRICS,
-            ),
-            (
-                "application/openmetrics-text;version=2.0.0,text/plain;q=0.1",
-                PLAIN,
-            ),
-            ("application/openmetrics-text;q=0, */*", PLAIN),
-            (
-                "application/openmetrics-text;q=0.3, text/plain;q=0.5",
-                PLAIN,
-            ),
-            (
-                "text/plain;q=0.3, application/openmetrics-text;q=0.5",
-                OPEN_METRICS,
-            ),
-            // Prometheus 2, Prometheus 3, and a version from before OpenMetrics 1.0.
-            (
-                "application/openmetrics-text;version=1.0.0;q=0.5,application/openmetrics-text;version=0.0.1;q=0.4,\
-                 text/plain;version=0.0.4;q=0.3,*/*;q=0.2",
-                OPEN_METRICS,
-            ),
-            (
-                "application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.5,\
-                 application/openmetrics-text;version=0.0.1;q=0.4,text/plain;version=1.0.0;escaping=allow-utf-8;q=0.3,\
-                 text/plain;version=0.0.4;q=0.2,*/*;q=0.1",
-                OPEN_METRICS,
-            ),
-            (
-                "application/openmetrics-text; version=0.0.1,text/plain;version=0.0.4;q=0.5,*/*;q=0.1",
-                OPEN_METRICS_DRAFT,
-            ),
+        let plain = [
+            "",
+            "*/*",
+            "text/plain",
+            "text/plain;version=0.0.4",
+            "application/json",
+            "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8",
+            "application/openmetrics-text;version=2.0.0,text/plain;q=0.1",
+            "application/openmetrics-text;q=0, */*",
+            "application/openmetrics-text;q=0.3, text/plain;q=0.5",
         ];
-        for (accept, expected) in cases {
-            let mut headers = HeaderMap::new();
-            if !accept.is_empty() {
-                headers.insert(header::ACCEPT, accept.parse().unwrap());
+        let open_metrics = [
+            "application/openmetrics-text",
+            "Application/OpenMetrics-Text; Version=\"1.0.0\"",
+            "text/plain;q=0.3, application/openmetrics-text;q=0.5",
+            // Prometheus 2 and 3.
+            "application/openmetrics-text;version=1.0.0;q=0.5,application/openmetrics-text;version=0.0.1;q=0.4,\
+             text/plain;version=0.0.4;q=0.3,*/*;q=0.2",
+            "application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.5,\
+             application/openmetrics-text;version=0.0.1;q=0.4,text/plain;version=1.0.0;escaping=allow-utf-8;q=0.3,\
+             text/plain;version=0.0.4;q=0.2,*/*;q=0.1",
+        ];
+        // Prometheus before OpenMetrics 1.0.
+        let draft = [
+            "application/openmetrics-text; version=0.0.1,text/plain;version=0.0.4;q=0.5,*/*;q=0.1",
+        ];
+        for (accepts, expected) in [
+            (&plain[..], PLAIN),
+            (&open_metrics, OPEN_METRICS),
+            (&draft, OPEN_METRICS_DRAFT),
+        ] {
+            for accept in accepts {
+                let mut headers = HeaderMap::new();
+                if !accept.is_empty() {
+                    headers.insert(header::ACCEPT, accept.parse().unwrap());
+                }
+                assert_eq!(wanted(&headers), expected, "{accept}");
             }
-            assert_eq!(wanted(&headers), expected, "{accept}");
         }
     }
 }

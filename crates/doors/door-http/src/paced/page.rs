@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 
 use axum::body::Body;
-use axum::http::StatusCode;
 use broker::BrowsedRecord;
 use futures_util::stream;
 use http_api::BrowseAnswer;
@@ -48,5 +47,5 @@ pub(crate) fn page(
         parts.pop_front();
     };
     let body = Body::from_stream(Box::pin(stream::unfold(parts, step)));
-    Ok(reply::plain(StatusCode::OK, "application/json", body))
+    reply::encoded(body)
 }

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 
-use axum::http::StatusCode;
 use broker::TopicRecords;
 use http_api::PollAnswer;
 use model::{TopicId, TopicName};
@@ -57,9 +56,5 @@ pub(crate) fn poll_topics(
         runs: Some(Box::new(runs)),
         ..paced.with_end(after_records(rest)?)
     };
-    Ok(reply::plain(
-        StatusCode::OK,
-        "application/json",
-        paced.into_body(),
-    ))
+    reply::encoded(paced.into_body())
 }

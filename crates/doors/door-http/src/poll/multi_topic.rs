@@ -7,8 +7,7 @@ use listener::UNCOUNTED_BYTES;
 use model::Timestamp;
 
 use super::{
-    PollQuery, check_group_query, check_plain_query, group_start, invalid, max_records,
-    read_options,
+    PollQuery, check_group_query, check_plain_query, group_start, max_records, read_options,
 };
 use crate::convert::{assignment, gap_answer, multi_cursor, unavailable_in};
 use crate::door::Door;
@@ -55,7 +54,9 @@ pub(crate) async fn head(door: &Door, topics: &TopicSet, media_type: &'static st
 
 pub(crate) fn refuse_partitions(partitions: Option<&str>) -> Result<(), HttpError> {
     match partitions {
-        Some(_) => Err(invalid("'partition' needs one topic, without a pattern")),
+        Some(_) => Err(HttpError::invalid_query(
+            "'partition' needs one topic, without a pattern",
+        )),
         None => Ok(()),
     }
 }

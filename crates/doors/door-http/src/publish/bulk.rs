@@ -75,7 +75,7 @@ struct BulkPublisher<'a> {
     /// Also holds the memory reservation for `pending` and for the unparsed bytes.
     reader: BodyReader<'a>,
     /// The task that publishes the previous chunk.
-    in_flight: Option<JoinHandle<Result<ChunkResult, HttpError>>>,
+    in_flight: Option<JoinHandle<Result<Acknowledged, HttpError>>>,
     written: Acknowledged,
 }
 
@@ -139,8 +139,7 @@ impl BulkPublisher<'_> {
             let (topic, acks) = (self.topic.clone(), self.acks);
             self.in_flight = Some(tokio::spawn(contain(async move {
                 door.budget().grow(&mut memory, chunk.record_bytes).await?;
-                let done = send(&door, &topic, acks, chunk).await?;
-                Ok(done)
+                send(&door, &topic, acks, chunk).await
             })));
         }
     }
@@ -162,26 +161,17 @@ impl BulkPublisher<'_> {
     }
 }
 
-struct ChunkResult {
-    last_line: u64,
-    records: u64,
-    duplicates: u64,
-    scheduled: u64,
-    ranges: BTreeMap<PartitionIndex, PartitionReceipt>,
-}
-
 async fn send(
     door: &Door,
     topic: &TopicName,
     acks: Acks,
     chunk: Chunk,
-) -> Result<ChunkResult, HttpError> {
-    let mut done = ChunkResult {
-        last_line: chunk.next_line() - 1,
+) -> Result<Acknowledged, HttpError> {
+    let mut done = Acknowledged {
+        lines: chunk.next_line() - 1,
         records: chunk.records.values().map(|it| it.len() as u64).sum(),
-        duplicates: 0,
         scheduled: chunk.delayed.len() as u64,
-        ranges: BTreeMap::new(),
+        ..Acknowledged::default()
     };
     let largest_line = chunk.largest_line();
     let publishes = chunk.records.into_iter().map(|(partition, records)| {
@@ -252,7 +242,7 @@ fn refusal(error: impl Into<HttpError>, largest_line: u64) -> HttpError {
     error.at_line(line, 0)
 }
 
-/// The totals of all acknowledged chunks.
+/// The totals of one acknowledged chunk, or of all so far.
 #[derive(Default)]
 struct Acknowledged {
     /// The number of leading lines that are acknowledged.
@@ -265,19 +255,13 @@ struct Acknowledged {
 }
 
 impl Acknowledged {
-    fn add(
-        &mut self,
-        done: Result<Result<ChunkResult, HttpError>, JoinError>,
-    ) -> Result<(), HttpError> {
+    fn add(&mut self, done: Result<Result<Self, HttpError>, JoinError>) -> Result<(), HttpError> {
         let done = done.unwrap_or_else(|error| {
             tracing::error!(%error, "a publish task failed");
-            Err(HttpError::new(
-                ErrorCode::InternalError,
-                "the publish task failed",
-            ))
+            Err(HttpError::internal("the publish task failed"))
         });
         let done = done.inspect_err(|_| self.has_failed = true)?;
-        self.lines = done.last_line;
+        self.lines = done.lines;
         self.records += done.records;
         self.duplicates += done.duplicates;
         self.scheduled += done.scheduled;

@@ -3,7 +3,6 @@
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use bytes::Bytes;
-use model::ErrorCode;
 
 use crate::error::HttpError;
 
@@ -17,16 +16,12 @@ pub(crate) struct IdempotencyKey(pub(super) Option<Bytes>);
 impl IdempotencyKey {
     /// Returns the key as the prefix of the ids of NDJSON lines.
     pub(super) fn into_prefix(self) -> Result<Option<Bytes>, HttpError> {
-        if self
-            .0
-            .as_ref()
-            .is_some_and(|it| it.len() > PREFIX_BYTES_MAX)
-        {
+        if self.0.as_ref().map_or(0, Bytes::len) > PREFIX_BYTES_MAX {
             let message = format!(
                 "the Idempotency-Key of an NDJSON request has at most {PREFIX_BYTES_MAX} bytes (the limit is fixed), \
                  because the id of each line adds its number"
             );
-            return Err(HttpError::new(ErrorCode::InvalidRequest, message));
+            return Err(HttpError::invalid_request(message));
         }
         Ok(self.0)
     }
@@ -42,8 +37,7 @@ impl<S: Send + Sync> FromRequestParts<S> for IdempotencyKey {
         };
         match unquoted(first.as_bytes()).filter(|id| !id.is_empty() && values.next().is_none()) {
             Some(id) => Ok(Self(Some(id.into()))),
-            None => Err(HttpError::new(
-                ErrorCode::InvalidRequest,
+            None => Err(HttpError::invalid_request(
                 "send one Idempotency-Key that is not empty, as plain text or as one quoted string",
             )),
         }

@@ -8,7 +8,7 @@ use files::text::LineEnds;
 use http_api::{PublishLine, with_whole_number};
 use listener::BlockBuffer;
 use memchr::{memchr, memchr_iter, memrchr};
-use model::{ErrorCode, PartitionIndex, Record, TopicName};
+use model::{PartitionIndex, Record, TopicName};
 
 use super::Placement;
 use crate::convert::line_record;
@@ -136,12 +136,8 @@ impl Chunk {
     }
 
     /// Returns the size of the lines or of the records, whichever is larger.
-    pub(super) const fn size(&self) -> usize {
-        if self.record_bytes > self.bytes {
-            self.record_bytes
-        } else {
-            self.bytes
-        }
+    pub(super) fn size(&self) -> usize {
+        self.record_bytes.max(self.bytes)
     }
 
     pub(super) const fn is_empty(&self) -> bool {
@@ -232,7 +228,7 @@ fn check_topic(line: &PublishLine<'_>, topic: &TopicName) -> Result<(), HttpErro
     match &line.topic {
         Some(named) if named != topic.as_str() => {
             let message = "'topic' is not the topic of the path";
-            Err(HttpError::new(ErrorCode::InvalidRequest, message))
+            Err(HttpError::invalid_request(message))
         }
         _ => Ok(()),
     }

@@ -2,22 +2,14 @@ use bytes::Bytes;
 use model::PartitionIndex;
 
 use super::lines::{Chunk, LineBuffer};
+use crate::error::HttpError;
 
-fn parse(text: &'static str) -> (Chunk, Option<String>) {
-    let block = Bytes::from_static(text.as_bytes());
+fn parse(text: &str) -> (Chunk, Option<String>) {
+    let block = Bytes::copy_from_slice(text.as_bytes());
     let mut chunk = Chunk::new(10);
-    let refusal = chunk
-        .extend(&block, &"t".parse().unwrap(), Default::default())
-        .err();
-    let fault = refusal.map(|refusal| {
-        let body = refusal.body();
-        format!(
-            "{} line {}: {}",
-            body.code,
-            body.line.unwrap(),
-            body.message
-        )
-    });
+    let extended = chunk.extend(&block, &"t".parse().unwrap(), Default::default());
+    let fault = extended.err().map(HttpError::into_body);
+    let fault = fault.map(|it| format!("{} line {}: {}", it.code, it.line.unwrap(), it.message));
     (chunk, fault)
 }
 
@@ -43,34 +35,25 @@ fn whole_numbers_of_a_line_may_have_a_fraction() {
 
 #[test]
 fn a_bad_line_is_named_and_ends_the_chunk() {
+    let (syntax, content) = ("invalid_json", "invalid_request");
+    let wrong_type = r#"invalid type: string "1", expected a whole number"#;
     let cases = [
         (
-            "{\"message\":\"a\"}\n{\"message\":",
-            "invalid_json line 11: EOF while parsing a value at column 11",
+            r#"{"message":"#,
+            syntax,
+            "EOF while parsing a value at column 11",
         ),
-        ("{\"message\":\"a\"}\nnull\n", "invalid_request line 11: "),
-        (
-            "{\"message\":\"a\"}\n{\"message\":\"b\"} x\n",
-            "invalid_json line 11: trailing characters",
-        ),
-        (
-            "{\"message\":\"a\"}\n{\"message\":\"b\",\"topic\":\"u\"}\n",
-            "invalid_request line 11: 'topic'",
-        ),
-        (
-            "{\"message\":\"a\"}\n{\"message\":\"b\",\"colour\":1}\n",
-            "invalid_request line 11: unknown field",
-        ),
-        (
-            "{\"message\":\"a\"}\n{\"message\":\"b\",\"partition\":\"1\"}\n",
-            "invalid_request line 11: invalid type: string \"1\", expected a whole number",
-        ),
+        ("null\n", content, ""),
+        (r#"{"message":"b"} x"#, syntax, "trailing characters"),
+        (r#"{"message":"b","topic":"u"}"#, content, "'topic'"),
+        (r#"{"message":"b","colour":1}"#, content, "unknown field"),
+        (r#"{"message":"b","partition":"1"}"#, content, wrong_type),
     ];
-    for (text, expected) in cases {
-        let (chunk, fault) = parse(text);
-        assert_eq!(chunk.next_line(), 11, "{text}");
-        let fault = fault.unwrap();
-        assert!(fault.starts_with(expected), "{text}: {fault}");
+    for (bad, code, message) in cases {
+        let (chunk, fault) = parse(&format!("{{\"message\":\"a\"}}\n{bad}"));
+        assert_eq!(chunk.next_line(), 11, "{bad}");
+        let (fault, expected) = (fault.unwrap(), format!("{code} line 11: {message}"));
+        assert!(fault.starts_with(&expected), "{bad}: {fault}");
     }
 }
 

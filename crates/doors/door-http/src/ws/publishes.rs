@@ -7,7 +7,7 @@ use bytes::Bytes;
 use door::round::{self, Message, MessageReceipt};
 use futures_util::future::{BoxFuture, OptionFuture};
 use memory::Reservation;
-use model::{ErrorCode, TopicName};
+use model::TopicName;
 
 use crate::door::Door;
 use crate::error::HttpError;
@@ -105,7 +105,7 @@ impl Publishes {
 
 pub(super) fn needs_one_topic() -> HttpError {
     let message = "publishing needs a socket for one topic, without a pattern";
-    HttpError::new(ErrorCode::InvalidRequest, message)
+    HttpError::invalid_request(message)
 }
 
 async fn parse(door: Door, topic: Option<TopicName>, text: Bytes) -> ParsedMessage {
