@@ -12,6 +12,7 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::protocol::StrBytes;
 use login::{ANONYMOUS, AclEntry, Effect, NameScope, Operation, Pattern};
 
+use crate::admin::invalid_request;
 use crate::convert::operation_code;
 use crate::error::KafkaError;
 
@@ -85,12 +86,9 @@ impl Filter {
             (self.operation, OPERATION_MAX),
             (self.permission, ALLOW),
         ];
-        match codes.iter().all(|(code, max)| (ANY..=*max).contains(code)) {
-            true => Ok(()),
-            false => Err(invalid(
-                "the filter has an unknown resource type, pattern type, operation or permission",
-            )),
-        }
+        let is_known = codes.iter().all(|(code, max)| (ANY..=*max).contains(code));
+        let why = "the filter has an unknown resource type, pattern type, operation or permission";
+        is_known.then_some(()).ok_or_else(|| invalid_request(why))
     }
 
     pub(crate) fn matches(&self, binding: &Binding) -> bool {
@@ -158,26 +156,31 @@ pub(crate) fn bindings(rule: &AclEntry) -> Vec<(Operation, Binding)> {
 
 pub(crate) fn rule(acl: &AclCreation) -> Result<AclEntry, KafkaError> {
     if acl.host != ANY_HOST {
-        return Err(invalid(
+        return Err(invalid_request(
             "a rule applies to all hosts, so the host must be *",
         ));
     }
     let principal = match acl.principal.strip_prefix("User:") {
         Some(KAFKA_ANONYMOUS) => ANONYMOUS,
-        Some(ANONYMOUS) => return Err(invalid("clients without a login are User:ANONYMOUS")),
+        Some(ANONYMOUS) => {
+            return Err(invalid_request(
+                "clients without a login are User:ANONYMOUS",
+            ));
+        }
         Some(user) => user,
-        None => return Err(invalid("a principal must have the form User:NAME")),
+        None => return Err(invalid_request("a principal must have the form User:NAME")),
     };
     let mut operations = ADMIN_OPERATIONS.into_iter().chain(OTHER_OPERATIONS);
     let operation = operations.find(|it| operation_code(*it) == Some(acl.operation));
     Ok(AclEntry {
         principal: principal.to_owned(),
-        operation: operation.ok_or_else(|| invalid("the operation is not supported in a rule"))?,
+        operation: operation
+            .ok_or_else(|| invalid_request("the operation is not supported in a rule"))?,
         resource: resource(acl)?,
         effect: match acl.permission_type {
             ALLOW => Effect::Allow,
             DENY => Effect::Deny,
-            _ => return Err(invalid("the permission must be ALLOW or DENY")),
+            _ => return Err(invalid_request("the permission must be ALLOW or DENY")),
         },
     })
 }
@@ -217,36 +220,31 @@ impl Changes {
     }
 }
 
-/// Returns the error code and the message that report a result.
-pub(crate) fn status(result: Result<(), KafkaError>) -> (i16, Option<StrBytes>) {
-    match result {
-        Ok(()) => (0, None),
-        Err(error) => (error.code.code(), Some(error.message)),
-    }
-}
-
 fn resource(acl: &AclCreation) -> Result<Pattern, KafkaError> {
     let scope = match (acl.resource_pattern_type, acl.resource_name.as_str()) {
-        (_, "") => return Err(invalid("the resource name is empty")),
+        (_, "") => return Err(invalid_request("the resource name is empty")),
         (LITERAL, WILDCARD) => NameScope::Prefix(""),
         (LITERAL, name) => NameScope::Exact(name.into()),
         (PREFIXED, prefix) => NameScope::Prefix(prefix),
-        _ => return Err(invalid("the pattern type must be LITERAL or PREFIXED")),
+        _ => {
+            return Err(invalid_request(
+                "the pattern type must be LITERAL or PREFIXED",
+            ));
+        }
     };
     let pattern = scope.pattern();
-    let pattern = pattern.ok_or_else(|| invalid("a prefix must not end with a backslash"))?;
+    let pattern =
+        pattern.ok_or_else(|| invalid_request("a prefix must not end with a backslash"))?;
     match acl.resource_type {
         TOPIC => Ok(Pattern::Topic(pattern)),
         GROUP => Ok(Pattern::Group(pattern)),
         TRANSACTIONAL_ID => Ok(Pattern::TransactionalId(pattern)),
         CLUSTER if pattern == CLUSTER_NAME => Ok(Pattern::Cluster),
-        CLUSTER => Err(invalid("the cluster has the literal name kafka-cluster")),
-        _ => Err(invalid(
+        CLUSTER => Err(invalid_request(
+            "the cluster has the literal name kafka-cluster",
+        )),
+        _ => Err(invalid_request(
             "the resource type must be TOPIC, GROUP, CLUSTER or TRANSACTIONAL_ID",
         )),
     }
-}
-
-fn invalid(why: &str) -> KafkaError {
-    KafkaError::new(ResponseError::InvalidRequest, why)
 }

@@ -3,6 +3,7 @@
 //! - A request that leaves out `hark.mode` resets the other settings, but keeps the topic's mode.
 //! - The settings of brokers are read-only.
 
+use kafka_protocol::messages::alter_configs_request::AlterableConfig;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
@@ -11,14 +12,11 @@ use crate::configs::alter::{Alteration, SET, Unnamed, alter_all};
 use crate::session::Context;
 
 pub(super) async fn handle(cx: &Context, request: AlterConfigsRequest) -> AlterConfigsResponse {
+    let change = |it: AlterableConfig| (it.name, SET, it.value);
     let alterations = request.resources.into_iter().map(|resource| Alteration {
         kind: resource.resource_type,
         name: resource.resource_name,
-        changes: resource
-            .configs
-            .into_iter()
-            .map(|it| (it.name, SET, it.value))
-            .collect(),
+        changes: resource.configs.into_iter().map(change).collect(),
     });
     let (alterations, intent) = (alterations.collect(), intent(request.validate_only));
     let outcomes = alter_all(cx, alterations, Unnamed::Reset, intent).await;

@@ -15,6 +15,7 @@ use kafka_protocol::messages::{
 use login::{ScramCredential, ScramMechanism};
 
 use crate::acl::{self, Changes};
+use crate::admin::status;
 use crate::convert::scram_mechanism_code;
 use crate::error::KafkaError;
 use crate::session::Context;
@@ -25,15 +26,9 @@ pub(super) async fn handle(
 ) -> AlterUserScramCredentialsResponse {
     let allowed = cx.client().check(Operation::Alter, Resource::Cluster);
     let allowed = allowed.map_err(acl::access_error);
-    let deletions = request
-        .deletions
-        .iter()
-        .map(|it| (&it.name, it.mechanism, None));
-    let upsertions = request
-        .upsertions
-        .iter()
-        .map(|it| (&it.name, it.mechanism, Some(it)));
-    let all = deletions.chain(upsertions);
+    let (deletions, upsertions) = (request.deletions.iter(), request.upsertions.iter());
+    let deletions = deletions.map(|it| (&it.name, it.mechanism, None));
+    let all = deletions.chain(upsertions.map(|it| (&it.name, it.mechanism, Some(it))));
     let mut counts = HashMap::new();
     for (name, ..) in all.clone() {
         *counts.entry(name.as_str()).or_insert(0) += 1;
@@ -50,7 +45,7 @@ pub(super) async fn handle(
             Ok(change) => changes.make(cx.client().change_scram(name, &change)).await,
             Err(error) => Err(error),
         };
-        let (code, message) = acl::status(outcome.map_err(|error| match error.code {
+        let (code, message) = status(&outcome.map_err(|error| match error.code {
             ResponseError::InvalidRequest => unacceptable(error.message),
             _ => error,
         }));

@@ -7,6 +7,7 @@ use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 
 use crate::acl::{self, Changes};
+use crate::admin::status;
 use crate::session::Context;
 
 pub(super) async fn handle(cx: &Context, request: CreateAclsRequest) -> CreateAclsResponse {
@@ -14,11 +15,10 @@ pub(super) async fn handle(cx: &Context, request: CreateAclsRequest) -> CreateAc
     let allowed = allowed.map_err(acl::access_error);
     let (mut changes, mut results) = (Changes::default(), Vec::new());
     for creation in &request.creations {
-        let (code, message) =
-            acl::status(match allowed.clone().and_then(|()| acl::rule(creation)) {
-                Ok(rule) => changes.make(cx.client().add_rule(&rule)).await,
-                Err(error) => Err(error),
-            });
+        let (code, message) = status(&match allowed.clone().and_then(|()| acl::rule(creation)) {
+            Ok(rule) => changes.make(cx.client().add_rule(&rule)).await,
+            Err(error) => Err(error),
+        });
         let result = AclCreationResult::default().with_error_code(code);
         results.push(result.with_error_message(message));
     }

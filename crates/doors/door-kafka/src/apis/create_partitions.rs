@@ -36,10 +36,8 @@ async fn grow(
     topic: &CreatePartitionsTopic,
     intent: ChangeMode,
 ) -> Result<(), KafkaError> {
-    let (name, count) = (
-        existing_name(&topic.name)?,
-        u32::try_from(topic.count).unwrap_or(0),
-    );
+    let name = existing_name(&topic.name)?;
+    let count = u32::try_from(topic.count).unwrap_or(0);
     let (client, mut replicas) = (cx.client(), Vec::new());
     if let Some(rows) = topic.assignments.as_ref().filter(|it| !it.is_empty()) {
         // As in Kafka, the other errors take precedence.

@@ -43,15 +43,9 @@ pub(super) async fn handle(cx: &Context, request: CreateTopicsRequest) -> Create
         };
         outcomes.push((topic.name, outcome));
     }
-    let created = outcomes
-        .iter()
-        .filter(|(_, outcome)| outcome.is_ok())
-        .count();
-    let _memory = cx
-        .door
-        .budget()
-        .response_memory(created * RESOURCE_BYTES)
-        .await;
+    let created = outcomes.iter().filter(|it| it.1.is_ok()).count();
+    let budget = cx.door.budget();
+    let _memory = budget.response_memory(created * RESOURCE_BYTES).await;
     let rows = outcomes.into_iter().map(|(name, outcome)| {
         let (code, message) = status(&outcome);
         let row = outcome.map(|(name, topic)| created_row(cx, &name, &topic));
@@ -118,10 +112,7 @@ fn parse_assignment(
     }
     let mut rows = Vec::from_iter(&topic.assignments);
     rows.sort_by_key(|row| row.partition_index);
-    if !(0..)
-        .zip(&rows)
-        .all(|(index, row)| row.partition_index == index)
-    {
+    if !(0..).zip(&rows).all(|(at, it)| it.partition_index == at) {
         return Err(assignment::invalid(
             "the partitions must be numbered from 0, without a gap",
         ));
@@ -168,11 +159,8 @@ fn created_row(cx: &Context, name: &TopicName, topic: &ConfiguredTopic) -> Creat
     if cx.version < FIRST_VERSION_WITH_CONFIGS {
         return row;
     }
-    if cx
-        .client()
-        .check(Operation::DescribeConfigs, Resource::Topic(name))
-        .is_err()
-    {
+    let (client, resource) = (cx.client(), Resource::Topic(name));
+    if client.check(Operation::DescribeConfigs, resource).is_err() {
         return row.with_topic_config_error_code(ResponseError::TopicAuthorizationFailed.code());
     }
     let configs = entries(topic).map(|entry| {

@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::{AccessError, Client, Operation, Resource};
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::delete_acls_response::{
     DeleteAclsFilterResult, DeleteAclsMatchingAcl,
@@ -14,6 +13,7 @@ use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use login::AclEntry;
 
 use crate::acl::{self, ANY_HOST, Binding, Changes, Filter};
+use crate::admin::{invalid_request, status};
 use crate::error::KafkaError;
 use crate::limits::ACLS_DELETED_MAX;
 use crate::session::Context;
@@ -70,7 +70,7 @@ async fn find_matches<'a>(
             left = left.checked_sub(found.len()).ok_or_else(|| {
                 let why =
                     format!("the filters of a request may match {ACLS_DELETED_MAX} ACLs in all");
-                KafkaError::new(ResponseError::InvalidRequest, why)
+                invalid_request(why)
             })?;
             Ok(found)
         }));
@@ -100,7 +100,7 @@ fn filter_result(
     failures: &BTreeMap<&Binding, KafkaError>,
 ) -> DeleteAclsFilterResult {
     let acls = matches.iter().flatten().map(|binding| {
-        let (code, message) = acl::status(failures.get(binding).cloned().map_or(Ok(()), Err));
+        let (code, message) = status(&failures.get(binding).cloned().map_or(Ok(()), Err));
         DeleteAclsMatchingAcl::default()
             .with_error_code(code)
             .with_error_message(message)
@@ -113,6 +113,6 @@ fn filter_result(
             .with_permission_type(binding.permission)
     });
     let result = DeleteAclsFilterResult::default().with_matching_acls(acls.collect());
-    let (code, message) = acl::status(matches.map(drop));
+    let (code, message) = status(&matches);
     result.with_error_code(code).with_error_message(message)
 }

@@ -62,13 +62,9 @@ async fn trim(
         )
     });
     let partitions: Vec<_> = partitions.collect();
+    let code = |error| KafkaError::from(error).code;
     match cx.client().trim(&name, &partitions).await {
-        Ok(starts) => {
-            let starts = starts.into_iter();
-            Ok(starts
-                .map(|it| it.map_err(|error| KafkaError::from(error).code))
-                .collect())
-        }
+        Ok(starts) => Ok(starts.into_iter().map(|it| it.map_err(code)).collect()),
         Err(TrimError::Fetch(error)) => Err(error.into()),
         Err(refused) => Err(KafkaError::new(ResponseError::PolicyViolation, refused)),
     }

@@ -8,6 +8,7 @@ use broker::{Operation, Resource};
 use kafka_protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 
 use crate::acl;
+use crate::admin::status;
 use crate::session::Context;
 
 pub(super) fn handle(
@@ -19,6 +20,6 @@ pub(super) fn handle(
         .check(Operation::DescribeConfigs, Resource::Cluster);
     let response =
         DescribeClientQuotasResponse::default().with_entries(allowed.is_ok().then(Vec::new));
-    let (code, message) = acl::status(allowed.map_err(acl::access_error));
+    let (code, message) = status(&allowed.map_err(acl::access_error));
     ready(response.with_error_code(code).with_error_message(message))
 }

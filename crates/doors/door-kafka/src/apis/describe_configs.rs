@@ -42,11 +42,8 @@ pub(super) async fn handle(
         true => cx.client().refresh_topics().await,
         false => Ok(()),
     };
-    let _memory = cx
-        .door
-        .budget()
-        .response_memory(resources.len() * RESOURCE_BYTES)
-        .await;
+    let bytes = resources.len() * RESOURCE_BYTES;
+    let _memory = cx.door.budget().response_memory(bytes).await;
     let results = resources.into_iter().map(|resource| {
         let found = entries(cx, &resource, &refreshed);
         let (code, message) = status(&found);
@@ -92,10 +89,8 @@ fn configured(
     name: &str,
     refreshed: &Result<(), TopicError>,
 ) -> Result<ConfiguredTopic, KafkaError> {
-    match (
-        cx.client().topic_configuration(&topic_name(name)?),
-        refreshed,
-    ) {
+    let found = cx.client().topic_configuration(&topic_name(name)?);
+    match (found, refreshed) {
         (Err(TopicError::Unknown(_)), Err(outage)) => Err(outage.clone().into()),
         (found, _) => Ok(found?),
     }

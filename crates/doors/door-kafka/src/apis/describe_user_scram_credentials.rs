@@ -16,6 +16,7 @@ use kafka_protocol::protocol::StrBytes;
 use login::ScramMechanism;
 
 use crate::acl;
+use crate::admin::status;
 use crate::convert::scram_mechanism_code;
 use crate::error::KafkaError;
 use crate::session::Context;
@@ -51,10 +52,8 @@ pub(super) async fn handle(
     let missing = "the user has no SCRAM credential";
     let missing = KafkaError::new(ResponseError::ResourceNotFound, missing);
     let hidden = client.check(Operation::Alter, Resource::Cluster).err();
-    let (hidden, own) = (
-        hidden.map(acl::access_error),
-        client.caller().principal.user(),
-    );
+    let hidden = hidden.map(acl::access_error);
+    let own = client.caller().principal.user();
     let results = names.into_iter().map(|name| {
         let found = match (users.get(name.as_str()), &hidden) {
             _ if is_repeated.get(&name) == Some(&true) => Err(&repeated),
@@ -73,15 +72,13 @@ fn result(
     user: StrBytes,
     found: Result<&[(ScramMechanism, u32)], &KafkaError>,
 ) -> DescribeUserScramCredentialsResult {
-    let infos = found
-        .unwrap_or_default()
-        .iter()
-        .map(|(mechanism, iterations)| {
-            CredentialInfo::default()
-                .with_mechanism(scram_mechanism_code(*mechanism))
-                .with_iterations(iterations.cast_signed())
-        });
-    let (code, message) = acl::status(found.map(drop).map_err(Clone::clone));
+    let infos = found.unwrap_or_default().iter();
+    let infos = infos.map(|(mechanism, iterations)| {
+        CredentialInfo::default()
+            .with_mechanism(scram_mechanism_code(*mechanism))
+            .with_iterations(iterations.cast_signed())
+    });
+    let (code, message) = status(&found.map_err(Clone::clone));
     DescribeUserScramCredentialsResult::default()
         .with_user(user)
         .with_error_code(code)

@@ -2,6 +2,7 @@
 //!
 //! - The settings of brokers are read-only.
 
+use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
@@ -13,14 +14,11 @@ pub(super) async fn handle(
     cx: &Context,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
+    let change = |it: AlterableConfig| (it.name, it.config_operation, it.value);
     let alterations = request.resources.into_iter().map(|resource| Alteration {
         kind: resource.resource_type,
         name: resource.resource_name,
-        changes: resource
-            .configs
-            .into_iter()
-            .map(|it| (it.name, it.config_operation, it.value))
-            .collect(),
+        changes: resource.configs.into_iter().map(change).collect(),
     });
     let (alterations, intent) = (alterations.collect(), intent(request.validate_only));
     let outcomes = alter_all(cx, alterations, Unnamed::Keep, intent).await;

@@ -60,13 +60,11 @@ pub(super) async fn handle(cx: &Context, request: ListOffsetsRequest) -> ListOff
     let topics = request.topics.into_iter().map(|topic| {
         let rows = topic.partitions.iter().zip(rows.by_ref());
         let rows = rows.map(|(asked, row)| {
-            let offset = if asked.timestamp == LATEST_TIERED {
-                -1
-            } else {
-                row.offset
-            };
-            row.with_partition_index(asked.partition_index)
-                .with_offset(offset)
+            let row = row.with_partition_index(asked.partition_index);
+            match asked.timestamp {
+                LATEST_TIERED => row.with_offset(-1),
+                _ => row,
+            }
         });
         ListOffsetsTopicResponse::default()
             .with_partitions(rows.collect())
