@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hyper::header::CONTENT_TYPE;
 use hyper::{HeaderMap, Method, StatusCode};
-use model::ErrorCode;
+use model::ErrorCode::{MethodNotAllowed, OutcomeUnknown, UnsupportedMediaType};
 use tokio::time::{Instant, sleep_until};
 
 use crate::error::{GrpcError, Status};
@@ -24,29 +24,21 @@ pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
 
 /// Rejects a request that is not a gRPC call. The HTTP error status prevents plain HTTP clients from seeing a success.
 pub(crate) fn check(method: &Method, headers: &HeaderMap) -> Result<(), (StatusCode, GrpcError)> {
-    let refuse = |status, code, why| {
-        Err((
-            status,
-            GrpcError::new(code, why).with_status(Status::Internal),
-        ))
-    };
-    if !is_grpc(headers) {
+    let (status, code, why) = if !is_grpc(headers) {
         let why = "the content type of a gRPC call is application/grpc or application/grpc+proto";
-        return refuse(
+        (
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            ErrorCode::UnsupportedMediaType,
+            UnsupportedMediaType,
             why,
-        );
-    }
-    if method != Method::POST {
+        )
+    } else if method != Method::POST {
         let why = "the HTTP method of a gRPC call is POST";
-        return refuse(
-            StatusCode::METHOD_NOT_ALLOWED,
-            ErrorCode::MethodNotAllowed,
-            why,
-        );
-    }
-    Ok(())
+        (StatusCode::METHOD_NOT_ALLOWED, MethodNotAllowed, why)
+    } else {
+        return Ok(());
+    };
+    let error = GrpcError::new(code, why).with_status(Status::Internal);
+    Err((status, error))
 }
 
 impl Deadline {
@@ -74,7 +66,7 @@ impl Deadline {
             biased;
             () = passed => {
                 let why = "the deadline of the call has passed; the operation may have taken effect";
-                Err(GrpcError::new(ErrorCode::OutcomeUnknown, why).with_status(Status::DeadlineExceeded))
+                Err(GrpcError::new(OutcomeUnknown, why).with_status(Status::DeadlineExceeded))
             }
             result = work => result,
         }

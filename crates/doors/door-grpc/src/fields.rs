@@ -2,7 +2,7 @@
 
 use broker::Start;
 use door::Door;
-use grpc_api::{Assignment, NodeName};
+use grpc_api::{Assignment, Header, NodeName};
 
 use model::{ErrorCode, Mode, NodeId, PartitionIndex, TopicName};
 
@@ -25,6 +25,14 @@ pub(crate) fn start(door: &Door, text: &str, default: Start) -> Result<Start, Gr
 
 pub(crate) fn label(topic: Option<&TopicName>) -> String {
     topic.map(TopicName::to_string).unwrap_or_default()
+}
+
+pub(crate) fn headers(headers: Vec<model::Header>) -> Vec<Header> {
+    let header = |it: model::Header| Header {
+        name: String::from_utf8_lossy(&it.name).into_owned(),
+        value: it.value,
+    };
+    headers.into_iter().map(header).collect()
 }
 
 /// Validates an entry of `reset`. `was_set` says whether the request also sets it, and is `None` for an unknown field.

@@ -48,11 +48,8 @@ pub(crate) async fn describe(door: &Door, request: GroupRequest) -> Result<Group
 pub(crate) async fn reset(door: &Door, request: ResetGroupRequest) -> Result<Group, GrpcError> {
     let topic = fields::topic_name(&request.topic)?;
     let start = door::parse_start("start", &request.start, door.client().now())?;
-    Ok(group(
-        door.client()
-            .reset_group(&request.group, &topic, &start)
-            .await?,
-    ))
+    let reset = door.client().reset_group(&request.group, &topic, &start);
+    Ok(group(reset.await?))
 }
 
 pub(crate) async fn delete(door: &Door, request: GroupRequest) -> Result<Done, GrpcError> {

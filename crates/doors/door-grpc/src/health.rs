@@ -5,7 +5,6 @@ use std::time::Duration;
 use door::Door;
 use grpc_api::health::health_check_response::ServingStatus;
 use grpc_api::health::{HealthCheckRequest, HealthCheckResponse};
-use listener::LimitError;
 use model::ErrorCode;
 use tokio::time::Instant;
 
@@ -44,15 +43,11 @@ pub(crate) async fn watch(
             outgoing.send(encode(&response(status))).await?;
             sent_at = Instant::now();
         }
-        if door
-            .unless_closing(tokio::time::sleep(CHECK_INTERVAL))
-            .await
-            .is_err()
-        {
-            outgoing
-                .send(encode(&response(ServingStatus::NotServing)))
-                .await?;
-            return Err(LimitError::Closing.into());
+        let paused = door.unless_closing(tokio::time::sleep(CHECK_INTERVAL));
+        if let Err(closing) = paused.await {
+            let last = response(ServingStatus::NotServing);
+            outgoing.send(encode(&last)).await?;
+            return Err(closing.into());
         }
     }
 }

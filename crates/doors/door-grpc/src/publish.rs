@@ -31,12 +31,9 @@ pub(crate) async fn one(door: Door, payload: Payload) -> Result<Bytes, GrpcError
         .await?;
     let message = message_of(request)?;
     if message.due.is_some() {
-        let outcome = round::publish::<GrpcError>(door.client(), vec![Ok(message)])
-            .await
-            .pop();
-        return Ok(frames::encode(&any_receipt(
-            outcome.ok_or_else(no_receipt)??,
-        )));
+        let mut outcomes = round::publish::<GrpcError>(door.client(), vec![Ok(message)]).await;
+        let receipt = outcomes.pop().ok_or_else(no_receipt)??;
+        return Ok(frames::encode(&any_receipt(receipt)));
     }
     let publish = Publish {
         topic: message.topic.clone(),
@@ -89,10 +86,8 @@ pub(crate) async fn stream(
 async fn send_heartbeats(outgoing: &Outgoing) -> GrpcError {
     loop {
         tokio::time::sleep(HEARTBEAT).await;
-        if let Err(failed) = outgoing
-            .send(frames::encode(&PublishResponse::default()))
-            .await
-        {
+        let heartbeat = frames::encode(&PublishResponse::default());
+        if let Err(failed) = outgoing.send(heartbeat).await {
             return failed;
         }
     }

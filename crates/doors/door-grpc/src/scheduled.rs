@@ -3,12 +3,11 @@
 use broker::SCHEDULED_PAGE_DEFAULT;
 use door::Door;
 use grpc_api::{
-    CancelScheduledRequest, Done, Header, ListScheduledRequest, ListScheduledResponse,
-    ScheduledMessage,
+    CancelScheduledRequest, Done, ListScheduledRequest, ListScheduledResponse, ScheduledMessage,
 };
 
 use crate::error::GrpcError;
-use crate::fields::{non_empty, topic_name};
+use crate::fields::{self, non_empty, topic_name};
 
 pub(crate) async fn list(
     door: &Door,
@@ -36,10 +35,7 @@ pub(crate) async fn cancel(
 
 fn message(message: broker::ScheduledMessage) -> ScheduledMessage {
     let record = message.record;
-    let headers = record.headers.into_iter().map(|header| Header {
-        name: String::from_utf8_lossy(&header.name).into_owned(),
-        value: header.value,
-    });
+
     ScheduledMessage {
         id: message.id,
         deliver_at: message.deliver_at.as_millis(),
@@ -47,6 +43,6 @@ fn message(message: broker::ScheduledMessage) -> ScheduledMessage {
         timestamp: record.timestamp.map(|it| it.as_millis()),
         key: record.key,
         message: record.value,
-        headers: headers.collect(),
+        headers: fields::headers(record.headers),
     }
 }

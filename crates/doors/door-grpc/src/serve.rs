@@ -129,17 +129,10 @@ impl Handler for Methods {
             *response.status_mut() = status;
             return Box::pin(std::future::ready(response));
         }
-        let (door, calls, headers) = (
-            self.door.clone(),
-            Arc::clone(&self.calls),
-            request.headers(),
-        );
-        let visitor = door.visitor(
-            from,
-            proof(headers),
-            user_agent(headers),
-            forwarded_for(headers),
-        );
+        let (door, calls) = (self.door.clone(), Arc::clone(&self.calls));
+        let headers = request.headers();
+        let (proof, agent) = (proof(headers), user_agent(headers));
+        let visitor = door.visitor(from, proof, agent, forwarded_for(headers));
         Box::pin(async move {
             let answered = match found {
                 Some(&(path, method)) => call(&door, &calls, &visitor, path, method, request).await,

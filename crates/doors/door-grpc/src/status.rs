@@ -4,6 +4,7 @@ use broker::environment::NodeOverview;
 use broker::{Condition, NodeNames};
 use door::Door;
 use grpc_api::{Node, StatusRequest, StatusResponse};
+use model::TopicName;
 
 use crate::error::GrpcError;
 use crate::fields;
@@ -12,6 +13,8 @@ pub(crate) async fn status(door: &Door, _: StatusRequest) -> Result<StatusRespon
     let (client, monitor) = (door.client(), door.client().describe_cluster()?);
     let (status, cluster) = (monitor.status(), monitor.overview());
     let names = monitor.node_names();
+    let nodes = cluster.nodes.into_iter().map(|it| node(it, &names));
+    let texts = |topics: &[TopicName]| topics.iter().map(TopicName::to_string).collect();
     Ok(StatusResponse {
         node: door.name().to_owned(),
         id: fields::node(status.node),
@@ -32,21 +35,9 @@ pub(crate) async fn status(door: &Door, _: StatusRequest) -> Result<StatusRespon
         cluster: cluster.cluster.map(|id| id.to_string()).unwrap_or_default(),
         controller: cluster.controller.map(fields::node),
         has_majority: cluster.has_majority,
-        nodes: cluster
-            .nodes
-            .into_iter()
-            .map(|it| node(it, &names))
-            .collect(),
-        recent_reads: status
-            .recent_reads
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
-        subscriptions: status
-            .subscriptions
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
+        nodes: nodes.collect(),
+        recent_reads: texts(&status.recent_reads),
+        subscriptions: texts(&status.subscriptions),
     })
 }
 

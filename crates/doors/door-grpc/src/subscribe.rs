@@ -7,7 +7,7 @@ use broker::{
     TopicSelection,
 };
 use door::{Delivery, Door, MemberSettings, ReadOptions, Subscription};
-use grpc_api::{Gap, Header, Record, SubscribeRequest, SubscribeResponse, Unavailable};
+use grpc_api::{Gap, Record, SubscribeRequest, SubscribeResponse, Unavailable};
 use listener::LimitError;
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{PartitionIndex, TopicName};
@@ -234,26 +234,17 @@ fn next_response(
     response
 }
 
-pub(crate) fn record(
-    topic: String,
-    Delivered {
-        partition,
-        offset,
-        record,
-    }: Delivered,
-) -> Record {
-    let headers = record.headers.into_iter().map(|header| Header {
-        name: String::from_utf8_lossy(&header.name).into_owned(),
-        value: header.value,
-    });
+pub(crate) fn record(topic: String, delivered: Delivered) -> Record {
+    let record = delivered.record;
+
     Record {
         topic,
-        partition: partition.0,
-        offset: offset.get(),
+        partition: delivered.partition.0,
+        offset: delivered.offset.get(),
         timestamp: record.timestamp.unwrap_or_default().as_millis(),
         key: record.key,
         message: record.value,
-        headers: headers.collect(),
+        headers: fields::headers(record.headers),
     }
 }
 

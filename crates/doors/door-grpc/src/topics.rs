@@ -71,10 +71,8 @@ pub(crate) async fn configure(
     door: &Door,
     request: ConfigureTopicRequest,
 ) -> Result<Topic, GrpcError> {
-    let (name, config) = (
-        topic_name(&request.topic)?,
-        request.config.unwrap_or_default(),
-    );
+    let name = topic_name(&request.topic)?;
+    let config = request.config.unwrap_or_default();
     if non_empty(&config.integrity).is_some() {
         return Err(GrpcError::request(
             "'integrity' is chosen when a topic is created",
@@ -92,10 +90,8 @@ pub(crate) async fn configure(
     for field in &request.reset {
         reset(&mut changes, field)?;
     }
-    Ok(topic(
-        door,
-        &door.client().reconfigure(&name, changes).await?,
-    ))
+    let changed = door.client().reconfigure(&name, changes).await?;
+    Ok(topic(door, &changed))
 }
 
 pub(crate) async fn switch_mode(
@@ -103,13 +99,8 @@ pub(crate) async fn switch_mode(
     request: SwitchModeRequest,
 ) -> Result<Topic, GrpcError> {
     let (name, mode) = (topic_name(&request.topic)?, fields::mode(&request.mode)?);
-    Ok(topic(
-        door,
-        &door
-            .client()
-            .switch_mode(&name, mode, request.partitions)
-            .await?,
-    ))
+    let switched = door.client().switch_mode(&name, mode, request.partitions);
+    Ok(topic(door, &switched.await?))
 }
 
 pub(crate) async fn delete(door: &Door, request: TopicRequest) -> Result<Done, GrpcError> {
