@@ -311,29 +311,15 @@ mod tests {
 
     #[test]
     fn accept_errors_are_classified_by_cause() {
+        use AcceptFailure::{ClientGone, Descriptors, OtherResource};
         const ENOMEM: i32 = 12;
         let cases = [
-            (
-                io::Error::from(io::ErrorKind::ConnectionAborted),
-                AcceptFailure::ClientGone,
-            ),
-            (
-                io::Error::from(io::ErrorKind::NetworkDown),
-                AcceptFailure::ClientGone,
-            ),
-            (
-                io::Error::from_raw_os_error(EMFILE),
-                AcceptFailure::Descriptors,
-            ),
-            (
-                io::Error::from_raw_os_error(ENFILE),
-                AcceptFailure::Descriptors,
-            ),
-            (
-                io::Error::from_raw_os_error(ENOMEM),
-                AcceptFailure::OtherResource,
-            ),
-            (io::Error::other("?"), AcceptFailure::OtherResource),
+            (io::ErrorKind::ConnectionAborted.into(), ClientGone),
+            (io::ErrorKind::NetworkDown.into(), ClientGone),
+            (io::Error::from_raw_os_error(EMFILE), Descriptors),
+            (io::Error::from_raw_os_error(ENFILE), Descriptors),
+            (io::Error::from_raw_os_error(ENOMEM), OtherResource),
+            (io::Error::other("?"), OtherResource),
         ];
         for (error, expected) in cases {
             assert_eq!(classify(&error), expected, "{error}");

@@ -3,14 +3,15 @@
 use bytes::Bytes;
 use reqwest::{Method, StatusCode};
 
-use crate::node::{Node, node};
+use crate::node::{Node, node_with};
 use crate::{MEMORY, alone};
 
-const BODY_BYTES: usize = 30 << 20;
+/// The node's limit. It is far below the default, because an unoptimised build parses slowly.
+const BODY_BYTES: usize = 30 << 17;
 /// The extra memory that parsing may use, as a multiple of the body size.
 const TIMES_MAX: usize = 3;
 /// Allowance for the node's and the client's own allocations.
-const OVERHEAD_BYTES: usize = 2 << 20;
+const OVERHEAD_BYTES: usize = 256 << 10;
 
 /// A route, and a body as prefix, repeated middle part and suffix.
 type Case = (&'static str, [&'static str; 3]);
@@ -84,7 +85,7 @@ fn parsing_a_large_body_needs_bounded_memory() {
 
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn measure() {
-    let node = node().await;
+    let node = node_with(|it| it.limits.body_bytes_max = BODY_BYTES).await;
     node.publish("t", "m").await;
     check_routes(&node).await;
     let mut heavy = Vec::new();

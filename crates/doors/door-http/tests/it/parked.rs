@@ -11,7 +11,7 @@ use crate::{MEMORY, alone};
 
 const WAITING_BYTES_MAX: usize = 13 * 1024;
 const POLL: &str = "/poll?topic=t&timeout_ms=300000";
-const GROUP: &str = "auto_commit=true&consumer=c&from=latest&group=g";
+const GROUP: &str = "auto_commit=true&consumer=c&from=latest&session_timeout_ms=1800000&group=g";
 const POLL_BODY: &str = r#"{"topic":"t","timeout_ms":300000}"#;
 const LAST_REQUEST: &str = "GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
 

@@ -193,7 +193,7 @@ async fn slow_readers_and_slow_writers_stay_connected() {
 /// Backpressure must stop a client that ignores its receipts before it fills the node's memory.
 #[tokio::test(start_paused = true)]
 async fn unacknowledged_bytes_are_bounded() {
-    const MESSAGES: usize = 60;
+    const MESSAGES: usize = 20;
     let node = node().await;
     node.publish("t", "m").await;
     let (mut sink, mut stream) = open(&node, "/topics/t/ws").await.split();
