@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_documented_statuses_are_those_of_the_responses() {
+    fn documented_statuses_match_the_responses() {
         let index = include_str!("../../../../docs/errors/README.md");
         let rows = index.lines().filter(|line| line.starts_with("| ["));
         let documented = rows.map(|row| Vec::from_iter(row.split(" | ").take(2)).join(" "));
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn every_code_has_its_page() {
+    fn every_error_code_has_a_documentation_page() {
         let pages = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/errors");
         let codes: Vec<&str> = ErrorCode::ALL.iter().map(|code| code.as_str()).collect();
         for code in &codes {

@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_label_is_a_path_of_the_table() {
+    fn the_label_of_a_path_is_its_route_pattern() {
         let cases = [
             ("/", "/"),
             ("/poll", "/poll"),

@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_ends_as_soon_as_the_real_door_opens() {
+    async fn connections_end_as_soon_as_the_waiting_service_closes() {
         let (service, (mut stream, _client)) = (WaitingService::default(), tokio::io::duplex(64));
         let (began, opens_after) = (Instant::now(), LIFETIME / 4);
         let open = async {

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn only_trusted_peers_are_believed() {
+    fn forwarded_addresses_are_accepted_only_from_trusted_proxies() {
         let rows = [
             ("10.0.0.1", "10.0.0.1", true),
             ("10.0.0.1", "10.0.0.2", false),

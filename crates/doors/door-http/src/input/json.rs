@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_is_no_object() {
+    fn an_array_is_not_accepted_as_an_object() {
         for text in ["[\"t\"]", " []"] {
             let refused = parse_json::<CreateTopicRequest>(text.as_bytes());
             let refusal = format!("{:?}", refused.unwrap_err());
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_read_as_editors_save_it() {
+    fn a_utf_8_bom_is_skipped_and_utf_16_is_refused() {
         assert_eq!(parse_json::<u32>(b"\xef\xbb\xbf7\r\n").unwrap(), 7);
         for utf_16 in [b"\xff\xfe7\0".as_slice(), b"\xfe\xff\x007", b"{\0}\0"] {
             let refusal = format!("{:?}", parse_json::<u32>(utf_16).unwrap_err());

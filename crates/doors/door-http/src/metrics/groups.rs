@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_that_are_behind_come_first_and_each_partition_once() {
+    fn lagging_groups_come_first_and_each_partition_is_listed_once() {
         let many = u32::try_from(SERIES_MAX).unwrap();
         let snapshot = LagSnapshot::of(&[
             group("a", (0..many).map(|partition| (partition, 0))),

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_older_format_names_counters_in_full() {
+    fn counter_metadata_has_the_total_suffix_except_in_open_metrics() {
         for (is_open_metrics, a, end) in [(false, "a_total", ""), (true, "a", "# EOF\n")] {
             let mut page = Page::new(is_open_metrics);
             page.counter("a", "Some");

@@ -25,7 +25,7 @@ fn lines_become_records_by_partition() {
 }
 
 #[test]
-fn whole_numbers_of_a_line_may_have_a_fraction() {
+fn integer_fields_of_a_line_accept_whole_floats() {
     let (chunk, fault) = parse("{\"message\":{\"a\": 1.0},\"partition\":3.0,\"timestamp\":1.7e12}");
     assert_eq!(fault, None);
     let record = &chunk.records[&Some(PartitionIndex(3))][0];
@@ -34,7 +34,7 @@ fn whole_numbers_of_a_line_may_have_a_fraction() {
 }
 
 #[test]
-fn a_bad_line_is_named_and_ends_the_chunk() {
+fn an_invalid_line_is_reported_and_ends_the_chunk() {
     let (syntax, content) = ("invalid_json", "invalid_request");
     let wrong_type = r#"invalid type: string "1", expected a whole number"#;
     let cases = [

@@ -56,7 +56,7 @@ async fn a_topic_is_created_by_query() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_is_compacted_or_not() {
+async fn compaction_can_be_turned_on_and_off() {
     let node = node().await;
     let cleanup = async |method: Method, path: &str, body: Value| {
         let (status, topic) = execute(node.request(method, path).json(&body)).await;
@@ -99,7 +99,7 @@ async fn the_first_release_gets_only_settings_that_it_knows() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_names_its_publishers() {
+async fn a_topic_description_lists_its_publishers() {
     let node = node().await;
     let send = async |agent: &str, path: &str, media: &str, body: &'static str| {
         let request = node.upload(path, media, body);

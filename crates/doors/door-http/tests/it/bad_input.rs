@@ -83,7 +83,7 @@ async fn check(node: &Node, cases: Vec<Case<'_>>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_that_are_not_http() {
+async fn malformed_http_is_rejected() {
     let get = |headers: String| format!("GET / HTTP/1.1\r\n{{H}}{headers}");
     let post = |rest| format!("POST /publish HTTP/1.1\r\n{{H}}{rest}");
     let long = |bytes| "y".repeat(bytes);
@@ -111,7 +111,7 @@ async fn requests_that_are_not_http() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn paths_and_methods() {
+async fn invalid_paths_and_methods_are_rejected() {
     let (node, long) = (node().await, "a".repeat(250));
     let rows = format!(
         "
@@ -198,7 +198,7 @@ async fn responses_have_the_headers_that_their_status_requires() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn query_parameters() {
+async fn invalid_query_parameters_are_rejected() {
     let node = node().await;
     node.publish("t", "m").await;
     node.publish("u", "m").await;
@@ -249,7 +249,7 @@ async fn query_parameters() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn json_bodies() {
+async fn invalid_json_bodies_are_rejected() {
     let node = node().await;
     node.publish("t", "m").await;
     let deep = format!(
@@ -296,7 +296,7 @@ async fn json_bodies() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bodies_too_large_too_slow_or_without_end() {
+async fn oversized_slow_and_unterminated_bodies_are_rejected() {
     let node = node().await;
     let chunk = format!("1000\r\n{}\r\n", "x".repeat(0x1000));
     let chunked = |path: &str, media: &str, chunks: usize| {

@@ -276,7 +276,7 @@ async fn kafka_control_batches_are_accepted_and_hidden() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_without_a_timestamp_have_that_of_their_arrival() {
+async fn messages_without_a_timestamp_get_their_arrival_time() {
     let node = node().await;
     let batch = patched(&plain(&["a", "b"]), 27, &[0xff; 16]);
     let before = node.publish("t", "before").await;
@@ -307,7 +307,7 @@ async fn the_body_limit_applies_to_batches() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stored_batches_come_back_as_they_are() {
+async fn stored_batches_are_returned_unchanged() {
     let node = node().await;
     let sent = plain(&["a", "b"]);
     let (status, _) = send(&node, "t/batches?partition=0", sent.clone()).await;

@@ -10,7 +10,7 @@ fn text<'a>(response: &'a Value, field: &str) -> &'a str {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pages_go_back_and_the_head_follows() {
+async fn browsing_pages_backwards_and_follows_new_records_from_the_head() {
     let node = node().await;
     for number in 0..3 {
         node.publish("t", &number.to_string()).await;
@@ -34,7 +34,7 @@ async fn pages_go_back_and_the_head_follows() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_search_sees_the_bytes_that_truncation_cuts() {
+async fn a_search_matches_beyond_the_truncation_limit() {
     let node = node().await;
     let message = json!({
         "topic": "t", "key": "customer", "message": "a€ Ärger", "headers": {"Trace": "abcdef"}, "timestamp": 7,

@@ -38,7 +38,7 @@ async fn begin(node: &Node, head: &str, bytes: usize) -> DuplexStream {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_without_memory_waits_and_is_refused_in_the_end() {
+async fn a_request_waits_for_memory_and_is_refused_after_the_timeout() {
     let node = small_node().await;
     node.store.hold();
     let served = tokio::spawn(large_message(&node).send());

@@ -23,7 +23,7 @@ async fn lines_are_published_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_name_of_ndjson_means_many_messages() {
+async fn every_ndjson_media_type_publishes_one_message_per_line() {
     let node = node().await;
     for media in [
         "application/ndjson",
@@ -90,7 +90,7 @@ async fn a_stream_of_many_lines_keeps_order_per_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bad_line_is_named_and_those_before_it_are_on_disk() {
+async fn an_invalid_line_is_reported_and_earlier_lines_are_stored() {
     let cases = [
         ("{\"message\":\"c\"", 400, "invalid_json"),
         ("[1]", 400, "invalid_request"),
@@ -112,7 +112,7 @@ async fn a_bad_line_is_named_and_those_before_it_are_on_disk() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_line_too_large_for_the_topic_is_named() {
+async fn a_line_too_large_for_the_topic_is_reported_by_number() {
     let node = node().await;
     let large = "x".repeat(2 << 20);
     let body =
@@ -123,7 +123,7 @@ async fn a_line_too_large_for_the_topic_is_named() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_line_without_end_is_refused() {
+async fn an_endless_line_is_refused() {
     let node = node_with(|it| it.limits.body_bytes_max = 100_000).await;
     let body = "{\"message\":\"a\"}\n{\"message\":\"".to_owned() + &"x".repeat(300_000);
     let refused = send(&node, body).await;

@@ -15,7 +15,7 @@ async fn status_as(node: &Node, host: &str) -> String {
 
 /// DNS rebinding: a page can resolve its own domain to the node, which makes its requests same-origin.
 #[tokio::test(start_paused = true)]
-async fn a_name_that_is_not_the_nodes_own_is_refused_on_every_address() {
+async fn a_foreign_host_header_is_refused_on_every_address() {
     for address in ["127.0.0.1:0", "0.0.0.0:0"] {
         let node = node_with(|it| {
             it.address = address;
@@ -41,7 +41,7 @@ async fn a_name_that_is_not_the_nodes_own_is_refused_on_every_address() {
 
 /// Any page can make a browser load links and images, and a group poll commits offsets.
 #[tokio::test(start_paused = true)]
-async fn a_link_changes_no_group() {
+async fn a_browser_get_cannot_poll_as_a_group() {
     let node = node().await;
     node.publish("t", "unread").await;
     let poll = "/poll?topic=t&group=g&consumer=c&timeout_ms=0&auto_commit=true";
@@ -65,7 +65,7 @@ async fn a_link_changes_no_group() {
 
 /// An ordinary read subscribes the node to a gossip topic, which then replicates the whole topic.
 #[tokio::test(start_paused = true)]
-async fn a_link_subscribes_no_node() {
+async fn a_browser_get_does_not_subscribe_the_node() {
     let node = node().await;
     node.create(json!({"name": "t", "mode": "gossip"})).await;
     node.publish("t", "hello").await;
@@ -115,7 +115,7 @@ async fn parameters_of_a_poll_may_come_in_a_body() {
 
 /// Browsers send a preflight before a cross-origin JSON request, and expose only responses with CORS headers.
 #[tokio::test(start_paused = true)]
-async fn pages_of_allowed_sites_are_welcome() {
+async fn requests_from_allowed_origins_are_accepted() {
     let (own, foreign) = ("http://app.example", "http://evil.example");
     let node = node_with(|it| it.options.origins = vec![own.parse().unwrap()]).await;
     let preflight =

@@ -21,7 +21,7 @@ const fn key(value: &str) -> (&str, &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_way_to_name_an_id_finds_the_first_receipt() {
+async fn a_repeated_id_gets_the_first_receipt_however_it_is_sent() {
     let node = node().await;
     node.create(json!({"name": "t", "partitions": 4})).await;
     let (_, mut first) = post(&node, RECORDS, &[key(r#"a"1"#)], "m").await;
@@ -72,7 +72,7 @@ async fn an_invalid_id_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lines_count_their_repeats_and_name_a_reused_id() {
+async fn ndjson_counts_duplicates_and_reports_a_reused_id() {
     let node = node().await;
     let line = |id: u32| format!("{{\"message\":\"m\",\"id\":{}}}\n", id % 1000);
     let body: String = (0..1500).map(line).collect();
@@ -89,7 +89,7 @@ async fn lines_count_their_repeats_and_name_a_reused_id() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_key_of_an_ndjson_request_covers_each_line() {
+async fn an_idempotency_key_deduplicates_each_ndjson_line() {
     let node = node().await;
     let headers = [key("upload"), NDJSON];
     // Identical lines in several chunks.

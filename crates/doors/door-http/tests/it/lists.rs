@@ -42,7 +42,7 @@ async fn topics_are_filtered_and_paged() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn short_pages_of_groups_are_diagnosed() {
+async fn groups_are_paged_and_small_pages_include_a_diagnosis() {
     let node = node().await;
     node.create(json!({"name": "t", "partitions": 1})).await;
     for group in ["behind", "current"] {

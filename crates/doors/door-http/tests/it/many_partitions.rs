@@ -19,7 +19,7 @@ async fn node_with_topic() -> Node {
 }
 
 #[tokio::test(start_paused = true)]
-async fn readers_of_ten_thousand_partitions_come_to_the_end() {
+async fn readers_reach_the_end_of_ten_thousand_partitions() {
     let node = node_with_topic().await;
     let (status, first) = node.get("/poll?topic=t&from=earliest&max=1").await;
     assert_eq!((status, messages(&first).len()), (200, 1));

@@ -121,7 +121,7 @@ async fn reserved_and_invalid_names_are_refused_without_waiting() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_subscribes_before_the_topic_is_there() {
+async fn a_node_can_subscribe_before_the_topic_exists() {
     let node = node().await;
     let subscribe = json!({"topic": "t"});
     let response = node.post_ok("/subscribe", subscribe).await;

@@ -6,7 +6,7 @@ use test_broker::until;
 use crate::node::{assert_error, execute, node};
 
 #[tokio::test(start_paused = true)]
-async fn the_cluster_is_shown_in_the_status_and_alone() {
+async fn the_status_and_the_node_list_describe_the_cluster() {
     let node = node().await;
     // The node measures its disk only after it has started serving.
     let status = async || node.get("/status").await.1;

@@ -153,7 +153,7 @@ async fn a_poll_that_waited_is_answered_like_one_that_did_not() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_late_rest_of_an_ignored_body_is_no_request() {
+async fn an_ignored_body_that_arrives_late_is_not_parsed_as_a_request() {
     let node = node().await;
     node.create(json!({"name": "t"})).await;
     let raw_request = request(&format!("GET {POLL} HTTP/1.1"), "", LAST_REQUEST);
@@ -212,7 +212,7 @@ async fn a_connection_that_has_polled_still_has_its_timeouts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_that_has_polled_does_not_hold_up_a_stop() {
+async fn a_connection_that_has_polled_does_not_delay_shutdown() {
     let long = Duration::from_secs(3600);
     let mut node = node_with(|it| {
         it.limits.header_timeout = long;

@@ -34,7 +34,7 @@ async fn a_long_poll_wakes_with_the_first_record() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_poll_ends_empty_when_its_time_is_over() {
+async fn a_poll_returns_no_records_at_its_timeout() {
     let node = node().await;
     node.publish("t", "old").await;
     let started = Instant::now();
@@ -47,7 +47,7 @@ async fn a_poll_ends_empty_when_its_time_is_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reading_begins_at_a_time() {
+async fn a_poll_can_start_at_a_timestamp() {
     let node = node().await;
     for (message, timestamp) in [
         ("a", 1_000),

@@ -20,7 +20,7 @@ async fn a_publish_is_answered_with_a_receipt_and_can_be_read() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bytes_travel_as_base64_and_say_so() {
+async fn binary_data_is_base64_encoded_and_marked() {
     let node = node().await;
     let body = json!({"topic": "t", "message": "AP8=", "message_encoding": "base64",
         "key": "aw==", "key_encoding": "base64"});
@@ -61,7 +61,7 @@ async fn a_raw_body_is_one_message_whatever_its_type() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_message_of_a_topic() {
+async fn last_returns_the_newest_message_of_a_topic() {
     let node = node().await;
     node.create(json!({"name": "t"})).await;
     let last = async || node.get_ok("/topics/t/last").await;

@@ -168,7 +168,7 @@ fn rights_to(words: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_row_of_the_manual_and_every_setting_is_tried() {
+fn the_cases_cover_every_documented_right_and_every_setting() {
     let phrases = ROUTES.lines().filter_map(|row| row.rsplit_once("| "));
     let tried = Vec::from_iter(phrases.map(|(_, phrase)| phrase));
     for row in required_rights() {
@@ -334,7 +334,7 @@ async fn a_switch_counts_only_the_groups_that_the_user_may_describe() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_token_cannot_prolong_itself() {
+async fn a_token_cannot_extend_its_own_lifetime() {
     let node = guarded(node().await, &[]).await;
     let new = |name: &str| json!({"name": name, "expires_in_ms": 60_000}).to_string();
     let (status, created) = as_ann(&node, "POST /admin/users/ann/tokens", &new("ci")).await;
@@ -373,7 +373,7 @@ async fn the_token_of_an_administrator_provisions_only_other_users() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_misplaced_password_is_not_repeated() {
+async fn a_misplaced_password_is_not_echoed() {
     let node = node().await;
     for route in ["POST /admin/users", "PATCH /admin/users/ann"] {
         for body in [
@@ -392,7 +392,7 @@ async fn a_misplaced_password_is_not_repeated() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tokens_that_are_added_at_once_all_stay() {
+async fn concurrently_created_tokens_are_all_kept() {
     let node = guarded(node().await, &[]).await;
     let names = Vec::from_iter((0..20).map(|n| n.to_string()));
     let added = names
@@ -404,7 +404,7 @@ async fn tokens_that_are_added_at_once_all_stay() {
 
 /// Nothing is published, so the waiting requests must end without being woken by a record.
 #[tokio::test(start_paused = true)]
-async fn streams_and_polls_end_with_the_right_or_the_login() {
+async fn streams_and_polls_end_when_the_right_or_login_is_revoked() {
     for end in ["rule", "revoked", "deleted", "expired"] {
         let node = guarded(node().await, &["all topic t", "read group g"]).await;
         let lifetime = (end == "expired").then_some(std::time::Duration::from_secs(3));

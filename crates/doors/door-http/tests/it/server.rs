@@ -33,7 +33,7 @@ async fn lifetime(node: &Node, first: &[u8], piece: &[u8]) -> Duration {
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_heads_are_cut_off_and_idle_connections_end() {
+async fn slow_request_heads_and_idle_connections_time_out() {
     let limit = Duration::from_millis(200);
     let node = node_with(|it| {
         it.limits.header_timeout = limit;
@@ -102,7 +102,7 @@ async fn a_connection_beyond_the_limit_gets_an_error_response() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn clients_that_wait_leave_connections_to_others() {
+async fn waiting_clients_cannot_take_all_connections() {
     const READERS: usize = 15;
     let node = node_with(|it| it.limits.connections_max = READERS + 1).await;
     node.publish("t", "old").await;

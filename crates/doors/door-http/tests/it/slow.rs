@@ -119,7 +119,7 @@ async fn a_response_is_aborted_if_its_evicted_records_are_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn evicted_records_of_several_topics_are_read_again_from_their_own() {
+async fn evicted_records_are_reread_from_their_own_topics() {
     let node = node_with_room_for_one_response().await;
     for topic in ["a", "b", "c", "d"].repeat(2) {
         node.publish_raw(topic, topic.repeat(MESSAGE_BYTES)).await;
@@ -140,7 +140,7 @@ async fn evicted_records_of_several_topics_are_read_again_from_their_own() {
 
 /// A read for an `<img>` must not subscribe the node to a gossip topic, even when it rereads evicted records.
 #[tokio::test(start_paused = true)]
-async fn a_slow_image_subscribes_no_node() {
+async fn rereading_for_a_slow_browser_get_does_not_subscribe_the_node() {
     let node = node_with_room_for_one_response().await;
     node.create(json!({"name": "t", "mode": "gossip"})).await;
     publish_large_messages(&node).await;

@@ -45,7 +45,7 @@ async fn metrics_count_requests_by_route_and_not_by_path() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_disk_is_shown_and_named_when_it_is_full() {
+async fn disk_usage_and_a_full_disk_are_reported() {
     let node = node().await;
     let health = async || node.broker.monitor().health_of(NodeId(0)).unwrap();
     until(health, |it| it.disk.is_some()).await;
@@ -62,7 +62,7 @@ async fn the_disk_is_shown_and_named_when_it_is_full() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_front_page_and_the_description() {
+async fn the_front_page_and_the_openapi_document_are_served() {
     let node = node().await;
     let page = node.open("/").await.text().await.unwrap();
     assert!(page.contains("POST   /publish\n"), "{page}");

@@ -74,7 +74,7 @@ async fn node_with_messages(count: u32) -> Node {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_event_can_be_resumed_from() {
+async fn a_stream_resumes_after_every_event() {
     let node = node_with_messages(9).await;
     let path = "/topics/t/stream?from=earliest";
     let all = events(&node, path, None, |seen| texts(seen).len() == 9).await;
@@ -110,7 +110,7 @@ async fn a_stream_is_live_and_nothing_is_missed_before_the_first_record() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_gap_is_an_event() {
+async fn a_gap_is_reported_as_an_event() {
     let node = node().await;
     for n in 0..4 {
         node.publish("t", &n.to_string()).await;
@@ -141,7 +141,7 @@ async fn one_partition_can_be_followed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_burst_of_a_very_wide_topic_ends_with_an_id() {
+async fn the_last_event_of_a_burst_has_an_id_despite_many_partitions() {
     let node = node().await;
     node.create(json!({"name": "t", "partitions": 70})).await;
     for n in 0..3 {

@@ -84,7 +84,7 @@ async fn every_path_lists_its_allowed_methods() {
 
 /// Every error response must have CORS headers, whichever layer produces it.
 #[tokio::test(start_paused = true)]
-async fn pages_of_allowed_sites_read_every_refusal() {
+async fn every_error_response_has_cors_headers_for_allowed_origins() {
     let node = for_pages(|it| {
         it.body_timeout = Duration::from_millis(100);
         it.body_bytes_max = 1000;
@@ -144,7 +144,7 @@ async fn pages_of_allowed_sites_read_every_refusal() {
 
 /// `EventSource` never reconnects after a status other than 200.
 #[tokio::test(start_paused = true)]
-async fn browsers_come_back_after_a_refused_stream() {
+async fn a_refused_event_source_is_told_to_reconnect() {
     let full = for_pages(|it| it.connections_max = 1).await;
     let _only = full.connect();
     let stopped = for_pages(|_| ()).await;
@@ -154,7 +154,7 @@ async fn browsers_come_back_after_a_refused_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn browsers_come_back_to_a_node_that_waits_for_its_peers() {
+async fn a_node_waiting_for_peers_tells_an_event_source_to_reconnect() {
     let waiting = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let waits = waiting.local_addr().unwrap();
     tokio::spawn(async move {
@@ -196,7 +196,7 @@ async fn check_refusal<S: AsyncRead + AsyncWrite + Unpin>(
 
 /// Any page can make a browser send a HEAD without an `Origin` header.
 #[tokio::test(start_paused = true)]
-async fn head_changes_nothing_and_waits_for_nothing() {
+async fn head_requests_have_no_side_effects_and_do_not_wait() {
     let node = node().await;
     node.publish("t", "unread").await;
     node.post_ok("/poll?topic=t&group=g&consumer=c&timeout_ms=0", json!(null))

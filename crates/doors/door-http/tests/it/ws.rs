@@ -157,7 +157,7 @@ async fn a_client_that_ignores_pings_is_disconnected() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_listener_survives_a_pause_after_a_busy_time() {
+async fn a_subscriber_stays_connected_when_idle_after_heavy_traffic() {
     let node = node_with(|it| it.options.heartbeat = HEARTBEAT).await;
     node.publish("t", "m").await;
     let mut socket = open(&node, "/topics/t/ws").await;
@@ -221,7 +221,7 @@ async fn unacknowledged_bytes_are_bounded() {
 
 /// WebSocket messages share the budget with request bodies.
 #[tokio::test(start_paused = true)]
-async fn a_frame_without_memory_waits_and_is_refused_in_the_end() {
+async fn a_frame_waits_for_memory_and_is_refused_after_the_timeout() {
     const FRAME: usize = 200_000;
     let node = node_with(|it| {
         it.limits.memory.requests = FRAME + FRAME / 2;
@@ -255,7 +255,7 @@ async fn receipt(socket: &mut Socket) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_closes_is_answered() {
+async fn a_close_frame_is_answered() {
     let node = node().await;
     node.publish("t", "m").await;
     let mut socket = open(&node, "/topics/t/ws").await;

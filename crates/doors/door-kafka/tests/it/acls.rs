@@ -118,7 +118,7 @@ async fn acls_and_rules_are_the_same_in_every_version() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_acl_that_would_mean_something_else_is_refused() {
+async fn an_acl_without_an_equivalent_rule_is_refused() {
     let acls = [
         "topic a literal User:ann read allow 192.0.2.1",
         "topic a literal Group:ann read allow",

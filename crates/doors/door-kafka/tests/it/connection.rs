@@ -102,7 +102,7 @@ async fn a_bad_request_closes_only_its_own_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_received_bytes_are_counted() {
+async fn only_received_bytes_count_against_the_memory_budget() {
     let server = Server::with(|it| it.limits.body_timeout = TIMEOUT * 2).await;
     let counted = || server.door.budget().memory().requests.bytes();
     let connection = start_request(&server, 100_000).await;
@@ -112,7 +112,7 @@ async fn only_received_bytes_are_counted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stalled_request_ends() {
+async fn a_stalled_request_times_out() {
     let server = Server::with(|it| it.limits.body_timeout = Duration::from_millis(50)).await;
     let mut connection = start_request(&server, 100).await;
     assert_eq!(connection.receive_frame().await, None);

@@ -209,7 +209,7 @@ async fn a_fetch_waits_for_enough_bytes_in_all_topics_together() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_filler_leads_a_client_to_the_end_of_an_empty_successor() {
+async fn a_gap_batch_advances_a_client_to_the_end_after_a_mode_switch() {
     let server = Server::start().await;
     append(&server, ("t", 0), &[1], 1).await;
     let name = "t".parse().unwrap();

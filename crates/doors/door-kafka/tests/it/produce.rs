@@ -112,7 +112,7 @@ async fn values(server: &Server) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_version_appends_and_refuses() {
+async fn every_version_appends_batches_and_reports_errors() {
     let (server, mut connection) = start(1).await;
     for (version, offset) in (3..=VERSION).zip((0..).step_by(2)) {
         let batches = [0, 1, -1].map(|index| (index, batch(&["a", "b"])));
@@ -219,7 +219,7 @@ async fn a_request_may_have_thousands_of_rows() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_gossip_topic_takes_batches() {
+async fn a_gossip_topic_accepts_batches() {
     let server = Server::start().await;
     let topic = NewTopic {
         mode: Mode::Gossip,

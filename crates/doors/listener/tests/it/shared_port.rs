@@ -75,7 +75,7 @@ async fn the_first_byte_selects_the_service_and_stays_in_the_stream() {
 }
 
 #[tokio::test]
-async fn the_first_byte_after_tls_counts_and_alpn_is_optional() {
+async fn the_first_decrypted_byte_selects_the_service_with_or_without_alpn() {
     let directory = tempfile::tempdir().unwrap();
     let node = identity(directory.path(), "localhost");
     let mut config = tls::client_config(TrustRoots::File(&node.certificate), None).unwrap();

@@ -205,7 +205,7 @@ mod tests {
     proptest! {
         /// The checksum is repaired, so that the changes reach the checks behind it.
         #[test]
-        fn a_changed_batch_is_refused_or_consistent(
+        fn a_mutated_batch_is_refused_or_consistent(
             changes in vec((any::<prop::sample::Index>(), prop_oneof![Just(255), any::<u8>()]), 0..4),
             max_timestamp in -2..20_i64,
             cut in prop_oneof![4 => Just(0), 1 => 0..80_usize],

@@ -124,7 +124,7 @@ async fn retention_applies_only_while_the_policy_includes_delete() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_or_validated_change_changes_nothing() {
+async fn a_refused_or_validate_only_change_has_no_effect() {
     let server = Server::start().await;
     let mut connection = server.connect();
     create(&mut connection, "t", &[("min.compaction.lag.ms", "10")]).await;

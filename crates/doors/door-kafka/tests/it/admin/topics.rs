@@ -210,7 +210,7 @@ async fn partitions_are_added_in_place() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn records_are_deleted_along_the_chain() {
+async fn deleting_records_spans_a_change_of_partitions() {
     let (server, mut connection) = Server::with_topic(2).await;
     server.publish(0, 5).await;
     server.publish(1, 5).await;

@@ -16,7 +16,7 @@ fn numbered(id: i64, epoch: i16, sequence: i32, values: &[&str]) -> Bytes {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_version_grants_a_new_id() {
+async fn every_version_issues_a_new_producer_id() {
     let (_server, mut connection) = start(1).await;
     let plain = InitProducerIdRequest::default().with_transactional_id(None);
     let mut ids = Vec::new();
