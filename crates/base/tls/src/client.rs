@@ -16,7 +16,7 @@ use crate::{Authorities, CertificateReport, Identity, TlsError, TlsRole, provide
 #[derive(Debug, Clone, Copy)]
 pub enum TrustRoots<'a> {
     /// No certificates: the client uses plain HTTP only.
-    Nobody,
+    Empty,
     /// Certificates signed by an authority in the system's trust store.
     System,
     /// Certificates signed by an authority in this file.
@@ -35,7 +35,7 @@ pub fn client_config(
         .map_err(|error| TlsError(error.to_string()))?;
     let mut roots = RootCertStore::empty();
     let builder = match trust {
-        TrustRoots::Nobody => builder.with_root_certificates(roots),
+        TrustRoots::Empty => builder.with_root_certificates(roots),
         // With an empty trust store, every server is rejected for an unknown issuer.
         TrustRoots::System => {
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);

@@ -83,7 +83,7 @@ impl Login {
 /// Returns a builder for an HTTP client without TLS. reqwest's default builder needs a crypto provider that is not
 /// installed.
 pub fn plain_http() -> ClientBuilder {
-    match tls::client_config(TrustRoots::Nobody, None) {
+    match tls::client_config(TrustRoots::Empty, None) {
         Ok(config) => builder().tls_backend_preconfigured(config),
         // Not reached: this configuration reads no files.
         Err(_) => builder(),
