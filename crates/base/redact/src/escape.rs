@@ -1,24 +1,18 @@
 //! Escapes untrusted text for printing to a terminal.
 
 use std::borrow::Cow;
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 
 use crate::without_passwords;
 
 /// Escapes control characters other than tab, and bidirectional formatting characters.
 pub fn escaped(text: &str) -> Cow<'_, str> {
-    if !text.chars().any(is_dangerous) {
-        return Cow::Borrowed(text);
-    }
-    let mut safe = String::with_capacity(text.len() + 8);
-    for character in text.chars() {
-        if is_dangerous(character) {
-            escape_into(&mut safe, character);
-        } else {
-            safe.push(character);
-        }
-    }
-    Cow::Owned(safe)
+    escaped_with(text, |safe, code| match code {
+        0x0a => write!(safe, "\\n"),
+        0x0d => write!(safe, "\\r"),
+        ..0x100 => write!(safe, "\\x{code:02x}"),
+        _ => write!(safe, "\\u{{{code:x}}}"),
+    })
 }
 
 /// Escapes a message and masks the passwords in its URLs. Keeps line breaks.
@@ -30,13 +24,18 @@ pub fn harmless(text: &str) -> String {
 /// Escapes a line of JSON with `\u` sequences. The result is equivalent JSON, because such characters occur only in
 /// strings.
 pub fn escaped_json(json: &str) -> Cow<'_, str> {
-    if !json.chars().any(is_dangerous) {
-        return Cow::Borrowed(json);
+    escaped_with(json, |safe, code| write!(safe, "\\u{code:04x}"))
+}
+
+/// Replaces each dangerous character by what `escape` writes for its code point.
+fn escaped_with(text: &str, escape: fn(&mut String, u32) -> fmt::Result) -> Cow<'_, str> {
+    if !text.chars().any(is_dangerous) {
+        return Cow::Borrowed(text);
     }
-    let mut safe = String::with_capacity(json.len() + 8);
-    for character in json.chars() {
+    let mut safe = String::with_capacity(text.len() + 8);
+    for character in text.chars() {
         if is_dangerous(character) {
-            let written = write!(safe, "\\u{:04x}", u32::from(character));
+            let written = escape(&mut safe, character.into());
             debug_assert!(written.is_ok(), "writing to a String cannot fail");
         } else {
             safe.push(character);
@@ -48,16 +47,6 @@ pub fn escaped_json(json: &str) -> Cow<'_, str> {
 fn is_dangerous(character: char) -> bool {
     let turns = matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     turns || (character.is_control() && character != '\t')
-}
-
-fn escape_into(safe: &mut String, character: char) {
-    let written = match character {
-        '\n' => write!(safe, "\\n"),
-        '\r' => write!(safe, "\\r"),
-        _ if u32::from(character) < 0x100 => write!(safe, "\\x{:02x}", u32::from(character)),
-        _ => write!(safe, "\\u{{{:x}}}", u32::from(character)),
-    };
-    debug_assert!(written.is_ok(), "writing to a String cannot fail");
 }
 
 #[cfg(test)]
