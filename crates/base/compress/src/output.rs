@@ -103,7 +103,7 @@ mod tests {
             (2 * LARGE_BYTES, usize::MAX, false),
         ];
         for (size, max, is_mapped) in rows {
-            let given: Vec<u8> = (0..size).map(|at| (at % 251) as u8).collect();
+            let given = &Vec::from_iter(0..251).repeat(size.div_ceil(251))[..size];
             let mut output = Output::new(max);
             for part in given.chunks(300_001) {
                 output.room(part.len()).copy_from_slice(part);

@@ -156,6 +156,11 @@ fn the_path_of_a_secret_is_shown_if_it_cannot_be_the_secret() {
 /// The capital letters and the digits of these passwords occur nowhere else in the tests' texts.
 const PASSWORD: &str = r#"([QZ89]{1,3}|://|[@,:/?# %'"\\\[\]=;]){1,12}"#;
 
+/// Compiles a pattern once. As a plain string, it would be compiled again for each case.
+fn matching(pattern: &str) -> impl Strategy<Value = String> + use<> {
+    proptest::string::string_regex(pattern).unwrap()
+}
+
 fn shows_password(text: &str) -> bool {
     text.contains(['Q', 'Z', '8', '9'])
 }
@@ -165,10 +170,10 @@ proptest! {
 
     #[test]
     fn no_part_of_a_password_in_a_list_is_shown(
-        before in "(|a,|a:1,|http://a:1, |\\[::1\\]:1,|http://bob:Z@a,)",
-        scheme in "(|http://|https://)",
-        password in PASSWORD,
-        after in "(|:1|:1/base|,b:1|,http://bob:Q,8@b)",
+        before in matching("(|a,|a:1,|http://a:1, |\\[::1\\]:1,|http://bob:Z@a,)"),
+        scheme in matching("(|http://|https://)"),
+        password in matching(PASSWORD),
+        after in matching("(|:1|:1/base|,b:1|,http://bob:Q,8@b)"),
     ) {
         let list = format!("{before}{scheme}ann:{password}@host{after}");
         let masked = masked_urls(&list);

@@ -8,7 +8,7 @@ use model::Timestamp;
 use model::limits::{BATCH_BYTES_MAX, BATCH_DECOMPRESSED_BYTES_MAX};
 use wire::{BatchBuilder, Compression};
 
-use crate::CAP;
+use crate::assert_corrupt;
 
 const BOMB_BYTES: usize = 192 << 20;
 
@@ -121,27 +121,15 @@ fn bombs_are_stopped_at_the_cap() {
 fn stated_lengths_are_not_trusted() {
     // Twelve bytes that claim 4 GB, then a length that is below the limit but impossible for the input.
     let huge = [0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0, 0, 0, 0, 0, 0];
-    let refused = decompress(Compression::Snappy, &huge, CAP);
-    assert!(
-        matches!(refused, Err(DecompressError::Corrupt { .. })),
-        "{refused:?}"
-    );
+    assert_corrupt(Compression::Snappy, &huge);
     let fitting = [0x80, 0x80, 0x20, 0, 0];
-    let refused = decompress(Compression::Snappy, &fitting, CAP);
-    assert!(
-        matches!(refused, Err(DecompressError::Corrupt { .. })),
-        "{refused:?}"
-    );
+    assert_corrupt(Compression::Snappy, &fitting);
 
     // A zstd frame, one segment, that states 2⁶² bytes of content and has none.
     let mut frame = vec![0x28, 0xb5, 0x2f, 0xfd, 0b1110_0000];
     frame.extend((1_u64 << 62).to_le_bytes());
     frame.extend([1, 0, 0]);
-    let refused = decompress(Compression::Zstd, &frame, CAP);
-    assert!(
-        matches!(refused, Err(DecompressError::Corrupt { .. })),
-        "{refused:?}"
-    );
+    assert_corrupt(Compression::Zstd, &frame);
 }
 
 #[test]

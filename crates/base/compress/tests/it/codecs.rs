@@ -9,7 +9,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use wire::{Batch, BatchBuilder, Compression};
 
-use crate::{CAP, REAL};
+use crate::{CAP, REAL, assert_corrupt};
 
 fn text() -> Vec<u8> {
     b"the same words again and again. ".repeat(4000)
@@ -86,21 +86,13 @@ fn the_first_bytes_are_those_of_the_format() {
 #[test]
 fn snappy_is_read_raw_and_framed() {
     let raw = b"\x05\x10hello";
-    assert_eq!(
-        decompress(Compression::Snappy, raw, CAP).unwrap(),
-        b"hello"[..]
-    );
-    let framed = b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01\0\0\0\x07\x05\x10hello\0\0\0\x02\x01\0\x21";
-    let block_too_long = decompress(Compression::Snappy, framed, CAP);
-    assert!(
-        matches!(block_too_long, Err(DecompressError::Corrupt { .. })),
-        "{block_too_long:?}"
-    );
+    let read = |input: &[u8]| decompress(Compression::Snappy, input, CAP).unwrap();
+    assert_eq!(read(raw), b"hello"[..]);
+    let block_too_long =
+        b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01\0\0\0\x07\x05\x10hello\0\0\0\x02\x01\0\x21";
+    assert_corrupt(Compression::Snappy, block_too_long);
     let framed = b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01\0\0\0\x07\x05\x10hello\0\0\0\x03\x01\0\x21";
-    assert_eq!(
-        decompress(Compression::Snappy, framed, CAP).unwrap(),
-        b"hello!"[..]
-    );
+    assert_eq!(read(framed), b"hello!"[..]);
 }
 
 #[test]
@@ -160,12 +152,7 @@ fn truncated_empty_and_followed_input_is_refused() {
             let whole_blocks = codec == Compression::Snappy && cut.is_ok();
             assert!(whole_blocks || cut.is_err(), "{codec:?} cut at {length}");
         }
-        let followed = [&compressed[..], b"xyz"].concat();
-        let refused = decompress(codec, &followed, CAP);
-        assert!(
-            matches!(refused, Err(DecompressError::Corrupt { .. })),
-            "{codec:?} {refused:?}"
-        );
+        assert_corrupt(codec, &[&compressed[..], b"xyz"].concat());
     }
 }
 

@@ -9,6 +9,7 @@ mod bombs;
 mod codecs;
 mod hostile;
 
+use compress::{DecompressError, decompress};
 use wire::Compression;
 
 const REAL: [Compression; 4] = [
@@ -20,3 +21,10 @@ const REAL: [Compression; 4] = [
 
 /// An output limit that only bombs reach.
 const CAP: usize = 1 << 20;
+
+#[track_caller]
+fn assert_corrupt(codec: Compression, input: &[u8]) {
+    let result = decompress(codec, input, CAP);
+    let is_corrupt = matches!(result, Err(DecompressError::Corrupt { .. }));
+    assert!(is_corrupt, "{codec:?} {result:?}");
+}

@@ -170,9 +170,10 @@ mod tests {
 
     #[test]
     fn every_encoding_becomes_utf_8() {
-        let text = "[\u{fc}\u{1f980}]\r\n".repeat(30_000);
         let units = |text: &str| text.encode_utf16().collect::<Vec<u16>>();
-        for at_once in [1, 3, 1 << 20] {
+        // Small reads split every character. Large ones fill the reader's buffer several times.
+        for (at_once, lines) in [(1, 300), (3, 300), (1 << 20, 30_000)] {
+            let text = "[\u{fc}\u{1f980}]\r\n".repeat(lines);
             assert_eq!(read(text.as_bytes(), at_once).unwrap(), text.as_bytes());
             for mark in ["", "\u{feff}"] {
                 let units = units(&format!("{mark}ab{text}"));

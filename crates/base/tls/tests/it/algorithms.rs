@@ -1,15 +1,9 @@
 //! Types of keys, signatures and extensions.
 
-use crate::workspace::{Row, Workspace};
+use crate::workspace::{Row, Workspace, check};
 
 const REISSUED: Option<&str> = Some("mv new.crt crt");
 const NEW_KEY: Option<&str> = Some("mv new.key key; issue");
-
-fn check(rows: &[Row<'_>]) {
-    if let Some(it) = Workspace::new() {
-        it.check(rows, Workspace::as_server);
-    }
-}
 
 #[test]
 fn an_unsupported_key_is_named() {

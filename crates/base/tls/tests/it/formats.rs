@@ -1,6 +1,6 @@
 //! Encodings, containers and wrong files.
 
-use crate::workspace::{Row, Workspace};
+use crate::workspace::{Workspace, check};
 
 const USE_BOTH: Option<&str> = Some("cp new.pem crt; cp -p new.pem key");
 const USE_KEY: Option<&str> = Some("mv new.key key");
@@ -8,12 +8,6 @@ const USE_KEY: Option<&str> = Some("mv new.key key");
 fn check_all_work(scripts: &[&str]) {
     let rows = Vec::from_iter(scripts.iter().map(|&script| (script, "", None)));
     check(&rows);
-}
-
-fn check(rows: &[Row<'_>]) {
-    if let Some(it) = Workspace::new() {
-        it.check(rows, Workspace::as_server);
-    }
 }
 
 #[test]

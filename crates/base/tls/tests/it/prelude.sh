@@ -1,6 +1,8 @@
 # Functions for the scripts of the tests. All passphrases are "secret".
 set -euo pipefail
 umask 077
+# OpenSSL would otherwise parse the system's trust store for each certificate that it signs.
+export SSL_CERT_FILE=/dev/null
 P256='ec -pkeyopt ec_paramgen_curve:P-256'
 
 # authority NAME KEY_TYPE [OPTION...]

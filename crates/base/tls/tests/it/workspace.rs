@@ -1,8 +1,6 @@
 //! A directory in which scripts create certificate files, and an in-memory handshake that tests them.
 
-use std::io;
 use std::path::PathBuf;
-use std::process::Output;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,7 +43,9 @@ impl Workspace {
 
     #[track_caller]
     pub(crate) fn run(&self, script: &str) {
-        let output = self.output(script).unwrap();
+        let mut bash = program("bash");
+        bash.arg("-c").arg(format!("{PRELUDE}\n{script}"));
+        let output = bash.current_dir(self.0.path()).output().unwrap();
         let printed = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{script}: {printed}");
     }
@@ -121,11 +121,12 @@ impl Workspace {
         let presented = server.peer_certificates();
         Ok(presented.map(|chain| Subject::of_chain(chain).unwrap()))
     }
+}
 
-    fn output(&self, script: &str) -> io::Result<Output> {
-        let mut bash = program("bash");
-        bash.arg("-c").arg(format!("{PRELUDE}\n{script}"));
-        bash.current_dir(self.0.path()).output()
+/// Tries each row as the files of a server, in a new workspace.
+pub(crate) fn check(rows: &[Row<'_>]) {
+    if let Some(it) = Workspace::new() {
+        it.check(rows, Workspace::as_server);
     }
 }
 

@@ -143,30 +143,19 @@ fn lengths_that_do_not_fit() {
         bytes[8..12].copy_from_slice(&length.to_be_bytes());
         Bytes::from(bytes)
     };
+    let too_large = |bytes| BatchError::TooLarge { bytes };
+    let truncated = BatchError::Truncated {
+        needed: size + 1,
+        found: size,
+    };
     let rows = [
         (-1, BatchError::BadLength(-1)),
         (i32::MIN, BatchError::BadLength(i32::MIN)),
         (48, BatchError::BadLength(48)),
         (49, BatchError::TrailingBytes(size - 61)),
-        (
-            size as i32 - 11,
-            BatchError::Truncated {
-                needed: size + 1,
-                found: size,
-            },
-        ),
-        (
-            i32::MAX,
-            BatchError::TooLarge {
-                bytes: i32::MAX as usize + 12,
-            },
-        ),
-        (
-            BATCH_BYTES_MAX as i32 - 11,
-            BatchError::TooLarge {
-                bytes: BATCH_BYTES_MAX + 1,
-            },
-        ),
+        (size as i32 - 11, truncated),
+        (i32::MAX, too_large(i32::MAX as usize + 12)),
+        (BATCH_BYTES_MAX as i32 - 11, too_large(BATCH_BYTES_MAX + 1)),
     ];
     for (length, error) in rows {
         assert_eq!(Batch::parse(with_length(length)), Err(error), "{length}");

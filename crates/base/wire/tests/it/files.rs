@@ -20,6 +20,14 @@ fn header(seal: SegmentEncryption) -> SegmentHeader {
     }
 }
 
+fn entry(millis: i64, offset: u64, position: u32) -> IndexEntry {
+    IndexEntry {
+        timestamp: at(millis),
+        offset: Offset::new(offset).unwrap(),
+        position,
+    }
+}
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -73,25 +81,15 @@ fn every_change_of_a_segment_header_is_noticed() {
 
 #[test]
 fn a_golden_index_entry() {
-    let offset = Offset::new(0x0304).unwrap();
-    let entry = IndexEntry {
-        timestamp: at(0x0506),
-        offset,
-        position: 0x1000,
-    };
+    let entry = entry(0x0506, 0x0304, 0x1000);
     expect!["0000000000000506000000000000030400001000f4e33524"].assert_eq(&hex(&entry.encode()));
 }
 
 #[test]
 fn every_change_of_an_index_entry_is_noticed() {
-    let time = IndexEntry {
-        timestamp: at(5),
-        offset: Offset::new(10).unwrap(),
-        position: 70,
-    }
-    .encode();
-    for bit in 0..time.len() * 8 {
-        let mut bytes = time;
+    let good = entry(5, 10, 70).encode();
+    for bit in 0..good.len() * 8 {
+        let mut bytes = good;
         bytes[bit / 8] ^= 1 << (bit % 8);
         assert_eq!(
             IndexEntry::decode(&bytes),
@@ -101,27 +99,23 @@ fn every_change_of_an_index_entry_is_noticed() {
     }
 }
 
-fn times(rows: &[(i64, u64, u32)]) -> Vec<u8> {
-    let entry = |&(millis, offset, position)| IndexEntry {
-        timestamp: at(millis),
-        offset: Offset::new(offset).unwrap(),
-        position,
-    };
-    rows.iter().flat_map(|row| entry(row).encode()).collect()
+fn index(rows: &[(i64, u64, u32)]) -> Vec<u8> {
+    let encoded = |&(millis, offset, position)| entry(millis, offset, position).encode();
+    rows.iter().flat_map(encoded).collect()
 }
 
 #[test]
 fn a_whole_index() {
-    let good = times(&[(7, 0, 64), (7, 10, 1064), (9, 11, 2000)]);
+    let good = index(&[(7, 0, 64), (7, 10, 1064), (9, 11, 2000)]);
     assert_eq!(IndexEntry::decode_all(&good).unwrap().len(), 3);
     assert_eq!(IndexEntry::decode_all(&[]), Ok(vec![]));
     let rows = [
         (good[1..].to_vec(), IndexError::Truncated),
         (vec![0; INDEX_ENTRY_BYTES], IndexError::Damaged),
-        (times(&[(7, 0, 63)]), IndexError::Damaged),
-        (times(&[(7, 0, 64), (7, 10, 64)]), IndexError::OutOfOrder),
-        (times(&[(8, 0, 64), (7, 10, 1064)]), IndexError::OutOfOrder),
-        (times(&[(7, 10, 64), (8, 10, 1064)]), IndexError::OutOfOrder),
+        (index(&[(7, 0, 63)]), IndexError::Damaged),
+        (index(&[(7, 0, 64), (7, 10, 64)]), IndexError::OutOfOrder),
+        (index(&[(8, 0, 64), (7, 10, 1064)]), IndexError::OutOfOrder),
+        (index(&[(7, 10, 64), (8, 10, 1064)]), IndexError::OutOfOrder),
     ];
     for (bytes, error) in rows {
         assert_eq!(

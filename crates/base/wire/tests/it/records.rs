@@ -1,9 +1,11 @@
 //! The records inside a batch, well formed and not.
 
 use bytes::Bytes;
-use model::Offset;
+use model::{Offset, Record};
 use wire::BatchError;
-use wire::batch::RecordFault;
+use wire::batch::RecordFault::{
+    self, HeaderCount, Length, OffsetDelta, Timestamp, TrailingBytes, Truncated, Varint,
+};
 
 use crate::sample::{around, at, small_batch};
 
@@ -23,6 +25,16 @@ fn empty_record(offset_delta: i8) -> Vec<u8> {
     sized(&[0, 0, z(offset_delta), z(-1), z(-1), 0])
 }
 
+/// Reads a batch with this payload that states `count` records.
+fn read(payload: &[u8], count: i32) -> Vec<Result<(Offset, Record), BatchError>> {
+    let batch = around(payload, count);
+    batch.records_in(batch.payload()).collect()
+}
+
+fn fault(index: u32, fault: RecordFault) -> Result<(Offset, Record), BatchError> {
+    Err(BatchError::Record { index, fault })
+}
+
 #[test]
 fn keys_and_values_are_slices_of_the_payload() {
     let batch = small_batch();
@@ -38,8 +50,7 @@ fn keys_and_values_are_slices_of_the_payload() {
 #[test]
 fn none_and_empty_differ() {
     let payload = sized(&[0, 0, 0, z(0), z(-1), z(1), z(0), z(-1)]);
-    let batch = around(&payload, 1);
-    let (_, record) = batch.records_in(batch.payload()).next().unwrap().unwrap();
+    let (_, record) = read(&payload, 1).remove(0).unwrap();
     assert_eq!((record.key, record.value), (Some(Bytes::new()), None));
     assert_eq!(record.headers[0].name, Bytes::new());
     assert_eq!(record.headers[0].value, None);
@@ -50,56 +61,32 @@ fn malformed_records() {
     let huge = [0xfe, 0xff, 0xff, 0xff, 0x0f];
     let body = |fields: &[&[u8]]| sized(&fields.concat());
     let rows: &[(Vec<u8>, RecordFault)] = &[
-        (vec![], RecordFault::Truncated),
-        (vec![0x80], RecordFault::Truncated),
-        (vec![0xff; 11], RecordFault::Varint),
-        (vec![z(-1)], RecordFault::Length),
-        (vec![z(5), 0, 0, 0], RecordFault::Length),
-        (huge.to_vec(), RecordFault::Length),
-        (sized(&[]), RecordFault::Truncated),
-        (sized(&[0, 0, 0, z(-1), z(-1)]), RecordFault::Truncated),
-        (sized(&[0, 0, 0, z(-2), z(-1), 0]), RecordFault::Length),
-        (sized(&[0, 0, 0, z(4), z(-1), 0]), RecordFault::Length),
-        (body(&[&[0, 0, 0], &huge, &[0]]), RecordFault::Length),
-        (
-            sized(&[0, 0, 0, z(-1), z(-1), 0, 9]),
-            RecordFault::TrailingBytes,
-        ),
-        (empty_record(1), RecordFault::OffsetDelta(1)),
-        (empty_record(-1), RecordFault::OffsetDelta(-1)),
-        (
-            sized(&[0, 0, 0, z(-1), z(-1), z(-1)]),
-            RecordFault::HeaderCount(-1),
-        ),
-        (
-            sized(&[0, 0, 0, z(-1), z(-1), z(1), 0]),
-            RecordFault::HeaderCount(1),
-        ),
+        (vec![], Truncated),
+        (vec![0x80], Truncated),
+        (vec![0xff; 11], Varint),
+        (vec![z(-1)], Length),
+        (vec![z(5), 0, 0, 0], Length),
+        (huge.to_vec(), Length),
+        (sized(&[]), Truncated),
+        (sized(&[0, 0, 0, z(-1), z(-1)]), Truncated),
+        (sized(&[0, 0, 0, z(-2), z(-1), 0]), Length),
+        (sized(&[0, 0, 0, z(4), z(-1), 0]), Length),
+        (body(&[&[0, 0, 0], &huge, &[0]]), Length),
+        (sized(&[0, 0, 0, z(-1), z(-1), 0, 9]), TrailingBytes),
+        (empty_record(1), OffsetDelta(1)),
+        (empty_record(-1), OffsetDelta(-1)),
+        (sized(&[0, 0, 0, z(-1), z(-1), z(-1)]), HeaderCount(-1)),
+        (sized(&[0, 0, 0, z(-1), z(-1), z(1), 0]), HeaderCount(1)),
         (
             body(&[&[0, 0, 0, z(-1), z(-1)], &huge, &[0; 9]]),
-            RecordFault::HeaderCount(i64::from(i32::MAX)),
+            HeaderCount(i64::from(i32::MAX)),
         ),
-        (
-            sized(&[0, 0, 0, z(-1), z(-1), z(1), z(-1), z(-1)]),
-            RecordFault::Length,
-        ),
-        (
-            sized(&[0, 0, 0, z(-1), z(-1), z(1), z(0), z(2)]),
-            RecordFault::Length,
-        ),
-        (
-            body(&[&[0], &[0xff; 10], &[0, z(-1), z(-1), 0]]),
-            RecordFault::Varint,
-        ),
+        (sized(&[0, 0, 0, z(-1), z(-1), z(1), z(-1), z(-1)]), Length),
+        (sized(&[0, 0, 0, z(-1), z(-1), z(1), z(0), z(2)]), Length),
+        (body(&[&[0], &[0xff; 10], &[0, z(-1), z(-1), 0]]), Varint),
     ];
-    for (payload, fault) in rows {
-        let batch = around(payload, 1);
-        let read: Vec<_> = batch.records_in(batch.payload()).collect();
-        let expected = Err(BatchError::Record {
-            index: 0,
-            fault: *fault,
-        });
-        assert_eq!(read, [expected], "{payload:02x?}");
+    for (payload, expected) in rows {
+        assert_eq!(read(payload, 1), [fault(0, *expected)], "{payload:02x?}");
     }
 }
 
@@ -110,49 +97,24 @@ fn timestamps_stay_in_range() {
     let above: &[u8] = &[0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
     for delta in [below, above] {
         let payload = sized(&[&[0], delta, &[0, z(-1), z(-1), 0]].concat());
-        let batch = around(&payload, 1);
-        let fault = RecordFault::Timestamp;
-        let read: Vec<_> = batch.records_in(batch.payload()).collect();
-        assert_eq!(read, [Err(BatchError::Record { index: 0, fault })]);
+        assert_eq!(read(&payload, 1), [fault(0, Timestamp)]);
     }
 }
 
 #[test]
 fn the_payload_holds_exactly_the_records_promised() {
     let two = [empty_record(0), empty_record(1)].concat();
-    let exact = around(&two, 2);
-    assert_eq!(
-        exact
-            .records_in(exact.payload())
-            .map(Result::unwrap)
-            .count(),
-        2
-    );
-
-    let one_more = around(&two, 1);
-    let mut records = one_more.records_in(one_more.payload());
-    assert!(records.next().unwrap().is_ok());
-    assert_eq!(records.next(), Some(Err(BatchError::BytesAfterRecords(7))));
-    assert_eq!(records.next(), None);
-
-    let one_less = around(&two, 3);
-    let mut records = one_less.records_in(one_less.payload()).skip(2);
-    let missing = BatchError::Record {
-        index: 2,
-        fault: RecordFault::Truncated,
-    };
-    assert_eq!(records.next(), Some(Err(missing)));
-    assert_eq!(records.next(), None);
+    assert!(matches!(read(&two, 2)[..], [Ok(_), Ok(_)]));
+    let surplus = read(&two, 1);
+    assert!(surplus[0].is_ok());
+    assert_eq!(surplus[1..], [Err(BatchError::BytesAfterRecords(7))]);
+    assert_eq!(read(&two, 3)[2..], [fault(2, Truncated)]);
 }
 
 #[test]
 fn order_and_gaps_are_noticed() {
-    let swapped = around(&[empty_record(1), empty_record(0)].concat(), 2);
-    let first = swapped.records_in(swapped.payload()).next();
-    let fault = RecordFault::OffsetDelta(1);
-    assert_eq!(first, Some(Err(BatchError::Record { index: 0, fault })));
-    let twice = around(&[empty_record(0), empty_record(0)].concat(), 2);
-    let second = twice.records_in(twice.payload()).nth(1);
-    let fault = RecordFault::OffsetDelta(0);
-    assert_eq!(second, Some(Err(BatchError::Record { index: 1, fault })));
+    let swapped = [empty_record(1), empty_record(0)].concat();
+    assert_eq!(read(&swapped, 2)[0], fault(0, OffsetDelta(1)));
+    let twice = [empty_record(0), empty_record(0)].concat();
+    assert_eq!(read(&twice, 2)[1], fault(1, OffsetDelta(0)));
 }

@@ -1,11 +1,10 @@
 //! Signed batches.
 
-use bytes::Bytes;
 use model::{LeaderEpoch, Offset};
 use wire::Batch;
 use wire::batch::SIGNATURE_BYTES;
 
-use crate::sample::small_batch;
+use crate::sample::{small_batch, with_crc};
 
 /// Computes a fake signature, which is a simple checksum of the right length.
 fn sign(pieces: [&[u8]; 3]) -> [u8; SIGNATURE_BYTES] {
@@ -44,22 +43,14 @@ fn a_signed_batch_is_read_like_another() {
 #[test]
 fn any_change_invalidates_the_signature() {
     let signed = small_batch().signed_by(sign);
-    let moved = signed
-        .clone()
-        .placed_at(Offset::new(9).unwrap(), LeaderEpoch(0));
-    assert!(!is_genuine(&moved));
-    let of_another_time = signed.clone().placed_at(
-        Offset::ZERO,
-        LeaderEpoch(signed.header().leader_epoch.0 + 1),
-    );
-    assert!(!is_genuine(&of_another_time));
+    for (offset, epoch) in [(9, 0), (0, signed.header().leader_epoch.0 + 1)] {
+        let (offset, epoch) = (Offset::new(offset).unwrap(), LeaderEpoch(epoch));
+        assert!(!is_genuine(&signed.clone().placed_at(offset, epoch)));
+    }
     let mut bytes = signed.bytes().to_vec();
     let last = bytes.len() - SIGNATURE_BYTES - 1;
     bytes[last] ^= 1;
-    let checksum = crc32c::crc32c(&bytes[21..]).to_be_bytes();
-    bytes[17..21].copy_from_slice(&checksum);
-    let changed = Batch::parse(Bytes::from(bytes)).unwrap();
-    assert!(!is_genuine(&changed));
+    assert!(!is_genuine(&Batch::parse(with_crc(bytes)).unwrap()));
 }
 
 #[test]
@@ -68,7 +59,5 @@ fn a_batch_without_room_for_its_signature_is_refused() {
     let mut bytes = signed.bytes()[..wire::batch::HEADER_BYTES + 10].to_vec();
     let length = (bytes.len() - 12) as i32;
     bytes[8..12].copy_from_slice(&length.to_be_bytes());
-    let checksum = crc32c::crc32c(&bytes[21..]).to_be_bytes();
-    bytes[17..21].copy_from_slice(&checksum);
-    assert!(Batch::parse(Bytes::from(bytes)).is_err());
+    assert!(Batch::parse(with_crc(bytes)).is_err());
 }
