@@ -209,7 +209,7 @@ mod tests {
     use crate::{BrokerEntry, BrokerMap, CreateTopicRequest};
 
     #[test]
-    fn a_whole_number_may_have_a_fraction() {
+    fn whole_floats_are_accepted_as_integers() {
         let text = r#"{"name":"t","partitions":3.0,
             "rf":2.00, "config":{"retention_ms":6e4,"segment_bytes":1.048576E+06}}"#;
         let request: CreateTopicRequest = read_json(text.as_bytes()).unwrap();
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fraction_may_have_any_length() {
+    fn a_whole_float_may_have_any_number_of_zeros() {
         let text = format!(r#"{{"name":"t","partitions":3.{}}}"#, "0".repeat(70_000));
         let request: CreateTopicRequest = read_json(text.as_bytes()).unwrap();
         assert_eq!(request.partitions, Some(3));

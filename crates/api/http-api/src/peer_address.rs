@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_as_people_write_them() {
+    fn addresses_are_parsed_with_an_optional_port() {
         let cases = [
             ("a:1", Some("a:1")),
             (" node-a.example:7946 ", Some("node-a.example:7946")),
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn only_names_are_looked_up() {
+    fn only_ip_addresses_are_literals() {
         let literal = |text: &str| text.parse::<PeerAddress>().unwrap().literal();
         assert_eq!(literal("127.0.0.1:1"), Some("127.0.0.1:1".parse().unwrap()));
         assert_eq!(literal("[::1]:1"), Some("[::1]:1".parse().unwrap()));

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_read_as_people_save_them() {
+    fn text_files_are_read_in_common_encodings() {
         let utf_16 =
             |text: &str| -> Vec<u8> { text.encode_utf16().flat_map(u16::to_le_bytes).collect() };
         let cases = [
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_a_file() {
+    fn a_directory_is_refused_as_a_secret_file() {
         let directory = tempfile::tempdir().unwrap();
         let error = read_secret(directory.path(), 20).unwrap_err();
         assert!(matches!(error, TextFileError::NotAFile), "{error}");

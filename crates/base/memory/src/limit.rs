@@ -65,7 +65,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
-    fn the_smallest_limit_holds() {
+    fn the_smallest_limit_applies() {
         let limit = MemoryLimit::smallest([
             (None, LimitSource::ControlGroup),
             (Some(300 * MIB), LimitSource::AddressSpace),
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_has_a_limit() {
+    fn the_memory_limit_of_this_process_is_detected() {
         let limit = MemoryLimit::now();
         assert!(limit.bytes > MIB && limit.bytes < u64::MAX, "{limit:?}");
     }

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parts_follow_the_limit_and_hold_the_largest_of_each_kind() {
+    fn pools_scale_with_the_limit_and_fit_their_largest_item() {
         for mib in [1, 512, 1024, 3000, 1 << 30] {
             let plan = plan(mib, LimitSource::Machine);
             assert!(plan.requests >= 2 * HTTP_BODY_BYTES_MAX, "{plan:?}");

@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn holds_are_joined_split_and_given_back() {
+    fn reservations_can_be_merged_split_and_released() {
         let pool = Pool::new(100);
         let mut hold = Reservation::default();
         for bytes in [0, 30, 20] {

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_takes_memory() {
+    fn the_memory_use_of_this_process_is_measured() {
         let mapped = taken(LimitSource::AddressSpace).unwrap();
         let used = taken(LimitSource::ControlGroup).unwrap();
         assert!(0 < used && used < mapped, "{used} of {mapped}");

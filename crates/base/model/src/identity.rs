@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_reads_back_what_it_writes() {
+    fn an_id_round_trips_through_text() {
         let bytes = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 255];
         let (topic, storage) = (TopicId::from_bytes(bytes), StorageId::from_bytes(bytes));
         assert_eq!(topic.to_string(), "000102030405060708090a0b0c0d0eff");

@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn node_ids() {
+    fn node_ids_are_parsed_in_every_notation() {
         let cases = [
             ("3", Ok(3)),
             ("011", Ok(3)),
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn sites() {
+    fn site_patterns_are_parsed_into_id_ranges() {
         let cases: [(&str, u16, u16); 5] = [
             ("01xx", 4, 7),
             ("x", 0, 1),

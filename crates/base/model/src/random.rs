@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds_are_kept() {
+    fn random_values_stay_within_their_bounds() {
         let mut random = Rng::new(7);
         assert_eq!(random.index(0), 0);
         let second = Duration::from_secs(1);

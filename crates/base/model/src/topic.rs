@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn topic_names() {
+    fn topic_names_are_validated() {
         let long = "x".repeat(TOPIC_NAME_BYTES_MAX + 1);
         let cases: &[(&str, Result<(), TopicNameError>)] = &[
             ("a", Ok(())),

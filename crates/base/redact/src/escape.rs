@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn json_stays_json_and_means_the_same() {
+    fn escaped_json_parses_to_the_same_value() {
         let value = serde_json::json!({"\u{9b}k": "\u{1b}[2J \u{9b}2J \u{7f} \u{202e} \u{fc}"});
         let json = escaped_json(&value.to_string()).into_owned();
         assert_eq!(

@@ -52,7 +52,7 @@ fn secrets_are_masked_and_the_rest_stays() {
 }
 
 #[test]
-fn names_ids_and_paths_stay() {
+fn names_ids_and_paths_are_not_masked() {
     for text in [
         "hark_records_published_total hark_tls_certificate_expiry_timestamp_seconds",
         "hark_OrderEventsFromTheProductionLineInStuttgart2026",
@@ -74,7 +74,7 @@ fn names_ids_and_paths_stay() {
 }
 
 #[test]
-fn only_certain_secrets_are_credentials() {
+fn only_unambiguous_secrets_count_as_credentials() {
     for (text, expected) in [
         ("Bearer {token}", true),
         ("7:{key}", true),
@@ -131,7 +131,7 @@ fn passwords_in_arguments_are_masked_in_messages() {
 }
 
 #[test]
-fn a_token_is_masked_as_a_host_name() {
+fn a_token_is_masked_even_when_lowercased_as_a_host_name() {
     let mut registry = SecretRegistry::default();
     registry.add("server", TOKEN);
     assert_eq!(registry.redact(&TOKEN.to_lowercase()), MASK);
@@ -209,7 +209,7 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_accepted(text in "(hark_|1:|token=|\"token\":\"|://|@|PRIVATE KEY-----|[a-fA-F0-9]{9}|\\PC){0,20}") {
+    fn arbitrary_text_is_unchanged_or_masked(text in "(hark_|1:|token=|\"token\":\"|://|@|PRIVATE KEY-----|[a-fA-F0-9]{9}|\\PC){0,20}") {
         let masked = without_secrets(&text);
         prop_assert!(masked == text || masked.contains(MASK));
     }

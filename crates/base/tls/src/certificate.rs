@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_huge_length_is_refused_wherever_it_stands() {
+    fn a_huge_length_is_refused_at_any_position() {
         let huge = [&[0x88][..], &[0xff; 8]].concat();
         let bytes = certificate(Some("ann".into()), 2030);
         let mut refused = 0;

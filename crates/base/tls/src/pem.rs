@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_block_is_read_or_reported() {
+    fn pem_blocks_are_parsed_and_broken_ones_reported_by_line() {
         let block = "-----BEGIN CERTIFICATE-----\nYQ==\n-----END CERTIFICATE-----";
         let commented = format!("# {}", block.replace('\n', "\n# "));
         let (head, tail) = block.split_at(32);

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_serves_only_with_its_own_name_and_within_its_time() {
+    fn a_trusted_self_signed_certificate_needs_a_matching_name_and_validity() {
         let [valid, expired, foreign] = [2200, 2001, 2200].map(self_signed);
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, valid.pem() + &expired.pem()).unwrap();

@@ -88,7 +88,7 @@ mod tests {
         ffffffffffffffffff000000011400000008000000650100";
 
     #[test]
-    fn a_gap_reads_back_and_stays_when_its_bytes_are_parsed() {
+    fn a_gap_batch_round_trips() {
         for (from, to) in [
             (0, 1),
             (5, 9),

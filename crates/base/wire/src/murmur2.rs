@@ -40,7 +40,7 @@ mod tests {
 
     /// The test vectors are Kafka's.
     #[test]
-    fn known_hashes() {
+    fn hashes_match_known_values() {
         let rows: &[(&str, i32)] = &[
             ("21", -973_932_308),
             ("foobar", -790_332_482),
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_is_the_positive_hash_over_the_count() {
+    fn the_partition_is_the_positive_hash_modulo_the_count() {
         assert_eq!(
             partition_for_key(b"abc", 8),
             PartitionIndex(479_470_107 % 8)

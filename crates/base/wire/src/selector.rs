@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_stands_for_any_characters_and_nothing_else_does() {
+    fn only_the_asterisk_is_a_wildcard() {
         let cases = [
             (
                 "orders.*",

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn many_records_go_in_long_runs() {
+    fn many_records_are_placed_in_long_runs() {
         let mut spread = RoundRobinPartitioner::new(4, 0);
         let placed: Vec<_> = (0..100_000).map(|_| spread.place(1_000)).collect();
         let changes = placed.windows(2).filter(|pair| pair[0] != pair[1]).count();
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_is_skipped() {
+    fn skipping_advances_to_the_next_partition() {
         let mut spread = RoundRobinPartitioner::new(3, 1);
         assert_eq!(spread.place(1), PartitionIndex(1));
         assert_eq!(spread.skip(), PartitionIndex(2));

@@ -33,7 +33,7 @@ mod tests {
     use crate::reader::{ReadFault, Reader};
 
     #[test]
-    fn known_values() {
+    fn varints_match_known_encodings() {
         let rows: &[(i64, &[u8])] = &[
             (0, &[0]),
             (-1, &[1]),
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn too_wide_or_too_short() {
+    fn overlong_and_truncated_varints_are_rejected() {
         let rows: &[(&[u8], ReadFault)] = &[
             (&[], ReadFault::Short),
             (&[0x80], ReadFault::Short),
@@ -87,7 +87,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn reads_back_what_it_wrote(value: i64) {
+        fn varints_round_trip(value: i64) {
             let mut out = Vec::new();
             put_signed(&mut out, value);
             prop_assert_eq!(out.len(), size(zigzag(value)));

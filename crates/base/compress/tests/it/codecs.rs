@@ -68,7 +68,7 @@ fn an_uncompressed_batch_is_read_in_place() {
 }
 
 #[test]
-fn the_first_bytes_are_those_of_the_format() {
+fn output_begins_with_the_magic_bytes_of_its_format() {
     let start = |codec| compress(codec, &text())[..4].to_vec();
     assert_eq!(start(Compression::Gzip)[..3], [0x1f, 0x8b, 8]);
     assert_eq!(start(Compression::Lz4), [0x04, 0x22, 0x4d, 0x18]);
@@ -140,7 +140,7 @@ fn the_cap_is_exact() {
 }
 
 #[test]
-fn truncated_empty_and_followed_input_is_refused() {
+fn truncated_or_empty_input_and_trailing_bytes_are_refused() {
     for codec in REAL {
         let compressed = compress(codec, &text());
         for length in (0..compressed.len())

@@ -39,13 +39,13 @@ fn any_magic() -> impl Strategy<Value = &'static [u8]> {
 
 proptest! {
     #[test]
-    fn random_bytes(magic in any_magic(), bytes in vec(any::<u8>(), 0..300)) {
+    fn random_bytes_never_cause_a_panic(magic in any_magic(), bytes in vec(any::<u8>(), 0..300)) {
         try_all(&bytes);
         try_all(&[magic, &bytes[..]].concat());
     }
 
     #[test]
-    fn mutated_output(
+    fn mutated_compressed_data_never_causes_a_panic(
         input in vec(0..8_u8, 1..2000),
         changes in vec((any::<Index>(), any::<u8>()), 1..5),
         cut in proptest::option::of(any::<Index>()),

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_stays_as_it_is_and_may_be_absent() {
+    fn rewriting_keeps_the_contents_and_ignores_a_missing_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         write_again(&path).unwrap();

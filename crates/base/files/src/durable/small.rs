@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_replaced_and_nothing_stays_beside_it() {
+    fn replacing_a_file_leaves_no_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         for (bytes, mode) in [(b"old".as_slice(), 0o600), (b"newer", 0o400), (b"", 0o600)] {
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_count_as_nothing() {
+    fn a_file_of_only_zeros_counts_as_empty() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         assert_eq!(read_unless_empty(&path).unwrap(), None);

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_kinds_of_full_disks_are_known() {
+    fn a_full_disk_and_an_exceeded_quota_are_detected() {
         for (errno, expected) in [
             (Errno::NOSPC, true),
             (Errno::DQUOT, true),

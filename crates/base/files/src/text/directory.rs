@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_empty_directory_is_closed_and_another_one_is_reported() {
+    fn a_public_directory_is_made_private_if_empty_and_reported_otherwise() {
         let cases = [
             // Columns: mode, is empty, expected mode, expects a warning.
             (0o755, true, 0o700, false),

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_is_for_its_owner_and_the_group_of_the_process() {
+    fn a_secret_may_be_readable_only_by_its_owner_and_the_process_group() {
         let cases = [
             (0o600, 5, true),
             (0o400, 5, true),

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn every_encoding_becomes_utf_8() {
+    fn every_encoding_is_converted_to_utf_8() {
         let units = |text: &str| text.encode_utf16().collect::<Vec<u16>>();
         // Small reads split every character. Large ones fill the reader's buffer several times.
         for (at_once, lines) in [(1, 300), (3, 300), (1 << 20, 30_000)] {
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn other_bytes_pass_and_broken_text_is_named() {
+    fn other_bytes_pass_unchanged_and_errors_name_the_encoding() {
         for bytes in [
             b"".as_slice(),
             b"a",
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_line_that_is_short_is_not_held_back() {
+    fn a_short_first_line_is_returned_without_waiting_for_more_input() {
         struct Typed(usize);
         impl Read for Typed {
             fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {

@@ -20,7 +20,7 @@ fn allocation_keeps_the_length() {
 }
 
 #[test]
-fn a_placeholder_takes_its_blocks() {
+fn a_placeholder_file_occupies_disk_blocks() {
     for platform in PLATFORMS {
         let file = tempfile::tempfile().unwrap();
         platform.occupy(&file, 1 << 20).unwrap();
@@ -37,7 +37,7 @@ fn portable_allocation_reports_missing_space() {
 }
 
 #[test]
-fn the_machine_has_memory() {
+fn the_memory_size_of_the_machine_is_detected() {
     for platform in PLATFORMS {
         assert!(platform.machine_memory().unwrap() > 64 << 20);
     }

@@ -6,7 +6,7 @@ const REISSUED: Option<&str> = Some("mv new.crt crt");
 const NEW_KEY: Option<&str> = Some("mv new.key key; issue");
 
 #[test]
-fn an_unsupported_key_is_named() {
+fn the_error_names_an_unsupported_key_type() {
     let curve = |name| format!("new_key EC -pkeyopt ec_paramgen_curve:{name}");
     check(&[
         (&curve("P-384"), "", None),
@@ -38,7 +38,7 @@ fn an_unsupported_key_is_named() {
 }
 
 #[test]
-fn an_unsupported_signature_or_authority_is_named() {
+fn the_error_names_an_unsupported_signature_or_authority() {
     let Some(it) = Workspace::new() else { return };
     it.run("authority rsa rsa:2048");
     let by_rsa = |options| format!("cp rsa.crt trusted; CA=rsa issue {options}");
@@ -66,7 +66,7 @@ fn an_unsupported_signature_or_authority_is_named() {
 }
 
 #[test]
-fn a_missing_or_wrong_extension_is_named() {
+fn the_error_names_a_missing_or_wrong_extension() {
     let with = |extension| format!(r"EXTENSIONS='subjectAltName=DNS:node\n{extension}' issue");
     let self_signed =
         "openssl req -x509 -key key -subj /CN=node -addext subjectAltName=DNS:node -out crt";
@@ -105,7 +105,7 @@ fn a_missing_or_wrong_extension_is_named() {
 }
 
 #[test]
-fn a_certificate_of_version_1_is_issued_again_as_advised() {
+fn the_suggested_command_reissues_a_version_1_certificate() {
     // From OpenSSL 3.2 on, an X.509 version 1 certificate needs `-x509v1`.
     let script = "openssl req -x509v1 -key key -subj /CN=node -CA ca.crt -CAkey ca.key -out crt || \
                   openssl x509 -req -in request -CA ca.crt -CAkey ca.key -out crt";

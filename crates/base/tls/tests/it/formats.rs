@@ -30,7 +30,7 @@ fn keys_work_in_every_unencrypted_encoding() {
 }
 
 #[test]
-fn a_chain_is_used_whole_however_it_was_put_together() {
+fn a_whole_chain_is_loaded_in_any_order_and_format() {
     let scripts = [
         "cat leaf middle.crt",
         "cat ca.crt middle.crt leaf",
@@ -92,7 +92,7 @@ fn the_advised_command_converts_what_cannot_be_read() {
 }
 
 #[test]
-fn a_wrong_file_is_named_as_what_it_is() {
+fn the_error_says_what_a_wrong_file_contains() {
     check(&[
         ("cp original/key crt; cp original/crt key", "swapped", None),
         ("cp crt key; chmod 644 key", "only a certificate", None),

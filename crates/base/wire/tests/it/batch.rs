@@ -18,7 +18,7 @@ fn dump(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn golden_bytes() {
+fn a_batch_matches_its_golden_bytes() {
     let batch = small_batch().placed_at(Offset::new(7).unwrap(), LeaderEpoch(3));
     expect![[r#"
         00 00 00 00 00 00 00 07 00 00 00 44 00 00 00 03
@@ -135,7 +135,7 @@ fn missing_timestamps_become_the_append_time() {
 }
 
 #[test]
-fn lengths_that_do_not_fit() {
+fn invalid_lengths_are_rejected() {
     let good = small_batch().bytes().to_vec();
     let size = good.len();
     let with_length = |length: i32| {
@@ -182,7 +182,7 @@ fn every_truncation_is_refused() {
 }
 
 #[test]
-fn every_flipped_bit_is_noticed() {
+fn every_flipped_bit_is_detected() {
     let good = small_batch().bytes().clone();
     for bit in 0..good.len() * 8 {
         let mut bytes = good.to_vec();
@@ -230,7 +230,7 @@ fn an_overflowing_offset_and_epoch_saturate() {
 }
 
 #[test]
-fn the_time_of_appending_overrides_all_others() {
+fn the_log_append_time_overrides_record_timestamps() {
     let stamped = Batch::parse(changed(|bytes| {
         bytes[22] |= 0b1000;
         bytes[35..43].copy_from_slice(&77_i64.to_be_bytes());
@@ -257,7 +257,7 @@ fn a_batch_can_be_given_a_producer() {
 }
 
 #[test]
-fn batches_back_to_back_are_cut_apart() {
+fn concatenated_batches_are_parsed_one_by_one() {
     let two = batch_of(&[Record {
         value: Some(text("second")),
         ..Record::default()
@@ -275,7 +275,7 @@ fn batches_back_to_back_are_cut_apart() {
 }
 
 #[test]
-fn a_wrong_checksum_is_named() {
+fn a_wrong_checksum_is_reported_with_both_values() {
     let mut bytes = small_batch().bytes().to_vec();
     let stored = u32::from_be_bytes(bytes[17..21].try_into().unwrap());
     bytes[61] ^= 1;

@@ -82,7 +82,7 @@ fn a_builder_compresses_only_what_gets_smaller() {
 }
 
 #[test]
-fn a_builder_keeps_the_limits() {
+fn a_builder_enforces_its_limits() {
     let big = Record {
         value: Some(Bytes::from(vec![0; BATCH_BYTES_MAX - HEADER_BYTES - 13])),
         ..Record::default()
@@ -114,7 +114,7 @@ fn a_builder_keeps_the_limits() {
 }
 
 #[test]
-fn a_builder_counts_to_the_limit() {
+fn a_builder_accepts_exactly_the_maximum_record_count() {
     let mut builder = BatchBuilder::with_capacity(at(0), BATCH_BYTES_MAX, BATCH_BYTES_MAX);
     for _ in 0..BATCH_RECORDS_MAX {
         builder.push(&Record::default()).unwrap();

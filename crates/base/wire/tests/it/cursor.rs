@@ -50,7 +50,7 @@ fn only_cursors_that_were_too_long_are_written_in_version_2() {
 }
 
 #[test]
-fn golden_text_of_version_2() {
+fn a_version_2_cursor_matches_its_golden_text() {
     // Two runs: partitions 0 to 2, and 5. Offsets: 5, repeated once; 4, repeated once.
     let text = dense_with(&[2, 0, 2, 2, 0, 10, 0, 0, 1, 0, 0]);
     let expected = cursor(&[(0, 5), (1, 5), (2, 4), (5, 4)]);
@@ -58,7 +58,7 @@ fn golden_text_of_version_2() {
 }
 
 #[test]
-fn golden_text() {
+fn a_cursor_matches_its_golden_text() {
     let cursor = cursor(&[(0, 5), (1, 300), (4, 0)]);
     expect!["AQcHBwcHBwcHBwcHBwcHBwcDAAUArAICAAwwZ18"].assert_eq(&cursor.encode());
     // Three positions as (skipped partitions, offset): (0, 5), (0, 300), (2, 0).
@@ -81,7 +81,7 @@ fn the_largest_cursor_fits() {
 }
 
 #[test]
-fn positions_are_sorted_and_the_later_of_two_counts() {
+fn positions_are_sorted_and_the_last_duplicate_wins() {
     let mut cursor = cursor(&[(3, 1), (1, 2), (3, 4)]);
     assert_eq!(cursor.position(PartitionIndex(3)), Offset::new(4));
     assert_eq!(cursor.position(PartitionIndex(2)), None);
@@ -139,7 +139,7 @@ fn invalid_cursors_are_rejected() {
 }
 
 #[test]
-fn every_changed_character_is_noticed() {
+fn every_changed_character_is_detected() {
     let good = cursor(&[(0, 17), (1, 99_999)]).encode();
     for at in 0..good.len() {
         for other in ["A", "b", "_", "-", "7", "+", "/"] {
@@ -154,7 +154,7 @@ fn every_changed_character_is_noticed() {
 
 proptest! {
     #[test]
-    fn a_cursor_is_read_back(
+    fn a_cursor_round_trips(
         topic: [u8; 16],
         positions in proptest::collection::vec(
             (0..PARTITIONS_PER_TOPIC_MAX, 0..=Offset::MAX.get()),
@@ -169,7 +169,7 @@ proptest! {
     }
 
     #[test]
-    fn a_cursor_of_very_many_partitions_is_read_back(
+    fn a_cursor_of_very_many_partitions_round_trips(
         left_out in proptest::collection::btree_set(0..PARTITIONS_PER_TOPIC_MAX, 0..20),
         offsets in proptest::collection::vec(0..=Offset::MAX.get(), 1..2000),
         repeated in 1..9_usize,

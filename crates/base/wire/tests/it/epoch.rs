@@ -7,7 +7,7 @@ fn offset(value: u64) -> Offset {
 }
 
 #[test]
-fn the_beginning_of_an_epoch_reads_back_wherever_it_is_placed() {
+fn an_epoch_start_round_trips_at_any_offset() {
     for previous_end in [Offset::ZERO, offset(1 << 40), Offset::MAX] {
         let start = EpochStart { previous_end };
         let batch = start.into_batch(Timestamp::default()).unwrap();
@@ -19,7 +19,7 @@ fn the_beginning_of_an_epoch_reads_back_wherever_it_is_placed() {
 }
 
 #[test]
-fn messages_begin_no_epoch() {
+fn an_ordinary_batch_is_not_an_epoch_start() {
     let start = EpochStart {
         previous_end: offset(5),
     };

@@ -42,12 +42,12 @@ fn header_with(position: usize, byte: u8) -> [u8; SEGMENT_HEADER_BYTES] {
 }
 
 #[test]
-fn golden_segment_header() {
+fn a_segment_header_matches_its_golden_bytes() {
     expect!["4841524b5345473100010001aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa000000090000000000000102000000050000000000000000000000000000000021ca329f"].assert_eq(&hex(&header(SegmentEncryption::Sealed { key_id: 5 }).encode()));
 }
 
 #[test]
-fn segment_headers_that_are_refused() {
+fn invalid_segment_headers_are_refused() {
     let rows = [
         (header_with(0, b'h'), SegmentHeaderError::NotASegment),
         (header_with(9, 2), SegmentHeaderError::Version(2)),
@@ -66,7 +66,7 @@ fn segment_headers_that_are_refused() {
 }
 
 #[test]
-fn every_change_of_a_segment_header_is_noticed() {
+fn every_corruption_of_a_segment_header_is_detected() {
     let good = header(SegmentEncryption::Plain).encode();
     for length in 0..good.len() {
         let cut = SegmentHeader::decode(&good[..length]);
@@ -80,13 +80,13 @@ fn every_change_of_a_segment_header_is_noticed() {
 }
 
 #[test]
-fn a_golden_index_entry() {
+fn an_index_entry_matches_its_golden_bytes() {
     let entry = entry(0x0506, 0x0304, 0x1000);
     expect!["0000000000000506000000000000030400001000f4e33524"].assert_eq(&hex(&entry.encode()));
 }
 
 #[test]
-fn every_change_of_an_index_entry_is_noticed() {
+fn every_corruption_of_an_index_entry_is_detected() {
     let good = entry(5, 10, 70).encode();
     for bit in 0..good.len() * 8 {
         let mut bytes = good;
@@ -105,7 +105,7 @@ fn index(rows: &[(i64, u64, u32)]) -> Vec<u8> {
 }
 
 #[test]
-fn a_whole_index() {
+fn an_index_is_decoded_only_if_intact_and_ordered() {
     let good = index(&[(7, 0, 64), (7, 10, 1064), (9, 11, 2000)]);
     assert_eq!(IndexEntry::decode_all(&good).unwrap().len(), 3);
     assert_eq!(IndexEntry::decode_all(&[]), Ok(vec![]));
@@ -129,7 +129,7 @@ fn a_whole_index() {
 
 proptest! {
     #[test]
-    fn read_back_as_written(
+    fn segment_headers_and_index_entries_round_trip(
         topic: [u8; 16],
         index: u32,
         offset in 0..=Offset::MAX.get(),

@@ -36,7 +36,7 @@ fn read_records(batch: &Batch) {
 
 proptest! {
     #[test]
-    fn random_bytes(bytes in vec(any::<u8>(), 0..300)) {
+    fn random_bytes_never_cause_a_panic(bytes in vec(any::<u8>(), 0..300)) {
         let _ = SegmentHeader::decode(&bytes);
         let _ = IndexEntry::decode_all(&bytes);
         let _ = String::from_utf8_lossy(&bytes).parse::<Cursor>();
@@ -44,24 +44,24 @@ proptest! {
     }
 
     #[test]
-    fn random_text_is_no_cursor(text in "[A-Za-z0-9_-]{0,200}") {
+    fn random_text_is_rejected_as_a_cursor(text in "[A-Za-z0-9_-]{0,200}") {
         prop_assert!(text.parse::<Cursor>().is_err());
     }
 
     #[test]
-    fn random_records_in_a_valid_batch(payload in vec(any::<u8>(), 0..200), count in 1..50_i32) {
+    fn random_records_in_a_valid_batch_never_cause_a_panic(payload in vec(any::<u8>(), 0..200), count in 1..50_i32) {
         read_records(&around(&payload, count));
     }
 
     /// Small byte values yield valid lengths more often than uniformly random bytes.
     #[test]
-    fn nearly_records(payload in vec(0..12_u8, 0..200), count in 1..20_i32) {
+    fn almost_valid_records_never_cause_a_panic(payload in vec(0..12_u8, 0..200), count in 1..20_i32) {
         read_records(&around(&payload, count));
     }
 
     /// Mutates a valid batch. Recomputing the checksum lets the mutations reach the later checks.
     #[test]
-    fn mutated_batches(
+    fn mutated_batches_never_cause_a_panic(
         records in vec(any_record(), 1..6),
         changes in vec((any::<Index>(), any::<u8>()), 1..6),
         cut in proptest::option::of(any::<Index>()),

@@ -48,7 +48,7 @@ fn keys_and_values_are_slices_of_the_payload() {
 }
 
 #[test]
-fn none_and_empty_differ() {
+fn null_and_empty_fields_are_distinct() {
     let payload = sized(&[0, 0, 0, z(0), z(-1), z(1), z(0), z(-1)]);
     let (_, record) = read(&payload, 1).remove(0).unwrap();
     assert_eq!((record.key, record.value), (Some(Bytes::new()), None));
@@ -57,7 +57,7 @@ fn none_and_empty_differ() {
 }
 
 #[test]
-fn malformed_records() {
+fn malformed_records_are_rejected() {
     let huge = [0xfe, 0xff, 0xff, 0xff, 0x0f];
     let body = |fields: &[&[u8]]| sized(&fields.concat());
     let rows: &[(Vec<u8>, RecordFault)] = &[
@@ -91,7 +91,7 @@ fn malformed_records() {
 }
 
 #[test]
-fn timestamps_stay_in_range() {
+fn out_of_range_timestamps_are_rejected() {
     // The base timestamp is 1000. The deltas are −1001 and `i64::MAX`.
     let below: &[u8] = &[0xd1, 0x0f];
     let above: &[u8] = &[0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
@@ -102,7 +102,7 @@ fn timestamps_stay_in_range() {
 }
 
 #[test]
-fn the_payload_holds_exactly_the_records_promised() {
+fn the_payload_must_hold_exactly_the_stated_record_count() {
     let two = [empty_record(0), empty_record(1)].concat();
     assert!(matches!(read(&two, 2)[..], [Ok(_), Ok(_)]));
     let surplus = read(&two, 1);
@@ -112,7 +112,7 @@ fn the_payload_holds_exactly_the_records_promised() {
 }
 
 #[test]
-fn order_and_gaps_are_noticed() {
+fn out_of_sequence_offset_deltas_are_rejected() {
     let swapped = [empty_record(1), empty_record(0)].concat();
     assert_eq!(read(&swapped, 2)[0], fault(0, OffsetDelta(1)));
     let twice = [empty_record(0), empty_record(0)].concat();

@@ -22,7 +22,7 @@ fn is_genuine(batch: &Batch) -> bool {
 }
 
 #[test]
-fn a_signed_batch_is_read_like_another() {
+fn a_signed_batch_has_the_same_records_as_an_unsigned_one() {
     let plain = small_batch().placed_at(Offset::new(70).unwrap(), LeaderEpoch(3));
     let signed = plain.clone().signed_by(sign);
     let read = Batch::parse(signed.bytes().clone()).unwrap();
