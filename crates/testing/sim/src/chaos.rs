@@ -14,6 +14,7 @@ use crate::driver::Driver;
 use crate::engine;
 use crate::flip;
 use crate::plan::{self, Step};
+use crate::trace::Trace;
 
 const STEPS: usize = 400;
 
@@ -80,15 +81,14 @@ impl Faults {
 }
 
 pub fn run(seed: u64) -> Result<ChaosReport, Violation> {
-    live(&mut Driver::new(seed)?, seed)
+    live(&mut Driver::new(seed, Trace::OFF)?, seed)
 }
 
 /// Returns the steps, disk operations and acks of one seed, one per line. The trace is deterministic.
 pub fn trace(seed: u64) -> Result<String, Violation> {
-    let mut driver = Driver::new(seed)?;
-    let end =
-        live(&mut driver, seed).map_or_else(|violation| violation.to_string(), |_| String::new());
-    Ok(format!("{}{end}", driver.trace()))
+    let mut driver = Driver::new(seed, Trace::ON)?;
+    let result = live(&mut driver, seed);
+    Ok(driver.trace.finish(&result))
 }
 
 fn live(driver: &mut Driver, seed: u64) -> Result<ChaosReport, Violation> {

@@ -56,17 +56,24 @@ impl fmt::Display for Violation {
     }
 }
 
+/// Turns an error that must not occur into a violation.
+pub(crate) trait OrViolate<T> {
+    fn or_violate(self, invariant: &'static str) -> Result<T, Violation>;
+}
+
+impl<T, E: fmt::Display> OrViolate<T> for Result<T, E> {
+    fn or_violate(self, invariant: &'static str) -> Result<T, Violation> {
+        self.map_err(|error| Violation::new(invariant, error))
+    }
+}
+
 pub(crate) fn ensure(
     holds: bool,
     invariant: &'static str,
     detail: impl FnOnce() -> String,
 ) -> Result<(), Violation> {
-    if holds {
-        Ok(())
-    } else {
-        Err(Violation {
-            invariant,
-            detail: detail(),
-        })
+    match holds {
+        true => Ok(()),
+        false => Err(Violation::new(invariant, detail())),
     }
 }

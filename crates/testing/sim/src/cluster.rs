@@ -14,13 +14,18 @@ mod membership;
 pub mod pure;
 pub mod replicas;
 mod timer;
+mod voters;
 pub mod whole;
 
-fn format_trace<R: std::fmt::Debug>(
-    (result, trace): (Result<R, crate::Violation>, String),
-) -> String {
-    match result {
-        Ok(report) => format!("{trace}{report:?}\n"),
-        Err(violation) => format!("{trace}{violation}\n"),
-    }
+/// Runs a simulation on one thread, with a clock that jumps to the next timer.
+fn in_simulated_time<R>(simulation: impl Future<Output = R>) -> R {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .build();
+    #[expect(
+        clippy::expect_used,
+        reason = "a runtime without I/O needs no resources"
+    )]
+    runtime.expect("a runtime").block_on(simulation)
 }

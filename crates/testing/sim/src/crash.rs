@@ -3,7 +3,9 @@
 //! The workload runs once. After each mutating disk operation, before it returns, the disk is copied as each crash mode
 //! would leave it. A store is recovered from the copy and compared with the history up to that point.
 
+use std::panic::resume_unwind;
 use std::sync::Arc;
+use std::thread;
 
 use model::Rng;
 use parking_lot::Mutex;
@@ -15,6 +17,7 @@ use crate::driver::Driver;
 use crate::engine;
 use crate::history::History;
 use crate::plan::{self, SLOTS, Step};
+use crate::trace::Trace;
 
 /// Percentage of crashes after which the recovered store gets additional checks.
 const DEEPER_PERCENT: u64 = 8;
@@ -46,7 +49,7 @@ struct Progress {
 
 pub fn explore(run: CrashRun) -> Result<CrashReport, Violation> {
     let progress = Arc::new(Mutex::new(Progress::default()));
-    let mut driver = Driver::over(SimDisk::new(run.seed));
+    let mut driver = Driver::over(SimDisk::new(run.seed), Trace::OFF);
     watch(&driver, run, &progress);
     driver.open()?;
     for (number, step) in plan::steps(run.seed, run.steps).into_iter().enumerate() {
@@ -63,6 +66,29 @@ pub fn explore(run: CrashRun) -> Result<CrashReport, Violation> {
     let mut report = progress.lock().report;
     report.acks = driver.history.lock().acks.len() as u64;
     Ok(report)
+}
+
+/// Crashes at every operation, or only at the given one, on all processors.
+pub fn explore_all(seed: u64, steps: usize, only: Option<u64>) -> Result<CrashReport, Violation> {
+    let parts = thread::available_parallelism().map_or(1, |count| count.get() as u64);
+    let run = |part| CrashRun {
+        seed,
+        steps,
+        parts,
+        part,
+        only,
+    };
+    thread::scope(|scope| {
+        let spawn = |part| scope.spawn(move || explore(run(part)));
+        let mut total = CrashReport::default();
+        for thread in (0..parts).map(spawn).collect::<Vec<_>>() {
+            let report = thread.join().unwrap_or_else(|panic| resume_unwind(panic))?;
+            total.crash_points += report.crash_points;
+            total.recoveries += report.recoveries;
+            total.acks = report.acks;
+        }
+        Ok(total)
+    })
 }
 
 fn watch(driver: &Driver, run: CrashRun, progress: &Arc<Mutex<Progress>>) {
@@ -111,9 +137,10 @@ fn cut(
     history.adopt(&found.bounds());
     crash_during_recovery(&copy, &found, &history, &mut rng)?;
     drop(log);
-    let mut driver = Driver::resume(found_disk, history)?;
+    let trace = run.only.map_or(Trace::OFF, |_| Trace::ON);
+    let mut driver = Driver::resume(found_disk, history, trace)?;
     second_life(&mut driver, seed).map_err(|violation| {
-        let trace = run.only.map_or("", |_| driver.trace());
+        let trace = driver.trace.text();
         violation.at(format!("{trace}in the second life"))
     })
 }
@@ -151,19 +178,11 @@ fn crash_during_recovery(
 
 /// Checks that a recovered store accepts appends and that they survive another crash.
 fn second_life(driver: &mut Driver, seed: u64) -> Result<(), Violation> {
-    let appends = (0..SLOTS).map(|slot| Step::Append {
-        slot,
-        records: 2,
-        value_bytes: 300,
-    });
+    let appends = (0..SLOTS).map(|slot| Step::append(slot, 2, 300));
     for step in appends.chain([Step::Commit, Step::Flush, Step::Checkpoint]) {
         driver.step(step)?;
     }
-    driver.step(Step::Append {
-        slot: 0,
-        records: 1,
-        value_bytes: 50,
-    })?;
+    driver.step(Step::append(0, 1, 50))?;
     driver.step(Step::Commit)?;
     driver.check_now()?;
     let crashed = driver.disk.crash(Crash::Torn, seed);

@@ -2,7 +2,6 @@
 
 mod life;
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,10 +12,11 @@ use simdisk::SimDisk;
 
 use crate::batch::BatchShape;
 use crate::check::recovery;
-use crate::check::{S2, S3, S8, Violation, ensure};
+use crate::check::{OrViolate, S2, S3, S8, Violation, ensure};
 use crate::engine::{self, Log};
 use crate::history::{History, PartitionHistory, Presence};
 use crate::plan::{self, LONG_SLOT, SLOTS, Step};
+use crate::trace::Trace;
 
 /// Small enough that a segment rolls every few flushes.
 const SEGMENT_BYTES: u64 = 4 * 1024;
@@ -33,17 +33,17 @@ pub(crate) struct Driver {
     ops_seen: u64,
     /// The disk's operation count when the current process started.
     process_start_op: u64,
-    trace: String,
+    pub(crate) trace: Trace,
 }
 
 impl Driver {
-    pub(crate) fn new(seed: u64) -> Result<Self, Violation> {
-        let mut driver = Self::over(SimDisk::new(seed));
+    pub(crate) fn new(seed: u64, trace: Trace) -> Result<Self, Violation> {
+        let mut driver = Self::over(SimDisk::new(seed), trace);
         driver.open()?;
         Ok(driver)
     }
 
-    pub(crate) fn over(disk: SimDisk) -> Self {
+    pub(crate) fn over(disk: SimDisk, trace: Trace) -> Self {
         Self {
             disk,
             history: Arc::default(),
@@ -52,20 +52,20 @@ impl Driver {
             now_ms: EPOCH_MS,
             ops_seen: 0,
             process_start_op: 0,
-            trace: String::new(),
+            trace,
         }
     }
 
     /// Opens the store on a disk whose contents match `history`.
-    pub(crate) fn resume(disk: SimDisk, mut history: History) -> Result<Self, Violation> {
-        let mut driver = Self::over(disk);
-        let present = |partition: &PartitionHistory| partition.presence == Presence::Present;
-        let places = history
-            .partitions
-            .iter()
-            .enumerate()
-            .filter(|(_, known)| present(known));
-        for (slot, (place, _)) in driver.slots.iter_mut().zip(places) {
+    pub(crate) fn resume(
+        disk: SimDisk,
+        mut history: History,
+        trace: Trace,
+    ) -> Result<Self, Violation> {
+        let mut driver = Self::over(disk, trace);
+        let places = 0..history.partitions.len();
+        let present = places.filter(|it| history.partitions[*it].presence == Presence::Present);
+        for (slot, place) in driver.slots.iter_mut().zip(present) {
             *slot = Some(place);
         }
         history.acks.clear();
@@ -76,7 +76,7 @@ impl Driver {
 
     /// Runs one step and the cheap invariant checks.
     pub(crate) fn step(&mut self, step: Step) -> Result<(), Violation> {
-        let _ = writeln!(self.trace, "{step}");
+        self.trace.note(format_args!("{step}"));
         let acted = self.act(step);
         self.note_ops();
         acted?;
@@ -89,10 +89,6 @@ impl Driver {
 
     pub(crate) fn has_stopped(&self) -> bool {
         self.history.lock().stopped || self.log.as_ref().is_none_or(engine::has_stopped)
-    }
-
-    pub(crate) fn trace(&self) -> &str {
-        &self.trace
     }
 
     fn act(&mut self, step: Step) -> Result<(), Violation> {
@@ -116,13 +112,6 @@ impl Driver {
             Step::Read { slot, percent } => self.read(slot, percent),
             Step::Reopen => self.reopen(),
         }
-    }
-
-    pub(crate) fn with_open<T: Default>(
-        &self,
-        act: impl FnOnce(&Log) -> Result<T, Violation>,
-    ) -> Result<T, Violation> {
-        self.log.as_ref().map_or(Ok(T::default()), act)
     }
 
     fn drive<T>(&self, step: impl FnOnce(&Log) -> T) -> Result<(), Violation> {
@@ -160,7 +149,7 @@ impl Driver {
             Ok(()) => self.history.lock().taken(),
             Err(error) => {
                 self.history.lock().not_taken(place, id);
-                let _ = writeln!(self.trace, "  {error}");
+                self.trace.note(format_args!("  {error}"));
                 let callers_fault = matches!(error, seglog::AppendError::OutOfOrder { .. });
                 ensure(!callers_fault, S2, || format!("{partition}: {error}"))?;
             }
@@ -215,7 +204,7 @@ impl Driver {
             }
             Err(error) => {
                 self.history.lock().at(place).start_unsure = true;
-                let _ = writeln!(self.trace, "  {error}");
+                self.trace.note(format_args!("  {error}"));
             }
         }
         Ok(())
@@ -231,7 +220,7 @@ impl Driver {
         if waits() {
             return Ok(());
         }
-        let bounds = log.bounds(id).map_err(|error| Violation::new(S2, error))?;
+        let bounds = log.bounds(id).or_violate(S2)?;
         let end = {
             let mut history = self.history.lock();
             let wanted = share(history.at(place), percent).max(bounds.start);
@@ -245,7 +234,7 @@ impl Driver {
                 })
             }
             Err(error) => {
-                let _ = writeln!(self.trace, "  {error}");
+                self.trace.note(format_args!("  {error}"));
                 let callers_fault = matches!(error, seglog::StoreError::Invalid(_));
                 ensure(!callers_fault, S2, || format!("{id}: {error}"))
             }
@@ -258,13 +247,8 @@ impl Driver {
             return Ok(());
         };
         let up_to = share(self.history.lock().at(place), percent);
-        let parts = log
-            .finished(id)
-            .map_err(|error| Violation::new(S3, error))?;
-        let start = log
-            .bounds(id)
-            .map_err(|error| Violation::new(S3, error))?
-            .start;
+        let parts = log.finished(id).or_violate(S3)?;
+        let start = log.bounds(id).or_violate(S3)?.start;
         // Skip a partly deleted first segment, whose deleted records cannot be read.
         let mut parts = parts.into_iter().map(|part| part.offsets);
         let parts = parts.by_ref().filter(|part| start <= part.start);
@@ -287,7 +271,7 @@ impl Driver {
                 Err(Violation::new(S2, format!("{id}: {error}")))
             }
             Err(error) => {
-                let _ = writeln!(self.trace, "  {error}");
+                self.trace.note(format_args!("  {error}"));
                 Ok(())
             }
             Ok(()) => Ok(()),
@@ -303,10 +287,7 @@ impl Driver {
         let aged = known.map(|(place, id)| (id, self.history.lock().at(place).aged(now)));
         log.retain(&aged.collect());
         for (place, id) in (0..SLOTS).filter_map(|slot| self.partition(slot)) {
-            let start = log
-                .bounds(id)
-                .map_err(|error| Violation::new(S2, error))?
-                .start;
+            let start = log.bounds(id).or_violate(S2)?.start;
             let mut history = self.history.lock();
             let (least, most) = (history.at(place).start, history.at(place).start_max);
             ensure((least..=most).contains(&start), S2, || {
@@ -343,28 +324,27 @@ impl Driver {
     }
 
     fn note_ops(&mut self) {
+        if !self.trace.is_on() {
+            return;
+        }
         for op in self.disk.ops_since(self.ops_seen) {
             self.ops_seen = op.number + 1;
-            let _ = writeln!(self.trace, "  {op}");
+            self.trace.note(format_args!("  {op}"));
         }
-        let _ = writeln!(
-            self.trace,
-            "  {} acks at {:?}",
-            self.history.lock().acks.len(),
-            self.disk.elapsed()
-        );
+        let (acks, at) = (self.history.lock().acks.len(), self.disk.elapsed());
+        self.trace.note(format_args!("  {acks} acks at {at:?}"));
     }
 }
 
 /// Returns the deterministic trace of a run without faults.
 pub fn trace(seed: u64, steps: usize) -> Result<String, Violation> {
-    let mut driver = Driver::new(seed)?;
+    let mut driver = Driver::new(seed, Trace::ON)?;
     for step in plan::steps(seed, steps) {
         driver.step(step)?;
     }
     driver.check_now()?;
     driver.check_acks()?;
-    Ok(driver.trace)
+    Ok(driver.trace.text().to_owned())
 }
 
 /// Returns the slot's settings. Slots differ in segment size and retention.

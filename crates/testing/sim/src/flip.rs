@@ -8,10 +8,11 @@ use seglog::{ReadError, StoreError};
 use simdisk::{Crash, SimDisk};
 
 use crate::check::recovery::{self, PartitionContents, StoreContents, end_of};
-use crate::check::{S3, Violation, ensure};
+use crate::check::{OrViolate, S3, Violation, ensure};
 use crate::driver::Driver;
 use crate::engine::{self, Log};
 use crate::plan::{self, Step};
+use crate::trace::Trace;
 
 /// Length of each file's prefix in which every byte gets a flip, because it holds headers and tables.
 const FRONT_BYTES: u64 = 128;
@@ -51,7 +52,7 @@ pub fn explore(seed: u64, steps: usize, per_page: u64) -> Result<FlipReport, Vio
 
 /// Runs the workload and returns the resulting disk.
 fn leave(seed: u64, steps: usize, state: State) -> Result<SimDisk, Violation> {
-    let mut driver = Driver::new(seed)?;
+    let mut driver = Driver::new(seed, Trace::OFF)?;
     for step in plan::steps(seed, steps) {
         driver.step(step)?;
     }
@@ -60,11 +61,7 @@ fn leave(seed: u64, steps: usize, state: State) -> Result<SimDisk, Violation> {
         State::Killed => {
             driver.step(Step::Flush)?;
             for slot in 0..plan::SLOTS {
-                driver.step(Step::Append {
-                    slot,
-                    records: 2,
-                    value_bytes: 700,
-                })?;
+                driver.step(Step::append(slot, 2, 700))?;
                 driver.step(Step::Commit)?;
             }
             driver.step(Step::IdleMark)?;
@@ -143,7 +140,7 @@ pub(crate) fn s3_damage_is_reported_never_served(
 
 fn reads_are_exact_or_damaged(log: &Log, expected: &PartitionContents) -> Result<bool, Violation> {
     let id = expected.id;
-    let bounds = log.bounds(id).map_err(|error| Violation::new(S3, error))?;
+    let bounds = log.bounds(id).or_violate(S3)?;
     ensure(bounds == expected.bounds, S3, || {
         format!(
             "{id}: {bounds:?} with no error reported, was {:?}",

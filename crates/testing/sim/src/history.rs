@@ -254,16 +254,8 @@ impl History {
 
     fn find(&self, id: u64) -> Option<(usize, usize)> {
         let open = |entry: &Entry| entry.id == id && entry.outcome == Outcome::Waiting;
-        self.partitions
-            .iter()
-            .enumerate()
-            .find_map(|(place, partition)| {
-                partition
-                    .entries
-                    .iter()
-                    .rposition(open)
-                    .map(|index| (place, index))
-            })
+        let mut partitions = self.partitions.iter().enumerate();
+        partitions.find_map(|(place, it)| Some((place, it.entries.iter().rposition(open)?)))
     }
 
     pub(crate) fn waiting(&self) -> impl Iterator<Item = &Entry> {

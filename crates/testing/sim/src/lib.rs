@@ -23,6 +23,7 @@ pub mod flip;
 mod history;
 mod plan;
 pub mod rare_faults;
+mod trace;
 
 pub use check::Violation;
 pub use driver::trace;

@@ -3,10 +3,8 @@
 #![expect(clippy::print_stdout, reason = "the report is for a person or a log")]
 
 use std::process::ExitCode;
-use std::thread;
-use std::time::Duration;
 
-use sim::cluster::replicas::{self, access, gossip, new_topics, queues, scheduled};
+use sim::cluster::replicas::{Report, Scenario};
 use sim::cluster::{pure, whole};
 use sim::crash::CrashRun;
 use sim::{Violation, chaos, crash, epochs, flip, rare_faults};
@@ -45,8 +43,8 @@ rare-faults
 const CHAOS_SEEDS: u64 = 200;
 const QUICK_REPLICA_SEEDS: u64 = 20;
 
+#[derive(Clone, Copy)]
 struct Args {
-    what: String,
     seed: u64,
     seeds: u64,
     steps: usize,
@@ -56,33 +54,34 @@ struct Args {
     trace: bool,
 }
 
+impl Args {
+    const fn sample(&self, seeds: u64) -> Self {
+        Self { seeds, ..*self }
+    }
+}
+
 fn main() -> ExitCode {
-    let Some(args) = parse(std::env::args().skip(1)) else {
+    let Some((what, args)) = parse(std::env::args().skip(1)) else {
         println!("{USAGE}");
         return ExitCode::from(2);
     };
-    let result = match args.what.as_str() {
-        _ if args.trace => print_trace(&args),
-        "crash" => every_crash(&args),
-        "flip" => every_flip(&args),
-        "chaos" => every_chaos(&args),
-        "quick" => quick(&args),
-        "pure" => every_pure(&args),
-        "cluster" => every_cluster(&args),
-        "scripts" => every_script(&args),
-        "quick-cluster" => quick_cluster(&args),
-        "replicas" => every_replica(&args),
-        "quick-replicas" => every_replica(&Args {
-            seeds: QUICK_REPLICA_SEEDS,
-            ..args
-        }),
-        "gossip" => every_gossip(&args),
-        "new-topics" => every_new_topic(&args),
-        "access" => every_access(&args),
-        "queues" => every_queue(&args),
-        "scheduled" => every_schedule(&args),
-        "epochs" => every_epoch(&args),
-        "rare-faults" => run_seeds(&args, "rare-faults", rare_faults::run).map(drop),
+    let scenario = Scenario::ALL.into_iter().find(|it| it.name() == what);
+    let result = match (what.as_str(), scenario) {
+        _ if args.trace => print_trace(&what, scenario, &args),
+        (_, Some(scenario)) => every_broker_seed(scenario, &args),
+        ("crash", _) => every_crash(&args),
+        ("flip", _) => every_flip(&args),
+        ("chaos", _) => every_chaos(&args),
+        ("quick", _) => quick(&args),
+        ("pure", _) => every_pure(&args),
+        ("cluster", _) => every_cluster(&args),
+        ("scripts", _) => every_script(&args),
+        ("quick-cluster", _) => quick_cluster(&args),
+        ("quick-replicas", _) => {
+            every_broker_seed(Scenario::Replicas, &args.sample(QUICK_REPLICA_SEEDS))
+        }
+        ("epochs", _) => every_epoch(&args),
+        ("rare-faults", _) => run_seeds(&args, "rare-faults", rare_faults::run).map(drop),
         _ => every_crash(&args)
             .and_then(|()| every_flip(&args))
             .and_then(|()| every_chaos(&args)),
@@ -96,9 +95,9 @@ fn main() -> ExitCode {
     }
 }
 
-fn parse(mut words: impl Iterator<Item = String>) -> Option<Args> {
+fn parse(mut words: impl Iterator<Item = String>) -> Option<(String, Args)> {
+    let mut what = "all".to_owned();
     let mut args = Args {
-        what: "all".to_owned(),
         seed: 1,
         seeds: CHAOS_SEEDS,
         steps: 1000,
@@ -110,9 +109,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Args> {
         match word.as_str() {
             "crash" | "flip" | "chaos" | "all" | "quick" | "pure" | "cluster" | "scripts"
             | "quick-cluster" | "replicas" | "quick-replicas" | "gossip" | "new-topics"
-            | "access" | "queues" | "scheduled" | "epochs" | "rare-faults" => {
-                args.what = word;
-            }
+            | "access" | "queues" | "scheduled" | "epochs" | "rare-faults" => what = word,
             "--seed" => args.seed = words.next()?.parse().ok()?,
             "--seeds" => args.seeds = words.next()?.parse().ok()?,
             "--steps" => args.steps = words.next()?.parse().ok()?,
@@ -122,7 +119,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Args> {
             _ => return None,
         }
     }
-    Some(args)
+    Some((what, args))
 }
 
 /// Formats a violation with the command that replays it.
@@ -141,17 +138,12 @@ fn run_seeds<R>(
         .collect()
 }
 
-fn print_trace(args: &Args) -> Result<(), String> {
-    let trace = match args.what.as_str() {
-        "chaos" => chaos::trace(args.seed),
-        "pure" => Ok(pure::trace(args.seed)),
-        "cluster" => Ok(whole::trace(args.seed)),
-        "replicas" => Ok(replicas::trace(args.seed)),
-        "gossip" => Ok(gossip::trace(args.seed)),
-        "new-topics" => Ok(new_topics::trace(args.seed)),
-        "access" => Ok(access::trace(args.seed)),
-        "queues" => Ok(queues::trace(args.seed)),
-        "scheduled" => Ok(scheduled::trace(args.seed)),
+fn print_trace(what: &str, scenario: Option<Scenario>, args: &Args) -> Result<(), String> {
+    let trace = match (what, scenario) {
+        (_, Some(scenario)) => Ok(scenario.trace(args.seed)),
+        ("chaos", _) => chaos::trace(args.seed),
+        ("pure", _) => Ok(pure::trace(args.seed)),
+        ("cluster", _) => Ok(whole::trace(args.seed)),
         _ => sim::trace(args.seed, args.steps),
     };
     print!("{}", trace.map_err(|violation| violation.to_string())?);
@@ -159,27 +151,10 @@ fn print_trace(args: &Args) -> Result<(), String> {
 }
 
 fn every_crash(args: &Args) -> Result<(), String> {
-    let parts = thread::available_parallelism().map_or(1, |count| count.get() as u64);
-    let run = |part| CrashRun {
-        seed: args.seed,
-        steps: args.steps,
-        parts,
-        part,
-        only: args.op,
-    };
-    let reports: Vec<_> = thread::scope(|scope| {
-        let spawn = |part| scope.spawn(move || crash::explore(run(part)));
-        let threads: Vec<_> = (0..parts).map(spawn).collect();
-        threads.into_iter().map(|thread| thread.join()).collect()
-    });
-    let (mut points, mut recoveries) = (0, 0);
-    for report in reports {
-        let report = report.map_err(|_| "a simulation thread panicked".to_owned())?;
-        let command = format!("crash --seed {} --steps {}", args.seed, args.steps);
-        let report = report.map_err(|violation| failed(&violation, &command))?;
-        points += report.crash_points;
-        recoveries += report.recoveries;
-    }
+    let command = format!("crash --seed {} --steps {}", args.seed, args.steps);
+    let report = crash::explore_all(args.seed, args.steps, args.op);
+    let report = report.map_err(|violation| failed(&violation, &command))?;
+    let (points, recoveries) = (report.crash_points, report.recoveries);
     println!("crash: {points} crash points, {recoveries} recoveries, all invariants hold");
     Ok(())
 }
@@ -246,82 +221,39 @@ fn every_cluster(args: &Args) -> Result<(), String> {
     Ok(())
 }
 
-fn every_replica(args: &Args) -> Result<(), String> {
-    let (mut starts, mut acknowledged, mut leaders) = (0, 0, 0);
-    for report in run_seeds(args, "replicas", replicas::run)? {
-        starts += report.starts;
-        acknowledged += report.acknowledged;
-        leaders += report.leaders;
-    }
-    println!(
-        "replicas: {} seeds, {starts} starts, {acknowledged} batches acknowledged, {leaders} leaders",
-        args.seeds
-    );
-    Ok(())
-}
-
-fn every_gossip(args: &Args) -> Result<(), String> {
-    let (mut starts, mut acknowledged, mut slowest) = (0, 0, Duration::ZERO);
-    for report in run_seeds(args, "gossip", gossip::run)? {
-        starts += report.starts;
-        acknowledged += report.acknowledged;
-        slowest = slowest.max(report.convergence);
-    }
-    println!(
-        "gossip: {} seeds, {starts} starts, {acknowledged} batches acknowledged, converged within {slowest:?}",
-        args.seeds
-    );
-    Ok(())
-}
-
-fn every_new_topic(args: &Args) -> Result<(), String> {
-    let (mut acknowledged, mut merged) = (0, 0);
-    for report in run_seeds(args, "new-topics", new_topics::run)? {
-        acknowledged += report.acknowledged;
-        merged += report.merged;
-    }
-    println!(
-        "new-topics: {} seeds, {acknowledged} messages acknowledged, {merged} topics merged",
-        args.seeds
-    );
-    Ok(())
-}
-
-fn every_access(args: &Args) -> Result<(), String> {
-    let (mut acknowledged, mut stale) = (0, 0);
-    for report in run_seeds(args, "access", access::run)? {
-        acknowledged += report.acknowledged;
-        stale += report.stale_guards;
-    }
-    println!(
-        "access: {} seeds, {acknowledged} changes acknowledged, {stale} stale guards refused",
-        args.seeds
-    );
-    Ok(())
-}
-
-fn every_queue(args: &Args) -> Result<(), String> {
-    let (mut jobs, mut deliveries, mut redriven) = (0, 0, 0);
-    for report in run_seeds(args, "queues", queues::run)? {
-        jobs += report.acknowledged;
-        deliveries += report.deliveries;
-        redriven += report.redriven;
-    }
-    println!(
-        "queues: {} seeds, {jobs} jobs, {deliveries} deliveries, {redriven} jobs redriven",
-        args.seeds
-    );
-    Ok(())
-}
-
-fn every_schedule(args: &Args) -> Result<(), String> {
-    let reports = run_seeds(args, "scheduled", scheduled::run)?;
-    let messages: u64 = reports.iter().map(|report| report.acknowledged).sum();
-    let cancelled: u64 = reports.iter().map(|report| report.cancelled).sum();
-    println!(
-        "scheduled: {} seeds, {messages} delayed messages, {cancelled} cancelled",
-        args.seeds
-    );
+fn every_broker_seed(scenario: Scenario, args: &Args) -> Result<(), String> {
+    let reports = run_seeds(args, scenario.name(), |seed| scenario.run(seed))?;
+    let sum = |count: fn(&Report) -> u64| reports.iter().map(count).sum::<u64>();
+    let (starts, acked) = (sum(|it| it.starts), sum(|it| it.acknowledged));
+    let slowest = reports.iter().map(|it| it.convergence).max();
+    let summary = match scenario {
+        Scenario::Replicas => format!(
+            "{starts} starts, {acked} batches acknowledged, {} leaders",
+            sum(|it| it.leaders)
+        ),
+        Scenario::Gossip => format!(
+            "{starts} starts, {acked} batches acknowledged, converged within {:?}",
+            slowest.unwrap_or_default()
+        ),
+        Scenario::NewTopics => format!(
+            "{acked} messages acknowledged, {} topics merged",
+            sum(|it| it.merged)
+        ),
+        Scenario::Access => format!(
+            "{acked} changes acknowledged, {} stale guards refused",
+            sum(|it| it.stale_guards)
+        ),
+        Scenario::Queues => format!(
+            "{acked} jobs, {} deliveries, {} jobs redriven",
+            sum(|it| it.deliveries),
+            sum(|it| it.redriven)
+        ),
+        Scenario::Scheduled => format!(
+            "{acked} delayed messages, {} cancelled",
+            sum(|it| it.cancelled)
+        ),
+    };
+    println!("{}: {} seeds, {summary}", scenario.name(), args.seeds);
     Ok(())
 }
 
@@ -349,14 +281,9 @@ fn every_script(args: &Args) -> Result<(), String> {
 }
 
 fn quick_cluster(args: &Args) -> Result<(), String> {
-    let sample = |seeds| Args {
-        what: String::new(),
-        seeds,
-        ..*args
-    };
-    every_pure(&sample(120))?;
-    every_script(&sample(1))?;
-    every_cluster(&sample(12))
+    every_pure(&args.sample(120))?;
+    every_script(&args.sample(1))?;
+    every_cluster(&args.sample(12))
 }
 
 fn quick(args: &Args) -> Result<(), String> {
@@ -369,20 +296,14 @@ fn quick(args: &Args) -> Result<(), String> {
     };
     let crashes = crash::explore(run);
     crashes.map_err(|violation| failed(&violation, &format!("quick --seed {}", args.seed)))?;
-    let some = |seed, seeds| {
-        every_chaos(&Args {
-            what: String::new(),
-            seed,
-            seeds,
-            ..*args
-        })
-    };
-    some(args.seed, 60)?;
+    every_chaos(&args.sample(60))?;
     for seed in chaos::KNOWN_SEEDS {
-        some(seed, 1)?;
+        every_chaos(&Args {
+            seed,
+            ..args.sample(1)
+        })?;
     }
     every_flip(&Args {
-        what: String::new(),
         steps: 150,
         per_page: 4,
         ..*args

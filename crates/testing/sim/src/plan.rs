@@ -53,6 +53,16 @@ pub(crate) enum Step {
     Reopen,
 }
 
+impl Step {
+    pub(crate) const fn append(slot: usize, records: u32, value_bytes: usize) -> Self {
+        Self::Append {
+            slot,
+            records,
+            value_bytes,
+        }
+    }
+}
+
 pub(crate) fn steps(seed: u64, count: usize) -> Vec<Step> {
     let mut rng = Rng::new(seed);
     // Start with two partitions, so that early steps have an effect.

@@ -6,6 +6,7 @@ use crate::check::{Violation, ensure};
 use crate::cluster::replicas::gossip;
 use crate::driver::Driver;
 use crate::plan::{LONG_SLOT, Step};
+use crate::trace::Trace;
 
 /// The disk decides at random what a failed sync loses, so each storage script is repeated.
 const ROUNDS: u64 = 32;
@@ -34,7 +35,7 @@ pub fn run(seed: u64) -> Result<(), Violation> {
 
 /// Runs a script after some commits, then cuts the power and checks the recovery.
 fn run_storage(seed: u64, round: u64, script: Script) -> Result<(), Violation> {
-    let mut driver = Driver::new(seed ^ (round << 32))?;
+    let mut driver = Driver::new(seed ^ (round << 32), Trace::OFF)?;
     driver.step(Step::Create { slot: LONG_SLOT })?;
     make_journal_file(&mut driver)?;
     for _ in 0..=round % COMMITS_MAX {
@@ -82,11 +83,7 @@ fn commit_with_failed_sync(driver: &mut Driver, file: &str, bytes: usize) -> Res
 }
 
 fn commit(driver: &mut Driver, value_bytes: usize) -> Result<(), Violation> {
-    driver.step(Step::Append {
-        slot: LONG_SLOT,
-        records: 1,
-        value_bytes,
-    })?;
+    driver.step(Step::append(LONG_SLOT, 1, value_bytes))?;
     driver.step(Step::Commit)
 }
 

@@ -12,23 +12,25 @@ use crate::history::{Entry, History};
 
 /// The write that carried a batch and the sync that made it durable.
 #[derive(Debug, Clone, Copy)]
-struct WriteAndSync {
+pub(crate) struct WriteAndSync {
     write: u64,
     sync: Option<u64>,
     inode: u64,
 }
 
+/// For each batch id, the writes that contained the whole batch.
+type Writes = BTreeMap<u64, Vec<WriteAndSync>>;
+
 /// Checks S1: every ack follows a write of the whole batch and a sync of that file that succeeded at once.
-pub(crate) fn s1_acked_bytes_were_synced(ops: &[Op], history: &History) -> Result<(), Violation> {
-    let covers = covers(ops, history);
+pub(crate) fn s1_acked_bytes_were_synced(
+    writes: &Writes,
+    history: &History,
+) -> Result<(), Violation> {
     for ack in &history.acks {
-        let synced = covers.get(&ack.entry).into_iter().flatten();
+        let synced = writes.get(&ack.entry).into_iter().flatten();
         let before = |sync: Option<u64>| sync.is_some_and(|sync| sync < ack.op_count);
         ensure(synced.clone().any(|cover| before(cover.sync)), S1, || {
-            let seen: Vec<_> = synced
-                .clone()
-                .map(|cover| (cover.write, cover.sync))
-                .collect();
+            let seen = Vec::from_iter(synced.clone().map(|it| (it.write, it.sync)));
             format!(
                 "append {} was acked at operation {} without a sync of its bytes; (write, sync): {seen:?}",
                 ack.entry, ack.op_count
@@ -71,10 +73,10 @@ fn is_fatal(op: &Op) -> bool {
 /// Checks S6: when a record is acked, its file's directory entry is durable.
 pub(crate) fn s6_acked_files_have_durable_names(
     ops: &[Op],
+    writes: &Writes,
     history: &History,
 ) -> Result<(), Violation> {
     let named = durable_names(ops);
-    let covers = covers(ops, history);
     for ack in &history.acks {
         let reachable = |cover: &WriteAndSync| {
             // A file that was created before the operation log began already has a durable name.
@@ -82,7 +84,7 @@ pub(crate) fn s6_acked_files_have_durable_names(
                 .get(&cover.inode)
                 .is_none_or(|at| at.is_some_and(|at| at < ack.op_count))
         };
-        let mut files = covers.get(&ack.entry).into_iter().flatten();
+        let mut files = writes.get(&ack.entry).into_iter().flatten();
         ensure(files.any(reachable), S6, || {
             format!(
                 "append {} was acked in a file whose name was not synced",
@@ -93,46 +95,29 @@ pub(crate) fn s6_acked_files_have_durable_names(
     Ok(())
 }
 
-/// Maps each batch id to the writes that contained the whole batch, each with the file's next sync.
-fn covers(ops: &[Op], history: &History) -> BTreeMap<u64, Vec<WriteAndSync>> {
-    let entries: BTreeMap<u64, &Entry> = history
-        .partitions
-        .iter()
-        .flat_map(|p| &p.entries)
-        .map(|entry| (entry.id, entry))
-        .collect();
-    let mut covers: BTreeMap<u64, Vec<WriteAndSync>> = BTreeMap::new();
-    for op in ops {
-        match op.kind {
-            OpKind::Write if op.ok() => {
-                for id in whole_batches(&op.data, &entries) {
-                    let cover = WriteAndSync {
-                        write: op.number,
-                        sync: None,
-                        inode: op.inode,
-                    };
-                    covers.entry(id).or_default().push(cover);
-                }
+/// Finds the writes of each batch, each with the file's next sync. A write whose next sync failed never counts as durable.
+pub(crate) fn writes_of_batches(ops: &[Op], history: &History) -> Writes {
+    let entries = history.partitions.iter().flat_map(|it| &it.entries);
+    let entries: BTreeMap<u64, &Entry> = entries.map(|entry| (entry.id, entry)).collect();
+    let mut writes = Writes::new();
+    // Backwards, so that each file's next sync is known.
+    let mut next_syncs: BTreeMap<u64, &Op> = BTreeMap::new();
+    for op in ops.iter().rev() {
+        let next_sync = next_syncs.get(&op.inode).copied();
+        if op.kind == OpKind::Sync {
+            next_syncs.insert(op.inode, op);
+        } else if op.kind == OpKind::Write && op.ok() && next_sync.is_none_or(Op::ok) {
+            let write = WriteAndSync {
+                write: op.number,
+                sync: next_sync.map(|sync| sync.number),
+                inode: op.inode,
+            };
+            for id in whole_batches(&op.data, &entries) {
+                writes.entry(id).or_default().push(write);
             }
-            OpKind::Sync => note_sync(op, &mut covers),
-            _ => {}
         }
     }
-    covers
-}
-
-/// Records a sync for the file's unsynced writes. If the sync failed, those writes never count as durable.
-fn note_sync(op: &Op, covers: &mut BTreeMap<u64, Vec<WriteAndSync>>) {
-    for list in covers.values_mut() {
-        let open = |cover: &WriteAndSync| cover.inode == op.inode && cover.sync.is_none();
-        if op.ok() {
-            list.iter_mut()
-                .filter(|cover| open(cover))
-                .for_each(|c| c.sync = Some(op.number));
-        } else {
-            list.retain(|cover| !open(cover));
-        }
-    }
+    writes
 }
 
 /// Returns the ids of the entries whose batches are fully contained in `data`.
@@ -156,21 +141,12 @@ fn whole_batches(data: &[u8], entries: &BTreeMap<u64, &Entry>) -> Vec<u64> {
 }
 
 fn marks(data: &[u8]) -> impl Iterator<Item = usize> {
-    let first = MARK[0];
-    let candidates = data
-        .iter()
-        .enumerate()
-        .filter(move |(_, byte)| **byte == first);
-    candidates
-        .map(|(at, _)| at)
-        .filter(|at| data[*at..].starts_with(MARK))
+    (0..data.len()).filter(|at| data[*at] == MARK[0] && data[*at..].starts_with(MARK))
 }
 
 fn id_at(data: &[u8], mark: usize) -> Option<u64> {
-    let from = mark + MARK.len();
-    Some(u64::from_be_bytes(
-        data.get(from..from + 8)?.try_into().ok()?,
-    ))
+    let id = data[mark + MARK.len()..].first_chunk()?;
+    Some(u64::from_be_bytes(*id))
 }
 
 /// Maps the inode of each file created in `ops` to the directory sync that made its name durable, if any.

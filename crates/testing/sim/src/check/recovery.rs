@@ -5,7 +5,7 @@ use seglog::{Bounds, Disk, ReadError};
 use simdisk::SimDisk;
 use wire::Batch;
 
-use super::{S2, S3, S7, Violation, ensure};
+use super::{OrViolate, S2, S3, S7, Violation, ensure};
 use crate::engine::{self, Log};
 use crate::history::{Entry, History, Outcome, PartitionHistory, Presence};
 
@@ -84,29 +84,23 @@ pub(crate) fn s2_recovery_is_a_prefix_with_every_ack(
     history: &History,
 ) -> Result<(), Violation> {
     for partition in &history.partitions {
-        match (partition.presence, found.get(partition.id)) {
-            (Presence::Present, None) => {
-                return Err(Violation::new(
-                    S2,
-                    format!("partition {} is missing after recovery", partition.id),
-                ));
-            }
-            (Presence::Gone, Some(_)) => {
-                return Err(Violation::new(
-                    S2,
-                    format!("dropped partition {} exists again", partition.id),
-                ));
-            }
-            (_, Some(found)) => holds_a_prefix(found, partition)?,
-            (_, None) => {}
+        let (id, found) = (partition.id, found.get(partition.id));
+        let (is_possible, otherwise) = match found {
+            Some(_) => (
+                partition.presence != Presence::Gone,
+                "was dropped, and exists again",
+            ),
+            None => (
+                partition.presence != Presence::Present,
+                "is missing after recovery",
+            ),
+        };
+        ensure(is_possible, S2, || format!("partition {id} {otherwise}"))?;
+        if let Some(found) = found {
+            holds_a_prefix(found, partition)?;
         }
     }
-    let known = |id| {
-        history
-            .partitions
-            .iter()
-            .any(|partition| partition.id == id)
-    };
+    let known = |id| history.partitions.iter().any(|it| it.id == id);
     let invented = found.partitions.iter().find(|found| !known(found.id));
     ensure(invented.is_none(), S2, || {
         format!("partition {invented:?} was never created")
@@ -200,13 +194,10 @@ pub(crate) fn s7_indexes_are_derivable(
     by_time: &[Option<Offset>],
 ) -> Result<(), Violation> {
     let bare = engine::copy(disk);
-    for (path, _) in bare
-        .files()
-        .iter()
-        .filter(|(path, _)| engine::is_index(path))
-    {
-        bare.remove(path)
-            .map_err(|error| Violation::new(S7, error))?;
+    for (path, _) in bare.files() {
+        if engine::is_index(&path) {
+            bare.remove(&path).or_violate(S7)?;
+        }
     }
     let log = engine::open(&bare)
         .map_err(|error| Violation::new(S7, format!("without indexes: {error}")))?;

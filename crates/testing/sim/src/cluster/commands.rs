@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use catalog::{Catalog, Command, TopicChanges, TopicSettings};
+use catalog::{Catalog, Command, NodeState, TopicChanges, TopicSettings};
 use model::{Incarnation, Mode, NodeId, PartitionId, PartitionIndex, Rng, Timestamp, TopicId};
 
 const REPLAY_BUFFER: usize = 12;
@@ -47,7 +47,7 @@ impl CommandGenerator {
         let number = u128::from(self.made) << 64 | u128::from(self.rng.next());
         Command::CreateTopic {
             id: TopicId::from_bytes(number.to_be_bytes()),
-            name: name(self.made),
+            name: topic_name(&format!("t{}", self.made)),
             partitions: 1 + self.rng.below(4) as u32,
             replication_factor: 1,
             mode: Mode::Leader,
@@ -132,7 +132,26 @@ impl CommandGenerator {
     }
 }
 
-fn name(number: u64) -> model::TopicName {
-    #[expect(clippy::expect_used, reason = "letters and digits make a name")]
-    format!("t{number}").parse().expect("a name")
+/// Returns the operator's command that declares the disk of a node's current incarnation lost.
+pub(super) fn forget_disk(catalog: &Catalog, id: NodeId, lose_partitions: bool) -> Command {
+    let incarnation = catalog.node(id).map(|node| node.incarnation);
+    Command::ForgetDisk {
+        id,
+        incarnation: incarnation.unwrap_or_default(),
+        lose_partitions,
+    }
+}
+
+/// Draws the state for an operator's command that drains or reactivates a node.
+pub(super) fn node_state(rng: &mut Rng) -> NodeState {
+    if rng.chance(50) {
+        NodeState::Draining
+    } else {
+        NodeState::Active
+    }
+}
+
+pub(super) fn topic_name(name: &str) -> model::TopicName {
+    #[expect(clippy::expect_used, reason = "the simulator uses only valid names")]
+    name.parse().expect("a topic name")
 }

@@ -10,7 +10,7 @@ use model::{BootId, NodeId, Slot, StorageId, TopicId, TopicName};
 
 use super::check::{M1, M7};
 use crate::Violation;
-use crate::check::ensure;
+use crate::check::{OrViolate, ensure};
 
 /// Number of commands between encode/decode round trips of the catalog.
 const SNAPSHOT_INTERVAL: u64 = 16;
@@ -21,7 +21,8 @@ pub(super) struct Ledger {
     /// A second catalog that is periodically restored from a snapshot. It must always equal `catalog`.
     restored: Catalog,
     commands: u64,
-    starts: BTreeMap<BootId, BootHistory>,
+    /// For each boot, the earlier boots on its disk, or on the disk that it was copied from.
+    ancestors: BTreeMap<BootId, Vec<BootId>>,
     /// The name of every topic ever created.
     topics: BTreeMap<TopicId, TopicName>,
     deleted: BTreeSet<TopicId>,
@@ -32,12 +33,6 @@ pub(super) struct Ledger {
     disks: BTreeMap<RaftId, StorageId>,
     slots: BTreeMap<Slot, NodeId>,
     next_producer_id: u64,
-}
-
-#[derive(Debug, Clone)]
-pub(super) struct BootHistory {
-    /// Earlier boots on this disk, or on the disk that it was copied from.
-    pub(super) ancestors: Vec<BootId>,
 }
 
 pub(super) struct Step<'a> {
@@ -52,8 +47,10 @@ impl Ledger {
         &self.catalog
     }
 
-    pub(super) fn note_start(&mut self, boot: BootId, start: BootHistory) {
-        self.starts.insert(boot, start);
+    /// Records a boot, and adds it to the boots of its disk.
+    pub(super) fn note_start(&mut self, boot: BootId, boots_of_disk: &mut Vec<BootId>) {
+        self.ancestors.insert(boot, boots_of_disk.clone());
+        boots_of_disk.push(boot);
     }
 
     pub(super) fn apply(
@@ -82,15 +79,14 @@ impl Ledger {
     }
 
     fn m1_snapshot_round_trips(&mut self, command: &Command) -> Result<(), Violation> {
-        let again = self.restored.apply(command);
-        drop(again);
+        let _ = self.restored.apply(command);
         ensure(self.restored == self.catalog, M1, || {
             "a snapshot plus the log tail gives a different catalog".to_owned()
         })?;
         self.commands += 1;
         if self.commands.is_multiple_of(SNAPSHOT_INTERVAL) {
             let restored = Catalog::decode(&self.catalog.encode());
-            self.restored = restored.map_err(|error| Violation::new(M1, error))?;
+            self.restored = restored.or_violate(M1)?;
         }
         Ok(())
     }

@@ -112,9 +112,7 @@ impl Links {
         let span = most.saturating_sub(least).as_micros() as u64;
         least + Duration::from_micros(self.rng.below(span + 1))
     }
-}
 
-impl Links {
     pub(super) fn heal(&mut self) {
         self.cut.clear();
         self.quality = Quality::GOOD;

@@ -172,9 +172,7 @@ impl GossipNetwork {
     /// Returns a process's view of the members, with times on that process's clock.
     pub(super) fn rows(&self, process: Process) -> Vec<MemberRow> {
         let gossiper = self.running.get(&process);
-        gossiper
-            .map(|gossiper| gossiper.swim.rows())
-            .unwrap_or_default()
+        gossiper.map_or_else(Vec::new, |it| it.swim.rows())
     }
 
     /// Returns a process's SWIM view of each node, in the form that `control` consumes.

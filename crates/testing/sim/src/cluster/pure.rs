@@ -13,7 +13,10 @@ mod world;
 
 use std::time::Duration;
 
+use model::Instant;
+
 use crate::Violation;
+use crate::trace::Trace;
 use world::World;
 
 const FAULT_PHASE: Duration = Duration::from_secs(60);
@@ -29,19 +32,18 @@ pub struct PureReport {
 }
 
 pub fn run(seed: u64) -> Result<PureReport, Violation> {
-    let mut world = World::new(seed);
-    live(&mut world)?;
-    Ok(world.report)
+    live(&mut World::new(seed, Trace::OFF))
 }
 
 pub fn trace(seed: u64) -> String {
-    let mut world = World::new(seed);
-    let end = live(&mut world).map_or_else(|violation| violation.to_string(), |()| String::new());
-    format!("{}{end}\n", world.trace)
+    let mut world = World::new(seed, Trace::ON);
+    let result = live(&mut world);
+    world.trace.finish(&result)
 }
 
-fn live(world: &mut World) -> Result<(), Violation> {
+fn live(world: &mut World) -> Result<PureReport, Violation> {
     let lived = world.form().and_then(|()| world.storm(FAULT_PHASE));
     let lived = lived.and_then(|()| world.converge());
-    lived.map_err(|violation| violation.at(world.clock()))
+    let at = format!("at {:?}", world.now.since(Instant::ZERO));
+    lived.map(|()| world.report).map_err(|it| it.at(at))
 }

@@ -4,25 +4,25 @@
 //!
 //! Each seed injects faults while clients run. Then the faults stop, and all replicas must converge.
 
-pub mod access;
+mod access;
 mod agreement;
 mod check;
 mod contents;
 mod converge;
-pub mod gossip;
+pub(crate) mod gossip;
 mod groups;
 mod history;
 mod in_sync;
 mod life;
 mod machine;
 mod member;
-pub mod new_topics;
+mod new_topics;
 mod operator;
 mod origins;
 mod publishers;
-pub mod queues;
+mod queues;
 mod readers;
-pub mod scheduled;
+mod scheduled;
 mod startup;
 mod store;
 mod storm;
@@ -31,15 +31,17 @@ mod world;
 
 use std::time::Duration;
 
-use broker::{NewTopic, TopicSettings};
-use model::{Rng, TopicName};
+use broker::NewTopic;
+use model::{Mode, Rng};
 use tokio::task::JoinHandle;
 
 use self::check::HARNESS;
 use self::publishers::Topic;
 use self::world::World;
-use super::format_trace;
+use super::commands::topic_name;
+use super::in_simulated_time;
 use crate::Violation;
+use crate::trace::Trace;
 
 const FAULT_PHASE: Duration = Duration::from_secs(40);
 
@@ -67,83 +69,102 @@ pub struct Report {
     pub convergence: Duration,
 }
 
+/// A workload with its checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Scenario {
-    Replicated,
+pub enum Scenario {
+    Replicas,
     Gossip,
     NewTopics,
     Access,
-    Queue,
-    GossipQueue,
+    Queues,
     Scheduled,
-    GossipScheduled,
 }
 
-pub fn run(seed: u64) -> Result<Report, Violation> {
-    simulate(seed, false, Scenario::Replicated, async |it| {
-        live(it, seed).await
-    })
-    .0
-}
+impl Scenario {
+    pub const ALL: [Self; 6] = [
+        Self::Replicas,
+        Self::Gossip,
+        Self::NewTopics,
+        Self::Access,
+        Self::Queues,
+        Self::Scheduled,
+    ];
 
-pub fn trace(seed: u64) -> String {
-    format_trace(simulate(seed, true, Scenario::Replicated, async |it| {
-        live(it, seed).await
-    }))
+    /// Returns the name on the simulator's command line.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Replicas => "replicas",
+            Self::Gossip => "gossip",
+            Self::NewTopics => "new-topics",
+            Self::Access => "access",
+            Self::Queues => "queues",
+            Self::Scheduled => "scheduled",
+        }
+    }
+
+    pub fn run(self, seed: u64) -> Result<Report, Violation> {
+        self.play(seed, Trace::OFF).0
+    }
+
+    pub fn trace(self, seed: u64) -> String {
+        let (result, trace) = self.play(seed, Trace::ON);
+        trace.finish(&result)
+    }
+
+    fn play(self, seed: u64, trace: Trace) -> (Result<Report, Violation>, Trace) {
+        simulate(seed, trace, self, async |world| match self {
+            Self::Replicas => live(world, seed).await,
+            Self::Gossip => gossip::live(world).await,
+            Self::NewTopics => new_topics::live(world).await,
+            Self::Access => access::live(world).await,
+            Self::Queues => queues::live(world).await,
+            Self::Scheduled => scheduled::live(world).await,
+        })
+    }
+
+    /// Returns the mode of the topics that a seed tests.
+    const fn mode(self, seed: u64) -> Mode {
+        match self {
+            Self::Gossip | Self::NewTopics => Mode::Gossip,
+            Self::Queues | Self::Scheduled if seed.is_multiple_of(4) => Mode::Gossip,
+            _ => Mode::Leader,
+        }
+    }
 }
 
 fn simulate(
     seed: u64,
-    is_verbose: bool,
+    trace: Trace,
     scenario: Scenario,
     live: impl AsyncFnOnce(&World) -> Result<(), Violation>,
-) -> (Result<Report, Violation>, String) {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build();
-    let runtime = match runtime {
-        Ok(runtime) => runtime,
-        Err(error) => return (Err(Violation::new(HARNESS, error)), String::new()),
-    };
+) -> (Result<Report, Violation>, Trace) {
     // Prefer tmpfs, because hark.db is synced often.
-    let files = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
-    let files = match files {
+    let files = match tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()) {
         Ok(files) => files,
-        Err(error) => return (Err(Violation::new(HARNESS, error)), String::new()),
+        Err(error) => return (Err(Violation::new(HARNESS, error)), trace),
     };
     let mut times = Rng::new(seed);
     let draw = move || Duration::from_micros(20 + times.below(2_000));
     broker::testing::simulate_disk_time(Some(Box::new(draw)));
-    let lived = runtime.block_on(async {
-        let world = World::new(seed, is_verbose, files.path(), scenario);
-        let lived = live(&world).await;
+    let lived = in_simulated_time(async {
+        let world = World::new(seed, trace, files.path(), scenario);
+        let result = live(&world).await;
         let at = world.now().since(model::Instant::ZERO);
         let mut state = world.lock();
-        let report = state.summary();
-        let trace = std::mem::take(&mut state.trace);
-        (
-            lived
-                .map(|()| report)
-                .map_err(|it| it.at(format!("at {at:?}"))),
-            trace,
-        )
+        let result = result.map(|()| state.summary());
+        let result = result.map_err(|it| it.at(format!("at {at:?}")));
+        (result, std::mem::take(&mut state.trace))
     });
-    drop(runtime);
     broker::testing::simulate_disk_time(None);
     lived
 }
 
 async fn live(world: &World, seed: u64) -> Result<(), Violation> {
-    drop(tokio::spawn(world.clone().run_controller()));
     // The remaining machines join later.
-    let first = {
-        let mut state = world.lock();
-        let others = state.machines.len() as u64 - 2;
-        3 + state.rng.below(others) as usize
-    };
-    (0..first).for_each(|machine| world.start(machine));
-    let topic = world.create_workload_topic().await?;
+    world.start_cluster(3 + world.below(world.machine_count() as u64 - 2) as usize);
+    let topic = world
+        .create_topic(segmented(world.new_topic("t", 3)))
+        .await?;
     // A quarter of the seeds use message ids.
     let clients = world.clients(&topic, seed % 8 < 2);
     world.storm(FAULT_PHASE).await?;
@@ -155,24 +176,18 @@ async fn live(world: &World, seed: u64) -> Result<(), Violation> {
 }
 
 impl World {
-    async fn create_workload_topic(&self) -> Result<Topic, Violation> {
-        let partitions = 1 + self.lock().rng.below(3) as u32;
-        let name: TopicName = "t"
-            .parse()
-            .map_err(|error| Violation::new(HARNESS, error))?;
-        let new = NewTopic {
-            partitions: Some(partitions),
-            replication_factor: Some(3),
-            settings: TopicSettings {
-                segment_bytes: Some(64 * 1024),
-                ..TopicSettings::default()
-            },
-            ..NewTopic::named(name)
-        };
-        self.make(new).await
+    /// Returns a topic in the scenario's mode. A replicated one has three replicas and a random number of partitions.
+    fn new_topic(&self, name: &str, partitions_max: u64) -> NewTopic {
+        let mut new = NewTopic::named(topic_name(name));
+        new.mode = self.lock().mode;
+        if new.mode == Mode::Leader {
+            new.partitions = Some(1 + self.below(partitions_max) as u32);
+            new.replication_factor = Some(3);
+        }
+        new
     }
 
-    async fn make(&self, new: NewTopic) -> Result<Topic, Violation> {
+    async fn create_topic(&self, new: NewTopic) -> Result<Topic, Violation> {
         let mut last = "no node serves".to_owned();
         for _ in 0..100 {
             self.pass(Duration::from_millis(100)).await?;
@@ -212,6 +227,12 @@ impl World {
         let clients = idempotent.chain(plain).chain(readers).chain(members);
         clients.chain(others).collect()
     }
+}
+
+/// Gives a topic small segments, so that they roll during a run.
+const fn segmented(mut new: NewTopic) -> NewTopic {
+    new.settings.segment_bytes = Some(64 * 1024);
+    new
 }
 
 impl world::State {

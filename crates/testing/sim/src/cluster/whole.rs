@@ -18,7 +18,6 @@ mod watch;
 mod wire;
 mod world;
 
-use std::future::Future;
 use std::time::Duration;
 
 use model::Instant;
@@ -26,11 +25,10 @@ use model::Instant;
 pub use faults::{Fault, Faults};
 pub use scripts::{SCRIPTS, Script};
 
+use super::in_simulated_time;
 use crate::Violation;
-use check::HARNESS;
+use crate::trace::Trace;
 use world::World;
-
-use super::check;
 
 const FAULT_PHASE: Duration = Duration::from_secs(45);
 const FORM: Duration = Duration::from_secs(6);
@@ -52,37 +50,29 @@ pub struct WholeReport {
 }
 
 pub fn run(seed: u64) -> Result<WholeReport, Violation> {
-    simulate(seed, 3, false, live).0
+    simulate(seed, 3, Trace::OFF, live).0
 }
 
 pub fn play(script: &Script, seed: u64) -> Result<WholeReport, Violation> {
-    let played = simulate(seed, script.nodes, false, async |world: &World| {
-        script.play(world).await
-    })
-    .0;
+    let (played, _) = simulate(seed, script.nodes, Trace::OFF, async |it| {
+        script.play(it).await
+    });
     played.map_err(|violation| violation.at(script.name))
 }
 
 pub fn trace(seed: u64) -> String {
-    super::format_trace(simulate(seed, 3, true, live))
+    let (result, trace) = simulate(seed, 3, Trace::ON, live);
+    trace.finish(&result)
 }
 
 fn simulate(
     seed: u64,
     machines: usize,
-    is_verbose: bool,
+    trace: Trace,
     life: impl AsyncFnOnce(&World) -> Result<(), Violation>,
-) -> (Result<WholeReport, Violation>, String) {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build();
-    let runtime = match runtime {
-        Ok(runtime) => runtime,
-        Err(error) => return (Err(Violation::new(HARNESS, error)), String::new()),
-    };
-    runtime.block_on(async {
-        let world = World::new(seed, machines, is_verbose);
+) -> (Result<WholeReport, Violation>, Trace) {
+    in_simulated_time(async {
+        let world = World::new(seed, machines, trace);
         drop(tokio::spawn(world.clone().run_gossip()));
         let lived = life(&world).await;
         let mut state = world.lock();
@@ -90,21 +80,16 @@ fn simulate(
             state.note_statuses();
         }
         let at = state.now().since(Instant::ZERO);
-        let report = state.summary();
-        let trace = std::mem::take(&mut state.trace);
-        (
-            lived
-                .map(|()| report)
-                .map_err(|it| it.at(format!("at {at:?}"))),
-            trace,
-        )
+        let result = lived.map(|()| state.summary());
+        let result = result.map_err(|it| it.at(format!("at {at:?}")));
+        (result, std::mem::take(&mut state.trace))
     })
 }
 
 async fn live(world: &World) -> Result<(), Violation> {
     world.form().await?;
     let clients: Vec<_> = (0..CLIENTS)
-        .map(|number| spawn(world.clone().run_client(number)))
+        .map(|number| tokio::spawn(world.clone().run_client(number)))
         .collect();
     world.storm(FAULT_PHASE).await?;
     if world.lock().rng.chance(50) {
@@ -112,10 +97,6 @@ async fn live(world: &World) -> Result<(), Violation> {
     }
     clients.iter().for_each(tokio::task::JoinHandle::abort);
     world.converge_all().await
-}
-
-fn spawn(task: impl Future<Output = ()> + Send + 'static) -> tokio::task::JoinHandle<()> {
-    tokio::spawn(task)
 }
 
 impl World {

@@ -1,6 +1,5 @@
 //! Restarts of the store under test, and the checks around them.
 
-use std::fmt::Write as _;
 use std::io::ErrorKind;
 
 use simdisk::SimDisk;
@@ -47,7 +46,7 @@ impl Driver {
         self.disk = disk;
         (self.ops_seen, self.process_start_op) = (0, 0);
         self.history.lock().acks.clear();
-        let _ = writeln!(self.trace, "power cut");
+        self.trace.note(format_args!("power cut"));
         self.open()
     }
 
@@ -100,10 +99,11 @@ impl Driver {
     pub(crate) fn check_acks(&self) -> Result<(), Violation> {
         let ops = self.disk.ops_since(0);
         let history = self.history.lock();
-        acks::s1_acked_bytes_were_synced(&ops, &history)?;
-        let life = self.disk.ops_since(self.process_start_op);
-        acks::s4_a_failed_write_or_sync_stops_the_store(&life, &history)?;
-        acks::s6_acked_files_have_durable_names(&ops, &history)
+        let writes = acks::writes_of_batches(&ops, &history);
+        acks::s1_acked_bytes_were_synced(&writes, &history)?;
+        let life = &ops[ops.partition_point(|op| op.number < self.process_start_op)..];
+        acks::s4_a_failed_write_or_sync_stops_the_store(life, &history)?;
+        acks::s6_acked_files_have_durable_names(&ops, &writes, &history)
     }
 
     /// Checks S10: only an I/O error may stop the store, never a full disk.
@@ -125,11 +125,7 @@ impl Driver {
         self.step(Step::Truncate { slot, percent: 100 })?;
         self.drain_queue()?;
         let before = self.history.lock().acks.len();
-        self.step(Step::Append {
-            slot,
-            records: 1,
-            value_bytes: 100,
-        })?;
+        self.step(Step::append(slot, 1, 100))?;
         // Run the background steps too: if the journal is full, the append waits for a checkpoint.
         self.drain_queue()?;
         let after = self.history.lock().acks.len();

@@ -1,48 +1,30 @@
 //! Checks the log's invariants under crashes, bit rot and mixed faults. The submodules simulate clusters.
 
-mod access;
+#![expect(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a test fails by panicking"
+)]
+
+mod brokers;
 mod cluster;
-mod gossip;
-mod new_topics;
-mod queues;
-mod replicas;
-mod scheduled;
 
 use std::process::Command;
-use std::thread;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use sim::crash::{CrashReport, CrashRun};
-use sim::{chaos, crash, flip};
+use sim::{Violation, chaos, crash, flip, rare_faults};
 
 const STEPS: usize = 1000;
 
 /// Cuts the power at every disk operation of a 1,000-step workload, in four crash modes.
 #[test]
 fn every_invariant_holds_after_a_crash_at_every_operation() {
-    let parts = thread::available_parallelism().map_or(1, |count| count.get() as u64);
-    let run = |part| CrashRun {
-        seed: 2,
-        steps: STEPS,
-        parts,
-        part,
-        only: None,
-    };
-    let reports: Vec<CrashReport> = thread::scope(|scope| {
-        let spawn = |part| scope.spawn(move || crash::explore(run(part)));
-        let threads: Vec<_> = (0..parts).map(spawn).collect();
-        threads
-            .into_iter()
-            .map(|thread| thread.join().unwrap().unwrap())
-            .collect()
-    });
-    let points: u64 = reports.iter().map(|report| report.crash_points).sum();
-    let recoveries: u64 = reports.iter().map(|report| report.recoveries).sum();
+    let report = crash::explore_all(2, STEPS, None).unwrap();
     assert!(
-        points > 1_000,
-        "{points} crash points: the trace hardly writes"
+        report.crash_points > 1_000 && report.acks > 200,
+        "{report:?}"
     );
-    assert_eq!(recoveries, points * 4);
-    assert!(reports[0].acks > 200, "{} acks", reports[0].acks);
+    assert_eq!(report.recoveries, report.crash_points * 4);
 }
 
 #[test]
@@ -56,29 +38,18 @@ fn a_flipped_bit_is_found_and_never_served() {
 }
 
 #[test]
-fn fixed_seeds_survive_mixed_faults() {
-    for seed in (0..100).chain(chaos::KNOWN_SEEDS) {
-        chaos::run(seed).unwrap_or_else(|violation| panic!("{}", replay(seed, &violation)));
-    }
+fn the_log_survives_mixed_faults_on_fixed_seeds() {
+    run_seeds("chaos", (0..100).chain(chaos::KNOWN_SEEDS), chaos::run);
 }
 
 #[test]
-fn scripted_rare_faults_are_survived() {
-    for seed in 1..=5 {
-        sim::rare_faults::run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
-    }
+fn scripted_rare_faults_break_no_invariant() {
+    run_seeds("rare-faults", 1..=5, rare_faults::run);
 }
 
 #[test]
-fn fresh_seeds_survive_mixed_faults() {
-    let first = fresh_seed();
-    for seed in first..first + 40 {
-        chaos::run(seed).unwrap_or_else(|violation| panic!("{}", replay(seed, &violation)));
-    }
-}
-
-fn replay(seed: u64, violation: &sim::Violation) -> String {
-    format!("{violation}\nreplay: cargo run -p sim -- chaos --seed {seed} --seeds 1")
+fn the_log_survives_mixed_faults_on_further_seeds() {
+    run_seeds("chaos", further_seeds(40), chaos::run);
 }
 
 #[test]
@@ -90,30 +61,46 @@ fn the_same_seed_gives_the_same_trace_in_one_process() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace_in_two_processes() {
-    for what in ["crash", "chaos"] {
-        assert!(prints_the_same_twice(what).unwrap(), "{what}");
+    assert_same_trace_in_two_processes(&["crash", "chaos"]);
+}
+
+/// Runs the seeds of the simulator's `command`. A violation panics, with the command line that replays it.
+fn run_seeds<R>(
+    command: &str,
+    seeds: impl IntoIterator<Item = u64>,
+    run: impl Fn(u64) -> Result<R, Violation>,
+) -> Vec<R> {
+    let run = |seed| {
+        run(seed).unwrap_or_else(|violation| {
+            panic!("{violation}\nreplay: cargo xtask sim {command} --seed {seed} --seeds 1")
+        })
+    };
+    seeds.into_iter().map(run).collect()
+}
+
+/// Returns `count` constant seeds. If `HARK_SIM_SECONDS` is set, they are random and continue for that long.
+fn further_seeds(count: u64) -> impl Iterator<Item = u64> {
+    let (first, seconds) = std::env::var("HARK_SIM_SECONDS").map_or((7 << 32, 0), |text| {
+        let random = UNIX_EPOCH.elapsed().unwrap().subsec_nanos();
+        let seconds = text.parse().expect("HARK_SIM_SECONDS is a number");
+        (u64::from(random) << 16, seconds)
+    });
+    let until = Instant::now() + Duration::from_secs(seconds);
+    (first..).take_while(move |seed| seed - first < count || Instant::now() < until)
+}
+
+fn sum<R>(reports: &[R], count: impl Fn(&R) -> u64) -> u64 {
+    reports.iter().map(count).sum()
+}
+
+fn assert_same_trace_in_two_processes(commands: &[&str]) {
+    for command in commands {
+        let trace = || {
+            let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
+            sim.args([command, "--seed", "11", "--trace"]);
+            sim.output().unwrap().stdout
+        };
+        let first = trace();
+        assert!(first.len() > 10_000 && first == trace(), "{command}");
     }
-}
-
-/// Returns whether two processes print the same non-trivial trace for one seed.
-fn prints_the_same_twice(what: &str) -> std::io::Result<bool> {
-    let (first, second) = (trace_of(what)?, trace_of(what)?);
-    Ok(first.len() > 10_000 && first == second)
-}
-
-/// Returns the first exploratory seed: a fixed one, or a random one if `HARK_SIM_SECONDS` is set.
-fn fresh_seed() -> u64 {
-    if std::env::var_os("HARK_SIM_SECONDS").is_none() {
-        return 7 << 32;
-    }
-    let since_1970 = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-    u64::from(since_1970.subsec_nanos()) << 16
-}
-
-fn trace_of(what: &str) -> std::io::Result<Vec<u8>> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
-    Ok(command
-        .args([what, "--seed", "11", "--trace"])
-        .output()?
-        .stdout)
 }

@@ -76,8 +76,8 @@ impl Ledger {
     }
 
     fn descends(&self, boot: BootId, from: BootId) -> bool {
-        let start = self.starts.get(&boot);
-        start.is_none_or(|start| start.ancestors.contains(&from))
+        let ancestors = self.ancestors.get(&boot);
+        ancestors.is_none_or(|boots| boots.contains(&from))
     }
 
     fn note_losses(&mut self, step: &Step<'_>) {

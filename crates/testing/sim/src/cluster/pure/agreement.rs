@@ -164,16 +164,18 @@ impl World {
     }
 
     pub(super) fn has_quorum(&self, leader: Process) -> bool {
-        let with = self.joined_voters(leader);
-        with.len() * 2 > self.agreement.voters.len()
-            && self.is_running(leader)
-            && self.is_admitted(leader)
+        self.is_running(leader) && self.is_admitted(leader) && self.reaches_majority(leader)
     }
 
-    fn joined_voters(&self, with: Process) -> BTreeSet<RaftId> {
-        let ids = self.processes.keys().copied();
-        let joined = ids.filter(|id| self.votes(*id) && self.are_connected(*id, with));
-        joined.filter_map(|id| self.raft_id(id)).collect()
+    fn reaches_majority(&self, from: Process) -> bool {
+        let ids = || self.processes.keys().copied();
+        let is_reached = |voter: &&RaftId| {
+            ids().any(|id| {
+                self.raft_id(id) == Some(**voter) && self.are_connected(id, from) && self.votes(id)
+            })
+        };
+        let voters = &self.agreement.voters;
+        voters.iter().filter(is_reached).count() * 2 > voters.len()
     }
 
     /// Runs the controller's rules on the leader and performs the resulting actions.
@@ -184,11 +186,10 @@ impl World {
         let Some(facts) = self.facts(leader) else {
             return Ok(());
         };
-        let timings = self.timings.clone();
         let Some(process) = self.processes.get_mut(&leader) else {
             return Ok(());
         };
-        for action in decide(&mut process.memory, &timings, &facts, false) {
+        for action in decide(&mut process.memory, &self.timings, &facts, false) {
             self.perform(leader, action)?;
         }
         Ok(())
@@ -197,7 +198,6 @@ impl World {
     fn facts(&self, leader: Process) -> Option<ControllerInput> {
         let process = self.processes.get(&leader)?;
         let last = self.agreement.log.len();
-        let voters = self.joined_voters(leader);
         let heard = self.agreement.heard.iter();
         let matched = heard.clone().map(|(id, it)| (*id, it.holds as u64));
         let heard = heard.map(|(id, it)| (*id, self.now.since(it.at)));
@@ -215,8 +215,7 @@ impl World {
             me: self.raft_id(leader)?,
             leading: Some(LeaderProgress {
                 term: self.agreement.term,
-                quorum_heard: (voters.len() * 2 > self.agreement.voters.len())
-                    .then_some(Duration::ZERO),
+                quorum_heard: self.reaches_majority(leader).then_some(Duration::ZERO),
                 last: last as u64,
                 matched: matched.collect(),
                 heard: heard.collect(),
@@ -244,14 +243,12 @@ impl World {
                 incarnation,
                 fenced,
             } => {
-                self.propose(
-                    leader,
-                    &Command::Fence {
-                        id,
-                        incarnation,
-                        fenced,
-                    },
-                )?;
+                let fence = Command::Fence {
+                    id,
+                    incarnation,
+                    fenced,
+                };
+                self.propose(leader, &fence)?;
             }
             Action::Follow(nodes) => self.agreement.learners.extend(nodes),
             Action::Forget(nodes) => self.agreement.learners.retain(|id| !nodes.contains(id)),

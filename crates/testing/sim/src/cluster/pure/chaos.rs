@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use catalog::{Command, NodeState};
+use catalog::Command;
 use model::{NodeId, Rng};
 
+use super::super::commands::{forget_disk, node_state};
 use super::super::links::Machine;
 use super::super::membership::Process;
 use super::super::timer::RandomTimer;
@@ -239,18 +240,14 @@ impl World {
             return self.replace_disk(machine);
         };
         let id = raft_id.node();
-        let state = if rng.chance(50) {
-            NodeState::Draining
-        } else {
-            NodeState::Active
-        };
+        let state = node_state(rng);
         let lose_partitions = rng.chance(50);
         let command = match rng.below(4) {
             0 if self.can_do_without(raft_id) => Command::RemoveNode {
                 id,
                 lose_partitions,
             },
-            1 => self.forget_disk(id, lose_partitions),
+            1 => forget_disk(self.ledger.catalog(), id, lose_partitions),
             _ => Command::SetNodeState { id, state },
         };
         self.command_of_operator(&command)
@@ -260,16 +257,7 @@ impl World {
         let Some(id) = self.machines[machine].wanted else {
             return Ok(());
         };
-        self.command_of_operator(&self.forget_disk(id, true))
-    }
-
-    fn forget_disk(&self, id: NodeId, lose_partitions: bool) -> Command {
-        let node = self.ledger.catalog().node(id);
-        Command::ForgetDisk {
-            id,
-            incarnation: node.map(|node| node.incarnation).unwrap_or_default(),
-            lose_partitions,
-        }
+        self.command_of_operator(&forget_disk(self.ledger.catalog(), id, true))
     }
 
     pub(super) fn command_of_operator(&mut self, command: &Command) -> Result<(), Violation> {

@@ -1,14 +1,14 @@
 //! Checks that the cluster recovers and converges after faults stop.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use catalog::NodeState;
-use model::{NodeId, limits};
+use model::NodeId;
 use peer::membership::Liveness;
 
-use super::super::check::{B3, E6, M1, M3, V1, V2, V3, V6};
+use super::super::check::{E6, M1, M3, V1, V3, V6};
 use super::super::membership::Process;
+use super::super::voters::check_voters_and_leader;
 use super::world::World;
 use crate::Violation;
 use crate::check::ensure;
@@ -53,8 +53,9 @@ impl World {
         self.v3_catalogs_converge(&serving)?;
         self.v6_membership_is_accurate(&serving)?;
         self.e6_the_log_is_whole()?;
-        self.b3_voter_set_is_complete(&serving)?;
-        self.v2_the_highest_leads(&serving)
+        let leader = self.agreement.leader.and_then(|id| self.raft_id(id));
+        let (catalog, voters) = (self.ledger.catalog(), &self.agreement.voters);
+        check_voters_and_leader(catalog, &serving.into_keys().collect(), voters, leader)
     }
 
     /// Checks M3: at most one process serves each node. Returns the serving processes.
@@ -80,9 +81,7 @@ impl World {
 
     fn v3_catalogs_converge(&self, serving: &BTreeMap<NodeId, Process>) -> Result<(), Violation> {
         for id in serving.values() {
-            let Some(process) = self.processes.get(id) else {
-                continue;
-            };
+            let process = &self.processes[id];
             let (applied, last) = (process.applied, self.agreement.log.len());
             ensure(applied == last, V3, || {
                 format!("process {id} is at {applied} of {last}")
@@ -129,56 +128,5 @@ impl World {
         ensure(again == *self.ledger.catalog(), E6, || {
             "replaying the log gives a different catalog".to_owned()
         })
-    }
-
-    fn b3_voter_set_is_complete(
-        &self,
-        serving: &BTreeMap<NodeId, Process>,
-    ) -> Result<(), Violation> {
-        let voters = &self.agreement.voters;
-        let fit = self.fit(serving);
-        let names: BTreeSet<_> = self
-            .ledger
-            .catalog()
-            .nodes()
-            .map(|node| node.raft_id())
-            .collect();
-        let unknown = voters.difference(&names).next();
-        ensure(unknown.is_none(), B3, || {
-            format!("{unknown:?} is a voter but not a registered node")
-        })?;
-        let live = fit
-            .iter()
-            .filter(|id| voters.iter().any(|voter| voter.node() == **id));
-        let wanted = limits::voters_among(fit.len());
-        let live = live.count();
-        ensure(live >= wanted, B3, || {
-            format!("{live} of {fit:?} vote, and {wanted} should: {voters:?}")
-        })
-    }
-
-    fn v2_the_highest_leads(&self, serving: &BTreeMap<NodeId, Process>) -> Result<(), Violation> {
-        let fit = self.fit(serving);
-        let voters = self.agreement.voters.iter().map(|voter| voter.node());
-        let highest = voters.filter(|id| fit.contains(id)).max();
-        let leader = self
-            .agreement
-            .leader
-            .and_then(|leader| self.raft_id(leader));
-        let leader = leader.map(catalog::RaftId::node);
-        ensure(leader == highest || highest.is_none(), V2, || {
-            format!("{leader:?} leads, and {highest:?} should")
-        })
-    }
-
-    /// Returns the nodes that are eligible to vote.
-    fn fit(&self, serving: &BTreeMap<NodeId, Process>) -> BTreeSet<NodeId> {
-        let catalog = self.ledger.catalog();
-        let active = |id: &&NodeId| {
-            catalog
-                .node(**id)
-                .is_some_and(|node| node.state == NodeState::Active)
-        };
-        serving.keys().filter(active).copied().collect()
     }
 }

@@ -11,9 +11,7 @@ use crate::Violation;
 
 impl World {
     pub(super) fn register(&mut self, id: Process) -> Result<(), Violation> {
-        let Some(process) = self.processes.get(&id) else {
-            return Ok(());
-        };
+        let process = &self.processes[&id];
         let (boot, on) = (process.boot, process.machine);
         let disk = &mut self.machines[on].disk;
         if !disk.tried.contains(&boot) {
@@ -35,9 +33,10 @@ impl World {
         };
         registration.holder_is_alive = self.holder_is_alive(&registration);
         match self.propose(id, &Command::Register(registration))? {
-            None => {}
             Some(Ok(outcome)) => self.registered(id, &outcome),
-            Some(Err(refusal)) => self.refused(id, &refusal),
+            // The process tries again.
+            None | Some(Err(Refusal::Limit(_) | Refusal::NoPlace)) => {}
+            Some(Err(refusal)) => self.retire(id, refusal),
         }
         Ok(())
     }
@@ -100,12 +99,5 @@ impl World {
         self.note(format_args!(
             "process {id} serves node {node} as {incarnation}"
         ));
-    }
-
-    fn refused(&mut self, id: Process, refusal: &Refusal) {
-        let for_now = matches!(refusal, Refusal::Limit(_) | Refusal::NoPlace);
-        if !for_now {
-            self.retire(id, refusal);
-        }
     }
 }

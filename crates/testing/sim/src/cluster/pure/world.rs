@@ -1,7 +1,7 @@
 //! The simulation state and its main loop.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::time::Duration;
 
 use catalog::{Command, RaftId};
@@ -11,7 +11,7 @@ use model::{BootId, ClusterId, Instant, NodeId, Rng, StorageId};
 use peer::membership::SwimTimings;
 
 use super::super::commands::CommandGenerator;
-use super::super::ledger::{BootHistory, Ledger};
+use super::super::ledger::Ledger;
 use super::super::links::{Links, Machine};
 use super::super::membership::{GossipNetwork, Process};
 use super::PureReport;
@@ -19,6 +19,7 @@ use super::agreement::MockRaft;
 use super::process::{Disk, PureMachine, PureProcess};
 use crate::Violation;
 use crate::check::ensure;
+use crate::trace::Trace;
 
 /// Tick interval for everything except gossip, which is event-driven.
 const STEP: Duration = Duration::from_millis(50);
@@ -37,12 +38,12 @@ pub(super) struct World {
     pub(super) generator: CommandGenerator,
     pub(super) timings: Timings,
     pub(super) report: PureReport,
-    pub(super) trace: String,
+    pub(super) trace: Trace,
     steps: u64,
 }
 
 impl World {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64, trace: Trace) -> Self {
         let mut rng = Rng::new(seed);
         let machines = FIRST + rng.below(MACHINES - FIRST + 1);
         let machine = |number: u64| PureMachine {
@@ -66,7 +67,7 @@ impl World {
                 ..Timings::product()
             },
             report: PureReport::default(),
-            trace: String::new(),
+            trace,
             steps: 0,
             rng,
         }
@@ -124,10 +125,7 @@ impl World {
 
     /// Periodically retries a process's registration or, once it is registered, its handshake with the leader.
     fn step_process(&mut self, id: Process) -> Result<(), Violation> {
-        if !self.is_running(id) {
-            return Ok(());
-        }
-        let Some(process) = self.processes.get(&id) else {
+        let Some(process) = self.processes.get(&id).filter(|it| !it.paused) else {
             return Ok(());
         };
         let waits = process.serves.is_none();
@@ -141,17 +139,11 @@ impl World {
 
     /// Simulates a handshake with the leader. A rejected process is killed and never restarted.
     fn greet(&mut self, id: Process) {
-        let Some(leader) = self
-            .agreement
-            .leader
-            .filter(|leader| self.are_connected(id, *leader))
-        else {
+        let leader = self.agreement.leader;
+        let Some(leader) = leader.filter(|it| self.are_connected(id, *it)) else {
             return;
         };
-        let (Some(process), Some(leader)) = (self.processes.get(&id), self.processes.get(&leader))
-        else {
-            return;
-        };
+        let (process, leader) = (&self.processes[&id], &self.processes[&leader]);
         let disk = &self.machines[process.machine].disk;
         let claim = disk.claim(leader.catalog.cluster(), process.boot);
         if let Err(refusal) = leader.catalog.admit(&claim) {
@@ -176,9 +168,7 @@ impl World {
         let id = self.report.starts;
         let boot = BootId::from_bytes(u128::from(id).to_be_bytes());
         let disk = &mut self.machines[on].disk;
-        let ancestors = disk.ancestors.clone();
-        disk.ancestors.push(boot);
-        self.ledger.note_start(boot, BootHistory { ancestors });
+        self.ledger.note_start(boot, &mut disk.ancestors);
         let mut process = PureProcess {
             machine: on,
             boot,
@@ -186,13 +176,12 @@ impl World {
             serves: None,
             paused: false,
             catalog: catalog::Catalog::default(),
-            applied: 0,
+            applied: disk.holds,
             memory: ControllerState::default(),
         };
         for command in &self.agreement.log[..disk.holds] {
             let _ = process.catalog.apply(command);
         }
-        process.applied = disk.holds;
         self.processes.insert(id, process);
         self.note(format_args!("process {id} starts on machine {on}"));
         id
@@ -208,18 +197,13 @@ impl World {
     pub(super) fn retire(&mut self, id: Process, why: impl fmt::Display) {
         self.note(format_args!("process {id} must end: {why}"));
         self.report.refused += 1;
-        if let Some(process) = self.processes.get(&id) {
-            self.machines[process.machine].retired = true;
-        }
+        self.machines[self.processes[&id].machine].retired = true;
         self.kill(id);
     }
 
     pub(super) fn update_members(&mut self, id: Process) {
-        let Some(process) = self.processes.get(&id) else {
-            return;
-        };
-        self.gossips
-            .set_members(self.now, id, &process.catalog, &mut self.links);
+        let (catalog, links) = (&self.processes[&id].catalog, &mut self.links);
+        self.gossips.set_members(self.now, id, catalog, links);
     }
 
     pub(super) fn raft_id(&self, id: Process) -> Option<RaftId> {
@@ -246,13 +230,9 @@ impl World {
         found.map(|(id, _)| *id)
     }
 
-    pub(super) fn clock(&self) -> String {
-        format!("at {:?}", self.now.since(Instant::ZERO))
-    }
-
     pub(super) fn note(&mut self, what: fmt::Arguments<'_>) {
         let at = self.now.since(Instant::ZERO).as_micros();
-        let _ = writeln!(self.trace, "{at} {what}");
+        self.trace.note(format_args!("{at} {what}"));
     }
 }
 

@@ -11,15 +11,14 @@ use broker::{
 };
 use catalog::{AclEntry, Catalog, Command, Effect, Operation, Resource};
 use login::{Account, LoginProof, Token};
-use model::TopicName;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use super::super::commands::topic_name;
 use super::super::links::Machine;
 use super::check::A1;
 use super::world::World;
-use super::{Report, Scenario, format_trace, simulate};
 use crate::Violation;
 use crate::check::ensure;
 
@@ -29,14 +28,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const TOKENS_IN_USE: usize = 3;
 
 type Tokens = Arc<Mutex<Vec<(u64, Token)>>>;
-
-pub fn run(seed: u64) -> Result<Report, Violation> {
-    simulate(seed, false, Scenario::Access, live).0
-}
-
-pub fn trace(seed: u64) -> String {
-    format_trace(simulate(seed, true, Scenario::Access, live))
-}
 
 /// Checks A1: a command that took effect was authorized by the catalog `before` it.
 pub(super) fn a1_a_change_is_authorized(
@@ -69,10 +60,9 @@ pub(super) fn a1_a_change_is_authorized(
     })
 }
 
-async fn live(world: &World) -> Result<(), Violation> {
-    drop(tokio::spawn(world.clone().run_controller()));
-    let machines = world.lock().machines.len();
-    (0..machines).for_each(|machine| world.start(machine));
+pub(super) async fn live(world: &World) -> Result<(), Violation> {
+    let machines = world.machine_count();
+    world.start_cluster(machines);
     world.pass(Duration::from_secs(3)).await?;
     let tokens = Tokens::default();
     let clients = (0..machines).map(|it| world.clone().change_cluster(it, Arc::clone(&tokens)));
@@ -91,7 +81,7 @@ impl World {
         self.as_owner(|it| async move { it.add_user("root", role(true)).await })
             .await;
         for number in 0.. {
-            let (user, ending) = (&format!("user-{number}"), self.lock().rng.below(4));
+            let (user, ending) = (&format!("user-{number}"), self.below(4));
             let resources = [Resource::Cluster, Resource::Topic("*".to_owned())];
             let rules = resources.map(|resource| allow_all(user, resource));
             let rules = if ending == 0 { &rules[..] } else { &[] };
@@ -143,11 +133,9 @@ impl World {
     async fn change_cluster(self, machine: Machine, tokens: Tokens) {
         loop {
             self.think(100).await;
-            let age = self.lock().rng.below(TOKENS_IN_USE as u64) as usize;
+            let age = self.below(TOKENS_IN_USE as u64) as usize;
             let token = tokens.lock().iter().rev().nth(age).cloned();
-            let process = self.lock().machines[machine].process.clone();
-            let node = process.and_then(|it| Some((it.life, it.broker?)));
-            let Some(((number, token), (life, broker))) = token.zip(node) else {
+            let Some(((number, token), (life, broker))) = token.zip(self.broker_on(machine)) else {
                 continue;
             };
             let anonymous = broker.client(LoginOptions::default());
@@ -170,14 +158,9 @@ impl World {
 
     /// Makes a random change as `user`. Returns whether it was acknowledged.
     async fn change_something(&self, client: &Client, user: u64) -> bool {
-        let (kind, serial) = {
-            let mut state = self.lock();
-            (state.rng.below(6), state.history.next_batch())
-        };
+        let (kind, serial) = (self.below(6), self.next_batch());
         let name = format!("by-{user}-{serial}");
-        let Ok(topic) = format!("by-{user}").parse::<TopicName>() else {
-            return false;
-        };
+        let topic = topic_name(&format!("by-{user}"));
         let changes = TopicChanges {
             retention: Some(Some(Duration::from_secs(3_600 + serial))),
             ..TopicChanges::default()

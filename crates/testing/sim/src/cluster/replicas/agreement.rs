@@ -117,7 +117,7 @@ impl World {
             (catalog, outcome, state.links.stream(controller, from))
         };
         if outcome.is_ok() {
-            let machines = self.lock().machines.len();
+            let machines = self.machine_count();
             (0..machines).for_each(|machine| self.send_catalog(machine));
         }
         sleep(delay?).await;
@@ -136,7 +136,7 @@ impl State {
                 self.note(format_args!("agreed {} {command:?}", catalog.revision()));
                 self.report.merged += u64::from(matches!(command, Command::DiscardTopic { .. }));
             }
-            _ => self.detail(format_args!("{command:?}: {outcome:?}")),
+            _ => self.note(format_args!("{command:?}: {outcome:?}")),
         }
         self.report.stale_guards += u64::from(outcome == Err(Refusal::AccessChanged));
         let outcome = outcome?;

@@ -7,16 +7,15 @@ mod restart;
 
 use std::time::Duration;
 
-use broker::{NewTopic, TopicSettings};
-use model::Mode;
 use tokio::task::JoinHandle;
 
 use super::check::HARNESS;
 use super::publishers::Topic;
 use super::world::World;
-use super::{Report, Scenario, format_trace, simulate};
+use super::{Scenario, segmented, simulate};
 use crate::Violation;
 use crate::check::ensure;
+use crate::trace::Trace;
 
 const FAULT_PHASE: Duration = Duration::from_secs(30);
 /// Time allowed for a node to boot and accept the subscription.
@@ -24,21 +23,12 @@ const SUBSCRIBED_WITHIN: Duration = Duration::from_secs(10);
 /// Duration of publishing after the last fault.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
-pub fn run(seed: u64) -> Result<Report, Violation> {
-    simulate(seed, false, Scenario::Gossip, live).0
-}
-
-pub fn trace(seed: u64) -> String {
-    format_trace(simulate(seed, true, Scenario::Gossip, live))
-}
-
 pub(crate) fn restart_with_unsent_batch(seed: u64) -> Result<(), Violation> {
-    simulate(seed, false, Scenario::Gossip, restart::live)
-        .0
-        .map(drop)
+    let (result, _) = simulate(seed, Trace::OFF, Scenario::Gossip, restart::live);
+    result.map(drop)
 }
 
-async fn live(world: &World) -> Result<(), Violation> {
+pub(super) async fn live(world: &World) -> Result<(), Violation> {
     let topic = world.start_gossip_cluster().await?;
     let readers: Vec<_> = (0..3)
         .map(|_| tokio::spawn(world.clone().follow(topic.clone())))
@@ -63,19 +53,8 @@ async fn live(world: &World) -> Result<(), Violation> {
 impl World {
     /// Starts all nodes, and creates a gossip topic that each of them stores.
     async fn start_gossip_cluster(&self) -> Result<Topic, Violation> {
-        drop(tokio::spawn(self.clone().run_controller()));
-        let machines = self.lock().machines.len();
-        (0..machines).for_each(|machine| self.start(machine));
-        let name = "t".parse();
-        let new = NewTopic {
-            mode: Mode::Gossip,
-            settings: TopicSettings {
-                segment_bytes: Some(64 * 1024),
-                ..TopicSettings::default()
-            },
-            ..NewTopic::named(name.map_err(|error| Violation::new(HARNESS, error))?)
-        };
-        let topic = self.make(new).await?;
+        self.start_cluster(self.machine_count());
+        let topic = self.create_topic(segmented(self.new_topic("t", 1))).await?;
         self.lock().witness.origins.watch(topic.id);
         self.subscribe_all_nodes(&topic).await?;
         Ok(topic)
@@ -83,20 +62,13 @@ impl World {
 
     /// Subscribes every node to the topic, including nodes that are not assigned replicas.
     async fn subscribe_all_nodes(&self, topic: &Topic) -> Result<(), Violation> {
-        let machines = self.lock().machines.len();
-        for machine in 0..machines {
+        let topics = std::slice::from_ref(&topic.name);
+        for machine in 0..self.machine_count() {
             let until = self.now().after(SUBSCRIBED_WITHIN);
             loop {
-                let process = self.lock().machines[machine].process.clone();
-                let broker = process.and_then(|process| process.broker);
-                let is_subscribed = match broker {
-                    Some(broker) => broker
-                        .subscribe_node(std::slice::from_ref(&topic.name), None, true)
-                        .await
-                        .is_ok(),
-                    None => false,
-                };
-                if is_subscribed {
+                if let Some((_, broker)) = self.broker_on(machine)
+                    && broker.subscribe_node(topics, None, true).await.is_ok()
+                {
                     break;
                 }
                 ensure(self.now() < until, HARNESS, || {
@@ -110,8 +82,7 @@ impl World {
 
     /// Spawns two publishers per node: one with retries and one without.
     fn publishers(&self, topic: &Topic) -> Vec<JoinHandle<()>> {
-        let machines = self.lock().machines.len();
-        let publishers = (0..machines).flat_map(|machine| {
+        let publishers = (0..self.machine_count()).flat_map(|machine| {
             let surely = self.clone().publish_with_retries(topic.clone(), machine);
             let once = self.clone().publish_once(topic.clone(), machine);
             [tokio::spawn(surely), tokio::spawn(once)]

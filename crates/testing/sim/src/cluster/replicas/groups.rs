@@ -1,11 +1,9 @@
 //! Consumer group clients: members that read, and a client that only commits offsets.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::{Commit, GroupDescription, GroupPoll, Start};
 use model::{Offset, PartitionIndex};
-use tokio::time::timeout;
 use wire::cursor::Cursor;
 
 use super::check::{C3, C4};
@@ -13,7 +11,6 @@ use super::publishers::Topic;
 use super::world::World;
 use crate::check::{Violation, ensure};
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 /// The group whose members read.
 const READING: &str = "reading";
 /// The group without members.
@@ -47,9 +44,7 @@ impl World {
                 consumer: None,
                 cursor: Cursor::new(topic.id, [(PartitionIndex(0), at)]),
             };
-            let committed =
-                timeout(REQUEST_TIMEOUT, life.run_until_exit(broker.commit(commit))).await;
-            if let Ok(Some(Ok(()))) = committed {
+            if let Some(Ok(())) = life.request(broker.commit(commit)).await {
                 let mut state = self.lock();
                 state.history.commit_acknowledged = tried;
                 state.history.commits_open.remove(&tried);
@@ -77,13 +72,8 @@ impl World {
             let Some((machine, life, broker)) = self.any_broker() else {
                 continue;
             };
-            let polled = timeout(
-                REQUEST_TIMEOUT,
-                life.run_until_exit(broker.group_poll(poll, None)),
-            )
-            .await;
-            match polled {
-                Ok(Some(Ok(answer))) => {
+            match life.request(broker.group_poll(poll, None)).await {
+                Some(Ok(answer)) => {
                     let mut state = self.lock();
                     for record in &answer.polled.records {
                         let known = state.history.of(topic.partition(record.partition));
@@ -91,21 +81,20 @@ impl World {
                     }
                     done = Some(answer.polled.cursor);
                 }
-                Ok(Some(Err(error))) => {
+                Some(Err(error)) => {
                     let text = format_args!("member {number} through {machine}: {error}");
-                    self.lock().detail(text);
+                    self.note(text);
                     // The member may have been removed from the group, so resume from the committed offsets.
                     done = None;
                 }
-                _ => {}
+                None => {}
             }
         }
     }
 
     async fn describe(&self, group: &str) -> Option<GroupDescription> {
         let (_, life, broker) = self.any_broker()?;
-        let described = timeout(REQUEST_TIMEOUT, life.run_until_exit(broker.group(group))).await;
-        described.ok()??.ok()
+        life.request(broker.group(group)).await?.ok()
     }
 
     /// Checks that the last commit survived. Call after stopping the clients.
@@ -144,13 +133,9 @@ impl World {
     /// Checks C4: every batch below the group's committed offsets was delivered to a member.
     pub(super) async fn check_deliveries(&self, topic: &Topic) -> Result<(), Violation> {
         let group = self.describe_with_retries(READING).await?;
-        let commits: BTreeMap<_, _> = group
-            .commits
-            .iter()
-            .map(|commit| (commit.partition, commit.offset))
-            .collect();
         let mut state = self.lock();
-        for (index, committed) in commits {
+        for commit in &group.commits {
+            let (index, committed) = (commit.partition, commit.offset);
             let known = state.history.of(topic.partition(index));
             let passed = known
                 .committed

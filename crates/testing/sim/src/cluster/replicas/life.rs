@@ -4,8 +4,12 @@ use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
 
 use tokio::sync::Notify;
+use tokio::time::timeout;
+
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 
 const RUNS: u8 = 0;
 const PAUSED: u8 = 1;
@@ -55,6 +59,12 @@ impl Life {
             done = pin!(work) => done,
         };
         self.wait_while_paused().await.then_some(done)
+    }
+
+    /// Runs a client's request. Returns `None` if the process exits or does not respond in time.
+    pub(super) async fn request<T>(&self, request: impl Future<Output = T>) -> Option<T> {
+        let response = timeout(REQUEST_TIMEOUT, self.run_until_exit(request));
+        response.await.ok()?
     }
 
     async fn until(&self, is_it: impl Fn(u8) -> bool) {

@@ -85,8 +85,7 @@ impl Member {
             return pending().await;
         };
         sleep(there).await;
-        let process = self.world.lock().machines[to].process.clone();
-        let Some((life, broker)) = process.and_then(|it| Some((it.life, it.broker?))) else {
+        let Some((life, broker)) = self.world.broker_on(to) else {
             return CallOutcome::Refused;
         };
         if !life.wait_while_paused().await {

@@ -7,16 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, Broker, NewTopic, Poll, Publish, Start};
+use broker::{Acks, Broker, NewTopic, Publish, Start};
 use model::{Instant, Mode, Record, TopicName};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use super::super::commands::topic_name;
 use super::super::links::Machine;
-use super::check::{G8, G9, HARNESS};
+use super::check::{G8, G9};
+use super::readers::poll_of;
 use super::world::World;
-use super::{Report, Scenario, format_trace, simulate};
 use crate::Violation;
 use crate::check::ensure;
 
@@ -29,18 +30,9 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The numbers of the acknowledged messages of each topic.
 type Acknowledged = BTreeMap<TopicName, BTreeSet<u64>>;
 
-pub fn run(seed: u64) -> Result<Report, Violation> {
-    simulate(seed, false, Scenario::NewTopics, live).0
-}
-
-pub fn trace(seed: u64) -> String {
-    format_trace(simulate(seed, true, Scenario::NewTopics, live))
-}
-
-async fn live(world: &World) -> Result<(), Violation> {
-    drop(tokio::spawn(world.clone().run_controller()));
-    let machines = world.lock().machines.len();
-    (0..machines).for_each(|machine| world.start(machine));
+pub(super) async fn live(world: &World) -> Result<(), Violation> {
+    let machines = world.machine_count();
+    world.start_cluster(machines);
     world.pass(Duration::from_secs(3)).await?;
     let acknowledged = Arc::<Mutex<Acknowledged>>::default();
     let publishers = (0..machines).map(|machine| {
@@ -65,25 +57,24 @@ async fn live(world: &World) -> Result<(), Violation> {
 }
 
 impl World {
-    fn current_name(&self) -> Option<TopicName> {
+    fn current_name(&self) -> TopicName {
         let period = self.now().since(Instant::ZERO).as_secs() / NAME_PERIOD.as_secs();
-        let name = format!("t{period}").parse();
-        self.record_violation(name.map_err(|error| Violation::new(HARNESS, error)))
+        topic_name(&format!("t{period}"))
     }
 
     /// Publishes each message once through one node.
     async fn publish_to_new_topics(self, machine: Machine, acknowledged: Arc<Mutex<Acknowledged>>) {
-        while let Some(name) = self.current_name() {
-            let process = self.lock().machines[machine].process.clone();
-            if let Some((life, broker)) = process.and_then(|it| Some((it.life, it.broker?))) {
-                let number = self.lock().history.next_batch();
+        loop {
+            let name = self.current_name();
+            if let Some((life, broker)) = self.broker_on(machine) {
+                let number = self.next_batch();
                 let record = Record {
                     value: Some(number.to_be_bytes().to_vec().into()),
                     ..Record::default()
                 };
                 let published = broker.publish(Publish::new(&name, vec![record]), Acks::Usual);
                 let answer = timeout(PUBLISH_TIMEOUT, life.run_until_exit(published)).await;
-                self.lock().detail(format_args!(
+                self.note(format_args!(
                     "publish {number} to {name} through {machine}: {answer:?}"
                 ));
                 match answer {
@@ -113,11 +104,12 @@ impl World {
     /// Races the publishers by creating each name explicitly, which gives the topic a different id than theirs.
     async fn create_rivals(self) {
         let mut last = None;
-        while let Some(name) = self.current_name() {
+        loop {
+            let name = self.current_name();
             if last.replace(name.clone()).as_ref() != Some(&name)
                 && let Some((_, life, broker)) = self.any_broker()
             {
-                let (mode, partitions) = match self.lock().rng.below(4) {
+                let (mode, partitions) = match self.below(4) {
                     0 => continue,
                     1 => (Mode::Gossip, None),
                     count => (Mode::Leader, Some(count as u32)),
@@ -135,10 +127,8 @@ impl World {
 
     /// Returns a description of the first acknowledged message that a node does not serve yet.
     async fn g9_missing(&self, acknowledged: &Acknowledged) -> Result<Option<String>, Violation> {
-        let machines = self.lock().machines.len();
-        for machine in 0..machines {
-            let process = self.lock().machines[machine].process.clone();
-            let Some(broker) = process.and_then(|process| process.broker) else {
+        for machine in 0..self.machine_count() {
+            let Some((_, broker)) = self.broker_on(machine) else {
                 return Ok(Some(format!("node {machine} does not serve")));
             };
             for (name, numbers) in acknowledged {
@@ -157,13 +147,7 @@ async fn read_once_each(broker: &Broker, name: &TopicName) -> Result<BTreeSet<u6
     let (mut start, mut read) = (Start::Earliest, BTreeSet::new());
     let mut topic = None;
     loop {
-        let poll = Poll {
-            topic: name.clone(),
-            partitions: None,
-            start,
-            max_records: 1_000,
-            wait: Duration::from_millis(100),
-        };
+        let poll = poll_of(name, start, 1_000, Duration::from_millis(100));
         let polled = broker.poll(poll).await.ok();
         let Some(polled) = polled.filter(|polled| !polled.records.is_empty()) else {
             return Ok(read);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use broker::{Acks, Broker, ID_HEADER, ProducerGrant, Publish, PublishError, Receipt};
 use bytes::Bytes;
 use model::{Header, Offset, PartitionId, PartitionIndex, Record, Sequence, TopicId, TopicName};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use wire::batch::Producer;
 use wire::{Batch, BatchBuilder};
 
@@ -17,7 +17,6 @@ use super::world::World;
 use crate::Violation;
 use crate::batch::MARK;
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 /// Few enough to end within the window of message ids.
 const ATTEMPTS_WITH_ID: u32 = 15;
 
@@ -40,23 +39,17 @@ impl Topic {
 impl World {
     /// Picks a random machine. Returns `None` if its broker is not serving.
     pub(super) fn any_broker(&self) -> Option<(Machine, Life, Broker)> {
-        let mut state = self.lock();
-        let machines = state.machines.len() as u64;
-        let machine = state.rng.below(machines) as Machine;
-        let process = state.machines[machine].process.as_ref()?;
-        Some((machine, process.life.clone(), process.broker.clone()?))
+        let machine = self.below(self.machine_count() as u64) as Machine;
+        let (life, broker) = self.broker_on(machine)?;
+        Some((machine, life, broker))
     }
 
     pub(super) async fn publish_idempotently(self, topic: Topic) {
         let grant = self.grant().await;
         let mut sequences = vec![Sequence::ZERO; topic.partitions as usize];
         loop {
-            let (index, records, number) = {
-                let mut state = self.lock();
-                let index = state.rng.below(topic.partitions.into()) as u32;
-                let records = 1 + state.rng.below(3) as u32;
-                (index, records, state.history.next_batch())
-            };
+            let index = self.below(topic.partitions.into()) as u32;
+            let (records, number) = (1 + self.below(3) as u32, self.next_batch());
             let sequence = &mut sequences[index as usize];
             let producer = Producer {
                 id: grant.id,
@@ -76,12 +69,8 @@ impl World {
     /// Publishes single records without a producer id. Only a record with a message id is retried.
     pub(super) async fn publish_singly(self, topic: Topic, has_ids: bool) {
         loop {
-            let (index, number) = {
-                let mut state = self.lock();
-                let index = state.rng.below(topic.partitions.into());
-                (index as u32, state.history.next_batch())
-            };
-            let index = PartitionIndex(index);
+            let index = PartitionIndex(self.below(topic.partitions.into()) as u32);
+            let number = self.next_batch();
             if has_ids {
                 self.deliver_with_id(&topic, index, number).await;
             } else {
@@ -112,8 +101,7 @@ impl World {
         for _ in 0..ATTEMPTS_WITH_ID {
             if let Some((_, life, broker)) = self.any_broker()
                 && let publish = Publish::new(&topic.name, vec![record.clone()]).to(index)
-                && let published = life.run_until_exit(broker.publish(publish, Acks::Usual))
-                && let Ok(Some(Ok(all))) = timeout(REQUEST_TIMEOUT, published).await
+                && let Some(Ok(all)) = life.request(broker.publish(publish, Acks::Usual)).await
             {
                 let learned = self.acknowledged(topic.partition(index), number, 1, &all[0]);
                 self.record_violation(learned);
@@ -149,13 +137,12 @@ impl World {
             return false;
         };
         let asked = append(&broker, &topic.name, topic.id, index, batch.clone());
-        let answer = timeout(REQUEST_TIMEOUT, life.run_until_exit(asked)).await;
-        let Ok(Some(answer)) = answer else {
+        let Some(answer) = life.request(asked).await else {
             return false;
         };
         let records = batch.header().record_count;
         let partition = topic.partition(index);
-        self.lock().detail(format_args!(
+        self.note(format_args!(
             "publish {number} to {partition} through {machine}: {answer:?}"
         ));
         match answer {
@@ -215,7 +202,7 @@ impl World {
 
     /// Sleeps for a random think time that averages `millis`.
     pub(super) async fn think(&self, millis: u64) {
-        let time = self.lock().rng.below(2 * millis);
+        let time = self.below(2 * millis);
         sleep(Duration::from_millis(1 + time)).await;
     }
 }

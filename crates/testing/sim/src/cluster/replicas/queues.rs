@@ -10,7 +10,7 @@ mod ledger;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{NewQueue, NewTopic, QueueSettingsChange, Start};
+use broker::{NewQueue, QueueSettingsChange, Start};
 use model::{Mode, Rng, TopicName};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -18,7 +18,6 @@ use tokio::task::JoinHandle;
 use self::ledger::Ledger;
 use super::check::HARNESS;
 use super::world::World;
-use super::{Report, Scenario, format_trace, simulate};
 use crate::Violation;
 
 const FAULT_PHASE: Duration = Duration::from_secs(30);
@@ -47,25 +46,8 @@ struct Workload {
     ledger: Arc<Mutex<Ledger>>,
 }
 
-pub fn run(seed: u64) -> Result<Report, Violation> {
-    simulate(seed, false, scenario(seed), live).0
-}
-
-pub fn trace(seed: u64) -> String {
-    format_trace(simulate(seed, true, scenario(seed), live))
-}
-
-const fn scenario(seed: u64) -> Scenario {
-    match seed % 4 {
-        0 => Scenario::GossipQueue,
-        _ => Scenario::Queue,
-    }
-}
-
-async fn live(world: &World) -> Result<(), Violation> {
-    drop(tokio::spawn(world.clone().run_controller()));
-    let machines = world.lock().machines.len();
-    (0..machines).for_each(|machine| world.start(machine));
+pub(super) async fn live(world: &World) -> Result<(), Violation> {
+    world.start_cluster(world.machine_count());
     world.pass(Duration::from_secs(1)).await?;
     let workload = Workload::create(world).await?;
     let workers: Vec<_> = (0..WORKERS)
@@ -82,11 +64,7 @@ async fn live(world: &World) -> Result<(), Violation> {
 }
 
 impl Plan {
-    fn draw(scenario: Scenario, rng: &mut Rng) -> Self {
-        let mode = match scenario {
-            Scenario::GossipQueue => Mode::Gossip,
-            _ => Mode::Leader,
-        };
+    fn draw(mode: Mode, rng: &mut Rng) -> Self {
         Self {
             mode,
             keys: *rng.pick(&[3, 8, 24]).unwrap_or(&8),
@@ -100,16 +78,16 @@ impl Plan {
 
 impl Workload {
     async fn create(world: &World) -> Result<Self, Violation> {
-        let scenario = world.lock().scenario;
-        let plan = Plan::draw(scenario, &mut world.lock().rng);
+        let mode = world.lock().mode;
+        let plan = Plan::draw(mode, &mut world.lock().rng);
         world.note(format_args!("{plan:?}"));
-        let topic = create_topic(world, "jobs", plan.mode).await?;
+        let topic = world.create_topic(world.new_topic("jobs", 4)).await?.name;
         let failed_topic = match plan.has_failed_topic {
-            true => Some(create_topic(world, "failed", plan.mode).await?),
+            true => Some(world.create_topic(world.new_topic("failed", 4)).await?.name),
             false => None,
         };
         // Without a failed topic, failed jobs stay open, and would fill a small queue for good.
-        let is_small = plan.has_failed_topic && world.lock().rng.chance(40);
+        let is_small = plan.has_failed_topic && world.chance(40);
         let new = NewQueue {
             name: QUEUE.to_owned(),
             topic: Some((topic.clone(), Start::Earliest)),
@@ -151,15 +129,4 @@ impl Workload {
         }
         clients
     }
-}
-
-async fn create_topic(world: &World, name: &str, mode: Mode) -> Result<TopicName, Violation> {
-    let name = name.parse();
-    let mut new = NewTopic::named(name.map_err(|error| Violation::new(HARNESS, error))?);
-    new.mode = mode;
-    if mode == Mode::Leader {
-        new.partitions = Some(1 + world.lock().rng.below(4) as u32);
-        new.replication_factor = Some(3);
-    }
-    Ok(world.make(new).await?.name)
 }

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::{GapReason, Poll, Polled, Start};
-use model::{Offset, PartitionIndex};
-use tokio::time::timeout;
+use model::{Offset, PartitionIndex, TopicName};
 
 use super::check::{L2, L6};
 use super::publishers::{Topic, batch_of};
 use super::world::World;
 use crate::check::{Violation, ensure};
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
+/// The time for which a reader waits for new records.
+pub(super) const POLL_WAIT: Duration = Duration::from_millis(300);
 
 impl World {
     /// Reads the topic from the beginning, forever.
@@ -30,18 +30,11 @@ impl World {
 
     pub(super) async fn poll(&self, topic: &Topic, start: &Start) -> Option<Polled> {
         let (machine, life, broker) = self.any_broker()?;
-        let poll = Poll {
-            topic: topic.name.clone(),
-            partitions: None,
-            start: start.clone(),
-            max_records: 50,
-            wait: Duration::from_millis(300),
-        };
-        let polled = timeout(REQUEST_TIMEOUT, life.run_until_exit(broker.poll(poll))).await;
-        let polled = polled.ok()??;
+        let poll = poll_of(&topic.name, start.clone(), 50, POLL_WAIT);
+        let polled = life.request(broker.poll(poll)).await?;
         if let Err(error) = &polled {
             let text = format!("a poll with a cursor failed on node {machine}: {error}");
-            self.lock().detail(format_args!("{text}"));
+            self.note(format_args!("{text}"));
             self.record_violation(ensure(error.code().is_transient(), L2, || text));
         }
         polled.ok()
@@ -84,5 +77,16 @@ impl World {
         }
         state.check_replicas();
         Ok(())
+    }
+}
+
+/// Returns a poll of all partitions of a topic.
+pub(super) fn poll_of(topic: &TopicName, start: Start, max_records: usize, wait: Duration) -> Poll {
+    Poll {
+        topic: topic.clone(),
+        partitions: None,
+        start,
+        max_records,
+        wait,
     }
 }

@@ -10,15 +10,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker::{NewTopic, Poll, Start};
+use broker::Start;
 use model::{Mode, TopicName};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use self::ledger::Ledger;
-use super::check::{D1, HARNESS};
+use super::check::D1;
+use super::readers::{POLL_WAIT, poll_of};
 use super::world::World;
-use super::{Report, Scenario, format_trace, simulate};
 use crate::check::{Violation, ensure};
 
 const FAULT_PHASE: Duration = Duration::from_secs(30);
@@ -36,25 +36,8 @@ struct Workload {
     ledger: Arc<Mutex<Ledger>>,
 }
 
-pub fn run(seed: u64) -> Result<Report, Violation> {
-    simulate(seed, false, scenario(seed), live).0
-}
-
-pub fn trace(seed: u64) -> String {
-    format_trace(simulate(seed, true, scenario(seed), live))
-}
-
-const fn scenario(seed: u64) -> Scenario {
-    match seed % 4 {
-        0 => Scenario::GossipScheduled,
-        _ => Scenario::Scheduled,
-    }
-}
-
-async fn live(world: &World) -> Result<(), Violation> {
-    drop(tokio::spawn(world.clone().run_controller()));
-    let machines = world.lock().machines.len();
-    (0..machines).for_each(|machine| world.start(machine));
+pub(super) async fn live(world: &World) -> Result<(), Violation> {
+    world.start_cluster(world.machine_count());
     // Long enough for all nodes to learn of each other, so that none trusts its own clock alone.
     world.pass(Duration::from_secs(6)).await?;
     let workload = Workload::create(world).await?;
@@ -63,7 +46,7 @@ async fn live(world: &World) -> Result<(), Violation> {
         .map(|_| tokio::spawn(workload.clone().publish()))
         .collect();
     clients.push(tokio::spawn(workload.clone().move_clock()));
-    if workload.chance(60) {
+    if world.chance(60) {
         clients.push(tokio::spawn(workload.clone().move_schedules()));
     }
     world.storm(FAULT_PHASE).await?;
@@ -76,19 +59,11 @@ async fn live(world: &World) -> Result<(), Violation> {
 
 impl Workload {
     async fn create(world: &World) -> Result<Self, Violation> {
-        let name = "reminders".parse();
-        let mut new = NewTopic::named(name.map_err(|error| Violation::new(HARNESS, error))?);
-        let scenario = world.lock().scenario;
-        new.mode = Mode::Gossip;
-        if scenario == Scenario::Scheduled {
-            new.mode = Mode::Leader;
-            new.partitions = Some(1 + world.lock().rng.below(3) as u32);
-            new.replication_factor = Some(3);
-        }
+        let new = world.new_topic("reminders", 3);
         Ok(Self {
             world: world.clone(),
             mode: new.mode,
-            topic: world.make(new).await?.name,
+            topic: world.create_topic(new).await?.name,
             ledger: Arc::default(),
         })
     }
@@ -98,13 +73,7 @@ impl Workload {
         let mut start = Start::Earliest;
         loop {
             self.world.think(10).await;
-            let poll = Poll {
-                topic: self.topic.clone(),
-                partitions: None,
-                start: start.clone(),
-                max_records: 500,
-                wait: Duration::from_millis(300),
-            };
+            let poll = poll_of(&self.topic, start.clone(), 500, POLL_WAIT);
             let Some(Ok(polled)) = self.request(|it| async move { it.poll(poll).await }).await
             else {
                 continue;
@@ -119,10 +88,9 @@ impl Workload {
     }
 
     async fn move_clock(self) {
-        let machines = self.world.lock().machines.len();
-        let machine = self.below(machines as u64) as usize;
+        let machine = self.world.below(self.world.machine_count() as u64) as usize;
         loop {
-            let error = CLOCK_ERRORS_MS[self.below(CLOCK_ERRORS_MS.len() as u64) as usize];
+            let error = CLOCK_ERRORS_MS[self.world.below(CLOCK_ERRORS_MS.len() as u64) as usize];
             let clock = Arc::clone(&self.world.lock().machines[machine].clock_error_ms);
             clock.store(error, Ordering::Relaxed);
             self.world.note(format_args!(
@@ -157,13 +125,5 @@ impl Workload {
         }
         self.world.pass(Duration::from_secs(3)).await?;
         self.ledger.lock().check_order()
-    }
-
-    fn below(&self, bound: u64) -> u64 {
-        self.world.lock().rng.below(bound)
-    }
-
-    fn chance(&self, percent: u64) -> bool {
-        self.world.lock().rng.chance(percent)
     }
 }

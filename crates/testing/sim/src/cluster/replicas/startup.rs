@@ -7,7 +7,7 @@ use std::time::Duration;
 use broker::environment::{Clock, Entropy};
 use broker::{Broker, BrokerOptions, TopicSettings};
 use catalog::{Addresses, Command, Outcome, PeerIdentity, Registration};
-use model::{Instant, Rng, Site, Timestamp};
+use model::{Instant, Mode, Rng, Site, Timestamp};
 use parking_lot::Mutex;
 use seglog::StepOutcome;
 use simdisk::Crash;
@@ -23,6 +23,7 @@ use super::store::SimStore;
 use super::view::View;
 use super::world::{State, World};
 use crate::Violation;
+use crate::check::OrViolate;
 
 /// Delay before retrying a registration that got no response.
 const REGISTER_INTERVAL: Duration = Duration::from_millis(200);
@@ -31,6 +32,12 @@ const REGISTER_INTERVAL: Duration = Duration::from_millis(200);
 const UNREGISTERED_AFTER: Duration = Duration::from_secs(1);
 
 impl World {
+    /// Starts the controller and the first `machines` machines.
+    pub(super) fn start_cluster(&self, machines: usize) {
+        drop(tokio::spawn(self.clone().run_controller()));
+        (0..machines).for_each(|machine| self.start(machine));
+    }
+
     /// Starts a process, unless the machine already runs one or was removed.
     pub(super) fn start(&self, machine: Machine) {
         let started = self.record_violation(self.prepare(machine));
@@ -50,9 +57,7 @@ impl World {
 
     /// Performs the local part of a boot: recovers the store and records the boot id.
     fn prepare(&self, machine: Machine) -> Result<Option<(Process, PeerIdentity, u64)>, Violation> {
-        let broken = |error: &dyn std::fmt::Display| Violation::new(HARNESS, error);
-        let mut state = self.lock();
-        let state = &mut *state;
+        let state = &mut *self.lock();
         let seed = state.rng.next();
         let newest = &state.agreement.newest;
         let place = &mut state.machines[machine];
@@ -68,7 +73,8 @@ impl World {
         let store = store.map_err(|error| {
             Violation::new(S2, format!("node {} does not start: {error}", place.id))
         })?;
-        let files = place.next_files().map_err(|error| broken(&error))?;
+        let files = place.next_files();
+        let files = files.or_violate(HARNESS)?;
         let boot = catalog::new_boot_id(bytes(seed, 2), catalog::Encryption::Off);
         let claim = PeerIdentity {
             cluster,
@@ -110,15 +116,8 @@ impl World {
         let registered = self.clone().register(machine, process.clone(), claim);
         let is_known = claim_id.is_some_and(|id| process.view.catalog().node(id).is_some());
         let scenario = self.lock().scenario;
-        let may_wait = match scenario {
-            Scenario::Gossip
-            | Scenario::NewTopics
-            | Scenario::GossipQueue
-            | Scenario::GossipScheduled
-                if is_known =>
-            {
-                UNREGISTERED_AFTER
-            }
+        let may_wait = match self.lock().mode {
+            Mode::Gossip if is_known => UNREGISTERED_AFTER,
             _ => Duration::MAX,
         };
         // After the timeout, registration continues in the background.
@@ -192,12 +191,8 @@ impl World {
         loop {
             process.store.work.notified().await;
             loop {
-                let time = {
-                    let mut state = self.lock();
-                    let us = state.machines[machine].sync_us;
-                    Duration::from_micros(us / 2 + state.rng.below(us))
-                };
-                sleep(time).await;
+                let us = self.lock().machines[machine].sync_us;
+                sleep(Duration::from_micros(us / 2 + self.below(us))).await;
                 if !process.life.wait_while_paused().await {
                     return;
                 }
@@ -244,7 +239,7 @@ fn options(scenario: Scenario) -> BrokerOptions {
         auto_create_topics: scenario == Scenario::NewTopics,
         default_partitions: 1,
         default_copies: 3,
-        default_mode: model::Mode::Gossip,
+        default_mode: Mode::Gossip,
         preferred_leader_delay: Duration::from_secs(2),
         commit_retention: Duration::from_secs(3600),
         retention_interval: Duration::from_secs(10),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::Rng;
+use model::{Mode, Rng};
 use simdisk::Crash;
 
 use super::super::links::Machine;
@@ -28,11 +28,9 @@ pub(super) struct FaultSchedule {
 impl FaultSchedule {
     fn draw(world: &World) -> Self {
         let now = world.now();
-        let (seed, scenario) = {
-            let mut state = world.lock();
-            (state.rng.next(), state.scenario)
-        };
-        let mut rng = Rng::new(seed);
+        let mut state = world.lock();
+        let has_operator = state.mode == Mode::Leader && state.scenario != Scenario::Access;
+        let mut rng = state.rng.fork();
         Self {
             network_fault: rng.chance(70),
             kills: rng.chance(75),
@@ -40,11 +38,7 @@ impl FaultSchedule {
             pauses: rng.chance(50),
             slow_disks: rng.chance(30),
             zombies: rng.chance(50),
-            operator: rng.chance(60)
-                && matches!(
-                    scenario,
-                    Scenario::Replicated | Scenario::Queue | Scenario::Scheduled
-                ),
+            operator: rng.chance(60) && has_operator,
             next_network_fault: RandomTimer::now(now),
             next_fault: RandomTimer::now(now),
             rng,
@@ -74,7 +68,7 @@ impl World {
 
     fn fault(&self, storm: &mut FaultSchedule) {
         let rng = &mut storm.rng;
-        let machines = self.lock().machines.len();
+        let machines = self.machine_count();
         let machine = rng.below(machines as u64) as Machine;
         match rng.below(24) {
             0..3 if storm.kills => self.lock().kill(machine, None),

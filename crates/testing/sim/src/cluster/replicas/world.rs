@@ -1,11 +1,12 @@
 //! The simulation state: machines, network and committed catalog.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{Instant, NodeId, Rng, Timestamp};
+use broker::Broker;
+use model::{Instant, Mode, NodeId, Rng, Timestamp};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
@@ -13,9 +14,11 @@ use super::super::links::{Links, Machine};
 use super::agreement::MockRaft;
 use super::contents::Witness;
 use super::history::History;
+use super::life::Life;
 use super::machine::SimMachine;
 use super::{Report, Scenario, in_sync};
 use crate::Violation;
+use crate::trace::Trace;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const EPOCH_MS: i64 = 1_700_000_000_000;
@@ -38,16 +41,17 @@ pub(super) struct State {
     pub(super) agreement: MockRaft,
     pub(super) witness: Witness,
     pub(super) scenario: Scenario,
+    /// The mode of the topics under test.
+    pub(super) mode: Mode,
     pub(super) history: History,
     pub(super) report: Report,
-    pub(super) trace: String,
+    pub(super) trace: Trace,
     pub(super) violation: Option<Violation>,
-    is_verbose: bool,
     origin: tokio::time::Instant,
 }
 
 impl World {
-    pub(super) fn new(seed: u64, is_verbose: bool, files: &Path, scenario: Scenario) -> Self {
+    pub(super) fn new(seed: u64, trace: Trace, files: &Path, scenario: Scenario) -> Self {
         let mut rng = Rng::new(seed);
         let machines = *rng.pick(&[3, 3, 3, 4, 5, 7]).unwrap_or(&3);
         let origin = tokio::time::Instant::now();
@@ -59,11 +63,11 @@ impl World {
             agreement: MockRaft::new(machines),
             witness: Witness::default(),
             scenario,
+            mode: scenario.mode(seed),
             history: History::default(),
             report: Report::default(),
-            trace: String::new(),
+            trace,
             violation: None,
-            is_verbose,
             origin,
             rng,
         };
@@ -75,6 +79,29 @@ impl World {
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
         self.0.state.lock()
+    }
+
+    pub(super) fn machine_count(&self) -> usize {
+        self.lock().machines.len()
+    }
+
+    /// Returns a machine's process and broker, if it serves.
+    pub(super) fn broker_on(&self, machine: Machine) -> Option<(Life, Broker)> {
+        let state = self.lock();
+        let process = state.machines[machine].process.as_ref()?;
+        Some((process.life.clone(), process.broker.clone()?))
+    }
+
+    pub(super) fn below(&self, bound: u64) -> u64 {
+        self.lock().rng.below(bound)
+    }
+
+    pub(super) fn chance(&self, percent: u64) -> bool {
+        self.lock().rng.chance(percent)
+    }
+
+    pub(super) fn next_batch(&self) -> u64 {
+        self.lock().history.next_batch()
     }
 
     pub(super) fn now(&self) -> Instant {
@@ -114,13 +141,9 @@ impl World {
 
 impl State {
     pub(super) fn note(&mut self, event: fmt::Arguments<'_>) {
-        let _ = writeln!(self.trace, "{:?} {event}", self.origin.elapsed());
-    }
-
-    /// Appends a line to the trace in verbose mode only.
-    pub(super) fn detail(&mut self, event: fmt::Arguments<'_>) {
-        if self.is_verbose {
-            self.note(event);
+        if self.trace.is_on() {
+            let at = self.origin.elapsed();
+            self.trace.note(format_args!("{at:?} {event}"));
         }
     }
 

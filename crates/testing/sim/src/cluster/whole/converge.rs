@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use catalog::{NodeState, RaftId};
+use catalog::RaftId;
 use control::{Control, Role};
-use model::{Instant, NodeId, limits};
+use model::{Instant, NodeId};
 
 use super::super::check::{B3, E6, M3, V1, V2, V3};
 use super::super::links::Machine;
 use super::super::membership::Process;
+use super::super::voters::check_voters_and_leader;
 use super::world::{State, World};
 use crate::Violation;
 use crate::check::ensure;
@@ -31,11 +32,7 @@ impl World {
     /// Heals a majority of the voters (the core), isolates all other machines, and checks availability.
     pub(super) async fn converge_core(&self) -> Result<(), Violation> {
         let core = self.lock().draw_core();
-        self.lock().heal_core(&core);
-        for machine in &core {
-            self.resume_on(*machine);
-            self.revive(*machine);
-        }
+        self.heal(&core, &core);
         self.pass(ANSWERED).await?;
         let core = self.widen_core(core);
         self.check_available(&core).await
@@ -47,23 +44,24 @@ impl World {
         let added = self.lock().lacking(&core);
         if !added.is_empty() {
             core.extend(&added);
-            self.lock().heal_core(&core);
-        }
-        for machine in added {
-            self.resume_on(machine);
-            self.revive(machine);
+            self.heal(&core, &added);
         }
         core
+    }
+
+    /// Connects `core`, and resumes or restarts the processes on `added`.
+    fn heal(&self, core: &[Machine], added: &[Machine]) {
+        self.lock().heal_core(core);
+        for machine in added {
+            self.resume_on(*machine);
+            self.revive(*machine);
+        }
     }
 
     /// Heals all machines and checks that the cluster converges.
     pub(super) async fn converge_all(&self) -> Result<(), Violation> {
         let machines: Vec<Machine> = (0..self.lock().machines.len()).collect();
-        self.lock().heal_core(&machines);
-        for machine in &machines {
-            self.resume_on(*machine);
-            self.revive(*machine);
-        }
+        self.heal(&machines, &machines);
         self.check_available(&machines).await?;
         self.pass(SETTLE_DELAY).await?;
         let (begins, _) = self.lock().leadership();
@@ -109,16 +107,8 @@ impl World {
     }
 
     async fn try_proposal(&self, machines: &[Machine], time_limit: Duration) -> bool {
-        let asked = {
-            let mut state = self.lock();
-            let command = state.generator.topic();
-            state
-                .registered_on(machines)
-                .first()
-                .cloned()
-                .map(|who| (who, command))
-        };
-        let Some(((process, control), command)) = asked else {
+        let command = self.lock().generator.topic();
+        let Some((process, control)) = self.lock().registered_on(machines).first().cloned() else {
             return false;
         };
         let asking = self.ask(process, &control, command);
@@ -148,15 +138,8 @@ impl State {
     /// without retired ones.
     fn draw_core(&mut self) -> Vec<Machine> {
         let voters = self.voter_sets();
-        let is_whole = |machine: &Machine| {
-            self.machines
-                .get(*machine)
-                .is_some_and(|machine| !machine.retired)
-        };
-        let votes = |machine: &Machine| {
-            let id = self.node_on(*machine);
-            id.is_some_and(|id| voters.iter().any(|set| set.contains(&id)))
-        };
+        let is_whole = |machine: &Machine| !self.machines[*machine].retired;
+        let votes = |machine: &Machine| self.is_voter(*machine, &voters);
         let all = 0..self.machines.len();
         let mut left: Vec<Machine> = all.clone().filter(is_whole).filter(votes).collect();
         let mut core = Vec::new();
@@ -178,22 +161,20 @@ impl State {
         let mut others: Vec<Machine> = (0..self.machines.len())
             .filter(|machine| !core.contains(machine))
             .collect();
-        let votes = |machine: &Machine| {
-            let id = self.node_on(*machine);
-            id.is_some_and(|id| voters.iter().any(|set| set.contains(&id)))
-        };
+        let votes = |machine: &Machine| self.is_voter(*machine, &voters);
         others.sort_by_key(|machine| !votes(machine));
         let is_enough = |added: &[Machine]| {
             let all = [core, added].concat();
             voters.iter().all(|set| self.is_majority(&all, set))
         };
-        let counts = 0..=others.len();
-        let enough = counts.into_iter().find(|count| {
-            let added = others.get(..*count).unwrap_or_default();
-            is_enough(added)
-        });
+        let enough = (0..=others.len()).find(|count| is_enough(&others[..*count]));
         others.truncate(enough.unwrap_or(others.len()));
         others
+    }
+
+    fn is_voter(&self, machine: Machine, sets: &BTreeSet<BTreeSet<RaftId>>) -> bool {
+        let id = self.node_on(machine);
+        id.is_some_and(|id| sets.iter().any(|set| set.contains(&id)))
     }
 
     fn is_majority(&self, machines: &[Machine], of: &BTreeSet<RaftId>) -> bool {
@@ -207,9 +188,7 @@ impl State {
         let others = (0..self.machines.len()).filter(|machine| !core.contains(machine));
         others.for_each(|machine| self.links.isolate(machine));
         for machine in core {
-            if let Some(place) = self.machines.get(*machine) {
-                place.disk.disk.set_sync_time(self.sync);
-            }
+            self.machines[*machine].disk.disk.set_sync_time(self.sync);
         }
         self.note(format_args!("healed: {core:?}"));
     }
@@ -247,13 +226,18 @@ impl State {
     }
 
     fn check_end(&self) -> Result<(), Violation> {
-        self.m3_one_process_serves_a_node()?;
+        let serving = self.m3_one_process_serves_a_node()?;
         self.v3_all_nodes_catch_up()?;
-        self.b3_voter_set_is_complete()?;
-        self.v2_the_highest_leads()
+        let sets = &self.watch.voters;
+        ensure(sets.len() == 1, B3, || {
+            format!("still in joint consensus: {sets:?}")
+        })?;
+        let (_, leader) = self.leadership();
+        check_voters_and_leader(self.watch.ledger.catalog(), &serving, &sets[0], leader)
     }
 
-    fn m3_one_process_serves_a_node(&self) -> Result<(), Violation> {
+    /// Checks M3: at most one process serves each node. Returns the nodes that are served.
+    fn m3_one_process_serves_a_node(&self) -> Result<BTreeSet<NodeId>, Violation> {
         let waiting = self.processes.iter().find(|(_, it)| it.serves.is_none());
         ensure(waiting.is_none(), V3, || {
             format!(
@@ -280,7 +264,7 @@ impl State {
                 format!("up: {is_up}, and {node:?}")
             })?;
         }
-        Ok(())
+        Ok(nodes)
     }
 
     /// Checks that every node has caught up (V3), and that the checker has seen every entry that any node holds (E6).
@@ -297,56 +281,5 @@ impl State {
             })?;
         }
         Ok(())
-    }
-
-    fn b3_voter_set_is_complete(&self) -> Result<(), Violation> {
-        let catalog = self.watch.ledger.catalog();
-        let names: BTreeSet<RaftId> = catalog.nodes().map(|node| node.raft_id()).collect();
-        let [voters] = self.watch.voters.as_slice() else {
-            return Err(Violation::new(
-                B3,
-                format!("still in joint consensus: {:?}", self.watch.voters),
-            ));
-        };
-        let unknown = voters.difference(&names).next();
-        ensure(unknown.is_none(), B3, || {
-            format!("{unknown:?} is a voter but not a registered node")
-        })?;
-        let fit = self.fit();
-        let wanted = limits::voters_among(fit.len());
-        let live = voters
-            .iter()
-            .filter(|voter| fit.contains(&voter.node()))
-            .count();
-        ensure(
-            live >= wanted && voters.len() <= limits::VOTERS_MAX,
-            B3,
-            || format!("{live} of {fit:?} vote, and {wanted} should: {voters:?}"),
-        )
-    }
-
-    fn v2_the_highest_leads(&self) -> Result<(), Violation> {
-        let fit = self.fit();
-        let voters = self.watch.voters.iter().flatten().map(|voter| voter.node());
-        let highest = voters.filter(|id| fit.contains(id)).max();
-        let (_, leader) = self.leadership();
-        let leader = leader.map(RaftId::node);
-        ensure(leader == highest || highest.is_none(), V2, || {
-            format!("{leader:?} leads, and {highest:?} should")
-        })
-    }
-
-    /// Returns the nodes that are eligible to vote.
-    fn fit(&self) -> BTreeSet<NodeId> {
-        let catalog = self.watch.ledger.catalog();
-        let is_active = |id: &NodeId| {
-            catalog
-                .node(*id)
-                .is_some_and(|node| node.state == NodeState::Active)
-        };
-        self.serving()
-            .map(|(_, id, _)| id)
-            .filter(is_active)
-            .collect()
     }
 }

@@ -18,7 +18,6 @@ pub(super) struct History {
     /// Acknowledged commands not yet checked, each with the node's applied index at the time of the response.
     pending: Vec<(Vec<u8>, u64)>,
     acknowledged: u64,
-    unknown: u64,
 }
 
 impl History {
@@ -63,10 +62,7 @@ impl World {
         match answer {
             Ok(outcome) => state.acknowledge(control, bytes, &outcome),
             Err(ProposeError::Refused(_)) => state.note_refused(&command),
-            Err(ProposeError::Unavailable(_)) => {
-                state.history.unknown += 1;
-                return false;
-            }
+            Err(ProposeError::Unavailable(_)) => return false,
         }
         true
     }
@@ -116,16 +112,10 @@ impl State {
     /// Checks E6: every acknowledged command is in the committed log.
     pub(super) fn check_history(&mut self) -> Result<(), Violation> {
         let known = self.watch.agreed.len() as u64;
-        let (due, pending) = std::mem::take(&mut self.history.pending)
-            .into_iter()
-            .partition(|(_, applied)| *applied < known);
-        self.history.pending = pending;
-        let due: Vec<(Vec<u8>, u64)> = due;
-        let lost = due
-            .iter()
-            .find(|(command, _)| !self.watch.commands.contains(command));
+        let mut due = (self.history.pending).extract_if(.., |(_, applied)| *applied < known);
+        let lost = due.find(|(command, _)| !self.watch.commands.contains(command));
         ensure(lost.is_none(), E6, || {
-            let command = lost.map(|(command, _)| Command::decode(command));
+            let command = lost.map(|(command, _)| Command::decode(&command));
             format!("acknowledged, and not in the log: {command:?}")
         })
     }

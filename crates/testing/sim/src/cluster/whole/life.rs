@@ -35,10 +35,8 @@ impl World {
                 .processes
                 .insert(process, WholeProcess::new(machine, started));
             let drift = state.draw_drift();
-            if let Some(machine) = state.machines.get_mut(machine) {
-                machine.retired = false;
-                machine.clocks.reset(drift);
-            }
+            state.machines[machine].retired = false;
+            state.machines[machine].clocks.reset(drift);
             state.note(format_args!(
                 "process {process} starts on machine {machine}"
             ));
@@ -134,7 +132,7 @@ async fn open(world: &World, process: Process, machine: Machine) -> Result<Contr
     let (options, deps) = {
         let mut state = world.lock();
         let seed = state.rng.next();
-        let place = state.machines.get(machine).ok_or("no such machine")?;
+        let place = &state.machines[machine];
         let environment = Arc::new(ProcessEnvironment {
             world: world.clone(),
             process,
@@ -161,8 +159,9 @@ async fn open(world: &World, process: Process, machine: Machine) -> Result<Contr
     let control = Control::open(options, deps)
         .await
         .map_err(|error| error.to_string())?;
-    let mut state = world.lock();
-    state.note_boot(machine, control.boot());
+    let state = &mut *world.lock();
+    let boots = &mut state.machines[machine].disk.ancestors;
+    state.watch.ledger.note_start(control.boot(), boots);
     if let Some(process) = state.processes.get_mut(&process) {
         process.control = Some(control.clone());
     }
@@ -170,12 +169,8 @@ async fn open(world: &World, process: Process, machine: Machine) -> Result<Contr
 }
 
 fn introduction(world: &World, machine: Machine) -> JoinSettings {
-    let state = world.lock();
     JoinSettings {
-        id: state
-            .machines
-            .get(machine)
-            .and_then(|machine| machine.wanted),
+        id: world.lock().machines[machine].wanted,
         site: Site::EVERYWHERE,
         addresses: Addresses {
             peer: address_of(machine).to_string(),
@@ -229,7 +224,8 @@ async fn join(
             continue;
         };
         sleep(delay).await;
-        let claim = claim_of(world, process)?;
+        let claim = world.lock().control_of(process).map(Control::claim);
+        let claim = claim.ok_or_else(|| ControlError::Unavailable("ended".to_owned()))?;
         if control.view().admit(&claim).is_err() {
             continue;
         }
@@ -250,16 +246,6 @@ async fn join(
         }
     }
     Err(no_response())
-}
-
-fn claim_of(world: &World, process: Process) -> Result<catalog::PeerIdentity, ControlError> {
-    let state = world.lock();
-    let control = state
-        .processes
-        .get(&process)
-        .and_then(|process| process.control.as_ref());
-    let ended = || ControlError::Unavailable("ended".to_owned());
-    control.map(Control::claim).ok_or_else(ended)
 }
 
 fn serve(world: &World, process: Process, machine: Machine, me: MemberId) {
@@ -288,12 +274,9 @@ async fn follow(world: &World, process: Process, control: &Control) {
             return world.lock().end_soon(process, End::Refused(why));
         }
         {
-            let mut state = world.lock();
-            let now = state.now();
-            let state = &mut *state;
-            state
-                .gossips
-                .set_members(now, process, &catalog, &mut state.links);
+            let state = &mut *world.lock();
+            let (now, links) = (world.now(), &mut state.links);
+            state.gossips.set_members(now, process, &catalog, links);
         }
         world.notify();
         if views.changed().await.is_err() {

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use catalog::{Command, NodeState, RaftId};
 use control::Control;
-use model::{NodeId, Rng};
+use model::Rng;
 
+use super::super::commands::{forget_disk, node_state};
 use super::super::links::Machine;
 use super::super::membership::Process;
 use super::super::timer::RandomTimer;
@@ -97,11 +98,8 @@ impl World {
     /// Crashes all machines and restarts those that were running.
     fn power_cut(&self, rng: &mut Rng) {
         let machines = self.lock().machines.len();
-        {
-            let mut state = self.lock();
-            state.report.faults.note(Fault::PowerCut);
-            state.note(format_args!("power cut"));
-        }
+        self.lock().report.faults.note(Fault::PowerCut);
+        self.lock().note(format_args!("power cut"));
         for machine in 0..machines {
             let was_there = self.lock().process_on(machine).is_some();
             self.lock().kill_on(machine, rng.chance(50));
@@ -130,16 +128,8 @@ impl World {
     }
 
     pub(super) fn revive(&self, machine: Machine) {
-        let may_start = {
-            let state = self.lock();
-            let is_free = state.process_on(machine).is_none();
-            is_free
-                && state
-                    .machines
-                    .get(machine)
-                    .is_some_and(|machine| !machine.retired)
-        };
-        if may_start {
+        let is_retired = self.lock().machines[machine].retired;
+        if !is_retired && self.lock().process_on(machine).is_none() {
             self.start(machine, false);
         }
     }
@@ -204,33 +194,28 @@ impl State {
 
     fn slow_down(&mut self, machine: Machine, rng: &mut Rng) {
         let millis = *rng.pick(&[1, 5, 50, 400, 3_000]).unwrap_or(&1);
-        if let Some(place) = self.machines.get(machine) {
-            place.disk.disk.set_sync_time(Duration::from_millis(millis));
-        }
+        let disk = &self.machines[machine].disk.disk;
+        disk.set_sync_time(Duration::from_millis(millis));
         self.report.faults.note(Fault::SlowDisk);
         self.note(format_args!(
             "a sync on machine {machine} takes {millis} ms"
         ));
     }
 
-    fn order(&mut self, machine: Machine, rng: &mut Rng) -> Option<Command> {
-        let lose_partitions = rng.chance(70);
+    fn order(&self, machine: Machine, rng: &mut Rng) -> Option<Command> {
+        let (catalog, lose_partitions) = (self.watch.ledger.catalog(), rng.chance(70));
         let Some(raft_id) = self.node_on(machine) else {
-            let id = self.machines.get(machine)?.wanted?;
-            return Some(self.forget_disk(id, lose_partitions));
+            let id = self.machines[machine].wanted?;
+            return Some(forget_disk(catalog, id, lose_partitions));
         };
         let id = raft_id.node();
-        let state = if rng.chance(50) {
-            NodeState::Draining
-        } else {
-            NodeState::Active
-        };
+        let state = node_state(rng);
         Some(match rng.below(4) {
             0 if self.can_do_without(machine) => Command::RemoveNode {
                 id,
                 lose_partitions,
             },
-            1 if self.can_do_without(machine) => self.forget_disk(id, lose_partitions),
+            1 if self.can_do_without(machine) => forget_disk(catalog, id, lose_partitions),
             _ => Command::SetNodeState { id, state },
         })
     }
@@ -263,14 +248,5 @@ impl State {
         };
         let node = self.watch.ledger.catalog().node(*id);
         node.map(|node| node.raft_id())
-    }
-
-    fn forget_disk(&self, id: NodeId, lose_partitions: bool) -> Command {
-        let node = self.watch.ledger.catalog().node(id);
-        Command::ForgetDisk {
-            id,
-            incarnation: node.map(|node| node.incarnation).unwrap_or_default(),
-            lose_partitions,
-        }
     }
 }

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use catalog::RaftId;
 use control::Status;
-use model::{BootId, Instant};
+use model::Instant;
 
-use super::super::ledger::{BootHistory, Ledger};
+use super::super::ledger::Ledger;
 use super::super::membership::Process;
 use super::bytes::{Origin, Payload};
 use super::world::State;
@@ -82,10 +82,6 @@ struct ProcessObservation {
 }
 
 impl Watch {
-    pub(super) fn note_start(&mut self, boot: BootId, ancestors: Vec<BootId>) {
-        self.ledger.note_start(boot, BootHistory { ancestors });
-    }
-
     /// Restarts the timers that bound how long a process's disk may lag its status, because the process was paused.
     pub(super) fn note_resumed(&mut self, process: Process) {
         if let Some(seen) = self.seen.get_mut(&process) {

@@ -85,7 +85,10 @@ async fn carry(
         let arrived = tokio::spawn(arrive(world.clone(), from, machine, to, request.clone()));
         match arrived.await.map_err(|_| NetworkError::TimedOut)? {
             Ok(answer) => {
-                let answer = bring_back(&world, machine, here, answer).await?;
+                let Some(delay) = way(&world, machine, here) else {
+                    return lost().await;
+                };
+                sleep(delay).await;
                 world
                     .lock()
                     .on_brought_back((from, to), asked, &request, &answer);
@@ -130,19 +133,6 @@ async fn arrive(
     });
     // The task is aborted if the process exits.
     handling.await.map_err(|_| NetworkError::TimedOut)
-}
-
-async fn bring_back(
-    world: &World,
-    from: Machine,
-    to: Machine,
-    answer: Bytes,
-) -> Result<Bytes, NetworkError> {
-    let Some(delay) = way(world, from, to) else {
-        return lost().await;
-    };
-    sleep(delay).await;
-    Ok(answer)
 }
 
 /// Returns a message's one-way delay, or `None` if the link is cut.
@@ -201,11 +191,7 @@ impl State {
             .values()
             .rev()
             .find(|process| process.control.as_ref().is_some_and(is_named));
-        let caller = self
-            .processes
-            .get(&from)
-            .and_then(|process| process.control.as_ref());
-        let catalog = caller.map(Control::view);
+        let catalog = self.control_of(from).map(Control::view);
         let known = catalog.as_ref().and_then(|catalog| catalog.node(to.node()));
         let address = known.and_then(|node| node.addresses.peer.parse::<SocketAddr>().ok());
         let mut machines: Vec<Machine> = address.and_then(machine_at).into_iter().collect();
@@ -221,21 +207,11 @@ impl State {
         machine: Machine,
         to: RaftId,
     ) -> Result<Route, NetworkError> {
-        let there = self
-            .processes
-            .iter()
-            .find(|(_, process)| process.machine == machine);
-        let (process, there) = there.ok_or_else(|| unreachable("no process is running"))?;
-        let process = *process;
-        let control = there
-            .control
-            .clone()
-            .ok_or_else(|| unreachable("not open yet"))?;
-        let caller = self
-            .processes
-            .get(&from)
-            .and_then(|process| process.control.clone());
-        let caller = caller.ok_or_else(|| unreachable("ended"))?;
+        let process = self.process_on(machine);
+        let process = process.ok_or_else(|| unreachable("no process is running"))?;
+        let open = |process, why| self.control_of(process).ok_or_else(|| unreachable(why));
+        let control = open(process, "not open yet")?.clone();
+        let caller = open(from, "ended")?.clone();
         caller.view().admit(&control.claim()).map_err(unreachable)?;
         if let Err(refusal) = control.view().admit(&caller.claim()) {
             self.end_soon(from, End::Refused(refusal.to_string()));
@@ -292,10 +268,7 @@ impl State {
         request: &[u8],
         answer: &[u8],
     ) {
-        let Some(machine) = self.machines.get(route.machine) else {
-            return;
-        };
-        let record = machine.disk.record.lock();
+        let record = self.machines[route.machine].disk.record.lock();
         let kept = m5_durable_before_response(&record, arrived, request, answer);
         drop(record);
         let named = route.control.identity().member.map(|member| member.raft_id);

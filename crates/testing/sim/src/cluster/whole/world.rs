@@ -1,7 +1,7 @@
 //! The simulation state: machines, processes, network and checkers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use catalog::RaftId;
 use control::testing::Pause;
 use control::{Control, Timings};
-use model::{BootId, Instant, NodeId, Rng};
+use model::{Instant, NodeId, Rng};
 use parking_lot::{Mutex, MutexGuard};
 use peer::membership::SwimTimings;
 use tokio::sync::Notify;
@@ -24,6 +24,7 @@ use super::history::History;
 use super::process::{End, WholeMachine, WholeProcess};
 use super::watch::Watch;
 use crate::Violation;
+use crate::trace::Trace;
 
 const MACHINES: u64 = 7;
 
@@ -57,14 +58,13 @@ pub(super) struct State {
     pub(super) sync: Duration,
     pub(super) are_clocks_off: bool,
     pub(super) report: WholeReport,
-    pub(super) trace: String,
-    pub(super) is_verbose: bool,
+    pub(super) trace: Trace,
     violation: Option<Violation>,
 }
 
 impl World {
     /// Creates at least `least` stopped machines.
-    pub(super) fn new(seed: u64, least: usize, is_verbose: bool) -> Self {
+    pub(super) fn new(seed: u64, least: usize, trace: Trace) -> Self {
         let mut rng = Rng::new(seed);
         let machines = least.max(3 + rng.below(MACHINES - 2) as usize);
         let origin = tokio::time::Instant::now();
@@ -86,8 +86,7 @@ impl World {
             sync,
             are_clocks_off: rng.chance(50),
             report: WholeReport::default(),
-            trace: String::new(),
-            is_verbose,
+            trace,
             violation: None,
             rng,
         };
@@ -154,10 +153,7 @@ impl World {
         let mut state = self.lock();
         state.reap();
         state.look()?;
-        match state.violation.take() {
-            Some(violation) => Err(violation),
-            None => Ok(()),
-        }
+        state.violation.take().map_or(Ok(()), Err)
     }
 }
 
@@ -201,28 +197,18 @@ impl State {
 
     /// Kills the processes that are scheduled to exit and are not paused.
     fn reap(&mut self) {
-        let awake = self.processes.iter();
-        let awake = awake.filter(|(_, process)| !process.pause.is_on());
-        for id in awake.map(|(id, _)| *id).collect::<Vec<_>>() {
-            let ends = self
-                .processes
-                .get(&id)
-                .and_then(|process| process.ends.clone());
-            if let Some(end) = ends {
-                self.end(id, &end);
+        let ending = self.processes.iter().filter_map(|(id, process)| {
+            let end = process.ends.clone().filter(|_| !process.pause.is_on())?;
+            Some((*id, process.machine, end))
+        });
+        for (id, machine, end) in ending.collect::<Vec<_>>() {
+            let (End::Failed(why) | End::Refused(why)) = &end;
+            self.note(format_args!("process {id} must end: {why}"));
+            self.kill(id, true);
+            if matches!(end, End::Refused(_)) {
+                self.machines[machine].retired = true;
+                self.report.refused += 1;
             }
-        }
-    }
-
-    fn end(&mut self, id: Process, end: &End) {
-        let (End::Failed(why) | End::Refused(why)) = end;
-        self.note(format_args!("process {id} must end: {why}"));
-        let machine = self.machine_of(id);
-        self.kill(id, true);
-        let machine = machine.and_then(|machine| self.machines.get_mut(machine));
-        if let (Some(machine), End::Refused(_)) = (machine, end) {
-            machine.retired = true;
-            self.report.refused += 1;
         }
     }
 
@@ -233,14 +219,16 @@ impl State {
             return;
         };
         process.end();
-        if let Some(machine) = self.machines.get(process.machine) {
-            machine.disk.crash(keep_pending);
-        }
+        self.machines[process.machine].disk.crash(keep_pending);
         self.note(format_args!("process {id} ends"));
     }
 
     pub(super) fn machine_of(&self, process: Process) -> Option<Machine> {
         Some(self.processes.get(&process)?.machine)
+    }
+
+    pub(super) fn control_of(&self, process: Process) -> Option<&Control> {
+        self.processes.get(&process)?.control.as_ref()
     }
 
     /// Returns a process's pause switch, or an inert one if the process has exited.
@@ -253,8 +241,7 @@ impl State {
 
     pub(super) fn clocks_of(&self, process: Process) -> Clocks {
         let machine = self.machine_of(process);
-        let machine = machine.and_then(|machine| self.machines.get(machine));
-        machine.map(|machine| machine.clocks).unwrap_or_default()
+        machine.map_or_else(Clocks::default, |it| self.machines[it].clocks)
     }
 
     pub(super) fn process_on(&self, machine: Machine) -> Option<Process> {
@@ -282,25 +269,15 @@ impl State {
         serving
     }
 
-    /// Records a boot and its disk's earlier boots in the ledger.
-    pub(super) fn note_boot(&mut self, machine: Machine, boot: BootId) {
-        let Some(machine) = self.machines.get_mut(machine) else {
-            return;
-        };
-        let ancestors = machine.disk.ancestors.clone();
-        machine.disk.ancestors.push(boot);
-        self.watch.note_start(boot, ancestors);
-    }
-
     pub(super) fn note(&mut self, what: fmt::Arguments<'_>) {
         let at = self.now().since(Instant::ZERO).as_micros();
-        let _ = writeln!(self.trace, "{at} {what}");
+        self.trace.note(format_args!("{at} {what}"));
     }
 
-    /// Counts a message and, in verbose mode, traces its kind, length and hash.
+    /// Counts a message, and traces its kind, length and hash.
     pub(super) fn note_message(&mut self, from: Process, to: Process, bytes: &[u8]) {
         self.report.messages += 1;
-        if self.is_verbose {
+        if self.trace.is_on() {
             let hash = bytes.iter().fold(0xCBF2_9CE4_8422_2325, |hash: u64, byte| {
                 (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01B3)
             });

@@ -12,12 +12,11 @@ use wire::batch::Producer;
 use super::super::super::links::Machine;
 use super::super::check::{G2, G5, G7};
 use super::super::contents::BatchNumber;
-use super::super::publishers::{Topic, batch_of};
+use super::super::life::REQUEST_TIMEOUT;
+use super::super::publishers::{Topic, append, batch_of};
 use super::super::world::World;
 use crate::check::{Violation, ensure};
-use crate::cluster::replicas::publishers::append;
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 /// A timeout so short that the client retries while its first attempt is still in flight.
 const SHORT_TIMEOUT: Duration = Duration::from_micros(300);
 /// The longest time that a node may reject batches, as when it does not know the topic yet or its disk is slow.
@@ -31,10 +30,7 @@ impl World {
         let grant = self.grant().await;
         let (mut next, mut refusing) = (Sequence::ZERO, None);
         loop {
-            let (records, number) = {
-                let mut state = self.lock();
-                (1 + state.rng.below(3) as u32, state.history.next_batch())
-            };
+            let (records, number) = (1 + self.below(3) as u32, self.next_batch());
             let producer = Producer {
                 id: grant.id,
                 epoch: grant.epoch,
@@ -55,7 +51,7 @@ impl World {
     pub(super) async fn publish_once(self, topic: Topic, machine: Machine) {
         let mut refusing = None;
         loop {
-            let number = self.lock().history.next_batch();
+            let number = self.next_batch();
             let batch = self.batch(None, number, 1);
             self.publish_at(&topic, machine, (number, &batch), &mut refusing)
                 .await;
@@ -71,19 +67,18 @@ impl World {
         (number, batch): (BatchNumber, &Batch),
         refusing: &mut RejectingSince,
     ) -> bool {
-        let process = self.lock().machines[machine].process.clone();
-        let Some((life, broker)) = process.and_then(|it| Some((it.life, it.broker?))) else {
+        let Some((life, broker)) = self.broker_on(machine) else {
             *refusing = None;
             return false;
         };
         let index = PartitionIndex(0);
         let asked = append(&broker, &topic.name, topic.id, index, batch.clone());
-        let time_limit = match self.lock().rng.below(20) {
+        let time_limit = match self.below(20) {
             0 => SHORT_TIMEOUT,
             _ => REQUEST_TIMEOUT,
         };
         let answer = timeout(time_limit, life.run_until_exit(asked)).await;
-        self.lock().detail(format_args!(
+        self.note(format_args!(
             "publish {number} to node {machine}: {answer:?}"
         ));
         match answer {

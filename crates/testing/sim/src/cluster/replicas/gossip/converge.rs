@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker::{Poll, Start};
+use broker::Start;
 
 use super::super::check::{G6, G7, HARNESS};
 use super::super::publishers::Topic;
+use super::super::readers::poll_of;
 use super::super::world::{State, World};
 use crate::check::{Violation, ensure};
 
@@ -32,24 +33,16 @@ impl World {
 
     /// Reads the topic from the beginning on each node and checks that nothing is missing.
     pub(super) async fn read_everywhere(&self, topic: &Topic) -> Result<(), Violation> {
-        let processes: Vec<_> = {
-            let state = self.lock();
-            let processes = state.machines.iter().map(|it| it.process.clone());
-            processes.collect()
-        };
-        for (machine, process) in processes.into_iter().enumerate() {
-            let Some(broker) = process.and_then(|process| process.broker) else {
+        let brokers: Vec<_> = (0..self.machine_count())
+            .map(|it| self.broker_on(it))
+            .collect();
+        for (machine, serving) in brokers.into_iter().enumerate() {
+            let Some((_, broker)) = serving else {
                 continue;
             };
             let (mut start, mut next) = (Start::Earliest, BTreeMap::new());
             loop {
-                let poll = Poll {
-                    topic: topic.name.clone(),
-                    partitions: None,
-                    start,
-                    max_records: 1_000,
-                    wait: Duration::ZERO,
-                };
+                let poll = poll_of(&topic.name, start, 1_000, Duration::ZERO);
                 let polled = broker.poll(poll).await.map_err(|error| {
                     Violation::new(G7, format!("a reader of node {machine}: {error}"))
                 })?;
@@ -73,11 +66,7 @@ impl World {
 
     /// Restarts a random node with an empty disk. Its earlier records survive on the other nodes.
     pub(super) async fn empty_a_disk(&self) -> Result<(), Violation> {
-        let machine = {
-            let mut state = self.lock();
-            let machines = state.machines.len() as u64;
-            state.rng.below(machines) as usize
-        };
+        let machine = self.below(self.machine_count() as u64) as usize;
         self.lock().kill(machine, None);
         // The disk can be replaced only after the controller has fenced the node.
         self.wait_until("a disk cannot be replaced", |state| {

@@ -37,7 +37,7 @@ pub(super) async fn live(world: &World) -> Result<(), Violation> {
 async fn publish(world: &World, topic: &Topic) -> Result<(), Violation> {
     let mut refusing = None;
     for _ in 0..ATTEMPTS {
-        let number = world.lock().history.next_batch();
+        let number = world.next_batch();
         let batch = world.batch(None, number, 1);
         if world
             .publish_at(topic, ORIGIN, (number, &batch), &mut refusing)

@@ -11,11 +11,11 @@ use model::{Instant, Mode, Record};
 use tokio::time::{sleep, timeout};
 
 use super::super::check::Q5;
+use super::super::life::REQUEST_TIMEOUT;
 use super::ledger::position;
 use super::{QUEUE, Workload};
 use crate::check::ensure;
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 const ANSWER_ATTEMPTS: usize = 3;
 
 impl Workload {
@@ -25,10 +25,9 @@ impl Workload {
             let Some((_, life, broker)) = self.world.any_broker() else {
                 continue;
             };
-            let records: Vec<_> = (0..=self.below(3)).map(|_| self.new_job()).collect();
+            let records: Vec<_> = (0..=self.world.below(3)).map(|_| self.new_job()).collect();
             let published = broker.publish(Publish::new(&self.topic, records.clone()), Acks::Usual);
-            let published = timeout(REQUEST_TIMEOUT, life.run_until_exit(published)).await;
-            let Ok(Some(Ok(receipts))) = published else {
+            let Some(Ok(receipts)) = life.request(published).await else {
                 continue;
             };
             for (receipt, record) in receipts.iter().zip(&records) {
@@ -41,8 +40,11 @@ impl Workload {
     }
 
     fn new_job(&self) -> Record {
-        let number = self.world.lock().history.next_batch();
-        let key = self.chance(85).then(|| self.below(self.plan.keys));
+        let number = self.world.next_batch();
+        let key = self
+            .world
+            .chance(85)
+            .then(|| self.world.below(self.plan.keys));
         Record {
             key: key.map(|key| format!("key-{key}").into()),
             value: Some(number.to_string().into()),
@@ -67,13 +69,13 @@ impl Workload {
             consumer: format!("worker-{worker}"),
             topic: self.topic.clone(),
             start: Start::Earliest,
-            max_records: 1 + self.below(4) as usize,
-            wait: Duration::from_millis([0, 400, 1_200][self.below(3) as usize]),
-            lease: self.chance(50).then(|| self.millis(1_000, 4_000)),
+            max_records: 1 + self.world.below(4) as usize,
+            wait: Duration::from_millis([0, 400, 1_200][self.world.below(3) as usize]),
+            lease: self.world.chance(50).then(|| self.millis(1_000, 4_000)),
             acks: acks.iter().map(Lease::to_string).collect(),
             skips_catch_up: worker.is_multiple_of(2) && !acks.is_empty(),
         };
-        let is_cancelled = self.chance(8) && !self.ledger.lock().is_calm;
+        let is_cancelled = self.world.chance(8) && !self.ledger.lock().is_calm;
         let time_limit = match is_cancelled {
             true => self.millis(0, 15),
             false => REQUEST_TIMEOUT,
@@ -93,7 +95,7 @@ impl Workload {
             let (position, lease) = (position(job), job.lease);
             let mut state = self.world.lock();
             state.report.deliveries += 1;
-            state.detail(format_args!(
+            state.note(format_args!(
                 "worker {worker} takes {position:?} as {lease}, attempt {}, for {:?}",
                 job.attempt, job.duration
             ));
@@ -110,7 +112,7 @@ impl Workload {
             return Some(job.lease);
         }
         self.world.think(30).await;
-        let verdict = match self.below(100) {
+        let verdict = match self.world.below(100) {
             // The worker dies.
             0..3 => return None,
             // The worker overruns its lease.
@@ -122,15 +124,15 @@ impl Workload {
                 for _ in 0..2 {
                     sleep(job.duration * 2 / 5).await;
                     // Never shorter, because a delayed request would then cut a later extension short.
-                    let lease = self.chance(30).then_some(job.duration * 2);
+                    let lease = self.world.chance(30).then_some(job.duration * 2);
                     self.answer(job.lease, Verdict::Extend { lease }).await;
                 }
                 sleep(job.duration * 2 / 5).await;
                 Verdict::Ack
             }
             10..22 => Verdict::Nack {
-                delay: self.chance(50).then(|| self.millis(0, 300)),
-                counts: self.chance(80),
+                delay: self.world.chance(50).then(|| self.millis(0, 300)),
+                counts: self.world.chance(80),
                 reason: None,
             },
             22..26 => Verdict::Reject { reason: None },
@@ -162,7 +164,7 @@ impl Workload {
 
     fn record_result(&self, lease: Lease, verdict: &Verdict, result: LeaseResult, sent: Instant) {
         let text = format_args!("{verdict:?} for {lease}: {result:?}");
-        self.world.lock().detail(text);
+        self.world.note(text);
         let times = (sent, self.world.now());
         let checked = self.ledger.lock().on_result(lease, verdict, result, times);
         self.world.record_violation(checked);
@@ -171,7 +173,7 @@ impl Workload {
     pub(super) async fn redrive_periodically(self) {
         loop {
             self.world.think(3_000).await;
-            let max = self.chance(50).then(|| 1 + self.below(5));
+            let max = self.world.chance(50).then(|| 1 + self.world.below(5));
             self.redrive(max).await;
         }
     }
@@ -181,7 +183,7 @@ impl Workload {
         if let Some(redriven) = self.request(|broker| broker.redrive(QUEUE, max)).await {
             let mut state = self.world.lock();
             state.report.redriven += redriven.count;
-            state.detail(format_args!("{redriven:?}"));
+            state.note(format_args!("{redriven:?}"));
         }
     }
 
@@ -199,11 +201,10 @@ impl Workload {
         send: impl FnOnce(&Broker) -> BoxFuture<'_, Result<T, GroupError>>,
     ) -> Option<T> {
         let (machine, life, broker) = self.world.any_broker()?;
-        let response = timeout(REQUEST_TIMEOUT, life.run_until_exit(send(&broker))).await;
-        let response = response.ok()??;
+        let response = life.request(send(&broker)).await?;
         if let Err(error) = &response {
             let text = format!("a request failed on node {machine}: {error}");
-            self.world.lock().detail(format_args!("{text}"));
+            self.world.note(format_args!("{text}"));
             let is_expected = error.code().is_transient() || self.plan.mode == Mode::Gossip;
             self.world
                 .record_violation(ensure(is_expected, Q5, || text));
@@ -211,15 +212,7 @@ impl Workload {
         response.ok()
     }
 
-    fn below(&self, bound: u64) -> u64 {
-        self.world.lock().rng.below(bound)
-    }
-
-    fn chance(&self, percent: u64) -> bool {
-        self.world.lock().rng.chance(percent)
-    }
-
     fn millis(&self, min: u64, max: u64) -> Duration {
-        Duration::from_millis(min + self.below(max - min + 1))
+        Duration::from_millis(min + self.world.below(max - min + 1))
     }
 }

@@ -4,18 +4,17 @@ use std::time::Duration;
 
 use broker::{Acks, Broker, DelayedMessage, DeliveryTime, ID_HEADER, ScheduleError};
 use model::{Header, Mode, PartitionIndex, Record};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::Workload;
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 const DELAY_MS_MAX: u64 = 6_000;
 
 impl Workload {
     pub(super) async fn publish(self) {
         loop {
             self.world.think(150).await;
-            let count = 1 + self.below(3);
+            let count = 1 + self.world.below(3);
             let (ids, messages): (Vec<_>, Vec<_>) = (0..count).map(|_| self.message()).unzip();
             // In a gossip topic, a retry through another node would store the messages twice.
             let attempts = if self.mode == Mode::Leader { 3 } else { 1 };
@@ -24,7 +23,7 @@ impl Workload {
                     continue;
                 }
                 // A retry schedules a delivered message again, and cancelling that would prove nothing.
-                if attempt == 0 && self.chance(40) {
+                if attempt == 0 && self.world.chance(40) {
                     drop(tokio::spawn(self.clone().cancel(ids[0].clone())));
                 }
                 break;
@@ -34,8 +33,8 @@ impl Workload {
 
     /// Returns a new message, whose value is its id.
     fn message(&self) -> (String, DelayedMessage) {
-        let id = self.world.lock().history.next_batch().to_string();
-        let delay = Duration::from_millis(self.below(DELAY_MS_MAX));
+        let id = self.world.next_batch().to_string();
+        let delay = Duration::from_millis(self.world.below(DELAY_MS_MAX));
         let time = self.world.wall().after(delay);
         self.ledger.lock().on_created(&id, time);
         let header = Header {
@@ -43,11 +42,11 @@ impl Workload {
             value: Some(id.clone().into()),
         };
         let message = DelayedMessage {
-            due: match self.chance(50) {
+            due: match self.world.chance(50) {
                 true => DeliveryTime::After(delay),
                 false => DeliveryTime::At(time),
             },
-            partition: self.chance(20).then_some(PartitionIndex(0)),
+            partition: self.world.chance(20).then_some(PartitionIndex(0)),
             record: Record {
                 value: Some(id.clone().into()),
                 headers: vec![header],
@@ -63,7 +62,7 @@ impl Workload {
             self.request(|it| async move { it.schedule(&self.topic, messages, Acks::Usual).await });
         let outcome = sent.await;
         let text = format_args!("scheduling: {outcome:?}");
-        self.world.lock().detail(text);
+        self.world.note(text);
         let Some(Ok(receipts)) = outcome else {
             return false;
         };
@@ -79,9 +78,9 @@ impl Workload {
     async fn cancel(self, id: String) {
         let due = self.ledger.lock().not_before(&id);
         let left = (due.as_millis() - self.world.wall().as_millis()).max(0);
-        let pause = match self.chance(50) {
-            true => left.unsigned_abs() + self.below(20),
-            false => self.below(left.unsigned_abs() + 1),
+        let pause = match self.world.chance(50) {
+            true => left.unsigned_abs() + self.world.below(20),
+            false => self.world.below(left.unsigned_abs() + 1),
         };
         sleep(Duration::from_millis(pause.saturating_sub(10))).await;
         self.ledger.lock().set_may_be_cancelled(&id, true);
@@ -89,7 +88,7 @@ impl Workload {
         let outcome = self.request(|it| async move { it.cancel_scheduled(topic, id).await });
         let outcome = outcome.await;
         let text = format_args!("cancelling {id}: {outcome:?}");
-        self.world.lock().detail(text);
+        self.world.note(text);
         match outcome {
             Some(Ok(())) => {
                 self.world.lock().report.cancelled += 1;
@@ -109,7 +108,6 @@ impl Workload {
         send: impl FnOnce(Broker) -> F,
     ) -> Option<F::Output> {
         let (_, life, broker) = self.world.any_broker()?;
-        let response = timeout(REQUEST_TIMEOUT, life.run_until_exit(send(broker)));
-        response.await.ok()?
+        life.request(send(broker)).await
     }
 }

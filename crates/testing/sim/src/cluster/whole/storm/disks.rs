@@ -17,10 +17,7 @@ impl World {
     /// Fails a disk's writes, then repairs the disk and restarts the machine three seconds later.
     pub(super) fn fail_disk(&self, machine: Machine) {
         let mut state = self.lock();
-        let Some(place) = state.machines.get_mut(machine) else {
-            return;
-        };
-        place.disk.disk.fail("no answer");
+        state.machines[machine].disk.disk.fail("no answer");
         state.report.faults.note(Fault::FailedDisk);
         state.note(format_args!("the disk of machine {machine} fails"));
         drop(state);
@@ -39,9 +36,8 @@ impl World {
             self.lock().back_up(machine);
             return;
         };
-        if self.lock().put_back(machine, backup) {
-            self.start(machine, false);
-        }
+        self.lock().restore(machine, &backup);
+        self.start(machine, false);
     }
 
     /// Gives an unused machine an empty disk and joins it to the cluster.
@@ -58,26 +54,19 @@ impl World {
 impl State {
     fn repair_disk(&mut self, machine: Machine) {
         self.kill_on(machine, false);
-        let sync = self.sync;
-        if let Some(place) = self.machines.get_mut(machine) {
-            place.disk = place.disk.copy(sync);
-        }
+        self.machines[machine].disk = self.machines[machine].disk.copy(self.sync);
     }
 
     /// Replaces a machine's disk with an empty one, unless that would destroy the quorum.
     pub(super) fn lose_disk(&mut self, machine: Machine) {
-        let Some(place) = self.machines.get(machine) else {
-            return;
-        };
-        if place.disk.ancestors.is_empty() || !self.can_do_without(machine) {
+        if self.machines[machine].disk.ancestors.is_empty() || !self.can_do_without(machine) {
             return;
         }
-        let (node, sync) = (self.node_on(machine), self.sync);
+        let node = self.node_on(machine);
         self.kill_on(machine, false);
-        if let Some(place) = self.machines.get_mut(machine) {
-            place.wanted = node.map(RaftId::node).or(place.wanted);
-            place.disk = WholeDisk::new(sync);
-        }
+        let place = &mut self.machines[machine];
+        place.wanted = node.map(RaftId::node).or(place.wanted);
+        place.disk = WholeDisk::new(self.sync);
         self.report.faults.note(Fault::LostDisk);
         self.note(format_args!("the disk of machine {machine} is lost"));
     }
@@ -97,24 +86,14 @@ impl State {
     }
 
     fn back_up(&mut self, machine: Machine) {
-        let sync = self.sync;
-        if let Some(place) = self.machines.get_mut(machine) {
-            place.backup = Some(place.disk.copy(sync));
-        }
+        self.machines[machine].backup = Some(self.machines[machine].disk.copy(self.sync));
     }
 
-    fn put_back(&mut self, machine: Machine, backup: WholeDisk) -> bool {
-        if !self.can_do_without(machine) {
-            return false;
-        }
+    fn restore(&mut self, machine: Machine, backup: &WholeDisk) {
         self.kill_on(machine, false);
-        let sync = self.sync;
-        if let Some(place) = self.machines.get_mut(machine) {
-            place.disk = backup.copy(sync);
-        }
+        self.machines[machine].disk = backup.copy(self.sync);
         self.report.faults.note(Fault::OldDisk);
         self.note(format_args!("machine {machine} has its old disk again"));
-        true
     }
 
     /// Returns the machines that run no process, and either never joined or will not be restarted.
@@ -129,20 +108,13 @@ impl State {
 
     /// Gives a machine an empty disk and a node id to request: none, a random id or a live node's id.
     fn empty(&mut self, machine: Machine, rng: &mut Rng) {
-        let sync = self.sync;
         let wanted = match rng.below(3) {
             0 => None,
             1 => Some(NodeId(rng.below(8) as u16)),
             _ => self.serving().next().map(|(_, id, _)| id),
         };
-        if let Some(place) = self.machines.get_mut(machine) {
-            place.disk = WholeDisk::new(sync);
-            place.wanted = wanted;
-        }
-        self.note_joining(wanted);
-    }
-
-    fn note_joining(&mut self, wanted: Option<NodeId>) {
+        self.machines[machine].disk = WholeDisk::new(self.sync);
+        self.machines[machine].wanted = wanted;
         let is_taken = self.serving().any(|(_, id, _)| Some(id) == wanted);
         self.report.faults.note(Fault::Joined);
         if is_taken {
@@ -187,26 +159,17 @@ impl State {
 
     /// Returns the Raft id that the catalog associates with a machine's disk.
     pub(in super::super) fn node_on(&self, machine: Machine) -> Option<RaftId> {
-        let disk = &self.machines.get(machine)?.disk;
+        let boots = &self.machines[machine].disk.ancestors;
         let catalog = self.watch.ledger.catalog();
         let mut nodes = catalog.nodes().filter(|node| !node.awaits_disk);
-        Some(
-            nodes
-                .find(|node| disk.ancestors.contains(&node.boot))?
-                .raft_id(),
-        )
+        Some(nodes.find(|node| boots.contains(&node.boot))?.raft_id())
     }
 
     /// Returns whether the other machines hold a majority of every current and pending voter set.
     pub(in super::super) fn can_do_without(&self, machine: Machine) -> bool {
         let machines = (0..self.machines.len()).filter(|other| *other != machine);
-        let is_whole = |other: &Machine| {
-            self.machines
-                .get(*other)
-                .is_some_and(|other| !other.retired)
-        };
         let there: BTreeSet<RaftId> = machines
-            .filter(is_whole)
+            .filter(|other| !self.machines[*other].retired)
             .filter_map(|other| self.node_on(other))
             .filter(|node| !self.given_up.contains(node))
             .collect();

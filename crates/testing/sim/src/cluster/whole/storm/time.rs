@@ -82,9 +82,8 @@ impl State {
 
     fn jump_wall_clock(&mut self, machine: Machine, rng: &mut Rng) {
         let hours = rng.below(5).cast_signed() - 2;
-        if let Some(place) = self.machines.get_mut(machine) {
-            place.clocks.set_wall_offset(hours * 3_600_000);
-        }
+        let clocks = &mut self.machines[machine].clocks;
+        clocks.set_wall_offset(hours * 3_600_000);
         self.report.faults.note(Fault::WallClockJump);
         self.note(format_args!(
             "the wall clock of machine {machine} is {hours} hours off"
@@ -93,11 +92,8 @@ impl State {
 
     fn leap(&mut self, machine: Machine, rng: &mut Rng) {
         let ahead = Duration::from_millis(100 + rng.below(20_000));
-        let Some(place) = self.machines.get_mut(machine) else {
-            return;
-        };
-        place.clocks.leap(ahead);
-        let (clocks, now) = (place.clocks, self.now());
+        self.machines[machine].clocks.leap(ahead);
+        let (clocks, now) = (self.machines[machine].clocks, self.now());
         let Some(id) = self.process_on(machine) else {
             return;
         };

@@ -15,7 +15,7 @@ use super::super::disk::Record;
 use super::super::world::State;
 use super::{CommittedEntry, Watch};
 use crate::Violation;
-use crate::check::ensure;
+use crate::check::{OrViolate, ensure};
 
 /// Time allowed for a disk to catch up with the reported status: several syncs of a slow disk.
 const DISK_GRACE_PERIOD: Duration = Duration::from_secs(15);
@@ -26,10 +26,7 @@ impl State {
         let (Some(committed), Some(machine)) = (status.committed, self.machine_of(id)) else {
             return Ok(());
         };
-        let Some(machine) = self.machines.get(machine) else {
-            return Ok(());
-        };
-        let record = Arc::clone(&machine.disk.record);
+        let record = Arc::clone(&self.machines[machine].disk.record);
         while self.watch.agreed.len() as u64 <= committed {
             let next = self.watch.agreed.len() as u64;
             let Some((origin, payload)) = record.lock().entry(next).cloned() else {
@@ -54,13 +51,8 @@ impl State {
     }
 
     pub(super) fn compare(&mut self, id: Process, status: &Status) -> Result<(), Violation> {
-        let process = self.processes.get(&id);
-        let Some((process, machine)) =
-            process.and_then(|process| Some((process, self.machines.get(process.machine)?)))
-        else {
-            return Ok(());
-        };
-        let record = machine.disk.record.lock();
+        let process = &self.processes[&id];
+        let record = self.machines[process.machine].disk.record.lock();
         let watch = &mut self.watch;
         watch.newest_revision = watch.newest_revision.max(status.revision);
         watch.e1_one_leader(id, status)?;
@@ -100,7 +92,7 @@ impl Watch {
                 self.commands.insert(command.clone());
                 if self.proposals.insert(*proposal) {
                     let command = Command::decode(command);
-                    let command = command.map_err(|error| Violation::new(M1, error))?;
+                    let command = command.or_violate(M1)?;
                     let _ = self.ledger.apply(&command)?;
                     if let Command::Register(start) = command {
                         registered = Some(start.boot);

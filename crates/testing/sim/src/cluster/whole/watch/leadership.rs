@@ -57,10 +57,7 @@ impl State {
     /// Returns whether a leader must transfer immediately, because its node is draining, removed or no longer a voter.
     /// Reads the leader's own catalog and log, which may be ahead of the checker's.
     fn leaves(&self, process: Process, leader: RaftId) -> bool {
-        let control = self
-            .processes
-            .get(&process)
-            .and_then(|it| it.control.as_ref());
+        let control = self.control_of(process);
         let catalog = control.map(Control::view);
         let node = catalog.as_ref().and_then(|it| it.node(leader.node()));
         let has_vote = control.is_none_or(|it| it.status().voters.contains(&leader));
@@ -88,8 +85,7 @@ impl State {
         leader: Origin,
         to: RaftId,
     ) -> Result<(), Violation> {
-        let control = self.processes.get(&from).and_then(|it| it.control.as_ref());
-        let (Some(control), Some((_, heir))) = (control, self.process_of(to)) else {
+        let (Some(control), Some((_, heir))) = (self.control_of(from), self.process_of(to)) else {
             return Ok(());
         };
         let now = self.now();

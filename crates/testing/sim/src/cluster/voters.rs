@@ -1,0 +1,43 @@
+//! Checks the voters and the leader of a cluster that has converged.
+
+use std::collections::BTreeSet;
+
+use catalog::{Catalog, NodeState, RaftId};
+use model::{NodeId, limits};
+
+use super::check::{B3, V2};
+use crate::check::{Violation, ensure};
+
+/// Checks that the voter set is complete (B3), and that the highest eligible voter leads (V2).
+pub(super) fn check_voters_and_leader(
+    catalog: &Catalog,
+    serving: &BTreeSet<NodeId>,
+    voters: &BTreeSet<RaftId>,
+    leader: Option<RaftId>,
+) -> Result<(), Violation> {
+    let is_registered = |voter: &RaftId| catalog.nodes().any(|node| node.raft_id() == *voter);
+    let unknown = voters.iter().find(|voter| !is_registered(voter));
+    ensure(unknown.is_none(), B3, || {
+        format!("{unknown:?} is a voter but not a registered node")
+    })?;
+
+    let active = catalog
+        .nodes()
+        .filter(|node| node.state == NodeState::Active);
+    let eligible: Vec<NodeId> = active
+        .map(|node| node.id)
+        .filter(|id| serving.contains(id))
+        .collect();
+    let voting = voters.iter().map(|voter| voter.node());
+    let voting = voting.filter(|id| eligible.contains(id));
+    let (live, wanted) = (voting.clone().count(), limits::voters_among(eligible.len()));
+    let is_complete = live >= wanted && voters.len() <= limits::VOTERS_MAX;
+    ensure(is_complete, B3, || {
+        format!("{live} of {eligible:?} vote, and {wanted} should: {voters:?}")
+    })?;
+
+    let (leader, highest) = (leader.map(RaftId::node), voting.max());
+    ensure(leader == highest || highest.is_none(), V2, || {
+        format!("{leader:?} leads, and {highest:?} should")
+    })
+}
