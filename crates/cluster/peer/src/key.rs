@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_as_text() {
+    fn cluster_keys_are_parsed_from_text() {
         let one = "00ff".repeat(16);
         let two = "ab".repeat(32);
         let cases = [

@@ -185,7 +185,9 @@ mod tests {
         }
         let last = names.look_up_or_cached("quick:1").await.unwrap();
         assert_eq!(last, address, "the cached address");
-        assert_eq!(CALLS.load(Ordering::Relaxed), 4, "each name once");
+        let calls = || CALLS.load(Ordering::Relaxed);
+        test_support::eventually("both threads run", Duration::from_secs(60), || calls() >= 4);
+        assert_eq!(calls(), 4, "each name once");
         HANGS.store(false, Ordering::Relaxed);
         assert_eq!(names.look_up("hangs:2").await.unwrap(), address);
         assert_eq!(names.look_up("quick:1").await.unwrap(), address);

@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn one_network_of_ipv6_is_one_source() {
+    fn addresses_of_one_ipv6_network_count_as_one_source() {
         let cases = [
             ("2001:db8::1", "2001:db8::ffff:1", true),
             ("2001:db8::1", "2001:db8:0:1::1", false),

@@ -36,7 +36,7 @@ fn the_bytes_are_as_documented() {
 }
 
 #[test]
-fn keys_change_one_node_at_a_time() {
+fn keys_can_be_rotated_one_node_at_a_time() {
     // (keys of the sender, keys of the receiver, whether it opens)
     let cases: [(&[u8], &[u8], bool); 6] = [
         (&[1], &[1], true),
@@ -83,7 +83,7 @@ fn a_datagram_of_another_cluster_is_rejected() {
 }
 
 #[test]
-fn nothing_too_long_is_sealed_or_opened() {
+fn oversized_datagrams_are_neither_sealed_nor_opened() {
     let mut ours = sealer(1, &[1]);
     let longest = ours.seal([0; 24], &[0; MESSAGE_BYTES_MAX]).unwrap();
     assert_eq!(longest.len(), DATAGRAM_BYTES_MAX);

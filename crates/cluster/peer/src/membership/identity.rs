@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn precedence() {
+    fn a_later_identity_of_a_node_takes_precedence() {
         let id = |incarnation, boot, renewals| MemberId {
             node: NodeId(1),
             incarnation: Incarnation(incarnation),

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn waits_double_up_to_the_longest_and_start_over_after_a_success() {
+    async fn the_backoff_doubles_up_to_its_maximum_and_resets_after_a_success() {
         let timings = PeerTimings {
             backoff_min: Duration::from_millis(100),
             backoff_max: Duration::from_millis(1000),

@@ -134,7 +134,7 @@ async fn longest_with(sent: usize) -> usize {
 }
 
 #[tokio::test]
-async fn a_length_alone_takes_little_memory() {
+async fn a_frame_header_without_its_body_allocates_little_memory() {
     for sent in [0, 1, 100_000, 1 << 20, 5 << 20] {
         let taken = longest_with(sent).await;
         let allowed = (4 * sent).max(2 * PREALLOCATED_BYTES_MAX);

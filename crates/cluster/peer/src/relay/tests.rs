@@ -153,7 +153,7 @@ async fn a_release_that_cannot_relay_is_rarely_asked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_answers_others_is_not_gone() {
+async fn a_node_that_answers_others_is_not_reported_as_exited() {
     let net = Net::of(3);
     let (port, limit) = (net.port(1), Duration::from_millis(200));
     net.cut(1, 2);

@@ -16,7 +16,7 @@ use crate::node::claim;
 use crate::raw;
 
 #[test]
-fn a_request_byte_by_byte() {
+fn a_request_frame_has_the_documented_bytes() {
     let request = Frame::Request {
         call: 0x0102,
         service: 4,
@@ -54,7 +54,7 @@ fn an_unknown_service_is_reported_with_the_released_bytes() {
 }
 
 #[test]
-fn a_hello_byte_by_byte() {
+fn a_hello_has_the_documented_bytes() {
     let mut claim = claim(3);
     claim.known_boots = vec![BootId::from_bytes([0xB0; 16])];
     let bytes = Message::Hello(raw::hello(claim)).encode();
@@ -72,7 +72,7 @@ fn a_hello_byte_by_byte() {
 }
 
 #[test]
-fn a_reason_is_cut_at_a_character() {
+fn a_long_reason_is_truncated_at_a_character_boundary() {
     let reason = "ä".repeat(PEER_REASON_BYTES_MAX);
     let frame = Frame::Failure {
         call: 1,
@@ -112,7 +112,7 @@ fn an_oversized_body_is_rejected_from_the_header_alone() {
 
 proptest! {
     #[test]
-    fn frames_are_read_as_they_were_written(frame in frames()) {
+    fn frames_round_trip(frame in frames()) {
         let (header, body) = frame.clone().into_parts();
         prop_assert_eq!(header.len() + body.len(), frame.wire_bytes());
         let decoded = FrameHeader::decode(&header).unwrap().unwrap();
@@ -121,7 +121,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_a_frame_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
+    fn arbitrary_bytes_decode_as_a_frame_or_are_rejected(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
         match FrameHeader::decode(&bytes) {
             Ok(None) => prop_assert!(bytes.len() < FRAME_HEADER_BYTES),
             Ok(Some(header)) => {
@@ -136,7 +136,7 @@ proptest! {
     }
 
     #[test]
-    fn messages_are_read_as_they_were_written(message in messages()) {
+    fn handshake_messages_round_trip(message in messages()) {
         prop_assert_eq!(read(&message.encode()), Some(message));
     }
 

@@ -6,17 +6,18 @@ use catalog::Refusal;
 use model::{BootId, ClusterId, NodeId};
 use peer::protocol::{Message, NEWEST_VERSION, VERSION};
 use peer::{
-    Admission, CallError, ClusterKey, ClusterKeys, DeliveryState, RejectionCode, Release, Security,
-    Service, Side, StartError, Target,
+    Admission, CallError, DeliveryState, RejectionCode, Release, Security, Service, Side,
+    StartError, Target,
 };
+use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::node::{Node, TIMEOUT, assert_rejected, claim, eventually, unjoined};
+use crate::node::{Node, TIMEOUT, assert_rejected, claim, cluster_keys, fast_forward, unjoined};
 use crate::raw;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unexpected_node_gets_no_request() {
-    let [one, two] = [Node::plain(1).await, Node::plain(2).await];
+    let [one, two] = Node::pair().await;
     // First without an open connection to the node, then with one.
     for dial_anybody_first in [false, true] {
         if dial_anybody_first {
@@ -50,7 +51,7 @@ async fn either_side_reports_why_a_peer_is_not_admitted() {
         ),
     ];
     for (refusal, code) in cases {
-        let [one, two] = [Node::plain(1).await, Node::plain(2).await];
+        let [one, two] = Node::pair().await;
         let text = refusal.to_string();
         two.identity.admit_only(move |_| Err(refusal.clone()));
         let rejection = assert_rejected(one.ask(&two, "x").await, code, Side::Them);
@@ -91,21 +92,10 @@ async fn nodes_of_different_clusters_reject_each_other_even_with_empty_catalogs(
     };
     let one = Node::plain(1).await;
     let two = Node::start(elsewhere, Security::loopback()).await;
-    assert_rejected(
-        one.ask(&two, "x").await,
-        RejectionCode::OtherCluster,
-        Side::Us,
-    );
-    let mut stream = TcpStream::connect(&one.address).await.unwrap();
-    let theirs = two.identity.claim();
-    raw::write(&mut stream, &Message::Hello(raw::hello(theirs)).encode()).await;
-    assert!(matches!(
-        raw::read_message(&mut stream).await,
-        Message::Hello(_)
-    ));
-    assert_eq!(raw::read_message(&mut stream).await, Message::Proof(None));
-    raw::write(&mut stream, &Message::Proof(None).encode()).await;
-    let refusal = raw::read_message(&mut stream).await;
+    let answer = one.ask(&two, "x").await;
+    assert_rejected(answer, RejectionCode::OtherCluster, Side::Us);
+    let hello = Message::Hello(raw::hello(two.identity.claim()));
+    let (_, refusal) = raw::handshake(&one.address, &hello.encode()).await;
     let Message::Refusal { code, reason } = refusal else {
         panic!("not refused: {refusal:?}")
     };
@@ -114,7 +104,7 @@ async fn nodes_of_different_clusters_reject_each_other_even_with_empty_catalogs(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_newest_boot_is_admitted_and_the_previous_one_is_cut_off() {
+async fn the_newest_boot_is_admitted_and_the_previous_one_is_disconnected() {
     let two = Node::plain(2).await;
     let old = Node::plain(1).await;
     assert_eq!(old.ask(&two, "hello").await.unwrap(), "hello");
@@ -143,11 +133,7 @@ async fn a_process_without_an_id_may_only_discover_join_and_ping() {
     let two = Node::plain(2).await;
     let fresh = Node::start(unjoined(), Security::loopback()).await;
     for service in Service::ALL {
-        let target = two.target();
-        let answer = fresh
-            .peers
-            .call(&target, service, "x".into(), TIMEOUT)
-            .await;
+        let answer = fresh.call(&two, service, "x").await;
         match service.is_open_before_join() {
             true => assert_eq!(answer.unwrap(), "x", "{service:?}"),
             false => assert!(matches!(answer, Err(CallError::NotTaken(_))), "{service:?}"),
@@ -161,38 +147,22 @@ async fn a_process_without_an_id_may_only_discover_join_and_ping() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_keys_must_agree() {
-    let [old, new] = [1, 2].map(|byte| ClusterKey::from_bytes([byte; 32]));
-    let keyed = |keys: &[&ClusterKey]| {
-        let keys = keys.iter().copied().cloned().collect();
-        Security::loopback().with_keys(ClusterKeys::new(keys).unwrap())
+    let keyed = |keys: &[u8]| match keys {
+        [] => Security::loopback(),
+        _ => Security::loopback().with_keys(cluster_keys(keys)),
     };
-    let cases = [
-        ("the same", keyed(&[&old]), keyed(&[&old]), true),
-        ("another", keyed(&[&old]), keyed(&[&new]), false),
-        (
-            "in exchange",
-            keyed(&[&new, &old]),
-            keyed(&[&old, &new]),
-            true,
-        ),
-        ("one ahead", keyed(&[&old, &new]), keyed(&[&old]), true),
-        ("too far ahead", keyed(&[&new, &old]), keyed(&[&old]), false),
-        (
-            "only the dialler",
-            keyed(&[&old]),
-            Security::loopback(),
-            false,
-        ),
-        (
-            "only the other",
-            Security::loopback(),
-            keyed(&[&old]),
-            false,
-        ),
+    let cases: [(&str, &[u8], &[u8], bool); 7] = [
+        ("the same", &[1], &[1], true),
+        ("another", &[1], &[2], false),
+        ("in exchange", &[2, 1], &[1, 2], true),
+        ("one ahead", &[1, 2], &[1], true),
+        ("too far ahead", &[2, 1], &[1], false),
+        ("only the dialler", &[1], &[], false),
+        ("only the other", &[], &[1], false),
     ];
     for (what, ours, theirs, agree) in cases {
-        let one = Node::start(claim(1), ours).await;
-        let two = Node::start(claim(2), theirs).await;
+        let one = Node::start(claim(1), keyed(ours)).await;
+        let two = Node::start(claim(2), keyed(theirs)).await;
         match one.ask(&two, "x").await {
             Ok(_) => assert!(agree, "{what}"),
             Err(CallError::Refused(rejection)) => {
@@ -230,16 +200,8 @@ async fn a_compatible_newer_version_may_append_fields() {
     let mut bytes = Message::Hello(hello).encode().to_vec();
     bytes.extend_from_slice(b"what we do not know");
     bytes[10] += 19;
-    let mut stream = TcpStream::connect(&two.address).await.unwrap();
-    raw::write(&mut stream, &bytes).await;
-    assert!(matches!(
-        raw::read_message(&mut stream).await,
-        Message::Hello(_)
-    ));
-    assert_eq!(raw::read_message(&mut stream).await, Message::Proof(None));
-    raw::write(&mut stream, &Message::Proof(None).encode()).await;
-    let welcome = Message::Welcome { version: VERSION };
-    assert_eq!(raw::read_message(&mut stream).await, welcome);
+    let (_, verdict) = raw::handshake(&two.address, &bytes).await;
+    assert_eq!(verdict, Message::Welcome { version: VERSION });
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -257,27 +219,25 @@ async fn plaintext_is_limited_to_loopback_by_default() {
     assert!(allowed.is_ok());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_silent_or_slow_handshake_times_out() {
     let two = Node::plain(2).await;
-    let started = std::time::Instant::now();
     let mut silent = TcpStream::connect(&two.address).await.unwrap();
     let mut slow = TcpStream::connect(&two.address).await.unwrap();
     let hello = Message::Hello(raw::hello(claim(1))).encode();
     let dribble = async {
         for byte in hello.iter() {
-            use tokio::io::AsyncWriteExt;
             if slow.write_all(&[*byte]).await.is_err() {
                 return;
             }
-            raw::pause(Duration::from_millis(50)).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
         }
     };
-    let (rest, ()) = tokio::join!(raw::read_to_end(&mut silent), dribble);
+    let both = async { tokio::join!(raw::read_to_end(&mut silent), dribble) };
+    let (rest, ()) = fast_forward(both).await;
     assert!(rest.is_empty());
     assert!(raw::read_to_end(&mut slow).await.is_empty());
-    assert!(started.elapsed() < TIMEOUT);
     let one = Node::plain(1).await;
     assert_eq!(one.ask(&two, "still there").await.unwrap(), "still there");
-    eventually("nothing is left", || two.service.running() == 0).await;
+    two.until_running(0).await;
 }

@@ -1,19 +1,19 @@
 //! Malformed input, and the limits on frame size and bytes in flight.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use model::limits::{PEER_FRAME_BYTES_MAX, PEER_HANDSHAKE_BYTES_MAX};
 use peer::protocol::Frame;
-use peer::{CallError, DeliveryState, Lane, PeerTimings, Security, SentFlag, Service};
+use peer::{CallError, DeliveryState, Lane, SentFlag, Service};
 use tokio::net::TcpStream;
 
-use crate::node::{Node, TIMEOUT, claim, eventually, timings};
+use crate::node::{EXPIRY, Node, TIMEOUT, claim, fast_forward};
 use crate::raw;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bytes_that_are_no_handshake_close_only_their_connection() {
-    let [one, two] = [Node::plain(1).await, Node::plain(2).await];
+async fn an_invalid_handshake_closes_only_its_connection() {
+    let [one, two] = Node::pair().await;
     one.ask(&two, "connect").await.unwrap();
     let mut huge = b"HARKPEER\x01\xFF\xFF".to_vec();
     huge.resize(2 * PEER_HANDSHAKE_BYTES_MAX, 0);
@@ -38,8 +38,8 @@ async fn bytes_that_are_no_handshake_close_only_their_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn frames_out_of_place_close_only_their_connection() {
-    let [one, two] = [Node::plain(1).await, Node::plain(2).await];
+async fn an_invalid_frame_closes_only_its_connection() {
+    let [one, two] = Node::pair().await;
     one.ask(&two, "connect").await.unwrap();
     let too_long = u32::try_from(PEER_FRAME_BYTES_MAX - 4 + 1).unwrap();
     let header = |length: u32, kind: u8| {
@@ -47,12 +47,7 @@ async fn frames_out_of_place_close_only_their_connection() {
         bytes.extend_from_slice(&[0, 0, 0, 0, 0, 0, 0, 1, kind, 4]);
         bytes
     };
-    let waiting = Frame::Request {
-        call: 1,
-        service: Service::Broker as u8,
-        body: "wait".into(),
-    };
-    let (twice, body) = waiting.into_parts();
+    let (twice, body) = raw::request(1, Service::Broker, "wait").into_parts();
     let twice = [&twice, body.as_ref(), &twice, body.as_ref()].concat();
     let cases = [
         ("too long", header(too_long, 1)),
@@ -71,19 +66,15 @@ async fn frames_out_of_place_close_only_their_connection() {
         raw::read_to_end(&mut stream).await;
         assert_eq!(one.ask(&two, "ok").await.unwrap(), "ok", "{what}");
     }
-    eventually("nothing is left", || two.service.running() == 0).await;
+    two.until_running(0).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn budget_held_by_silent_peers_is_freed_when_they_time_out() {
-    let impatient = PeerTimings {
-        silence: Duration::from_millis(500),
-        ..timings()
-    };
     let one = Node::plain(1).await;
-    let two = Node::start_with(impatient, claim(2), Security::loopback()).await;
+    let two = Node::with_timings(2, |it| it.silence = EXPIRY).await;
     one.ask(&two, "connect").await.unwrap();
-    let mut silent = Vec::new();
+    let (mut silent, started) = (Vec::new(), Instant::now());
     for _ in 0..8 {
         let mut stream = raw::connect(&two.address, claim(3)).await;
         let longest = u32::try_from(PEER_FRAME_BYTES_MAX - 4).unwrap();
@@ -93,20 +84,16 @@ async fn budget_held_by_silent_peers_is_freed_when_they_time_out() {
         silent.push(stream);
     }
     let large = Bytes::from(vec![7; 1 << 20]);
-    let target = two.target();
-    let control = one
-        .peers
-        .call(&target, Service::Control, large.clone(), TIMEOUT);
-    let data = one
-        .peers
-        .call(&target, Service::Broker, large.clone(), TIMEOUT);
-    let started = std::time::Instant::now();
-    assert!(control.await.unwrap() == large, "the other lane is free");
-    assert!(started.elapsed() < Duration::from_millis(500));
+    let control = one.call(&two, Service::Control, large.clone()).await;
+    assert!(control.unwrap() == large);
+    assert!(started.elapsed() < EXPIRY, "the other lane is free");
     assert_eq!(one.ask(&two, "small").await.unwrap(), "small");
-    assert!(data.await.unwrap() == large, "the silent are cut off");
+    let (peers, target) = (&one.peers, two.target());
+    let data = peers.call(&target, Service::Broker, large.clone(), TIMEOUT * 3);
+    let data = fast_forward(data).await;
+    assert!(data.unwrap() == large, "the silent are cut off");
     for mut stream in silent {
-        raw::read_to_end(&mut stream).await;
+        fast_forward(raw::read_to_end(&mut stream)).await;
     }
 }
 
@@ -135,35 +122,27 @@ async fn an_unknown_service_or_a_wrong_lane_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_larger_than_a_frame_is_refused_here() {
-    let [one, two] = [Node::plain(1).await, Node::plain(2).await];
+async fn a_request_larger_than_a_frame_is_rejected_before_it_is_sent() {
+    let [one, two] = Node::pair().await;
     let body = Bytes::from(vec![0; PEER_FRAME_BYTES_MAX - 13]);
-    let target = two.target();
-    let answer = one
-        .peers
-        .call(&target, Service::Broker, body.clone(), TIMEOUT);
+    let answer = one.call(&two, Service::Broker, body.clone());
     assert_eq!(answer.await, Err(CallError::TooLarge(body.len())));
     let largest = body.slice(1..);
-    let answer = one
-        .peers
-        .call(&target, Service::Broker, largest.clone(), TIMEOUT);
+    let answer = one.call(&two, Service::Broker, largest.clone());
     assert!(answer.await.unwrap() == largest);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bytes_in_flight_are_bounded_and_freed_budget_is_reused() {
-    let [one, two] = [Node::plain(1).await, Node::plain(2).await];
+    let [one, two] = Node::pair().await;
     let large = |start: &str| {
-        let mut body = start.as_bytes().to_vec();
-        body.resize(40 << 20, 0);
+        let mut body = vec![0; 40 << 20];
+        body[..start.len()].copy_from_slice(start.as_bytes());
         Bytes::from(body)
     };
     let (peers, target) = (one.peers.clone(), two.target());
-    let first = tokio::spawn({
-        let (peers, target, body) = (peers.clone(), target.clone(), large("wait"));
-        async move { peers.call(&target, Service::Broker, body, TIMEOUT).await }
-    });
-    eventually("the first is there", || two.service.running() == 1).await;
+    let first = one.begin_to_ask(&two, large("wait"));
+    two.until_running(1).await;
     let soon = Duration::from_millis(100);
     let second = peers.call(&target, Service::Broker, large("count"), soon);
     let no_room = CallError::TimedOut {

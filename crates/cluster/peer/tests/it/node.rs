@@ -11,14 +11,19 @@ use futures_util::future::BoxFuture;
 use model::{BootId, ClusterId, Incarnation, NodeId, StorageId};
 use parking_lot::Mutex;
 use peer::{
-    Admission, CallError, Caller, PeerOptions, PeerTimings, Peers, Rejection, RejectionCode,
-    Security, Service, Services, Side, Target,
+    Admission, CallError, Caller, ClusterKey, ClusterKeys, PeerOptions, PeerTimings, Peers,
+    Rejection, RejectionCode, Security, Service, Services, Side, Target,
 };
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
+use tokio::time;
 
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+/// A timeout that a test reaches only with [`fast_forward`].
+pub(crate) const EXPIRY: Duration = Duration::from_secs(20);
+
+type CallTask = JoinHandle<Result<Bytes, CallError>>;
 
 pub(crate) struct Node {
     pub(crate) peers: Peers,
@@ -37,13 +42,12 @@ impl Node {
         Self::build(listener, timings(), claim, security)
     }
 
-    pub(crate) async fn start_with(
-        timings: PeerTimings,
-        claim: PeerIdentity,
-        security: Security,
-    ) -> Self {
+    /// Starts a node without TLS, with changed timings.
+    pub(crate) async fn with_timings(id: u16, change: impl FnOnce(&mut PeerTimings)) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        Self::build(listener, timings, claim, security)
+        let mut timings = timings();
+        change(&mut timings);
+        Self::build(listener, timings, claim(id), Security::loopback())
     }
 
     fn build(
@@ -72,6 +76,10 @@ impl Node {
         Self::start(claim(id), Security::loopback()).await
     }
 
+    pub(crate) async fn pair() -> [Self; 2] {
+        [Self::plain(1).await, Self::plain(2).await]
+    }
+
     pub(crate) fn target(&self) -> Target {
         Target {
             address: self.address.clone(),
@@ -79,17 +87,18 @@ impl Node {
         }
     }
 
-    pub(crate) async fn ask(&self, other: &Self, words: &str) -> Result<Bytes, CallError> {
-        self.ask_within(other, words, TIMEOUT).await
-    }
-
-    pub(crate) async fn ask_within(
+    pub(crate) async fn call(
         &self,
         other: &Self,
-        words: &str,
-        deadline: Duration,
+        service: Service,
+        body: impl Into<Bytes>,
     ) -> Result<Bytes, CallError> {
-        self.ask_at(&other.target(), words, deadline).await
+        let target = other.target();
+        (self.peers.call(&target, service, body.into(), TIMEOUT)).await
+    }
+
+    pub(crate) async fn ask(&self, other: &Self, words: &str) -> Result<Bytes, CallError> {
+        self.call(other, Service::Broker, words.to_owned()).await
     }
 
     pub(crate) async fn ask_at(
@@ -104,22 +113,28 @@ impl Node {
             .await
     }
 
-    pub(crate) fn begin_to_ask(
-        &self,
-        other: &Self,
-        words: &str,
-    ) -> JoinHandle<Result<Bytes, CallError>> {
-        let (peers, target) = (self.peers.clone(), other.target());
-        let words = Bytes::copy_from_slice(words.as_bytes());
-        tokio::spawn(async move { peers.call(&target, Service::Broker, words, TIMEOUT).await })
+    pub(crate) fn begin_to_ask(&self, other: &Self, body: impl Into<Bytes>) -> CallTask {
+        self.spawn_call(other.target(), body)
+    }
+
+    pub(crate) fn spawn_call(&self, target: Target, body: impl Into<Bytes>) -> CallTask {
+        let (peers, body) = (self.peers.clone(), body.into());
+        tokio::spawn(async move { peers.call(&target, Service::Broker, body, TIMEOUT).await })
+    }
+
+    /// Waits until the node's service is handling exactly `calls` calls.
+    pub(crate) async fn until_running(&self, calls: usize) {
+        let what = format!("{calls} calls are running");
+        eventually(&what, || self.service.running() == calls).await;
     }
 }
 
-pub(crate) fn timings() -> PeerTimings {
+/// Returns timeouts that a busy machine does not reach.
+fn timings() -> PeerTimings {
     PeerTimings {
-        handshake: Duration::from_millis(500),
+        connect: TIMEOUT,
         ping: Duration::from_millis(50),
-        silence: Duration::from_secs(2),
+        silence: TIMEOUT * 10,
         backoff_min: Duration::from_millis(5),
         backoff_max: Duration::from_millis(50),
         ..PeerTimings::default()
@@ -137,6 +152,12 @@ pub(crate) fn claim(id: u16) -> PeerIdentity {
         known_boots: vec![],
         incarnation: Incarnation(1),
     }
+}
+
+/// Returns one key for each byte. The first key is used for sending.
+pub(crate) fn cluster_keys(bytes: &[u8]) -> ClusterKeys {
+    let keys = bytes.iter().map(|byte| ClusterKey::from_bytes([*byte; 32]));
+    ClusterKeys::new(keys.collect()).unwrap()
 }
 
 pub(crate) fn unjoined() -> PeerIdentity {
@@ -195,8 +216,8 @@ impl Admission for Identity {
 /// - anything else: an echo.
 pub(crate) struct TestService {
     pub(crate) gate: Semaphore,
-    pub(crate) running: AtomicUsize,
-    pub(crate) seen: AtomicUsize,
+    running: AtomicUsize,
+    seen: AtomicUsize,
 }
 
 impl Default for TestService {
@@ -212,6 +233,10 @@ impl Default for TestService {
 impl TestService {
     pub(crate) fn running(&self) -> usize {
         self.running.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn seen(&self) -> usize {
+        self.seen.load(Ordering::SeqCst)
     }
 }
 
@@ -269,10 +294,25 @@ pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) 
             started.elapsed() < TIMEOUT,
             "{what}: not within {TIMEOUT:?}"
         );
-        tokio::time::sleep(Duration::from_millis(2)).await;
+        time::sleep(Duration::from_millis(2)).await;
     }
 }
 
+/// Awaits `future` while the clock jumps ahead by a second at a time. Between the jumps, sockets get real time to work.
+/// Needs a runtime with one thread.
+pub(crate) async fn fast_forward<T>(future: impl Future<Output = T>) -> T {
+    let mut future = std::pin::pin!(future);
+    loop {
+        if let Ok(output) = time::timeout(Duration::from_millis(5), &mut future).await {
+            return output;
+        }
+        time::pause();
+        time::advance(Duration::from_secs(1)).await;
+        time::resume();
+    }
+}
+
+#[track_caller]
 pub(crate) fn assert_rejected<T: std::fmt::Debug>(
     outcome: Result<T, CallError>,
     code: RejectionCode,

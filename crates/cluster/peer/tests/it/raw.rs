@@ -1,18 +1,18 @@
 //! A hand-driven connection, for sending bytes that a real node would not send.
 
-use std::time::Duration;
+use bytes::Bytes;
 
 use catalog::PeerIdentity;
 use peer::protocol::{
     FRAME_HEADER_BYTES, Frame, FrameHeader, Hello, MESSAGE_HEADER_BYTES, Message, VERSION,
     body_bytes,
 };
-use peer::{Lane, Target};
+use peer::{Lane, Service, Target};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use crate::node::TIMEOUT;
+use crate::node::{TIMEOUT, claim};
 
 pub(crate) fn hello(claim: PeerIdentity) -> Hello {
     Hello {
@@ -32,14 +32,20 @@ pub(crate) async fn connect(address: &str, claim: PeerIdentity) -> TcpStream {
 }
 
 pub(crate) async fn connect_with(address: &str, hello: Hello) -> TcpStream {
+    let (stream, verdict) = handshake(address, &Message::Hello(hello).encode()).await;
+    assert_eq!(verdict, Message::Welcome { version: VERSION });
+    stream
+}
+
+/// Connects, sends the bytes of a hello, and exchanges empty proofs. Returns the node's welcome or refusal.
+pub(crate) async fn handshake(address: &str, hello: &[u8]) -> (TcpStream, Message) {
     let mut stream = TcpStream::connect(address).await.unwrap();
-    write(&mut stream, &Message::Hello(hello).encode()).await;
+    write(&mut stream, hello).await;
     assert!(matches!(read_message(&mut stream).await, Message::Hello(_)));
     assert_eq!(read_message(&mut stream).await, Message::Proof(None));
     write(&mut stream, &Message::Proof(None).encode()).await;
-    let welcome = Message::Welcome { version: VERSION };
-    assert_eq!(read_message(&mut stream).await, welcome);
-    stream
+    let verdict = read_message(&mut stream).await;
+    (stream, verdict)
 }
 
 pub(crate) async fn listen() -> (TcpListener, Target) {
@@ -48,12 +54,28 @@ pub(crate) async fn listen() -> (TcpListener, Target) {
     (listener, target)
 }
 
-pub(crate) async fn accept(stream: &mut TcpStream, claim: PeerIdentity) {
-    assert!(matches!(read_message(stream).await, Message::Hello(_)));
-    write(stream, &Message::Hello(hello(claim)).encode()).await;
-    write(stream, &Message::Proof(None).encode()).await;
-    assert_eq!(read_message(stream).await, Message::Proof(None));
-    write(stream, &Message::Welcome { version: VERSION }.encode()).await;
+/// Accepts a connection, and completes the handshake as node 2.
+pub(crate) async fn accept(listener: &TcpListener) -> TcpStream {
+    let (mut stream, _) = within(listener.accept()).await.unwrap();
+    assert!(matches!(read_message(&mut stream).await, Message::Hello(_)));
+    write(&mut stream, &Message::Hello(hello(claim(2))).encode()).await;
+    write(&mut stream, &Message::Proof(None).encode()).await;
+    assert_eq!(read_message(&mut stream).await, Message::Proof(None));
+    write(&mut stream, &Message::Welcome { version: VERSION }.encode()).await;
+    stream
+}
+
+pub(crate) fn request(call: u64, service: Service, body: impl Into<Bytes>) -> Frame {
+    Frame::Request {
+        call,
+        service: service as u8,
+        body: body.into(),
+    }
+}
+
+/// Reads frames up to the first request that is not a ping.
+pub(crate) async fn read_call(stream: &mut TcpStream) {
+    while !matches!(read_frame(stream).await, Frame::Request { call: 1.., .. }) {}
 }
 
 pub(crate) async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) {
@@ -92,9 +114,4 @@ pub(crate) async fn read_to_end(stream: &mut TcpStream) -> Vec<u8> {
 
 async fn within<T>(future: impl Future<Output = T>) -> T {
     timeout(TIMEOUT, future).await.expect("no answer in time")
-}
-
-/// Sleeps. Use it only where the delay itself is part of the scenario.
-pub(crate) async fn pause(duration: Duration) {
-    tokio::time::sleep(duration).await;
 }

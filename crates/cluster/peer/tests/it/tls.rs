@@ -1,14 +1,13 @@
 //! Certificate checks in the handshake, and the certificate files.
 
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
 use model::NodeId;
 use peer::RejectionCode::{Certificate, Transport};
 use peer::pki::{self, Authority, CertHolder, Identity};
-use peer::{
-    CallError, ClusterKey, ClusterKeys, RejectionCode, Security, SecurityError, Side, Target,
-};
+use peer::{CallError, RejectionCode, Security, SecurityError, Service, Side};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -16,7 +15,8 @@ use tempfile::tempdir;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::node::{Node, TIMEOUT, assert_rejected, claim, unjoined};
+use crate::node::{Node, TIMEOUT, assert_rejected, claim, cluster_keys, fast_forward, unjoined};
+use crate::raw;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_connect_with_the_files_from_init() {
@@ -41,10 +41,7 @@ async fn nodes_connect_with_the_files_from_init() {
         }
     }
     let large = bytes::Bytes::from(vec![5; 3 << 20]);
-    let target = two.target();
-    let answer = one
-        .peers
-        .call(&target, peer::Service::Broker, large.clone(), TIMEOUT);
+    let answer = one.call(&two, Service::Broker, large.clone());
     assert!(answer.await.unwrap() == large);
 
     let more = pki::make(dir.path(), &[CertHolder::Node(NodeId(4))]).unwrap();
@@ -128,21 +125,22 @@ async fn a_client_without_a_certificate_gets_no_data() {
     assert!(end.contains("CertificateRequired"), "{end}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_stalled_tls_handshake_times_out() {
     let authority = Authority::generate().unwrap();
     let one = Node::start(claim(1), tls(&authority, CertHolder::Any)).await;
     let two = Node::start(claim(2), tls(&authority, CertHolder::Any)).await;
     let mut silent = TcpStream::connect(&one.address).await.unwrap();
     let mut half = TcpStream::connect(&one.address).await.unwrap();
-    crate::raw::write(&mut half, b"\x16\x03\x01\x02\x00\x01").await;
-    assert!(crate::raw::read_to_end(&mut silent).await.is_empty());
-    assert!(crate::raw::read_to_end(&mut half).await.is_empty());
+    raw::write(&mut half, b"\x16\x03\x01\x02\x00\x01").await;
+    for stream in [&mut silent, &mut half] {
+        assert!(fast_forward(raw::read_to_end(stream)).await.is_empty());
+    }
     assert_eq!(two.ask(&one, "hello").await.unwrap(), "hello");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tls_on_one_side_only_is_named() {
+async fn tls_on_only_one_side_is_rejected_as_a_transport_mismatch() {
     let authority = Authority::generate().unwrap();
     let sealed = Node::start(claim(1), tls(&authority, CertHolder::Any)).await;
     let plain = Node::plain(2).await;
@@ -151,12 +149,9 @@ async fn tls_on_one_side_only_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn certificates_alone_do_not_make_a_member_of_a_cluster_with_a_key() {
+async fn a_valid_certificate_does_not_replace_the_cluster_key() {
     let authority = Authority::generate().unwrap();
-    let keyed = |byte| {
-        let key = ClusterKey::from_bytes([byte; 32]);
-        tls(&authority, CertHolder::Any).with_keys(ClusterKeys::one(key))
-    };
+    let keyed = |byte| tls(&authority, CertHolder::Any).with_keys(cluster_keys(&[byte]));
     let one = Node::start(claim(1), keyed(1)).await;
     let same = Node::start(claim(2), keyed(1)).await;
     let other = Node::start(claim(3), keyed(2)).await;
@@ -198,7 +193,7 @@ fn init_writes_private_secrets_and_never_overwrites() {
 }
 
 #[test]
-fn an_authority_whose_key_was_taken_away_is_not_replaced() {
+fn a_ca_whose_key_is_missing_is_not_replaced() {
     let dir = tempdir().unwrap();
     pki::make(dir.path(), &[CertHolder::Any]).unwrap();
     let [key, cluster] = ["ca.key", "cluster.key"].map(|name| dir.path().join(name));
@@ -237,7 +232,7 @@ fn init_can_be_repeated_after_a_full_disk() {
 }
 
 #[test]
-fn nodes_are_made_all_or_none() {
+fn init_creates_all_node_directories_or_none() {
     let dir = tempdir().unwrap();
     let holders = [0, 1, 2].map(|id| CertHolder::Node(NodeId(id)));
     // A file blocks the draft directory of the second node.
@@ -255,7 +250,7 @@ fn nodes_are_made_all_or_none() {
 }
 
 #[test]
-fn files_that_cannot_be_used_are_named() {
+fn errors_name_the_unusable_file_and_the_cause() {
     let spoil = |name: &str, spoil: &dyn Fn(&Path)| {
         let dir = tempdir().unwrap();
         pki::make(dir.path(), &[CertHolder::Any]).unwrap();
@@ -267,48 +262,41 @@ fn files_that_cannot_be_used_are_named() {
             .replace(&node.display().to_string(), "DIR")
     };
     let write = |text: &'static str| move |path: &Path| std::fs::write(path, text).unwrap();
-    let cases: [(&str, String, &str); 7] = [
+    let cases = [
         (
-            "a key that others can read",
             spoil("node.key", &|path| set_mode(path, 0o644)),
             "DIR/node.key: every user of this machine may use the file (mode 0644): run chmod 600 on it; \
              for a Kubernetes secret set defaultMode to 0440",
         ),
         (
-            "no key",
             spoil("node.key", &|path| std::fs::remove_file(path).unwrap()),
             "DIR/node.key: No such file or directory (os error 2)",
         ),
         (
-            "no certificate",
             spoil("node.crt", &|path| std::fs::remove_file(path).unwrap()),
             "there is no node.crt in DIR, nor node-1/node.crt in it; `hark init` makes certificates",
         ),
         (
-            "an empty certificate",
             spoil("node.crt", &write("")),
             "DIR/node.crt: there is no certificate in it, in PEM or DER",
         ),
         (
-            "a key that is none",
             spoil("node.key", &write("secret")),
             "DIR/node.key: there is no private key in it, in PEM or DER",
         ),
         (
-            "a cluster key that is none",
             spoil("cluster.key", &write("# mine\nsecret")),
             "DIR/cluster.key: line 2: a key is 64 hexadecimal digits",
         ),
         (
-            "a file without end",
             spoil("ca.crt", &|path| {
                 std::fs::write(path, vec![b' '; 2 << 20]).unwrap();
             }),
             "DIR/ca.crt: the file is too long: at most 1048576 bytes are expected here",
         ),
     ];
-    for (what, found, expected) in cases {
-        assert_eq!(found, expected, "{what}");
+    for (found, expected) in cases {
+        assert_eq!(found, expected);
     }
 }
 
@@ -322,7 +310,7 @@ fn a_certificate_says_which_node_it_is_for() {
 }
 
 #[test]
-fn certificates_and_keys_are_read_as_editors_save_them_and_as_kubernetes_mounts_them() {
+fn files_may_have_a_bom_crlf_line_ends_and_group_permissions() {
     let dir = tempdir().unwrap();
     pki::make(dir.path(), &[CertHolder::Node(NodeId(3))]).unwrap();
     let node = dir.path().join("node-3");
@@ -378,10 +366,7 @@ async fn a_caller_may_use_only_the_id_in_its_certificate() {
     let one = Node::start(claim(1), tls(&authority, CertHolder::Any)).await;
     let fresh = Node::start(unjoined(), tls(&authority, CertHolder::Node(NodeId(7)))).await;
     for (words, expected) in [("maybe 7", "true"), ("maybe 8", "false")] {
-        let target = Target::anybody(&one.address);
-        let answer = fresh
-            .peers
-            .call(&target, peer::Service::Join, words.into(), TIMEOUT);
+        let answer = fresh.call(&one, Service::Join, words);
         assert_eq!(answer.await.unwrap(), expected, "{words}");
     }
 }
@@ -406,11 +391,9 @@ fn certificates(pem: &str) -> Vec<CertificateDer<'static>> {
 }
 
 fn mode_of(path: &Path) -> u32 {
-    use std::os::unix::fs::PermissionsExt;
     path.metadata().unwrap().permissions().mode() & 0o777
 }
 
 fn set_mode(path: &Path, mode: u32) {
-    use std::os::unix::fs::PermissionsExt;
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
 }

@@ -77,7 +77,7 @@ proptest! {
     }
 
     #[test]
-    fn superseded_reads_back(you in member_id(), by in member_id()) {
+    fn a_superseded_message_round_trips(you in member_id(), by in member_id()) {
         let bytes = write_superseded(&you, &by);
         prop_assert_eq!(read(&bytes), Ok(Received::Superseded { you, by }));
     }

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_name_keeps_the_address_it_had() {
+    async fn a_name_keeps_its_last_resolved_address() {
         let (_member_lists, receiver) = watch::channel(member_list(&["name:1"]));
         let (to, mut asked) = mpsc::channel(8);
         let asked_before = std::sync::atomic::AtomicBool::new(false);

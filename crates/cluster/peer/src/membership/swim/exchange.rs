@@ -288,7 +288,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn bodies_read_back(seeds in prop::collection::vec(any::<(u16, u8)>(), 0..30), fingerprint: u64, cut: prop::sample::Index) {
+        fn exchange_bodies_round_trip(seeds in prop::collection::vec(any::<(u16, u8)>(), 0..30), fingerprint: u64, cut: prop::sample::Index) {
             let bodies = [Body::Compare { from: NodeId(7), fingerprint }, Body::Same, Body::Push(claims(&seeds)), Body::FullState(claims(&seeds))];
             for body in bodies {
                 let bytes = write(&body);

@@ -173,7 +173,7 @@ fn unlisted_nodes_and_garbage_get_no_response() {
 }
 
 #[test]
-fn a_claim_of_down_is_first_a_suspicion() {
+fn a_down_claim_starts_as_a_suspicion() {
     let mut swim = swim();
     meet(&mut swim, &[1, 2, 3]);
     let me = swim.me();

@@ -26,16 +26,14 @@ fn a_long_pause_marks_only_the_paused_node_down_until_it_resumes() {
     for mut net in clusters_of_five() {
         let since = net.now;
         net.pause(3);
-        net.run_until("down", secs(6), |net| {
-            net.all_see(NodeId(3), Liveness::Down)
-        });
+        net.until_down(3, secs(6));
         net.run(secs(20));
         net.resume(3);
         let took = net.run_until("back", secs(15), Net::all_see_all);
         assert!(took < secs(12), "seed {}: {took:?}", net.seed);
         net.run(secs(20));
         net.assert_no_false_downs(since, &[3], &[]);
-        assert!(net.counters(3).late > 0);
+        assert!(net.swim(3).counters().late > 0);
     }
 }
 
@@ -44,15 +42,7 @@ fn a_partition_heals() {
     for mut net in clusters_of_five() {
         net.partition(&[&[0, 1], &[2, 3, 4]]);
         net.run_until("apart", secs(15), |net| {
-            [2, 3, 4]
-                .iter()
-                .all(|p| net.liveness(*p, NodeId(0)) == Liveness::Down)
-                && [2, 3, 4]
-                    .iter()
-                    .all(|p| net.liveness(*p, NodeId(1)) == Liveness::Down)
-                && [0, 1]
-                    .iter()
-                    .all(|p| (2..5).all(|n| net.liveness(*p, NodeId(n)) == Liveness::Down))
+            net.see_down(2..5, 0..2) && net.see_down(0..2, 2..5)
         });
         net.run(secs(60));
         net.heal();
@@ -78,8 +68,8 @@ fn an_isolated_node_marks_no_node_down_when_it_returns() {
         let since = net.now;
         net.partition(&[&[0], &[1, 2, 3, 4]]);
         net.run(secs(40));
-        assert!((1..5).all(|n| net.liveness(0, NodeId(n)) == Liveness::Down));
-        assert!((1..5).all(|p| net.liveness(p, NodeId(0)) == Liveness::Down));
+        assert!(net.see_down(0..1, 1..5));
+        assert!(net.see_down(1..5, 0..1));
         net.heal();
         let took = net.run_until("healed", secs(30), Net::all_see_all);
         assert!(took < secs(10), "seed {}: {took:?}", net.seed);
@@ -108,16 +98,14 @@ fn a_short_receive_outage_marks_no_node_down() {
 
 /// Isolated nodes reset their state when they rejoin. Even if all survivors do so, they must not forget the dead node.
 #[test]
-fn a_node_that_dies_while_all_are_cut_off_is_down_to_all() {
+fn a_crash_during_a_total_partition_is_detected_by_all_survivors() {
     for seed in 0..60 {
         let mut net = formed(3, seed);
         net.partition(&[&[0], &[1], &[2]]);
         net.kill(2);
         net.run(Duration::from_millis(2_000 + 100 * seed));
         net.heal();
-        let took = net.run_until("down", secs(60), |net| {
-            net.all_see(NodeId(2), Liveness::Down)
-        });
+        let took = net.until_down(2, secs(60));
         assert!(took < secs(20), "seed {}: {took:?}", net.seed);
         net.run(secs(20));
         assert!(net.all_see_all());
@@ -125,12 +113,12 @@ fn a_node_that_dies_while_all_are_cut_off_is_down_to_all() {
 }
 
 #[test]
-fn a_node_that_cannot_receive_spreads_no_verdicts() {
+fn a_node_that_cannot_receive_does_not_gossip_its_suspicions() {
     for mut net in clusters_of_five() {
         let since = net.now;
         (1..5).for_each(|from| net.cut(from, 0));
         net.run(secs(60));
-        assert!((1..5).all(|p| net.liveness(p, NodeId(0)) == Liveness::Down));
+        assert!(net.see_down(1..5, 0..1));
         net.assert_no_false_downs(since, &[0], &[0]);
         let suspected = net.observations.iter().find(|observation| {
             let among_the_rest = observation.by != 0 && observation.of != NodeId(0);
@@ -149,7 +137,7 @@ fn a_node_that_cannot_receive_spreads_no_verdicts() {
 
 /// Simulates a firewall that allows only TCP.
 #[test]
-fn calls_take_the_place_of_datagrams() {
+fn membership_falls_back_to_tcp_when_udp_is_blocked() {
     for mut net in clusters_of_five() {
         let since = net.now;
         let lost = |net: &Net, by: usize| {
@@ -164,9 +152,7 @@ fn calls_take_the_place_of_datagrams() {
         net.assert_no_false_downs(since, &[], &[]);
         assert!(net.all_see_all());
         net.kill(4);
-        net.run_until("one dies", secs(10), |net| {
-            net.all_see(NodeId(4), Liveness::Down)
-        });
+        net.until_down(4, secs(10));
         net.heal();
         net.run_until("datagrams are back", secs(30), |net| {
             (0..4).all(|by| (0..4).all(|of| !net.swim(by).rows()[of].are_datagrams_lost))
@@ -184,9 +170,7 @@ fn a_cluster_without_datagrams_forms_and_heals() {
         lose(&mut net);
         net.run_until("all see all", secs(15), Net::all_see_all);
         net.partition(&[&[0], &[1, 2]]);
-        net.run_until("apart", secs(20), |net| {
-            (1..3).all(|p| net.liveness(p, NodeId(0)) == Liveness::Down)
-        });
+        net.run_until("apart", secs(20), |net| net.see_down(1..3, 0..1));
         net.run(secs(20));
         net.heal();
         lose(&mut net);
@@ -202,7 +186,7 @@ fn a_cluster_without_datagrams_forms_and_heals() {
 fn a_wrong_advertised_address_is_ignored() {
     for seed in SEEDS {
         let mut net = Net::new(0, SwimTimings::LAN, seed);
-        net.set_own_address("127.0.1.1:7946".parse().unwrap());
+        net.own_address = Some("127.0.1.1:7946".parse().unwrap());
         net.set_nodes((0..3).map(NodeId).collect());
         for node in 0..3 {
             net.start(NodeId(node), Incarnation(1));
@@ -223,7 +207,7 @@ fn a_node_that_cannot_send_stays_down_without_flapping() {
         let since = net.now;
         (1..5).for_each(|to| net.cut(0, to));
         net.run(secs(40));
-        assert!((1..5).all(|p| net.liveness(p, NodeId(0)) == Liveness::Down));
+        assert!(net.see_down(1..5, 0..1));
         net.assert_no_false_downs(since, &[0], &[0]);
         let quiet_since = net.now;
         net.run(secs(200));
@@ -258,14 +242,10 @@ fn one_cut_link_marks_no_node_down() {
 fn packet_loss_marks_no_node_down() {
     for mut net in clusters_of_five() {
         let since = net.now;
-        net.set_loss(20);
+        net.loss_permille = 20;
         net.run(secs(600));
         net.assert_no_false_downs(since, &[], &[]);
-        assert!(
-            net.running()
-                .iter()
-                .all(|p| net.swim(*p).me().renewals == 0)
-        );
+        assert!((0..5).all(|p| net.swim(p).me().renewals == 0));
     }
 }
 
@@ -274,16 +254,16 @@ fn a_link_suspicion_is_local_and_expires() {
     let mut net = formed(3, 1);
     let suspected = |net: &Net, by| net.swim(by).rows()[1].is_link_suspected;
     net.cut(1, 0);
-    net.ask(0, Input::LinkFailed(NodeId(1)));
+    net.input(0, Input::LinkFailed(NodeId(1)));
     assert!(suspected(&net, 0));
     net.run(secs(4));
     assert!(suspected(&net, 0) && !suspected(&net, 2));
     net.run(secs(2));
     assert!(!suspected(&net, 0), "forgotten");
-    net.ask(0, Input::LinkFailed(NodeId(1)));
-    net.ask(0, Input::LinkWorks(NodeId(1)));
+    net.input(0, Input::LinkFailed(NodeId(1)));
+    net.input(0, Input::LinkWorks(NodeId(1)));
     assert!(!suspected(&net, 0), "taken back");
-    net.ask(0, Input::LinkFailed(NodeId(1)));
+    net.input(0, Input::LinkFailed(NodeId(1)));
     net.heal();
     net.run_until("a message clears the suspicion", secs(3), |net| {
         !suspected(net, 0)
@@ -301,7 +281,7 @@ fn the_failure_grace_covers_a_pause_but_not_an_exit() {
         net.run_until("all see all", secs(15), Net::all_see_all);
         let since = net.now;
         // A refused connection alone proves nothing.
-        net.ask(0, Input::Exited(NodeId(3)));
+        net.input(0, Input::Exited(NodeId(3)));
         net.pause(3);
         net.run(secs(10));
         net.resume(3);
@@ -312,7 +292,7 @@ fn the_failure_grace_covers_a_pause_but_not_an_exit() {
         net.run_until("suspected", secs(5), |net| {
             net.all_see(NodeId(3), Liveness::Suspected)
         });
-        net.ask(0, Input::Exited(NodeId(3)));
+        net.input(0, Input::Exited(NodeId(3)));
         assert_eq!(net.liveness(0, NodeId(3)), Liveness::Down);
     }
 }

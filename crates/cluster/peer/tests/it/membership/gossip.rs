@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -13,11 +12,10 @@ use peer::membership::{
     Gossip, GossipOptions, Liveness, MemberId, MemberSyncClient, Membership, RegisteredMember,
     SwimTimings,
 };
-use peer::{ClusterKey, ClusterKeys};
 use test_support::eventually;
 use tokio::net::UdpSocket;
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+use crate::node::{TIMEOUT, cluster_keys};
 
 /// An in-process cluster. Datagrams use real sockets, and exchanges are direct function calls.
 #[derive(Default)]
@@ -42,12 +40,7 @@ impl MemberSyncClient for Calls {
 
 impl Cluster {
     /// Starts a process without adding it to any member list.
-    async fn process(
-        &self,
-        node: u16,
-        incarnation: u64,
-        keys: Option<ClusterKeys>,
-    ) -> (Arc<Gossip>, MemberId) {
+    async fn process(&self, node: u16, incarnation: u64, keys: &[u8]) -> (Arc<Gossip>, MemberId) {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let address = socket.local_addr().unwrap();
         let me = MemberId {
@@ -62,7 +55,7 @@ impl Cluster {
         let options = GossipOptions {
             me,
             cluster: ClusterId::from_bytes([1; 16]),
-            keys,
+            keys: (!keys.is_empty()).then(|| cluster_keys(keys)),
             profile: SwimTimings::FAST,
             seed: u64::from(node),
         };
@@ -77,24 +70,17 @@ impl Cluster {
     }
 
     /// Starts a process of a node, and updates every member list.
-    async fn start(
-        &mut self,
-        node: u16,
-        incarnation: u64,
-        keys: Option<ClusterKeys>,
-    ) -> Arc<Gossip> {
+    async fn start(&mut self, node: u16, incarnation: u64, keys: &[u8]) -> Arc<Gossip> {
         let (gossip, me) = self.process(node, incarnation, keys).await;
-        self.calls
-            .0
-            .lock()
-            .push((NodeId(node), Arc::clone(&gossip)));
+        let mut processes = self.calls.0.lock();
+        processes.push((NodeId(node), Arc::clone(&gossip)));
         self.member_list.retain(|known| known.id != NodeId(node));
         self.member_list.push(RegisteredMember {
             id: NodeId(node),
             address: me.address.to_string(),
             process: me.process(),
         });
-        for (_, gossip) in self.calls.0.lock().iter() {
+        for (_, gossip) in processes.iter() {
             gossip.set_member_list(self.member_list.clone());
         }
         gossip
@@ -111,55 +97,35 @@ impl Cluster {
     }
 }
 
-fn keys(of: &[u8]) -> Option<ClusterKeys> {
-    let keys = of.iter().map(|byte| ClusterKey::from_bytes([*byte; 32]));
-    Some(ClusterKeys::new(keys.collect()).unwrap())
-}
-
-async fn all_see(gossips: &[&Arc<Gossip>], node: u16, liveness: Liveness) {
-    let gossips: Vec<Arc<Gossip>> = gossips.iter().map(|gossip| Arc::clone(gossip)).collect();
+fn all_see(gossips: &[&Arc<Gossip>], node: u16, liveness: Liveness) {
     let what = format!("node {node} {}", liveness.as_str());
-    let wait = move || {
-        eventually(&what, TIMEOUT, || {
-            gossips
-                .iter()
-                .all(|gossip| gossip.view().liveness(NodeId(node)) == liveness)
-        });
-    };
-    tokio::task::spawn_blocking(wait).await.unwrap();
+    let sees = |gossip: &&Arc<Gossip>| gossip.view().liveness(NodeId(node)) == liveness;
+    eventually(&what, TIMEOUT, || gossips.iter().all(sees));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_nodes_see_each_other_come_and_go() {
+async fn nodes_detect_joins_crashes_restarts_and_leaves() {
     let mut cluster = Cluster::default();
-    let first = cluster.start(0, 1, None).await;
-    let second = cluster.start(1, 1, None).await;
-    let third = cluster.start(2, 1, None).await;
+    let first = cluster.start(0, 1, &[]).await;
+    let second = cluster.start(1, 1, &[]).await;
+    let third = cluster.start(2, 1, &[]).await;
     for node in 0..3 {
-        all_see(&[&first, &second, &third], node, Liveness::Alive).await;
+        all_see(&[&first, &second, &third], node, Liveness::Alive);
     }
     let seen = *first.view().get(NodeId(1)).unwrap();
     assert_eq!(seen.row.incarnation, Some(Incarnation(1)));
     assert!(seen.since > Timestamp::default());
-    let measured = || {
-        first
-            .view()
-            .get(NodeId(1))
-            .unwrap()
-            .row
-            .round_trip
-            .is_some()
-    };
-    eventually("a round trip", TIMEOUT, measured);
+    let round_trip = || first.view().get(NodeId(1)).unwrap().row.round_trip;
+    eventually("a round trip", TIMEOUT, || round_trip().is_some());
 
     // Node 2 crashes and restarts, then node 1 leaves.
     cluster.stop(third);
-    all_see(&[&first, &second], 2, Liveness::Down).await;
-    let third = cluster.start(2, 2, None).await;
-    all_see(&[&first, &second], 2, Liveness::Alive).await;
-    all_see(&[&third], 0, Liveness::Alive).await;
+    all_see(&[&first, &second], 2, Liveness::Down);
+    let third = cluster.start(2, 2, &[]).await;
+    all_see(&[&first, &second], 2, Liveness::Alive);
+    all_see(&[&third], 0, Liveness::Alive);
     second.close().await;
-    all_see(&[&first, &third], 1, Liveness::Down).await;
+    all_see(&[&first, &third], 1, Liveness::Down);
     let counters = first.counters();
     assert!(counters.bytes_sent > 0 && counters.bytes_received > 0);
     assert_eq!(
@@ -169,28 +135,28 @@ async fn three_nodes_see_each_other_come_and_go() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn keys_shut_others_out_and_can_be_changed() {
+async fn a_wrong_key_excludes_a_node_and_keys_can_be_rotated() {
     let mut cluster = Cluster::default();
-    let first = cluster.start(0, 1, keys(&[1])).await;
-    let second = cluster.start(1, 1, keys(&[1])).await;
-    let other = cluster.start(2, 1, keys(&[2])).await;
+    let first = cluster.start(0, 1, &[1]).await;
+    let second = cluster.start(1, 1, &[1]).await;
+    let other = cluster.start(2, 1, &[2]).await;
     // Disable exchanges, because real connections also fail with the wrong key.
     let connected = std::mem::take(&mut *cluster.calls.0.lock());
-    all_see(&[&first], 1, Liveness::Alive).await;
-    all_see(&[&second], 0, Liveness::Alive).await;
+    all_see(&[&first], 1, Liveness::Alive);
+    all_see(&[&second], 0, Liveness::Alive);
     eventually("shut out", TIMEOUT, || {
         first.counters().datagrams.unknown_key > 0
     });
-    all_see(&[&first, &second], 2, Liveness::NeverSeen).await;
+    all_see(&[&first, &second], 2, Liveness::NeverSeen);
 
     // Rolling rotation: first every node accepts the new key, then every node encrypts with it.
-    first.set_keys(keys(&[1, 2])).await;
-    second.set_keys(keys(&[1, 2])).await;
-    first.set_keys(keys(&[2, 1])).await;
-    second.set_keys(keys(&[2, 1])).await;
+    first.set_keys(Some(cluster_keys(&[1, 2]))).await;
+    second.set_keys(Some(cluster_keys(&[1, 2]))).await;
+    first.set_keys(Some(cluster_keys(&[2, 1]))).await;
+    second.set_keys(Some(cluster_keys(&[2, 1]))).await;
     *cluster.calls.0.lock() = connected;
     for node in 0..3 {
-        all_see(&[&first, &second, &other], node, Liveness::Alive).await;
+        all_see(&[&first, &second, &other], node, Liveness::Alive);
     }
 }
 
@@ -198,11 +164,11 @@ async fn keys_shut_others_out_and_can_be_changed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_forged_claim_of_a_later_boot_has_no_effect() {
     let mut cluster = Cluster::default();
-    let first = cluster.start(0, 1, keys(&[1])).await;
-    let second = cluster.start(1, 1, keys(&[1])).await;
-    all_see(&[&first], 1, Liveness::Alive).await;
+    let first = cluster.start(0, 1, &[1]).await;
+    let second = cluster.start(1, 1, &[1]).await;
+    all_see(&[&first], 1, Liveness::Alive);
     // This process claims to both nodes that it is a later boot of node 1.
-    let (liar, _) = cluster.process(1, 9, keys(&[1])).await;
+    let (liar, _) = cluster.process(1, 9, &[1]).await;
     let as_node = |id, known: &RegisteredMember| RegisteredMember {
         id: NodeId(id),
         ..known.clone()
@@ -213,19 +179,19 @@ async fn a_forged_claim_of_a_later_boot_has_no_effect() {
         let heard = [first.counters().swim, second.counters().swim];
         heard[0].unregistered > 0 && heard[1].challenged > 0
     });
-    all_see(&[&first, &second], 0, Liveness::Alive).await;
-    all_see(&[&first, &second], 1, Liveness::Alive).await;
+    all_see(&[&first, &second], 0, Liveness::Alive);
+    all_see(&[&first, &second], 1, Liveness::Alive);
     let seen = first.view().get(NodeId(1)).unwrap().row.incarnation;
     assert_eq!(seen, Some(Incarnation(1)));
     // The real node 1 still takes part.
-    cluster.start(2, 1, keys(&[1])).await;
-    all_see(&[&second], 2, Liveness::Alive).await;
+    cluster.start(2, 1, &[1]).await;
+    all_see(&[&second], 2, Liveness::Alive);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_is_dropped_without_a_response() {
     let mut cluster = Cluster::default();
-    let gossip = cluster.start(0, 1, keys(&[1])).await;
+    let gossip = cluster.start(0, 1, &[1]).await;
     let address: SocketAddr = cluster.member_list[0].address.parse().unwrap();
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     for length in [0, 1, 7, 71, 1400, 1401, 9000] {

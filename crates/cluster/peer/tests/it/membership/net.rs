@@ -6,12 +6,11 @@ mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::time::Duration;
 
 use model::{BootId, Incarnation, Instant, NodeId};
-use peer::membership::{
-    Input, Liveness, MemberId, ResolvedMember, Swim, SwimCounters, SwimTimings,
-};
+use peer::membership::{Input, Liveness, MemberId, ResolvedMember, Swim, SwimTimings};
 
 use self::wire::{Event, address};
 
@@ -43,13 +42,12 @@ pub(crate) struct Net {
     random: u64,
     profile: SwimTimings,
     nodes: Vec<NodeId>,
-    latency: (Duration, Duration),
-    loss_permille: u64,
+    pub(crate) loss_permille: u64,
     cut: BTreeSet<(Process, Process)>,
     datagrams_lost: BTreeSet<Process>,
     calls: BTreeMap<u64, (Process, NodeId)>,
     /// Overrides the address that new processes advertise.
-    own_address: Option<SocketAddr>,
+    pub(crate) own_address: Option<SocketAddr>,
 }
 
 struct Simulated {
@@ -87,7 +85,6 @@ impl Net {
             random: seed,
             profile,
             nodes: (0..nodes).map(NodeId).collect(),
-            latency: (Duration::from_micros(200), Duration::from_millis(2)),
             loss_permille: 0,
             cut: BTreeSet::new(),
             datagrams_lost: BTreeSet::new(),
@@ -134,14 +131,6 @@ impl Net {
     pub(crate) fn set_nodes(&mut self, nodes: Vec<NodeId>) {
         self.nodes = nodes;
         self.spread_member_list();
-    }
-
-    pub(crate) fn set_own_address(&mut self, address: SocketAddr) {
-        self.own_address = Some(address);
-    }
-
-    pub(crate) fn set_loss(&mut self, permille: u64) {
-        self.loss_permille = permille;
     }
 
     pub(crate) fn kill(&mut self, process: Process) {
@@ -191,22 +180,31 @@ impl Net {
         self.datagrams_lost.insert(process);
     }
 
-    pub(crate) fn ask(&mut self, process: Process, input: Input) {
-        self.input(process, input);
-    }
-
     pub(crate) fn run(&mut self, time: Duration) {
         let until = self.now.after(time);
-        while let Some((at, _)) = self
-            .queue
-            .keys()
-            .next()
-            .copied()
-            .filter(|(at, _)| *at <= until)
-        {
+        while let Some(at) = self.next_event().filter(|at| *at <= until) {
             self.step(at);
         }
         self.now = until;
+    }
+
+    fn next_event(&self) -> Option<Instant> {
+        self.queue.first_key_value().map(|((at, _), _)| *at)
+    }
+
+    /// Runs until all running processes see `node` as down, and returns the elapsed time.
+    pub(crate) fn until_down(&mut self, node: u16, longest: Duration) -> Duration {
+        let is_down = |net: &Self| net.all_see(NodeId(node), Liveness::Down);
+        self.run_until("down", longest, is_down)
+    }
+
+    /// Returns whether each process in `by` sees each node in `of` as down.
+    pub(crate) fn see_down(&self, by: Range<Process>, of: Range<u16>) -> bool {
+        let sees_down = |by| {
+            of.clone()
+                .all(|of| self.liveness(by, NodeId(of)) == Liveness::Down)
+        };
+        by.into_iter().all(sees_down)
     }
 
     /// Runs until `condition` holds, and returns the elapsed time.
@@ -218,7 +216,7 @@ impl Net {
     ) -> Duration {
         let started = self.now;
         while !condition(self) {
-            let next = self.queue.keys().next().map(|(at, _)| *at);
+            let next = self.next_event();
             let at = next.unwrap_or_else(|| panic!("{what}: nothing more happens"));
             let late = at.since(started) > longest;
             assert!(!late, "{what}: not within {longest:?}\n{}", self.picture());
@@ -284,23 +282,6 @@ impl Net {
 
     pub(crate) fn traffic(&self, process: Process) -> Traffic {
         self.processes[process].traffic
-    }
-
-    pub(crate) fn counters(&self, process: Process) -> SwimCounters {
-        self.processes[process].swim.counters()
-    }
-
-    pub(crate) fn trace(&self) -> String {
-        let line = |s: &Observation| {
-            format!(
-                "{} {} {} {}\n",
-                s.at.as_nanos(),
-                s.by,
-                s.of,
-                s.liveness.as_str()
-            )
-        };
-        self.observations.iter().map(line).collect()
     }
 
     fn picture(&self) -> String {

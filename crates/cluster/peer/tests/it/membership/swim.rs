@@ -9,7 +9,7 @@ use super::clusters::{SEEDS, clusters_of_five, formed, secs};
 use super::net::Net;
 
 #[test]
-fn a_cluster_forms_at_once_and_stays() {
+fn a_cluster_forms_within_two_seconds_and_stays_stable() {
     for seed in SEEDS {
         for nodes in [1, 2, 3, 5, 9] {
             let mut net = Net::new(nodes, SwimTimings::LAN, seed);
@@ -24,13 +24,11 @@ fn a_cluster_forms_at_once_and_stays() {
 }
 
 #[test]
-fn sixty_four_nodes() {
+fn a_crash_is_detected_among_sixty_four_nodes() {
     let mut net = formed(64, 1);
     let since = net.now;
     net.kill(7);
-    let took = net.run_until("down", secs(8), |net| {
-        net.all_see(NodeId(7), Liveness::Down)
-    });
+    let took = net.until_down(7, secs(8));
     assert!(took < secs(6), "{took:?}");
     net.run(secs(30));
     net.assert_no_false_downs(since, &[7], &[]);
@@ -39,7 +37,7 @@ fn sixty_four_nodes() {
 /// A member is probed twice a second on average, and has two seconds to refute. The worst case is longer, because every
 /// node may probe the dead member last.
 #[test]
-fn a_killed_node_is_down_to_all_soon() {
+fn all_nodes_detect_a_crash_within_seven_seconds() {
     for nodes in [3, 5, 9] {
         let mut all: Vec<Duration> = SEEDS.map(|seed| kill_one(nodes, seed)).collect();
         all.sort();
@@ -54,16 +52,14 @@ fn kill_one(nodes: u16, seed: u64) -> Duration {
     let mut net = formed(nodes, seed);
     let since = net.now;
     net.kill(1);
-    let took = net.run_until("down", secs(10), |net| {
-        net.all_see(NodeId(1), Liveness::Down)
-    });
+    let took = net.until_down(1, secs(10));
     net.run(secs(20));
     net.assert_no_false_downs(since, &[1], &[]);
     took
 }
 
 #[test]
-fn half_of_the_nodes_die_at_once() {
+fn simultaneous_crashes_of_four_of_nine_nodes_are_detected() {
     for seed in SEEDS {
         let mut net = formed(9, seed);
         let since = net.now;
@@ -82,9 +78,7 @@ fn half_of_the_nodes_die_at_once() {
 fn a_node_that_leaves_is_down_at_once() {
     for mut net in clusters_of_five() {
         net.leave(2);
-        let took = net.run_until("down", secs(3), |net| {
-            net.all_see(NodeId(2), Liveness::Down)
-        });
+        let took = net.until_down(2, secs(3));
         assert!(took < secs(1), "{took:?}");
     }
 }
@@ -93,7 +87,7 @@ fn a_node_that_leaves_is_down_at_once() {
 fn equal_seeds_give_equal_traces() {
     let trace = |seed| {
         let mut net = Net::new(9, SwimTimings::LAN, seed);
-        net.set_loss(100);
+        net.loss_permille = 100;
         net.run(secs(20));
         net.kill(3);
         net.pause(4);
@@ -103,34 +97,29 @@ fn equal_seeds_give_equal_traces() {
         net.resume(4);
         net.start(NodeId(3), Incarnation(2));
         net.run(secs(20));
-        net.trace()
+        net.observations
     };
     let first = trace(7);
-    assert!(first.lines().count() > 100);
+    assert!(first.len() > 100);
     assert_eq!(first, trace(7));
     assert_ne!(first, trace(8));
 }
+
 #[test]
 fn a_restarted_node_is_known_by_its_new_incarnation() {
     for mut net in clusters_of_five() {
         // Restart once before the failure is detected, and once after.
         for (incarnation, wait) in [(2, Duration::from_millis(300)), (3, secs(10))] {
-            let process = net
-                .running()
-                .into_iter()
-                .find(|p| net.swim(*p).me().node == NodeId(4));
+            let mut running = net.running().into_iter();
+            let process = running.find(|p| net.swim(*p).me().node == NodeId(4));
             net.kill(process.unwrap());
             net.run(wait);
             net.start(NodeId(4), Incarnation(incarnation));
             net.spread_member_list();
             net.run_until("known", secs(10), |net| {
                 net.running().iter().all(|p| {
-                    let row = net
-                        .swim(*p)
-                        .rows()
-                        .into_iter()
-                        .find(|row| row.id == NodeId(4))
-                        .unwrap();
+                    let rows = net.swim(*p).rows();
+                    let row = rows.iter().find(|row| row.id == NodeId(4)).unwrap();
                     row.incarnation == Some(Incarnation(incarnation))
                         && row.liveness == Liveness::Alive
                 })
@@ -180,15 +169,10 @@ fn unlisted_nodes_are_ignored() {
     let mut net = formed(3, 1);
     net.set_nodes(vec![NodeId(0), NodeId(1)]);
     net.run(secs(20));
-    assert!(net.counters(0).unlisted > 0);
+    assert!(net.swim(0).counters().unlisted > 0);
     for process in [0, 1] {
-        let ids: Vec<u16> = net
-            .swim(process)
-            .rows()
-            .iter()
-            .map(|row| row.id.0)
-            .collect();
-        assert_eq!(ids, [0, 1]);
+        let rows = net.swim(process).rows();
+        assert!(rows.iter().map(|row| row.id.0).eq([0, 1]));
     }
     let sent = net.traffic(0).datagrams;
     net.kill(1);

@@ -47,7 +47,7 @@ impl Net {
         }
     }
 
-    pub(super) fn input(&mut self, process: Process, input: Input) {
+    pub(crate) fn input(&mut self, process: Process, input: Input) {
         let simulated = &mut self.processes[process];
         match simulated.state {
             State::Dead => return,
@@ -158,9 +158,8 @@ impl Net {
     }
 
     fn one_way(&mut self) -> Duration {
-        let (least, most) = self.latency;
-        let span = (most - least).as_nanos() as u64;
-        least + Duration::from_nanos(self.draw() % span.max(1))
+        // 0.2 to 2 ms.
+        Duration::from_nanos(200_000 + self.draw() % 1_800_000)
     }
 
     pub(super) fn draw(&mut self) -> u64 {
