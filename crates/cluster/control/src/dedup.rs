@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn large_answers_push_out_older_ones() {
+    fn large_results_evict_older_ones() {
         let mut dedup = DedupCache::default();
         let large = "x".repeat(limits::PROPOSALS_REMEMBERED_BYTES_MAX / 3);
         for n in 0..9 {

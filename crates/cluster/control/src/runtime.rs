@@ -18,7 +18,7 @@ use openraft::OptionalSend;
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::Mutex;
 use rand_core::TryRng;
-use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::runtime::{Builder, Handle, RuntimeFlavor};
 use tokio::task::{AbortHandle, JoinHandle};
 
 use self::instant::Instant;
@@ -169,7 +169,7 @@ fn time_scale() -> TimeScale {
 
 /// tokio, with the randomness, clock and task tracking of the current [`Scope`].
 #[derive(Debug)]
-pub(crate) struct Runtime(TokioRuntime);
+pub(crate) struct Runtime(tokio::runtime::Runtime);
 
 impl AsyncRuntime for Runtime {
     type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
@@ -226,8 +226,14 @@ impl AsyncRuntime for Runtime {
         ScopeRng
     }
 
-    fn new(threads: usize) -> Self {
-        Self(TokioRuntime::new(threads))
+    /// Only openraft's test suite creates a runtime. It gets one thread, so that its clock can be paused.
+    #[expect(
+        clippy::expect_used,
+        reason = "a runtime without I/O needs no resources"
+    )]
+    fn new(_threads: usize) -> Self {
+        let runtime = Builder::new_current_thread().enable_time().build();
+        Self(runtime.expect("a runtime"))
     }
 
     fn block_on<F, T>(&mut self, future: F) -> T
@@ -246,12 +252,13 @@ mod tests {
 
     #[test]
     fn the_runtime_passes_the_openraft_suite() {
-        let mut runtime = Runtime::new(2);
+        let mut runtime = Runtime::new(1);
+        runtime.block_on(async { tokio::time::pause() });
         Suite::<Runtime>::test_all_on(&mut runtime);
     }
 
     #[tokio::test]
-    async fn a_scope_draws_from_its_seed_and_ends_its_tasks() {
+    async fn a_scope_has_seeded_randomness_and_aborts_its_tasks() {
         let draw = async |seed| {
             let scope = Scope::new(seed);
             scope.run(async { [draw(), draw()] }).await

@@ -205,7 +205,7 @@ fn a_node_is_fenced_while_it_is_down() {
 }
 
 #[test]
-fn leadership_goes_to_the_highest_after_it_was_steady() {
+fn leadership_moves_to_the_highest_voter_once_it_is_stable() {
     expect![[r#"
         0ns: -
         30s: -, transfer 5

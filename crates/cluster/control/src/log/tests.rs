@@ -53,18 +53,18 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, tempfile::TempDir> for InS
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_memory_store_passes_the_openraft_suite() {
     Suite::test_all(InMemory).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_sqlite_store_passes_the_openraft_suite() {
     Suite::test_all(InSqlite).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_damaged_entry_is_not_read_as_another() {
+async fn a_damaged_or_missing_entry_is_detected() {
     let disk = MemoryDisk::new();
     let (mut log, _machine) = build(disk.open()).await;
     log.save_vote(&Vote::new(3, 1)).await.unwrap();

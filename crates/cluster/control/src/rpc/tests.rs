@@ -127,7 +127,7 @@ fn messages_round_trip_and_truncated_ones_are_rejected() {
 }
 
 #[test]
-fn a_vote_request_byte_for_byte() {
+fn a_vote_request_has_the_documented_bytes() {
     let hex: String = requests()[1]
         .encode()
         .iter()

@@ -1,8 +1,7 @@
 //! Determinism: the same seed produces the same messages.
 
-use std::time::Duration;
-
-use crate::world::{World, topic};
+use crate::helpers::{run_paused, sleep_ms, topic};
+use crate::world::World;
 
 async fn run(seed: u64) -> (u64, u64) {
     let mut world = World::with_seed(seed);
@@ -17,27 +16,16 @@ async fn run(seed: u64) -> (u64, u64) {
         if n % 5 == 0 {
             world.start(dead).await.unwrap();
         }
-        tokio::time::sleep(Duration::from_millis(700)).await;
+        sleep_ms(700).await;
     }
     world.until_equal().await;
     world.heard()
 }
 
-/// Runs in a fresh runtime, so that no state leaks between runs.
-fn alone(seed: u64) -> (u64, u64) {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap();
-    runtime.block_on(run(seed))
-}
-
 #[test]
 fn the_same_seed_gives_the_same_messages() {
-    let first = alone(1);
-    println!("{first:?}");
+    let first = run_paused(run(1));
     assert!(first.0 > 200, "{first:?}");
-    assert_eq!(alone(1), first);
-    assert_ne!(alone(2), first);
+    assert_eq!(run_paused(run(1)), first);
+    assert_ne!(run_paused(run(2)), first);
 }

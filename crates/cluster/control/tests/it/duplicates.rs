@@ -3,15 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::RaftId;
 use control::{Control, Role};
-use model::{BootId, NodeId};
+use model::BootId;
 
-use crate::world::{World, topic};
+use tokio::time::Instant;
 
-fn raft(id: u16) -> RaftId {
-    RaftId::new(NodeId(id), 0)
-}
+use crate::helpers::{raft, sleep_ms, sleep_secs, topic};
+use crate::world::World;
 
 /// Encodes a vote request from a candidate with an empty log.
 fn vote(term: u64, node: u16) -> Bytes {
@@ -31,10 +29,10 @@ async fn takes(judge: &Control, from: u16, boot: BootId, request: Bytes) -> bool
 #[tokio::test(start_paused = true)]
 async fn a_copy_of_a_live_voter_neither_gets_nor_grants_votes() {
     let mut world = World::of(3).await;
-    let duplicate = world.open(3, world.nodes[&3].disk.copy().open()).await;
+    let duplicate = world.open_copy(3).await;
     let term = world.control(2).status().term;
     let (judge, original) = (world.control(2).clone(), world.control(3).boot());
-    let began = tokio::time::Instant::now();
+    let began = Instant::now();
     assert!(!takes(&judge, 3, duplicate.boot(), vote(term, 3)).await);
     assert!(began.elapsed() < Duration::from_millis(400));
     assert!(takes(&judge, 3, original, vote(term, 3)).await);
@@ -43,7 +41,7 @@ async fn a_copy_of_a_live_voter_neither_gets_nor_grants_votes() {
     assert!(!takes(&duplicate, 1, other, vote(term + 1, 1)).await);
     // Once the original is dead, the copy is indistinguishable from a restart and is accepted.
     world.kill(3);
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    sleep_secs(3).await;
     assert!(takes(&judge, 3, duplicate.boot(), vote(term, 3)).await);
     assert!(takes(&duplicate, 1, other, vote(term, 1)).await);
     duplicate.crash();
@@ -56,15 +54,14 @@ async fn a_copy_of_a_live_voter_never_leads() {
         world.start_all(3).await;
         let leader = world.leader().unwrap();
         let copied = (1..=3).find(|id| *id != leader).unwrap();
-        let copy = world.nodes[&copied].disk.copy();
-        let duplicate = world.open(copied, copy.open()).await;
+        let duplicate = world.open_copy(copied).await;
         world.kill(leader);
         for _ in 0..1000 {
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            sleep_ms(10).await;
             assert_ne!(duplicate.status().role, Role::Leader, "seed {seed}");
         }
         world.until_leader(5).await;
-        world.control(copied).propose(topic(1)).await.unwrap();
+        world.commit(copied, topic(1)).await;
         duplicate.crash();
     }
 }
@@ -74,14 +71,12 @@ async fn nodes_that_restart_together_elect_a_leader_and_register() {
     let mut world = World::of(5).await;
     (1..=5).for_each(|id| world.kill(id));
     for id in 1..=5 {
-        let store = world.nodes[&id].disk.open();
-        world.open_member(id, store).await;
+        world.reopen(id).await;
     }
     // A leader is elected although no current boot is registered.
     world.until_leader(5).await;
     for id in 1..=5 {
-        let introduction = world.introduction(id);
-        world.control(id).register(&introduction).await.unwrap();
+        world.register(id).await;
     }
     world.until_equal().await;
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::world::{World, topic};
+use crate::helpers::topic;
+use crate::world::World;
 
 /// The kind byte of a snapshot request, and of its response.
 const SNAPSHOT: u8 = 4;
@@ -14,9 +15,7 @@ const READ: u8 = 7;
 
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_is_not_acknowledged_before_it_is_on_disk() {
-    let mut world = World::new();
-    world.snapshot_after = Some(16);
-    world.start_all(5).await;
+    let world = World::with_snapshots(5, 16).await;
     let leader_id = world.leader().unwrap();
     let mut others = (1..=5).filter(|id| *id != leader_id);
     let (stalled, lagging) = (others.next().unwrap(), others.next().unwrap());
@@ -43,12 +42,9 @@ async fn a_snapshot_is_not_acknowledged_before_it_is_on_disk() {
     let is_purged = || leader.status().purged > previous;
     world.until("the log is purged", 20, is_purged).await;
     world.cut(leader_id, lagging, false);
-    world
-        .until("both followers have the entries", 20, || {
-            [stalled, lagging].map(|id| world.control(id).status().applied >= Some(snapshot))
-                == [true; 2]
-        })
-        .await;
+    let has_applied = |id| world.control(id).status().applied >= Some(snapshot);
+    let both = || has_applied(stalled) && has_applied(lagging);
+    world.until("both have the entries", 20, both).await;
     assert_eq!(leader.status().snapshot, Some(snapshot));
     assert!(!disk.saved().log.contains_key(&snapshot));
 
@@ -66,7 +62,7 @@ async fn a_read_does_not_wait_for_an_entry_that_a_new_leader_has_dropped() {
     let world = World::of(3).await;
     let leader = world.leader().unwrap();
     let follower = if leader == 2 { 3 } else { 2 };
-    world.control(leader).propose(topic(1)).await.unwrap();
+    world.commit(leader, topic(1)).await;
     // Inject the response of a deposed leader whose log was longer.
     let dropped = world.control(leader).status().last.unwrap() + 5;
     world.answer_once(vec![READ], [&[READ][..], &dropped.to_be_bytes()].concat());

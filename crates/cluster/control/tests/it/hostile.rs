@@ -5,7 +5,8 @@ use catalog::RaftId;
 use control::testing::MemoryDisk;
 use control::{JoinFailure, JoinSettings, JoiningNode};
 
-use crate::world::{World, topic};
+use crate::helpers::topic;
+use crate::world::World;
 
 /// Encodes an empty append (kind 1), a vote request (2) or a pre-vote request (3).
 fn speak(kind: u8, term: u64, node: u64) -> Bytes {
@@ -48,7 +49,7 @@ async fn invalid_requests_are_rejected_without_effect() {
         (after.term, after.controller),
         (before.term, before.controller)
     );
-    world.control(2).propose(topic(1)).await.unwrap();
+    world.commit(2, topic(1)).await;
 }
 
 #[tokio::test(start_paused = true)]

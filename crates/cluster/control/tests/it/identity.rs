@@ -7,7 +7,10 @@ use control::testing::MemoryDisk;
 use control::{Control, ControlError, ProposeError, Role};
 use model::NodeId;
 
-use crate::world::World;
+use tokio::time::Instant;
+
+use crate::helpers::sleep_secs;
+use crate::world::{Node, World};
 
 /// Registers `control` as `id` through node 1, which must refuse.
 async fn refused(world: &World, control: &Control, id: u16) -> Refusal {
@@ -18,11 +21,10 @@ async fn refused(world: &World, control: &Control, id: u16) -> Refusal {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_copy_of_a_directory_is_refused_beside_its_original_and_after_it() {
+async fn a_copied_directory_is_refused_while_the_original_runs_and_after_it_restarts() {
     let mut world = World::of(3).await;
-    let copy = world.nodes[&3].disk.copy();
     // While the original runs, the copy registers as if it were a restart.
-    let duplicate = world.open(3, copy.open()).await;
+    let duplicate = world.open_copy(3).await;
     let refusal = refused(&world, &duplicate, 3).await;
     assert!(matches!(refusal, Refusal::AlreadyRunning(NodeId(3), _)));
     duplicate.crash();
@@ -51,19 +53,10 @@ async fn a_boot_is_durable_before_its_registration_returns() {
     for id in [1, 3] {
         world.kill(id);
         world.start(id).await.unwrap();
-        let (disk, started) = (world.nodes[&id].disk.copy(), world.control(id).boot());
-        let incarnation = world
-            .control(id)
-            .view()
-            .node(NodeId(id))
-            .unwrap()
-            .incarnation;
-        let copy = world.open(id, disk.open()).await;
-        let claim = copy.claim();
-        assert_eq!(
-            (claim.known_boots, claim.incarnation),
-            (vec![started], incarnation)
-        );
+        let (original, copy) = (world.control(id), world.open_copy(id).await);
+        let registered = original.view().node(NodeId(id)).unwrap().incarnation;
+        assert_eq!(copy.claim().known_boots, [original.boot()]);
+        assert_eq!(copy.claim().incarnation, registered);
         copy.crash();
     }
 }
@@ -87,11 +80,11 @@ async fn an_unregistered_boot_is_known_to_the_next_boot() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_started_again_at_once_need_not_wait_for_membership() {
+async fn a_quick_restart_registers_without_waiting_for_failure_detection() {
     let mut world = World::of(3).await;
     world.kill(3);
     world.note(3, true);
-    let started = tokio::time::Instant::now();
+    let started = Instant::now();
     world.start(3).await.unwrap();
     assert!(started.elapsed() < Duration::from_secs(2));
 }
@@ -109,7 +102,7 @@ async fn a_taken_id_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_id_whose_holder_may_have_died_is_neither_taken_nor_free() {
+async fn registration_is_unavailable_while_the_id_holders_liveness_is_unknown() {
     let mut world = World::of(3).await;
     let outsider = world.open(2, MemoryDisk::new().open()).await;
     world.kill(2);
@@ -122,7 +115,7 @@ async fn an_id_whose_holder_may_have_died_is_neither_taken_nor_free() {
     assert!(matches!(why, ProposeError::Unavailable(_)), "{why}");
     assert!(why.to_string().contains("whether node 2"), "{why}");
     let asked = tokio::join!(world.control(1).propose(command), async {
-        tokio::time::sleep(Duration::from_secs(3)).await;
+        sleep_secs(3).await;
         world.note(2, false);
     });
     let refused = ProposeError::Refused(Refusal::OtherDisk {
@@ -136,10 +129,9 @@ async fn an_id_whose_holder_may_have_died_is_neither_taken_nor_free() {
 
 /// Gossip can be wrong if datagrams are lost or forged.
 #[tokio::test(start_paused = true)]
-async fn a_holder_that_answers_is_not_replaced_whatever_membership_says() {
+async fn a_responsive_node_keeps_its_id_even_if_gossip_reports_it_down() {
     let world = World::of(3).await;
-    let copy = world.nodes[&3].disk.copy();
-    let duplicate = world.open(3, copy.open()).await;
+    let duplicate = world.open_copy(3).await;
     world.note(3, false);
     let refusal = refused(&world, &duplicate, 3).await;
     assert!(matches!(refusal, Refusal::AlreadyRunning(NodeId(3), _)));
@@ -147,10 +139,9 @@ async fn a_holder_that_answers_is_not_replaced_whatever_membership_says() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_holder_unknown_to_gossip_is_still_checked() {
+async fn a_node_unknown_to_gossip_keeps_its_id_until_it_is_fenced() {
     let mut world = World::of(3).await;
-    let copy = world.nodes[&2].disk.copy();
-    let duplicate = world.open(2, copy.open()).await;
+    let duplicate = world.open_copy(2).await;
     world.forget(2);
     let refusal = refused(&world, &duplicate, 2).await;
     assert!(matches!(refusal, Refusal::AlreadyRunning(NodeId(2), _)));
@@ -158,12 +149,9 @@ async fn a_holder_unknown_to_gossip_is_still_checked() {
     world.kill(2);
     world.forget(2);
     let early = world.register_from(&duplicate, 1, 2);
-    assert!(
-        tokio::time::timeout(Duration::from_secs(5), early)
-            .await
-            .is_err()
-    );
-    tokio::time::sleep(Duration::from_secs(10)).await;
+    let early = tokio::time::timeout(Duration::from_secs(5), early).await;
+    assert!(early.is_err());
+    sleep_secs(10).await;
     world.register_from(&duplicate, 1, 2).await.unwrap();
     duplicate.crash();
 }
@@ -174,7 +162,7 @@ async fn founding_survives_a_loss_of_power_at_every_step() {
         let mut world = World::new();
         let disk = MemoryDisk::new();
         disk.fail_after(commits);
-        world.nodes.insert(7, crate::world::Node::on(disk.clone()));
+        world.nodes.insert(7, Node::on(disk.clone()));
         if world.try_start(7).await.is_ok() {
             world.kill(7);
         }
@@ -197,7 +185,7 @@ async fn joining_survives_a_loss_of_power_at_every_step() {
         let mut world = World::of(2).await;
         let disk = MemoryDisk::new();
         disk.fail_after(commits);
-        world.nodes.insert(3, crate::world::Node::on(disk.clone()));
+        world.nodes.insert(3, Node::on(disk.clone()));
         if world.try_start(3).await.is_ok() {
             world.kill(3);
         }
@@ -210,7 +198,7 @@ async fn joining_survives_a_loss_of_power_at_every_step() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_directory_founds_only_once() {
+async fn a_data_directory_bootstraps_a_cluster_only_once() {
     let mut world = World::new();
     world.start(1).await.unwrap();
     let again = world.control(1).found(&world.introduction(1)).await;

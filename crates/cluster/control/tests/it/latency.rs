@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use crate::world::{World, topic};
+use tokio::time::Instant;
+
+use crate::helpers::{sleep_ms, topic};
+use crate::world::World;
 
 /// The first is roughly Europe to East Asia. The second exceeds any real distance on Earth.
 const ROUND_TRIPS: [Duration; 2] = [Duration::from_millis(150), Duration::from_millis(400)];
@@ -18,17 +21,17 @@ async fn spread(round_trip: Duration) -> World {
 async fn leadership_is_stable_and_commands_commit() {
     for round_trip in ROUND_TRIPS {
         let world = spread(round_trip).await;
-        let begun = tokio::time::Instant::now();
+        let begun = Instant::now();
         world.until_leader(10).await;
         let before = world.control(1).status().term;
         let mut n = 0;
         while begun.elapsed() < Duration::from_secs(60) {
-            let asked = tokio::time::Instant::now();
+            let asked = Instant::now();
             let control = world.control(1 + (n % 3) as u16);
             control.propose(topic(n)).await.unwrap();
             let took = asked.elapsed();
             assert!(took < round_trip * 8, "{took:?} of {round_trip:?}");
-            tokio::time::sleep(Duration::from_millis(500)).await;
+            sleep_ms(500).await;
             n += 1;
         }
         // Only the transfer to the highest node may start a new term.

@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use control::Role;
 
-use crate::world::{World, topic};
+use tokio::time::Instant;
 
-async fn seconds(seconds: u64) {
-    tokio::time::sleep(Duration::from_secs(seconds)).await;
-}
+use crate::helpers::{sleep_ms, sleep_secs, topic};
+use crate::world::World;
 
 #[tokio::test(start_paused = true)]
 async fn a_dead_controller_is_replaced_within_three_seconds() {
@@ -16,7 +15,7 @@ async fn a_dead_controller_is_replaced_within_three_seconds() {
     for _ in 0..6 {
         let dead = world.until_leader(10).await;
         world.kill(dead);
-        let died = tokio::time::Instant::now();
+        let died = Instant::now();
         let next = world.until_leader(3).await;
         world.control(next).propose(topic(dead.into())).await.ok();
         let took = died.elapsed();
@@ -30,35 +29,29 @@ async fn a_dead_controller_is_replaced_within_three_seconds() {
 async fn the_highest_live_voter_leads_once_it_is_steady() {
     let mut world = World::of(3).await;
     assert_eq!(world.leader(), Some(1));
-    seconds(26).await;
+    sleep_secs(26).await;
     assert_eq!(world.leader(), Some(1), "30 s have not gone by");
-    world
-        .until("3 leads", 10, || world.leader() == Some(3))
-        .await;
-    let transferred = tokio::time::Instant::now();
+    world.until_led_by(3, 10).await;
+    let transferred = Instant::now();
     // Two more voters join. Node 5 gets leadership only a minute after the last transfer.
     world.start(4).await.unwrap();
     world.start(5).await.unwrap();
     world.converge(5).await;
     while transferred.elapsed() < Duration::from_secs(58) {
         assert_eq!(world.leader(), Some(3));
-        seconds(1).await;
+        sleep_secs(1).await;
     }
-    world
-        .until("5 leads", 10, || world.leader() == Some(5))
-        .await;
+    world.until_led_by(5, 10).await;
     // Node 5 crashes, any other voter takes over, and node 5 regains leadership once it is steady.
     world.kill(5);
     world.until_leader(3).await;
     world.start(5).await.unwrap();
-    let back = tokio::time::Instant::now();
+    let back = Instant::now();
     while back.elapsed() < Duration::from_secs(29) {
         assert_ne!(world.leader(), Some(5), "after {:?}", back.elapsed());
-        seconds(1).await;
+        sleep_secs(1).await;
     }
-    world
-        .until("5 leads again", 100, || world.leader() == Some(5))
-        .await;
+    world.until_led_by(5, 100).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -66,11 +59,11 @@ async fn commands_commit_while_leadership_moves() {
     let world = World::of(3).await;
     let mut slowest = Duration::ZERO;
     for n in 0..400 {
-        let asked = tokio::time::Instant::now();
+        let asked = Instant::now();
         let control = world.control(1 + (n % 3) as u16);
         control.propose(topic(n)).await.unwrap();
         slowest = slowest.max(asked.elapsed());
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        sleep_ms(100).await;
     }
     assert_eq!(world.leader(), Some(3));
     assert!(slowest < Duration::from_secs(3), "{slowest:?}");
@@ -109,14 +102,11 @@ async fn a_leader_that_can_send_but_not_hear_loses_leadership_within_ten_seconds
 async fn a_leader_whose_successor_never_takes_over_does_not_block_the_cluster() {
     let world = World::of(3).await;
     assert_eq!(world.leader(), Some(1));
-    seconds(27).await;
+    sleep_secs(27).await;
     // Gossip still sees node 3 and it is caught up, so the leader starts a transfer that cannot complete.
-    for other in [1, 2] {
-        world.cut(3, other, true);
-        world.cut(other, 3, true);
-    }
-    seconds(4).await;
-    let asked = tokio::time::Instant::now();
+    world.isolate(3, true);
+    sleep_secs(4).await;
+    let asked = Instant::now();
     let mut outcome = world.control(2).propose(topic(1)).await;
     if outcome.is_err() {
         outcome = world.control(2).propose(topic(2)).await;
@@ -130,23 +120,17 @@ async fn a_leader_whose_successor_never_takes_over_does_not_block_the_cluster() 
 async fn a_graceful_shutdown_transfers_leadership_at_once() {
     let mut world = World::of(3).await;
     let leader = world.leader().unwrap();
-    let begin = tokio::time::Instant::now();
-    world
-        .control(leader)
-        .hand_over(Duration::from_secs(5))
-        .await;
+    let begin = Instant::now();
+    let timeout = Duration::from_secs(5);
+    world.control(leader).hand_over(timeout).await;
     world.kill(leader);
     let next = world.until_leader(1).await;
-    world.control(next).propose(topic(1)).await.unwrap();
-    assert!(
-        begin.elapsed() < Duration::from_secs(1),
-        "{:?}",
-        begin.elapsed()
-    );
+    world.commit(next, topic(1)).await;
+    let took = begin.elapsed();
+    assert!(took < Duration::from_secs(1), "{took:?}");
     // On a follower, the call returns immediately.
     let follower = (1..=3).find(|id| *id != leader && *id != next).unwrap();
-    let begin = tokio::time::Instant::now();
-    let timeout = Duration::from_secs(5);
+    let begin = Instant::now();
     world.control(follower).hand_over(timeout).await;
     assert_eq!(
         (begin.elapsed(), world.leader()),
@@ -158,16 +142,10 @@ async fn a_graceful_shutdown_transfers_leadership_at_once() {
 async fn pre_vote_keeps_a_returning_node_from_deposing_the_leader() {
     let world = World::of(3).await;
     let term = world.control(1).status().term;
-    for other in [1, 3] {
-        world.cut(2, other, true);
-        world.cut(other, 2, true);
-    }
-    seconds(20).await;
-    for other in [1, 3] {
-        world.cut(2, other, false);
-        world.cut(other, 2, false);
-    }
-    seconds(5).await;
+    world.isolate(2, true);
+    sleep_secs(20).await;
+    world.isolate(2, false);
+    sleep_secs(5).await;
     assert_eq!(world.leader(), Some(1));
     assert_eq!(
         world.control(1).status().term,
@@ -182,21 +160,11 @@ async fn a_leader_that_is_cut_off_is_replaced_and_follows_when_it_is_back() {
     let world = World::of(3).await;
     let old = world.leader().unwrap();
     let others: Vec<u16> = (1..=3).filter(|id| *id != old).collect();
-    for other in &others {
-        world.cut(old, *other, true);
-        world.cut(*other, old, true);
-    }
-    world
-        .until("another leads", 5, || {
-            world.leader().is_some_and(|leader| leader != old)
-        })
-        .await;
-    world.control(others[0]).propose(topic(1)).await.unwrap();
+    world.isolate(old, true);
+    world.until_replaced(old, 5).await;
+    world.commit(others[0], topic(1)).await;
     assert!(world.control(old).fresh().await.is_err());
-    for other in &others {
-        world.cut(old, *other, false);
-        world.cut(*other, old, false);
-    }
+    world.isolate(old, false);
     world.until_equal().await;
     assert_eq!(world.control(old).view().topics().count(), 1);
 }
@@ -210,32 +178,27 @@ async fn leadership_moves_to_the_most_up_to_date_responsive_voter() {
         world.cut_both_ways(1, 3, true);
         world.note(2, !with_commands);
         for n in 0..if with_commands { 18 } else { 0 } {
-            world.control(1).propose(topic(n)).await.unwrap();
+            world.commit(1, topic(n)).await;
         }
-        seconds(2).await;
-        let begin = tokio::time::Instant::now();
+        sleep_secs(2).await;
+        let begin = Instant::now();
         world.control(1).hand_over(Duration::from_secs(5)).await;
-        world
-            .until("2 leads", 1, || world.leader() == Some(2))
-            .await;
+        world.until_led_by(2, 1).await;
         let took = begin.elapsed();
         assert!(took < Duration::from_secs(1), "{took:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_proposal_leaves_an_isolated_leader_as_soon_as_the_next_is_known() {
+async fn a_proposal_to_an_isolated_leader_is_retried_once_a_new_leader_is_known() {
     let world = World::of(3).await;
     let isolated = world.leader().unwrap();
     let others = [1, 2, 3].into_iter().filter(|id| *id != isolated);
-    for other in others.clone() {
-        world.cut(isolated, other, true);
-        world.cut(other, isolated, true);
-    }
+    world.isolate(isolated, true);
     let proposer = world.control(others.min().unwrap());
     // Propose late in the old leader's lease, so that the election ends long before the forwarded call times out.
     tokio::time::sleep(world.timings.election_max * 3 / 4).await;
-    let sent = tokio::time::Instant::now();
+    let sent = Instant::now();
     proposer.propose(topic(1)).await.unwrap();
     assert!(sent.elapsed() < world.timings.call, "{:?}", sent.elapsed());
 }
@@ -246,20 +209,18 @@ async fn the_failure_grace_delays_the_election_only_for_a_silent_leader() {
     world.timings.failure_grace = Duration::from_secs(8);
     world.start_all(3).await;
     let term = world.control(2).status().term;
-    let isolate = |is_cut| (2..=3).for_each(|other| world.cut_both_ways(1, other, is_cut));
-    isolate(true);
-    seconds(8).await;
-    isolate(false);
-    seconds(3).await;
+    world.isolate(1, true);
+    sleep_secs(8).await;
+    world.isolate(1, false);
+    sleep_secs(3).await;
     assert_eq!(
         (world.leader(), world.control(2).status().term),
         (Some(1), term)
     );
 
-    isolate(true);
-    let is_replaced = || world.leader().is_some_and(|leader| leader != 1);
-    world.until("another leads", 12, is_replaced).await;
-    isolate(false);
+    world.isolate(1, true);
+    world.until_replaced(1, 12).await;
+    world.isolate(1, false);
     world.until_equal().await;
 
     let dead = world.until_leader(3).await;

@@ -1,19 +1,18 @@
 //! Learners get new entries immediately, but fewer heartbeats than voters.
 
-use std::time::Duration;
-
 use catalog::RaftId;
 use model::NodeId;
 
-use crate::world::{World, topic};
+use crate::helpers::{sleep_ms, sleep_secs, topic};
+use crate::world::World;
 
 #[tokio::test(start_paused = true)]
 async fn learners_get_fewer_heartbeats_but_entries_without_delay() {
     let world = World::of(9).await;
     let status = world.control(world.leader().unwrap()).status();
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    sleep_secs(2).await;
     let before = world.arrived();
-    tokio::time::sleep(Duration::from_secs(20)).await;
+    sleep_secs(20).await;
     let after = world.arrived();
     let rate = |id: &RaftId| (after[&id.node().0] - before[&id.node().0]) as f64 / 20.0;
     let leader = world.leader().unwrap();
@@ -36,8 +35,8 @@ async fn learners_get_fewer_heartbeats_but_entries_without_delay() {
     }
     // Commits still reach learners without delay.
     for n in 0..20 {
-        world.control(leader).propose(topic(n)).await.unwrap();
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        world.commit(leader, topic(n)).await;
+        sleep_ms(20).await;
         for learner in &status.learners {
             let view = world.control(learner.node().0).view();
             assert_eq!(view.topics().count(), n as usize + 1, "{learner:?}");
@@ -58,13 +57,13 @@ async fn a_learner_is_fenced_only_if_it_is_really_down() {
     };
     world.note(mistaken, false);
     for _ in 0..200 {
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        sleep_ms(50).await;
         assert!(!is_fenced(&world, mistaken));
     }
     world.kill(dead);
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    sleep_secs(5).await;
     assert!(is_fenced(&world, dead));
-    world.control(leader).propose(topic(1)).await.unwrap();
+    world.commit(leader, topic(1)).await;
     world.start(dead).await.unwrap();
     world.until_equal().await;
 }

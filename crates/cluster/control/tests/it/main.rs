@@ -10,6 +10,7 @@ mod chaos;
 mod determinism;
 mod duplicates;
 mod engine;
+mod helpers;
 mod hostile;
 mod identity;
 mod latency;

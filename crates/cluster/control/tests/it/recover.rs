@@ -1,13 +1,11 @@
 //! Recovery from one survivor after a majority of the voters is permanently lost.
 
-use std::time::Duration;
-
-use catalog::{Catalog, Command};
 use control::testing::MemoryDisk;
 use control::{Change, Key, RecoverError, StoppedNode, StoreError};
-use model::{ClusterId, NodeId};
+use model::ClusterId;
 
-use crate::world::{Node, World, topic};
+use crate::helpers::{has_topic, sleep_secs, topic};
+use crate::world::{Node, World};
 
 async fn read(world: &World, id: u16) -> StoppedNode {
     let store = world.nodes[&id].disk.open();
@@ -17,31 +15,19 @@ async fn read(world: &World, id: u16) -> StoppedNode {
 async fn recover_from(world: &mut World, id: u16) -> ClusterId {
     let all: Vec<u16> = world.nodes.keys().copied().collect();
     all.into_iter().for_each(|id| world.kill(id));
-    let recovered = read(world, id)
-        .await
-        .recover([id.to_be_bytes()[1]; 4])
-        .await;
+    let survivor = read(world, id).await;
+    let recovered = survivor.recover([id.to_be_bytes()[1]; 4]).await;
     world.start(id).await.unwrap();
     recovered.unwrap()
 }
 
 /// Tells the cluster that the disk of node `id` is lost, and restarts the node on an empty one.
 async fn replace(world: &mut World, by: u16, id: u16) {
-    let view = world.control(by).view();
-    let forget = Command::ForgetDisk {
-        id: NodeId(id),
-        incarnation: view.node(NodeId(id)).unwrap().incarnation,
-        lose_partitions: true,
-    };
-    world.control(by).propose(forget).await.unwrap();
+    world.commit(by, world.forget_disk(by, id)).await;
     world.nodes.insert(id, Node::on(MemoryDisk::new()));
     world.start(id).await.unwrap();
     // Wait, because the next node may join through this one.
     world.until_equal().await;
-}
-
-fn has(catalog: &Catalog, n: u32) -> bool {
-    catalog.topic(&format!("t{n}").parse().unwrap()).is_some()
 }
 
 #[tokio::test(start_paused = true)]
@@ -52,7 +38,7 @@ async fn one_survivor_of_three_keeps_its_log_and_admits_new_nodes() {
         world.snapshot_after = snapshot_after;
         let first = round * 100;
         for n in first..first + 50 {
-            world.control(2).propose(topic(n)).await.unwrap();
+            world.commit(2, topic(n)).await;
         }
         world.until_equal().await;
         let before = world.control(2).view();
@@ -77,42 +63,29 @@ async fn one_survivor_of_three_keeps_its_log_and_admits_new_nodes() {
 
 /// The survivor missed the last commits. They are lost, including the registration of another node's restart.
 #[tokio::test(start_paused = true)]
-async fn a_survivor_that_knows_more_rejoins_and_follows() {
+async fn nodes_with_a_longer_log_rejoin_the_recovered_cluster() {
     let mut world = World::of(5).await;
-    for other in 2..=5 {
-        world.cut(other, 1, true);
-        world.cut(1, other, true);
-    }
+    world.isolate(1, true);
     world.note(1, false);
     world.kill(2);
     world.start(2).await.unwrap();
-    world.control(2).propose(topic(7)).await.unwrap();
-    for other in 2..=5 {
-        world.cut(other, 1, false);
-        world.cut(1, other, false);
-    }
+    world.commit(2, topic(7)).await;
+    world.isolate(1, false);
     world.kill(1);
     world.until_equal().await;
     let more = world.control(2).status().applied;
     let cluster = recover_from(&mut world, 1).await;
     let knows = async |id| read(&world, id).await.last_entry();
     assert!(knows(2).await.unwrap().position >= more.unwrap());
-    world.control(1).propose(topic(8)).await.unwrap();
+    world.commit(1, topic(8)).await;
 
     // The nodes that did not rejoin form a majority of the old cluster, but cannot reach the new one.
-    for id in 2..=4 {
-        let store = world.nodes[&id].disk.open();
-        world.open_member(id, store).await;
-    }
-    for id in 2..=4 {
-        let introduction = world.introduction(id);
-        world.control(id).register(&introduction).await.unwrap();
-    }
-    world.control(2).propose(topic(9)).await.unwrap();
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    world.restart_together(&[2, 3, 4]).await;
+    world.commit(2, topic(9)).await;
+    sleep_secs(60).await;
     let view = world.control(1).view();
-    assert!(has(&view, 8) && !has(&view, 7) && !has(&view, 9));
-    assert!(!has(&world.control(2).view(), 8));
+    assert!(has_topic(&view, 8) && !has_topic(&view, 7) && !has_topic(&view, 9));
+    assert!(!has_topic(&world.control(2).view(), 8));
 
     for id in 2..=4 {
         world.kill(id);
@@ -126,7 +99,7 @@ async fn a_survivor_that_knows_more_rejoins_and_follows() {
     }
     world.converge(4).await;
     let view = world.control(2).view();
-    assert!(has(&view, 8) && !has(&view, 7) && !has(&view, 9));
+    assert!(has_topic(&view, 8) && !has_topic(&view, 7) && !has_topic(&view, 9));
     assert_eq!(view.nodes().count(), 5);
 }
 
@@ -167,12 +140,8 @@ async fn an_impossible_or_needless_recovery_changes_nothing() {
     assert_eq!(empty.check(), Err(RecoverError::NotInCatalog));
 
     let damage = Change::Put(Key::Committed, vec![1, 2, 3, 4, 5]);
-    world.nodes[&3]
-        .disk
-        .open()
-        .commit(vec![damage])
-        .await
-        .unwrap();
+    let store = world.nodes[&3].disk.open();
+    store.commit(vec![damage]).await.unwrap();
     let damaged = StoppedNode::read(world.nodes[&3].disk.open()).await;
     let error = damaged.unwrap_err();
     assert!(

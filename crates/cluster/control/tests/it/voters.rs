@@ -3,21 +3,29 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use catalog::{Command, NodeState, RaftId};
+use catalog::{NodeState, RaftId};
 use control::testing::MemoryDisk;
 use model::NodeId;
 
-use crate::world::{World, topic};
+use tokio::time::Instant;
 
-fn raft(id: u16) -> RaftId {
-    RaftId::new(NodeId(id), 0)
-}
+use crate::helpers::{raft, remove_node, set_state, sleep_ms, sleep_secs, topic};
+use crate::world::{Node, World};
 
 impl World {
     fn voters(&self) -> BTreeSet<u16> {
         let leader = self.leader().or_else(|| self.nodes.keys().next().copied());
         let status = self.control(leader.unwrap()).status();
         status.voters.iter().map(|voter| voter.node().0).collect()
+    }
+
+    async fn until_voters(&self, count: usize, seconds: u64) {
+        let are_there = || self.voters().len() == count;
+        self.until("the number of voters", seconds, are_there).await;
+    }
+
+    async fn until_fenced(&self, id: u16, seconds: u64) {
+        self.until("fenced", seconds, || self.is_fenced(id)).await;
     }
 
     fn is_fenced(&self, id: u16) -> bool {
@@ -31,11 +39,8 @@ async fn a_dead_voter_is_replaced_by_a_spare_learner() {
     let mut world = World::of(7).await;
     assert_eq!(world.voters().len(), 5);
     let learners: Vec<u16> = (1..=7).filter(|id| !world.voters().contains(id)).collect();
-    let dead = *world
-        .voters()
-        .iter()
-        .find(|id| Some(**id) != world.leader())
-        .unwrap();
+    let mut voters = world.voters().into_iter();
+    let dead = voters.find(|id| Some(*id) != world.leader()).unwrap();
     world.kill(dead);
     world
         .until("a follower votes instead", 10, || {
@@ -46,7 +51,7 @@ async fn a_dead_voter_is_replaced_by_a_spare_learner() {
     assert!(world.voters().iter().any(|id| learners.contains(id)));
     let after = world.voters();
     world.start(dead).await.unwrap();
-    tokio::time::sleep(Duration::from_secs(20)).await;
+    sleep_secs(20).await;
     assert_eq!(world.voters(), after, "the voters do not change needlessly");
     world.until_equal().await;
 }
@@ -60,28 +65,24 @@ async fn dead_voters_stay_when_there_is_no_spare() {
         .collect();
     for id in &dead {
         world.kill(*id);
-        tokio::time::sleep(Duration::from_secs(20)).await;
+        sleep_secs(20).await;
     }
     world.until_leader(5).await;
     assert_eq!(world.voters().len(), 5);
     assert!(dead.iter().all(|id| world.is_fenced(*id)));
-    world
-        .control(world.leader().unwrap())
-        .propose(topic(1))
-        .await
-        .unwrap();
+    world.commit(world.leader().unwrap(), topic(1)).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_down_is_fenced_after_a_while_and_free_when_it_is_back() {
+async fn a_dead_node_is_fenced_after_a_delay_and_unfenced_when_it_returns() {
     let mut world = World::of(3).await;
     world.kill(3);
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    sleep_secs(2).await;
     assert!(!world.is_fenced(3));
-    world.until("3 is fenced", 3, || world.is_fenced(3)).await;
+    world.until_fenced(3, 3).await;
     world.start(3).await.unwrap();
     world.until("3 is free", 2, || !world.is_fenced(3)).await;
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    sleep_secs(5).await;
     assert!(!world.is_fenced(3));
 }
 
@@ -89,11 +90,7 @@ async fn a_node_that_is_down_is_fenced_after_a_while_and_free_when_it_is_back() 
 async fn a_removed_node_stops_following_and_never_comes_back() {
     let mut world = World::of(4).await;
     let gone = if world.leader() == Some(2) { 3 } else { 2 };
-    let remove = Command::RemoveNode {
-        id: NodeId(gone),
-        lose_partitions: false,
-    };
-    world.control(1).propose(remove).await.unwrap();
+    world.commit(1, remove_node(gone)).await;
     world.kill(gone);
     world.nodes.get_mut(&gone).unwrap().disk = MemoryDisk::new();
     world
@@ -112,18 +109,10 @@ async fn a_removed_node_stops_following_and_never_comes_back() {
 async fn a_draining_leader_steps_down_and_votes_until_it_is_replaced() {
     let mut world = World::of(3).await;
     let drained = world.leader().unwrap();
-    let set = |state| Command::SetNodeState {
-        id: NodeId(drained),
-        state,
-    };
-    let drain = set(NodeState::Draining);
-    world.control(2).propose(drain).await.unwrap();
-    world
-        .until("another leads", 15, || {
-            world.leader().is_some_and(|leader| leader != drained)
-        })
-        .await;
-    tokio::time::sleep(Duration::from_secs(20)).await;
+    let set = |state| set_state(drained, state);
+    world.commit(2, set(NodeState::Draining)).await;
+    world.until_replaced(drained, 15).await;
+    sleep_secs(20).await;
     assert_eq!(
         world.voters().len(),
         3,
@@ -135,17 +124,14 @@ async fn a_draining_leader_steps_down_and_votes_until_it_is_replaced() {
             world.voters().len() == 3 && !world.voters().contains(&drained)
         })
         .await;
-    let undrain = set(NodeState::Active);
-    world.control(drained).propose(undrain).await.unwrap();
-    tokio::time::sleep(Duration::from_secs(20)).await;
+    world.commit(drained, set(NodeState::Active)).await;
+    sleep_secs(20).await;
     assert!(
         !world.voters().contains(&drained),
         "the voters do not change needlessly"
     );
     world.start(5).await.unwrap();
-    world
-        .until("it votes again", 15, || world.voters().len() == 5)
-        .await;
+    world.until_voters(5, 15).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -153,11 +139,7 @@ async fn removing_a_voter_without_a_spare_demotes_a_second_one() {
     let mut world = World::of(3).await;
     let leader = world.leader().unwrap();
     let gone = if leader == 2 { 3 } else { 2 };
-    let remove = Command::RemoveNode {
-        id: NodeId(gone),
-        lose_partitions: false,
-    };
-    world.control(leader).propose(remove).await.unwrap();
+    world.commit(leader, remove_node(gone)).await;
     world.kill(gone);
     world
         .until("one votes", 10, || {
@@ -166,26 +148,20 @@ async fn removing_a_voter_without_a_spare_demotes_a_second_one() {
         .await;
     let other = (1..=3).find(|id| *id != leader && *id != gone).unwrap();
     world.kill(other);
-    world.control(leader).propose(topic(1)).await.unwrap();
+    world.commit(leader, topic(1)).await;
     // With two more live nodes, there are three voters again.
     world.start(other).await.unwrap();
     world.start(4).await.unwrap();
-    world
-        .until("three vote", 15, || world.voters().len() == 3)
-        .await;
+    world.until_voters(3, 15).await;
     world.until_equal().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_removed_leaves() {
+async fn a_removed_leader_is_replaced_and_leaves_the_raft_membership() {
     let mut world = World::of(4).await;
     let gone = world.leader().unwrap();
     let other = if gone == 1 { 2 } else { 1 };
-    let remove = Command::RemoveNode {
-        id: NodeId(gone),
-        lose_partitions: false,
-    };
-    world.control(other).propose(remove).await.unwrap();
+    world.commit(other, remove_node(gone)).await;
     world
         .until("another leads without it", 20, || {
             let status = world.control(other).status();
@@ -194,32 +170,20 @@ async fn a_leader_that_is_removed_leaves() {
         })
         .await;
     world.kill(gone);
-    world.control(other).propose(topic(1)).await.unwrap();
+    world.commit(other, topic(1)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_replaced_disk_votes_under_a_new_raft_id() {
     let mut world = World::of(3).await;
-    world.control(1).propose(topic(1)).await.unwrap();
+    world.commit(1, topic(1)).await;
     let lost = if world.leader() == Some(2) { 3 } else { 2 };
     world.kill(lost);
     world.nodes.get_mut(&lost).unwrap().disk = MemoryDisk::new();
     let error = world.start(lost).await.unwrap_err();
     assert!(error.to_string().contains("hark node replace"), "{error}");
-    world
-        .until("it is fenced", 10, || world.is_fenced(lost))
-        .await;
-    let forget = Command::ForgetDisk {
-        id: NodeId(lost),
-        incarnation: world
-            .control(1)
-            .view()
-            .node(NodeId(lost))
-            .unwrap()
-            .incarnation,
-        lose_partitions: true,
-    };
-    world.control(1).propose(forget).await.unwrap();
+    world.until_fenced(lost, 10).await;
+    world.commit(1, world.forget_disk(1, lost)).await;
     world.start(lost).await.unwrap();
     let again = RaftId::new(NodeId(lost), 1);
     assert_eq!(world.control(lost).status().me, Some(again));
@@ -235,58 +199,40 @@ async fn a_replaced_disk_votes_under_a_new_raft_id() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_disk_is_given_up_while_the_other_voters_are_no_majority() {
+async fn forgetting_a_disk_is_refused_if_the_other_voters_lack_a_majority() {
     let mut world = World::of(3).await;
     let leader = world.leader().unwrap();
     let others: Vec<u16> = (1..=3).filter(|id| *id != leader).collect();
     world.kill(others[0]);
-    world
-        .until("it is fenced", 10, || world.is_fenced(others[0]))
-        .await;
+    world.until_fenced(others[0], 10).await;
     world.kill(others[1]);
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    let id = NodeId(others[0]);
-    let incarnation = world.control(leader).view().node(id).unwrap().incarnation;
-    let forget = Command::ForgetDisk {
-        id,
-        incarnation,
-        lose_partitions: true,
-    };
+    sleep_secs(2).await;
+    let forget = world.forget_disk(leader, others[0]);
     // If accepted, the command would commit once the fenced node returns, cut that node off, and leave no quorum.
     let refusal = world.control(leader).propose(forget).await.unwrap_err();
     assert!(refusal.to_string().contains("no majority"), "{refusal}");
     world.start(others[0]).await.unwrap();
-    world.control(leader).propose(topic(1)).await.unwrap();
+    world.commit(leader, topic(1)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn voters_spread_over_racks() {
     let mut world = World::new();
     for id in 1..=9 {
-        world.nodes.insert(
-            id,
-            crate::world::Node::in_rack(["a", "b", "c"][usize::from(id) / 4]),
-        );
+        let rack = ["a", "b", "c"][usize::from(id) / 4];
+        world.nodes.insert(id, Node::in_rack(rack));
         if id <= 3 {
             world.start(id).await.unwrap();
         }
     }
-    world
-        .until("three vote", 20, || world.voters().len() == 3)
-        .await;
+    world.until_voters(3, 20).await;
     for id in 4..=9 {
         world.start(id).await.unwrap();
     }
-    world
-        .until("five vote", 20, || world.voters().len() == 5)
-        .await;
+    world.until_voters(5, 20).await;
     // The three founding voters are in rack a, so the other two must come from racks b and c.
-    let in_a = world.voters().iter().filter(|id| **id <= 3).count();
-    let in_b = world
-        .voters()
-        .iter()
-        .filter(|id| (4..=7).contains(*id))
-        .count();
+    let in_a = world.voters().range(..=3).count();
+    let in_b = world.voters().range(4..=7).count();
     assert_eq!((in_a, in_b), (3, 1), "{:?}", world.voters());
 }
 
@@ -299,12 +245,12 @@ async fn the_next_leader_completes_a_joint_configuration() {
         let dead = *voters.iter().find(|id| **id != leader).unwrap();
         world.kill(dead);
         // Wait for the joint configuration in which a learner replaces the dead voter.
-        let deadline = tokio::time::Instant::now() + Duration::from_secs(10);
+        let deadline = Instant::now() + Duration::from_secs(10);
         while world.control(leader).status().voters.len() != 6 {
-            assert!(tokio::time::Instant::now() < deadline);
-            tokio::time::sleep(Duration::from_millis(1)).await;
+            assert!(Instant::now() < deadline);
+            sleep_ms(1).await;
         }
-        tokio::time::sleep(Duration::from_millis(moment)).await;
+        sleep_ms(moment).await;
         world.kill(leader);
         world
             .until("five vote, and nothing is half done", 30, || {

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::{Addresses, Command, Outcome, TopicSettings};
+use catalog::{Addresses, Command, Outcome};
 use control::testing::MemoryDisk;
 use control::{
     Control, ControlDeps, ControlError, ControlOptions, JoinSettings, JoiningNode, MemberLiveness,
-    Role, Store, Timings,
+    Role, Status, Store, Timings,
 };
-use model::{Mode, NodeId, Site, Timestamp, TopicId};
+use model::{NodeId, Site};
 use port::{Port, WorldState};
 
 pub(crate) struct World {
@@ -66,6 +66,14 @@ impl World {
         world
     }
 
+    /// Returns a cluster of `count` nodes that take a snapshot after `entries` entries.
+    pub(crate) async fn with_snapshots(count: u16, entries: u64) -> Self {
+        let mut world = Self::new();
+        world.snapshot_after = Some(entries);
+        world.start_all(count).await;
+        world
+    }
+
     /// Starts nodes `1..=count`, with node 1 as the founder, and waits for convergence.
     pub(crate) async fn start_all(&mut self, count: u16) {
         for id in 1..=count {
@@ -77,13 +85,9 @@ impl World {
     /// Waits until every node sees the expected number of voters for a cluster of `nodes`, and the same catalog.
     pub(crate) async fn converge(&self, nodes: usize) {
         let wanted = model::limits::voters_among(nodes);
-        self.until("the voters are chosen", 30, || {
-            self.running().all(|control| {
-                let status = control.status();
-                status.stable && status.voters.len() == wanted
-            })
-        })
-        .await;
+        let is_final = |status: Status| status.stable && status.voters.len() == wanted;
+        let are_final = || self.running().map(Control::status).all(is_final);
+        self.until("the voters are chosen", 30, are_final).await;
         self.until_equal().await;
     }
 
@@ -147,7 +151,13 @@ impl World {
             encryption: catalog::Encryption::Off,
         };
         let port = Arc::new(Port::new(id, self.shared.clone()));
-        let opened = Control::open(options, deps(&port)).await;
+        let deps = ControlDeps {
+            network: port.clone(),
+            liveness: port.clone(),
+            clock: port.clone(),
+            entropy: port.clone(),
+        };
+        let opened = Control::open(options, deps).await;
         let control = opened.map_err(|error| error.to_string())?;
         port.set_boot(control.boot());
         Ok(control)
@@ -162,7 +172,45 @@ impl World {
         control
     }
 
-    pub(crate) async fn enter(&self, id: u16, control: &Control) -> Result<(), ControlError> {
+    /// Restarts stopped members. Opens all before registering any, because registering needs a quorum.
+    pub(crate) async fn restart_together(&mut self, ids: &[u16]) {
+        for id in ids {
+            self.reopen(*id).await;
+        }
+        for id in ids {
+            self.register(*id).await;
+        }
+    }
+
+    pub(crate) async fn reopen(&mut self, id: u16) -> Control {
+        self.open_member(id, self.nodes[&id].disk.open()).await
+    }
+
+    pub(crate) async fn register(&self, id: u16) {
+        let introduction = self.introduction(id);
+        self.control(id).register(&introduction).await.unwrap();
+    }
+
+    /// Opens a second process of a node, on a copy of its disk.
+    pub(crate) async fn open_copy(&self, id: u16) -> Control {
+        self.open(id, self.nodes[&id].disk.copy().open()).await
+    }
+
+    /// Commits a command through node `id`.
+    pub(crate) async fn commit(&self, id: u16, command: Command) -> Outcome {
+        self.control(id).propose(command).await.unwrap()
+    }
+
+    pub(crate) fn forget_disk(&self, seen_by: u16, id: u16) -> Command {
+        let (id, view) = (NodeId(id), self.control(seen_by).view());
+        Command::ForgetDisk {
+            id,
+            incarnation: view.node(id).unwrap().incarnation,
+            lose_partitions: true,
+        }
+    }
+
+    async fn enter(&self, id: u16, control: &Control) -> Result<(), ControlError> {
         let introduction = self.introduction(id);
         if control.identity().member.is_some() {
             return control.register(&introduction).await.map(drop);
@@ -216,6 +264,12 @@ impl World {
     pub(crate) fn cut_both_ways(&self, one: u16, other: u16, is_cut: bool) {
         self.cut(one, other, is_cut);
         self.cut(other, one, is_cut);
+    }
+
+    /// Cuts or restores all links of a node.
+    pub(crate) fn isolate(&self, id: u16, is_cut: bool) {
+        let others = self.nodes.keys().filter(|other| **other != id);
+        others.for_each(|other| self.cut_both_ways(id, *other, is_cut));
     }
 
     /// Sets the failure detector's opinion of a node.
@@ -272,13 +326,28 @@ impl World {
         self.leader().unwrap()
     }
 
+    pub(crate) async fn until_led_by(&self, id: u16, seconds: u64) {
+        let leads = || self.leader() == Some(id);
+        self.until(&format!("node {id} leads"), seconds, leads)
+            .await;
+    }
+
+    pub(crate) async fn until_replaced(&self, old: u16, seconds: u64) {
+        let is_replaced = || self.leader().is_some_and(|leader| leader != old);
+        self.until("another node leads", seconds, is_replaced).await;
+    }
+
     pub(crate) async fn until_equal(&self) {
         self.until("all nodes have the same catalog", 30, || {
-            let mut seen = self
-                .running()
-                .map(|control| (control.status().applied, control.view().fingerprint()));
-            let first = seen.next();
-            first.is_some_and(|first| first.0.is_some() && seen.all(|other| other == first))
+            let Some(first) = self.running().next() else {
+                return false;
+            };
+            let applied = first.status().applied;
+            applied.is_some()
+                && self.running().all(|it| it.status().applied == applied)
+                && self
+                    .running()
+                    .all(|it| it.view().encode() == first.view().encode())
         })
         .await;
     }
@@ -292,36 +361,5 @@ impl World {
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-    }
-}
-
-fn deps(port: &Arc<Port>) -> ControlDeps {
-    ControlDeps {
-        network: port.clone(),
-        liveness: port.clone(),
-        clock: port.clone(),
-        entropy: port.clone(),
-    }
-}
-
-pub(crate) fn topic(n: u32) -> Command {
-    let mut id = [0; 16];
-    id[..4].copy_from_slice(&n.to_be_bytes());
-    Command::CreateTopic {
-        id: TopicId::from_bytes(id),
-        name: format!("t{n}").parse().unwrap(),
-        partitions: 3,
-        replication_factor: 1,
-        mode: Mode::Leader,
-        settings: TopicSettings::default(),
-        created: Timestamp::from_millis(1).unwrap(),
-        preferred_leader: None,
-    }
-}
-
-pub(crate) fn first_of(outcome: &Outcome) -> u64 {
-    match outcome {
-        Outcome::ProducerIds { first, .. } => *first,
-        other => panic!("not producer ids: {other:?}"),
     }
 }

@@ -33,7 +33,7 @@ pub(crate) fn entry() -> impl Strategy<Value = Entry> {
 
 proptest! {
     #[test]
-    fn entries_read_back(entry in entry()) {
+    fn log_entries_round_trip(entry in entry()) {
         let bytes = Writer::encode(&entry);
         prop_assert_eq!(Reader::new(&bytes).last::<Entry>(), Ok(entry));
         for cut in 0..bytes.len() {
@@ -43,7 +43,7 @@ proptest! {
     }
 
     #[test]
-    fn votes_and_memberships_read_back(
+    fn votes_and_memberships_round_trip(
         position in proptest::option::of(position()),
         term in any::<u64>(),
         node in any::<u64>(),

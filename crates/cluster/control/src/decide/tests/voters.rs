@@ -45,7 +45,7 @@ fn voters_grow_only_with_eligible_nodes() {
 }
 
 #[test]
-fn an_even_number_becomes_odd() {
+fn an_even_voter_set_becomes_odd() {
     check(Scene::new(3, 2, 2), expect!["-, vote 1+2+3"]);
     check(Scene::new(9, 4, 1), expect!["-, vote 1+2+3+4+9"]);
     // Without a spare, a voter that is down is dropped, or else the lowest one.
@@ -68,7 +68,7 @@ fn an_even_number_becomes_odd() {
 }
 
 #[test]
-fn the_only_vote_goes_to_the_higher_of_two() {
+fn the_higher_of_two_nodes_becomes_the_only_voter() {
     expect![[r#"
         0ns: -
         30s: -, vote 2
@@ -204,7 +204,7 @@ fn voters_that_are_down_are_replaced_but_not_dropped() {
 }
 
 #[test]
-fn racks_share_the_voters() {
+fn voters_are_chosen_from_different_racks() {
     let mut scene = Scene::new(6, 3, 3);
     for (id, rack) in [(1, "a"), (2, "a"), (3, "b"), (4, "c"), (5, "b"), (6, "a")] {
         scene.node(id).rack = Some(rack.to_owned());

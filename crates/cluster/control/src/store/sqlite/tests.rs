@@ -44,7 +44,7 @@ async fn a_database_of_a_later_release_is_refused() {
 }
 
 #[test]
-fn a_file_that_is_no_database_is_named_damaged() {
+fn a_file_that_is_not_a_database_is_reported_as_damaged() {
     let directory = tempfile::tempdir().unwrap();
     let path = SqliteStore::path_in(directory.path());
     std::fs::write(&path, vec![0xA5; 8192]).unwrap();
