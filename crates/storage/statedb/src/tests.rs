@@ -27,7 +27,7 @@ fn commits_flush_the_drive_cache_on_macos() {
 }
 
 #[test]
-fn room_is_kept_in_the_database_its_log_and_beside_it() {
+fn space_is_reserved_in_the_database_the_wal_and_a_reserve_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("state.db");
     let database = make(&path);
@@ -92,7 +92,7 @@ fn a_change_that_fails_changes_nothing() {
 
 /// Exceeding `max_page_count` yields the same error code as a full disk.
 #[test]
-fn a_full_database_takes_changes_again_when_there_is_room() {
+fn a_full_database_accepts_changes_again_when_there_is_space() {
     let dir = tempfile::tempdir().unwrap();
     let mut database = make(&dir.path().join("state.db"));
     let limit = |database: &StateDb, pages: u32| {

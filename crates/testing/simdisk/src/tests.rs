@@ -72,7 +72,7 @@ fn writes_reach_the_disk_out_of_order() {
 }
 
 #[test]
-fn a_name_needs_its_directory_synced() {
+fn a_file_name_is_durable_only_after_a_directory_sync() {
     let disk = SimDisk::new(1);
     disk.create_dir("d/e").unwrap();
     disk.create("d/e/a").unwrap().sync_data().unwrap();

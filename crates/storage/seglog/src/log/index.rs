@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_reads_back_and_damage_is_noticed() {
+    fn an_index_file_round_trips_and_damage_is_detected() {
         let bytes = index().encode();
         let position = Index::decode(&bytes)
             .unwrap()
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn the_older_part_goes_in_front() {
+    fn older_index_entries_are_prepended() {
         let whole = index();
         let mut newer = Index::from(FIRST_BATCH + 2 * STEP, Timestamp::from_millis(50).unwrap());
         newer.note(&header(40, 60), FIRST_BATCH + 2 * STEP);

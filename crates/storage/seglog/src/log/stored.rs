@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_reads_back() {
+    fn a_stored_header_round_trips() {
         let bytes = header().encode(seed(1));
         assert_eq!(StoredHeader::decode(&bytes, seed(1)), Some(header()));
     }

@@ -13,11 +13,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::{LeaderEpoch, PartitionIndex, Record, TopicId};
 use simdisk::{Crash, OpKind, SimDisk};
+use test_support::eventually;
 use wire::{Batch, BatchBuilder, CompactedRange};
 
 use super::partition::TailEntry;
 use super::*;
 use crate::{AppendDone, Appender, PartitionSettings, Reader, RetentionCutoff, Store};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 type Spoil = fn(&SimDisk, &str);
 type Acks = Arc<Mutex<Vec<Result<(), AppendError>>>>;
@@ -57,16 +60,13 @@ fn time(millis: i64) -> Timestamp {
 fn batch(base: u64, bytes: usize) -> Batch {
     let mut builder = BatchBuilder::new(time(1000 + base.cast_signed()));
     let value: Vec<u8> = (0..bytes).map(|n| (n as u64 * 31 + base) as u8).collect();
-    builder
-        .push(&Record {
-            value: Some(Bytes::from(value)),
-            ..Record::default()
-        })
-        .unwrap();
-    builder
-        .build()
-        .unwrap()
-        .placed_at(offset(base), LeaderEpoch(3))
+    let record = Record {
+        value: Some(Bytes::from(value)),
+        ..Record::default()
+    };
+    builder.push(&record).unwrap();
+    let batch = builder.build().unwrap();
+    batch.placed_at(offset(base), LeaderEpoch(3))
 }
 
 /// Returns a retention cutoff at offset `too_old` that rolls no segment.
@@ -80,6 +80,11 @@ fn aged_and_ending(too_old: u64, ending: u64) -> BTreeMap<PartitionId, Retention
         ending: offset(ending),
     };
     [(partition(0), aged)].into()
+}
+
+fn damaged(at: u64, resume_at: u64) -> ReadError {
+    let (at, resume_at) = (offset(at), offset(resume_at));
+    ReadError::Damaged { at, resume_at }
 }
 
 fn settings(segment_bytes: u64) -> PartitionSettings {
@@ -100,6 +105,11 @@ impl Rig {
         let rig = Self::on(SimDisk::new(1));
         rig.create(&[partition(0)], settings(4096));
         rig
+    }
+
+    /// Returns a log without partitions on an empty disk.
+    fn empty(options: LogOptions) -> Self {
+        Self::with(SimDisk::new(1), options).unwrap()
     }
 
     fn on(disk: SimDisk) -> Self {
@@ -156,6 +166,26 @@ impl Rig {
         assert_eq!(self.log.checkpoint_step(), StepOutcome::Worked);
     }
 
+    /// Limits the disk to its used space plus `room` bytes.
+    fn leave_room(&self, room: u64) {
+        self.disk.set_capacity(Some(self.disk.used() + room));
+    }
+
+    /// Lifts the disk's limit, and flushes until the log accepts appends again.
+    fn make_room(&self) {
+        self.disk.set_capacity(None);
+        while self.log.health() != Health::Ok {
+            self.log.flush_step();
+        }
+    }
+
+    /// Runs the background steps often enough to free all space that can be freed.
+    fn settle(&self) {
+        for _ in 0..5 {
+            self.log.run_background_steps();
+        }
+    }
+
     fn crash(self, how: Crash) -> Self {
         let disk = self.disk.crash(how, 99);
         drop(self.log);
@@ -199,12 +229,12 @@ impl Rig {
         );
     }
 
+    fn files(&self, suffix: &str) -> Vec<String> {
+        let paths = self.disk.files().into_iter().map(|(path, _)| path);
+        paths.filter(|path| path.ends_with(suffix)).collect()
+    }
+
     fn file(&self, suffix: &str) -> String {
-        let files = self.disk.files();
-        files
-            .into_iter()
-            .map(|(path, _)| path)
-            .find(|path| path.ends_with(suffix))
-            .unwrap()
+        self.files(suffix).remove(0)
     }
 }

@@ -49,7 +49,7 @@ fn sealed(sealer: &Sealer, batch: &Batch) -> Frame {
 }
 
 #[test]
-fn a_sealed_batch_comes_back_and_shows_nothing() {
+fn a_sealed_batch_round_trips_and_hides_its_records() {
     let sealer = one(1, KEY_A);
     let batch = batch_at(40, b"a secret of some length");
     let frame = sealed(&sealer, &batch);
@@ -74,7 +74,7 @@ fn a_sealed_batch_comes_back_and_shows_nothing() {
 }
 
 #[test]
-fn frames_follow_each_other_whatever_their_kind() {
+fn plain_and_sealed_frames_can_be_mixed() {
     let sealer = one(1, KEY_A);
     let (first, second) = (batch_at(0, b"one"), batch_at(3, b"two"));
     let bytes = [sealed(&sealer, &first).bytes().as_ref(), second.bytes()].concat();
@@ -154,7 +154,7 @@ fn an_envelope_at_another_offset_is_refused() {
 }
 
 #[test]
-fn the_first_key_seals_and_all_open() {
+fn the_first_key_encrypts_and_every_key_decrypts() {
     let old = one(1, KEY_A);
     let both = ring(&format!("# rotated\n2:{KEY_B}\n\n1:{KEY_A}\n"));
     let batch = batch_at(0, b"x");
@@ -168,7 +168,7 @@ fn the_first_key_seals_and_all_open() {
 }
 
 #[test]
-fn key_texts() {
+fn key_files_are_parsed_and_validated() {
     let derived = ring(KEY_A);
     assert_eq!(derived.current(), ring(&KEY_A.to_lowercase()).current());
     assert_ne!(derived.current(), ring(KEY_B).current());
@@ -231,7 +231,7 @@ fn a_key_file_is_closed_to_other_users() {
 }
 
 #[test]
-fn debug_shows_numbers_only() {
+fn debug_output_shows_only_key_ids() {
     let shown = format!("{:?}", ring(&format!("7:{KEY_A}\n8:{KEY_B}")));
     assert_eq!(shown, "Sealer { current: 7, key_ids: [7, 8] }");
 }
@@ -305,7 +305,7 @@ fn one_damaged_copy_of_the_key_check_is_survived() {
 proptest! {
     /// The parser must neither panic on random bytes nor accept them.
     #[test]
-    fn random_bytes_are_no_frame(mut bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn random_bytes_are_not_a_frame(mut bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         if let Some(magic) = bytes.get_mut(16) {
             *magic = MAGIC;
         }

@@ -73,7 +73,7 @@ mod tests {
 
     /// The second vector exercises the carry in CMAC's subkey.
     #[test]
-    fn vectors_of_the_specification() {
+    fn the_test_vectors_of_the_specification_pass() {
         let nonce = b"ABCDEFGHIJKLMNOPQRSTUVWX";
         let cases: [(u8, &[u8], &str); 2] = [
             (

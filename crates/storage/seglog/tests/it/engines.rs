@@ -12,13 +12,15 @@ use seglog::log::{LogOptions, LogStore};
 use seglog::{Frame, FrameHead, Sealer, SqliteOptions, SqliteStore, Store, StoreError};
 use system::os::{NATIVE, PORTABLE};
 
+use crate::fixture::TIMEOUT;
+
 /// Retries `open` while the directory is locked. A child process that another test forks inherits this process's locks
 /// until it calls `exec`.
 pub(crate) fn once_unlocked<S>(open: impl Fn() -> Result<S, StoreError>) -> Result<S, StoreError> {
     let started = Instant::now();
     loop {
         match open() {
-            Err(StoreError::Locked(_)) if started.elapsed() < Duration::from_secs(10) => {
+            Err(StoreError::Locked(_)) if started.elapsed() < TIMEOUT => {
                 thread::sleep(Duration::from_millis(1));
             }
             opened => return opened,
@@ -123,12 +125,8 @@ fn damage_row(directory: &Path, partition: PartitionId, base: Offset) {
     frame[middle] ^= 0x10;
     let update = format!("UPDATE batches SET frame = ?4 WHERE {place}");
     let (topic, number, base) = values;
-    assert_eq!(
-        database
-            .execute(&update, (topic, number, base, frame))
-            .unwrap(),
-        1
-    );
+    let updated = database.execute(&update, (topic, number, base, frame));
+    assert_eq!(updated.unwrap(), 1);
 }
 
 /// Corrupts a batch, locating it by its bytes so that the test does not depend on the file layout.
@@ -167,7 +165,7 @@ fn find_frame(bytes: &[u8], base: Offset) -> Option<(usize, usize)> {
     None
 }
 
-fn files_below(directory: &Path) -> Vec<PathBuf> {
+pub(crate) fn files_below(directory: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(directory)
         .unwrap()
         .map(|entry| entry.unwrap().path());

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Record, Timestamp, TopicId};
-use seglog::{AppendError, Bounds, PartitionSettings, ReadError, Store};
+use seglog::{AppendError, Bounds, PartitionSettings, ReadError, Sealer, Store};
 use tempfile::TempDir;
 use wire::{Batch, BatchBuilder};
 
 use crate::engines::Engine;
 
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) const KEEP: PartitionSettings = PartitionSettings {
     segment_bytes: model::limits::SEGMENT_BYTES_MIN,
@@ -60,8 +60,8 @@ impl TestStore {
         self.store = Some(self.engine.open(self.directory.path()).unwrap());
     }
 
-    pub(crate) fn take(&mut self, store: Box<dyn Store>) {
-        self.store = Some(store);
+    pub(crate) fn open_with(&mut self, sealer: Sealer) {
+        self.store = Some(self.engine.open_with(self.path(), Some(sealer)).unwrap());
     }
 
     pub(crate) fn reopen(&mut self) {
@@ -79,6 +79,24 @@ impl TestStore {
 
     pub(crate) fn append(&self, partition: PartitionId, value: &str) -> Batch {
         self.append_batch(partition, values(&[value]))
+    }
+
+    /// Appends `count` different batches to partition 0, each with one record of `bytes` bytes.
+    pub(crate) fn fill(&self, count: usize, bytes: usize) -> Vec<Batch> {
+        let append = |seed| self.append_batch(partition(0), blob(bytes, seed));
+        (0..count).map(append).collect()
+    }
+
+    /// Reads partition 0 with a single call.
+    pub(crate) fn read_once(&self, from: u64, max_bytes: usize) -> Result<Vec<Batch>, ReadError> {
+        self.store().read(partition(0), offset(from), max_bytes)
+    }
+
+    /// Runs `check` now, and again after a restart.
+    pub(crate) fn before_and_after_reopening(&mut self, check: impl Fn(&Self)) {
+        check(self);
+        self.reopen();
+        check(self);
     }
 
     /// Assigns the next offset to a batch, appends it, and waits until it is durable.
@@ -158,23 +176,38 @@ pub(crate) fn values_at(millis: i64, values: &[&str]) -> Batch {
     let mut builder = BatchBuilder::new(at(millis));
     for value in values {
         let value = Some(Bytes::copy_from_slice(value.as_bytes()));
-        builder
-            .push(&Record {
-                value,
-                ..Record::default()
-            })
-            .unwrap();
+        let record = Record {
+            value,
+            ..Record::default()
+        };
+        builder.push(&record).unwrap();
     }
     builder.build().unwrap()
 }
 
 /// Builds a batch with one record of `bytes` bytes, whose contents depend on `seed`.
 pub(crate) fn blob(bytes: usize, seed: usize) -> Batch {
-    let text: Vec<u8> = (0..bytes)
-        .map(|at| b'a' + ((at * 7 + at / 251 + seed) % 26) as u8)
-        .collect();
-    values(&[std::str::from_utf8(&text).unwrap()])
+    // The letters repeat after this many bytes.
+    const PERIOD: usize = 251 * 26;
+    let letter = |at: usize| b'a' + ((at * 7 + at / 251 + seed) % 26) as u8;
+    let period: Vec<u8> = (0..bytes.min(PERIOD)).map(letter).collect();
+    let text = period.repeat(bytes.div_ceil(PERIOD));
+    values(&[std::str::from_utf8(&text[..bytes]).unwrap()])
 }
+
+/// Builds a batch of one record at offset `base`.
+pub(crate) fn record_at(base: u64, value: &str) -> Batch {
+    values(&[value]).placed_at(offset(base), LeaderEpoch(0))
+}
+
+/// Asserts that a result is an error of the given pattern.
+macro_rules! assert_err {
+    ($result:expr, $pattern:pat $(if $guard:expr)?) => {
+        let result = $result;
+        assert!(matches!(&result, Err($pattern) $(if $guard)?), "{result:?}");
+    };
+}
+pub(crate) use assert_err;
 
 pub(crate) fn base_of(batch: &Batch) -> u64 {
     batch.header().base_offset.get()

@@ -5,7 +5,6 @@ use std::fs::{remove_dir_all, remove_file};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::Duration;
 
 use model::{LeaderEpoch, Offset, PartitionId};
 use seglog::disk::RealDisk;
@@ -16,9 +15,8 @@ use test_support::{FileSystem, eventually, fill_disk, on_small_disk};
 use wire::Batch;
 
 use crate::engines::Kind;
-use crate::fixture::{KEEP, acked, blob, next_of, offset, partition, queue};
+use crate::fixture::{KEEP, TIMEOUT, acked, blob, next_of, offset, partition, queue};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const BATCH_BYTES: usize = 300_000;
 
 const KEPT: PartitionId = partition(0);

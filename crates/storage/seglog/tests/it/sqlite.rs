@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use model::LeaderEpoch;
 use rusqlite::Connection;
@@ -12,14 +11,16 @@ use seglog::{AppendError, Health, Reader, SqliteOptions, SqliteStore, Store, Sto
 use test_support::eventually;
 
 use crate::engines::{Engine, Kind, once_unlocked};
-use crate::fixture::{KEEP, TestStore, acked, blob, offset, partition, queue, texts, values};
+use crate::fixture::{
+    KEEP, TIMEOUT, TestStore, acked, assert_err, blob, offset, partition, queue, record_at, texts,
+    values,
+};
 
 const SQLITE: Engine = Engine {
     kind: Kind::Sqlite,
     sealed: false,
     portable: false,
 };
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn open(directory: &Path, options: SqliteOptions) -> Result<SqliteStore, StoreError> {
     once_unlocked(|| {
@@ -32,9 +33,22 @@ fn database(directory: &Path) -> Connection {
     Connection::open(directory.join(DATABASE_FILE)).unwrap()
 }
 
+/// Copies the database and its WAL, as a killed process would leave them.
+fn copy_of_files(bench: &TestStore) -> tempfile::TempDir {
+    let copy = tempfile::tempdir().unwrap();
+    for name in [DATABASE_FILE.to_owned(), format!("{DATABASE_FILE}-wal")] {
+        std::fs::copy(bench.path().join(&name), copy.path().join(&name)).unwrap();
+    }
+    copy
+}
+
+fn execute(directory: &Path, sql: &str) {
+    database(directory).execute_batch(sql).unwrap();
+}
+
 /// A page limit simulates a full disk, because SQLite reports both with the same error.
 #[test]
-fn a_full_disk_refuses_and_recovers() {
+fn a_full_database_refuses_appends_until_records_are_deleted() {
     let directory = tempfile::tempdir().unwrap();
     let options = SqliteOptions {
         pages_max: Some(400),
@@ -64,7 +78,7 @@ fn a_full_disk_refuses_and_recovers() {
     assert_eq!(refused, AppendError::Full);
     assert_eq!(store.health(), Health::Full);
     assert_eq!(store.bounds(partition(0)).unwrap().end, offset(end));
-    let next = values(&["y"]).placed_at(offset(1), LeaderEpoch(0));
+    let next = record_at(1, "y");
     assert_eq!(
         queue(&store, partition(1), next.clone()).unwrap_err(),
         AppendError::Full
@@ -80,7 +94,7 @@ fn a_full_disk_refuses_and_recovers() {
 
 /// Purging also runs when the disk is not full, and a concurrent drop does not disturb it.
 #[test]
-fn deleted_rows_go_and_their_pages_are_used_again() {
+fn deleted_rows_are_purged_and_their_pages_reused() {
     let mut bench = TestStore::with_partition(SQLITE);
     bench.create(&[partition(1)], KEEP);
     for seed in 0..30 {
@@ -93,42 +107,23 @@ fn deleted_rows_go_and_their_pages_are_used_again() {
     bench.reopen();
     let watch = database(bench.path());
     let count = "SELECT count(*) FROM batches";
-    let rows = || {
-        watch
-            .query_row(count, [], |row| row.get::<_, i64>(0))
-            .unwrap()
-    };
-    eventually("rows removed", TIMEOUT, || rows() == 1);
-    let pages = |bench: &TestStore| {
-        std::fs::metadata(bench.path().join(DATABASE_FILE))
-            .unwrap()
-            .len()
-    };
-    let before = pages(&bench);
-    for seed in 0..30 {
-        bench.append_batch(partition(0), blob(100_000, seed));
-    }
+    let rows = || watch.query_row(count, [], |row| row.get::<_, i64>(0));
+    eventually("rows removed", TIMEOUT, || rows().unwrap() == 1);
+    let path = bench.path().join(DATABASE_FILE);
+    let size = || std::fs::metadata(&path).unwrap().len();
+    let before = size();
+    bench.fill(30, 100_000);
     drop(watch);
     bench.shut();
-    assert!(
-        pages(&bench) <= before + 100_000,
-        "{} after {before}",
-        pages(&bench)
-    );
+    assert!(size() <= before + 100_000, "{} after {before}", size());
 }
 
 /// Simulates a killed process by copying the files with an uncheckpointed WAL.
 #[test]
 fn a_copy_of_the_files_holds_everything_acked() {
     let bench = TestStore::with_partition(SQLITE);
-    for seed in 0..20 {
-        bench.append_batch(partition(0), blob(10_000, seed));
-    }
-    let copy = tempfile::tempdir().unwrap();
-    for suffix in ["", "-wal"] {
-        let name = format!("{DATABASE_FILE}{suffix}");
-        std::fs::copy(bench.path().join(&name), copy.path().join(&name)).unwrap();
-    }
+    bench.fill(20, 10_000);
+    let copy = copy_of_files(&bench);
     let store = SQLITE.open(copy.path()).unwrap();
     let held = store.read(partition(0), offset(0), usize::MAX).unwrap();
     assert_eq!(held, bench.read_all(partition(0), usize::MAX));
@@ -141,18 +136,11 @@ fn a_copy_of_the_files_holds_everything_acked() {
 #[test]
 fn a_torn_wal_loses_only_its_tail() {
     let bench = TestStore::with_partition(SQLITE);
-    for seed in 0..20 {
-        bench.append_batch(partition(0), blob(10_000, seed));
-    }
+    bench.fill(20, 10_000);
     let wal = format!("{DATABASE_FILE}-wal");
     let bytes = std::fs::read(bench.path().join(&wal)).unwrap();
     for cut in [0, 1, 31, bytes.len() / 3, bytes.len() / 2, bytes.len() - 1] {
-        let copy = tempfile::tempdir().unwrap();
-        std::fs::copy(
-            bench.path().join(DATABASE_FILE),
-            copy.path().join(DATABASE_FILE),
-        )
-        .unwrap();
+        let copy = copy_of_files(&bench);
         std::fs::write(copy.path().join(&wal), &bytes[..cut]).unwrap();
         let store = SQLITE.open(copy.path()).unwrap();
         if store.partitions().is_empty() {
@@ -172,25 +160,16 @@ fn a_torn_wal_loses_only_its_tail() {
 }
 
 #[test]
-fn a_missing_row_is_damage() {
+fn a_missing_row_is_reported_as_damage() {
     let mut bench = TestStore::with_partition(SQLITE);
-    for seed in 0..5 {
-        bench.append_batch(partition(0), blob(100, seed));
-    }
+    bench.fill(5, 100);
     bench.shut();
-    database(bench.path())
-        .execute("DELETE FROM batches WHERE base = 2", [])
-        .unwrap();
+    execute(bench.path(), "DELETE FROM batches WHERE base = 2");
     bench.open();
-    let error = bench.read(partition(0), 2).unwrap_err();
-    assert_eq!(
-        error,
-        seglog::ReadError::Damaged {
-            at: offset(2),
-            resume_at: offset(3)
-        }
-    );
-    let before = bench.store().read(partition(0), offset(0), usize::MAX);
+    let (at, resume_at) = (offset(2), offset(3));
+    let damage = seglog::ReadError::Damaged { at, resume_at };
+    assert_eq!(bench.read(partition(0), 2), Err(damage));
+    let before = bench.read_once(0, usize::MAX);
     assert_eq!(before.unwrap().len(), 2);
     assert_eq!(bench.read(partition(0), 3).unwrap().len(), 2);
 }
@@ -210,10 +189,7 @@ fn the_wal_is_rewritten_after_a_crash() {
     for _ in 0..100 {
         bench.append(partition(0), "x");
     }
-    let left = tempfile::tempdir().unwrap();
-    for name in [DATABASE_FILE.to_owned(), format!("{DATABASE_FILE}-wal")] {
-        std::fs::copy(bench.path().join(&name), left.path().join(&name)).unwrap();
-    }
+    let left = copy_of_files(&bench);
     let log = std::fs::metadata(left.path().join(format!("{DATABASE_FILE}-wal"))).unwrap();
     let before = written();
     let again = open(left.path(), SqliteOptions::default()).unwrap();
@@ -222,15 +198,12 @@ fn the_wal_is_rewritten_after_a_crash() {
 }
 
 #[test]
-fn a_changed_partition_row_refuses_the_start() {
+fn a_corrupt_partition_row_fails_startup() {
     let mut bench = TestStore::with_partition(SQLITE);
     bench.append(partition(0), "x");
     bench.shut();
-    database(bench.path())
-        .execute("UPDATE partitions SET start = 1", [])
-        .unwrap();
-    let error = SQLITE.open(bench.path()).unwrap_err();
-    assert!(matches!(error, StoreError::Damaged(_)), "{error}");
+    execute(bench.path(), "UPDATE partitions SET start = 1");
+    assert_err!(SQLITE.open(bench.path()), StoreError::Damaged(_));
 }
 
 #[test]
@@ -246,36 +219,23 @@ fn files_that_are_not_a_hark_log_are_refused_and_left_alone() {
     };
     let error = foreign(&|path| std::fs::write(path, "no database ".repeat(1_000)).unwrap());
     assert!(matches!(error, StoreError::Damaged(_)), "{error}");
-    let error = foreign(&|path| {
-        let database = Connection::open(path).unwrap();
-        database
-            .execute_batch("PRAGMA application_id = 7; CREATE TABLE t (x)")
-            .unwrap();
-    });
-    assert!(matches!(error, StoreError::Format(_)), "{error}");
-    let error = foreign(&|path| {
-        Connection::open(path)
-            .unwrap()
-            .execute_batch("CREATE TABLE t (x)")
-            .unwrap();
-    });
-    assert!(matches!(error, StoreError::Format(_)), "{error}");
+    for id in [7, 0] {
+        let sql = format!("PRAGMA application_id = {id}; CREATE TABLE t (x)");
+        let error = foreign(&|path| execute(path.parent().unwrap(), &sql));
+        assert!(matches!(error, StoreError::Format(_)), "{error}");
+    }
 }
 
 #[test]
 fn a_directory_of_the_log_engine_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::create_dir(directory.path().join("journal")).unwrap();
-    let error = SQLITE.open(directory.path()).unwrap_err();
-    assert!(
-        matches!(&error, StoreError::Format(why) if why.contains("--store log")),
-        "{error}"
-    );
+    assert_err!(SQLITE.open(directory.path()), StoreError::Format(why) if why.contains("--store log"));
     assert!(!directory.path().join(DATABASE_FILE).exists());
 }
 
 #[test]
-fn the_log_engine_refuses_the_directory_of_this_one() {
+fn the_log_engine_refuses_a_sqlite_directory() {
     let mut bench = TestStore::with_partition(SQLITE);
     bench.append(partition(0), "x");
     bench.shut();
@@ -283,11 +243,7 @@ fn the_log_engine_refuses_the_directory_of_this_one() {
         kind: Kind::Log,
         ..SQLITE
     };
-    let error = log.open(bench.path()).unwrap_err();
-    assert!(
-        matches!(&error, StoreError::Format(why) if why.contains("--store sqlite")),
-        "{error}"
-    );
+    assert_err!(log.open(bench.path()), StoreError::Format(why) if why.contains("--store sqlite"));
     assert!(!bench.path().join("journal").exists());
     bench.open();
     assert_eq!(bench.bounds(partition(0)), (0, 1));
@@ -301,22 +257,14 @@ fn the_log_engine_refuses_the_directory_of_this_one() {
 fn a_newer_version_is_refused() {
     let mut bench = TestStore::with_partition(SQLITE);
     bench.shut();
-    database(bench.path())
-        .execute_batch("PRAGMA user_version = 3")
-        .unwrap();
-    let error = SQLITE.open(bench.path()).unwrap_err();
-    assert!(
-        matches!(&error, StoreError::Format(why) if why.contains("version 3")),
-        "{error}"
-    );
+    execute(bench.path(), "PRAGMA user_version = 3");
+    assert_err!(SQLITE.open(bench.path()), StoreError::Format(why) if why.contains("version 3"));
 }
 
 #[test]
 fn a_malformed_page_is_reported() {
     let mut bench = TestStore::with_partition(SQLITE);
-    for seed in 0..50 {
-        bench.append_batch(partition(0), blob(2_000, seed));
-    }
+    bench.fill(50, 2_000);
     let stored = bench.read_all(partition(0), usize::MAX);
     bench.shut();
     let path = bench.path().join(DATABASE_FILE);
@@ -352,21 +300,18 @@ fn a_panicking_callback_stops_the_store() {
     eventually("stopped", TIMEOUT, || {
         matches!(store.health(), Health::Failed(_))
     });
-    let next = values(&["y"]).placed_at(offset(1), LeaderEpoch(0));
-    assert!(matches!(
-        queue(store, partition(0), next),
-        Err(AppendError::Stopped(_))
-    ));
-    assert!(matches!(
+    let next = record_at(1, "y");
+    assert_err!(queue(store, partition(0), next), AppendError::Stopped(_));
+    assert_err!(
         store.create_partitions(&[partition(1)], KEEP),
-        Err(StoreError::Stopped(_))
-    ));
+        StoreError::Stopped(_)
+    );
     assert_eq!(texts(&bench.read(partition(0), 0).unwrap()[0]), ["x"]);
 }
 
 /// A trigger simulates a failing disk.
 #[test]
-fn a_failed_write_stops_the_store_and_reads_go_on() {
+fn a_failed_write_stops_writes_but_not_reads() {
     let mut bench = TestStore::with_partition(SQLITE);
     let batch = bench.append(partition(0), "x");
     let harm = database(bench.path());
@@ -376,10 +321,7 @@ fn a_failed_write_stops_the_store_and_reads_go_on() {
     )
     .unwrap();
     let waiting: Vec<_> = (1..20)
-        .map(|n| {
-            let batch = values(&["y"]).placed_at(offset(n), LeaderEpoch(0));
-            queue(bench.store(), partition(0), batch)
-        })
+        .map(|n| queue(bench.store(), partition(0), record_at(n, "y")))
         .collect();
     // No append from the failed group onwards is acknowledged.
     let results = waiting
@@ -388,14 +330,11 @@ fn a_failed_write_stops_the_store_and_reads_go_on() {
     let refused = results.skip_while(Result::is_ok).collect::<Vec<_>>();
     assert!(refused.len() >= 17);
     for result in refused {
-        assert!(matches!(result, Err(AppendError::Stopped(_))), "{result:?}");
+        assert_err!(result, AppendError::Stopped(_));
     }
     assert!(matches!(bench.store().health(), Health::Failed(_)));
     let changed = bench.store().delete_before(partition(0), offset(1));
-    assert!(
-        matches!(changed, Err(StoreError::Stopped(_))),
-        "{changed:?}"
-    );
+    assert_err!(changed, StoreError::Stopped(_));
     assert_eq!(bench.read(partition(0), 0).unwrap()[0], batch);
 
     let (_, end) = bench.bounds(partition(0));
@@ -408,23 +347,20 @@ fn a_failed_write_stops_the_store_and_reads_go_on() {
 
 /// While rows are written, deleted and purged, every read is correct or out of range.
 #[test]
-fn reading_while_the_start_moves() {
+fn reads_stay_correct_during_concurrent_deletions() {
     let bench = TestStore::with_partition(SQLITE);
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             for n in 0..150 {
                 bench.append_batch(partition(0), blob(3_000, n));
                 if n % 10 == 9 {
-                    bench
-                        .store()
-                        .delete_before(partition(0), offset(n as u64 - 4))
-                        .unwrap();
+                    bench.delete_before(partition(0), n as u64 - 4);
                 }
             }
         });
         while !writer.is_finished() {
             let (start, _) = bench.bounds(partition(0));
-            match bench.store().read(partition(0), offset(start), 20_000) {
+            match bench.read_once(start, 20_000) {
                 Ok(batches) => {
                     let expected = |at: usize| blob(3_000, at + start as usize).payload();
                     for (at, batch) in batches.iter().enumerate() {

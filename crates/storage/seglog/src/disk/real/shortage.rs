@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_shortage_is_waited_out() {
+    fn an_open_is_retried_only_when_descriptors_are_exhausted() {
         let mut answers = vec![Ok(1), Err(Errno::IO), Err(Errno::NFILE), Err(Errno::MFILE)];
         let mut open = || answers.pop().unwrap().map_err(io::Error::from);
         let failed = with_descriptor(&mut open).unwrap_err();

@@ -18,7 +18,7 @@ fn disks() -> [(tempfile::TempDir, RealDisk); 2] {
 }
 
 #[test]
-fn more_parts_than_one_call_takes_are_written_in_order() {
+fn a_vectored_write_above_the_system_limit_keeps_its_order() {
     for (_dir, disk) in disks() {
         let bytes: Vec<u8> = (0..5000_u32).map(|n| (n % 251) as u8).collect();
         let mut parts: Vec<&[u8]> = bytes.chunks(3).collect();
@@ -90,7 +90,7 @@ fn a_reservation_keeps_the_length() {
 }
 
 #[test]
-fn a_lock_is_taken_once() {
+fn the_directory_lock_is_exclusive() {
     let (dir, disk) = disk();
     disk.lock("LOCK").unwrap();
     let other = RealDisk::open(dir.path()).unwrap();
@@ -140,7 +140,7 @@ fn many_files_are_synced_concurrently() {
 }
 
 #[test]
-fn directories_on_the_way_are_made_and_counted() {
+fn missing_parent_directories_are_counted_and_created() {
     let (dir, _disk) = disk();
     let deep = dir.path().join("a/b/c");
     assert_eq!(missing(&deep), 3);

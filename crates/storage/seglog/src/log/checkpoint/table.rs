@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_reads_back() {
+    fn a_checkpoint_round_trips() {
         let bytes = table().encode();
         assert_eq!(Table::decode(&bytes, "c").unwrap(), table());
     }
@@ -318,7 +318,7 @@ mod tests {
         ffffffffffffffffffffffffffffffff0000000000000002000000000000000cb03cca53";
 
     #[test]
-    fn segments_rewritten_need_a_later_version() {
+    fn rewritten_segments_raise_the_checkpoint_version() {
         assert_eq!(table().encode()[8..10], [0, 1]);
         let mut table = table();
         table.partitions[0].segments[0].generation = u16::MAX;

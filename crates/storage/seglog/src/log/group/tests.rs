@@ -81,7 +81,7 @@ fn decode(bytes: &[u8], place: JournalPosition) -> Option<(GroupHead, Vec<GroupE
 
 proptest! {
     #[test]
-    fn a_group_reads_back(entries in entries()) {
+    fn a_commit_group_round_trips(entries in entries()) {
         let (head, bytes) = encoded(&entries);
         prop_assert_eq!(decode(&bytes, head.place), Some((head, entries)));
     }
@@ -101,13 +101,13 @@ proptest! {
     }
 
     #[test]
-    fn random_bytes_are_no_group(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
+    fn random_bytes_are_not_a_commit_group(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
         prop_assert_eq!(decode(&bytes, JournalPosition { file: 0, position: 0 }), None);
     }
 }
 
 #[test]
-fn a_group_counts_only_in_its_own_place_and_journal() {
+fn a_commit_group_is_valid_only_at_its_own_position_and_journal() {
     let (head, bytes) = encoded(&[]);
     let elsewhere = JournalPosition {
         position: 4096,
@@ -129,7 +129,7 @@ fn a_group_counts_only_in_its_own_place_and_journal() {
 }
 
 #[test]
-fn sizes_from_outside_are_bounded_by_the_file() {
+fn forged_sizes_are_bounded_by_the_file_length() {
     let place = JournalPosition {
         file: 0,
         position: 0,

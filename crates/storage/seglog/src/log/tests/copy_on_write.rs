@@ -14,7 +14,7 @@ fn nearly_full(prepare: Prepare, room: u64) -> Rig {
         reserve_bytes: 6 * 4096,
         ..options()
     };
-    let rig = Rig::with(SimDisk::new(1), options).unwrap();
+    let rig = Rig::empty(options);
     rig.create(&[partition(0), partition(1)], settings(4096));
     for base in 0..6 {
         rig.queue(1, base, 3000).unwrap();
@@ -24,7 +24,7 @@ fn nearly_full(prepare: Prepare, room: u64) -> Rig {
     rig.append(0..3, 700);
     rig.flush_and_save();
     prepare(&rig.disk);
-    rig.disk.set_capacity(Some(rig.disk.used() + room));
+    rig.leave_room(room);
     rig
 }
 
@@ -52,7 +52,7 @@ fn fill(rig: &Rig) {
 }
 
 #[test]
-fn a_full_disk_refuses_appends_and_lets_topics_go() {
+fn a_full_disk_refuses_appends_but_allows_dropping_partitions() {
     for prepare in [EVERY_BLOCK, SHARED_BLOCKS] {
         for room in (0..40_000).step_by(1000) {
             let rig = nearly_full(prepare, room);
@@ -64,9 +64,7 @@ fn a_full_disk_refuses_appends_and_lets_topics_go() {
             assert!(dropped.is_ok(), "{room}: {dropped:?}");
             // Blocks shared with the reflink copy are freed only when the copy is removed.
             rig.disk.forget_copies();
-            for _ in 0..5 {
-                rig.log.run_background_steps();
-            }
+            rig.settle();
             assert_eq!(
                 rig.log.health(),
                 Health::Ok,
@@ -93,21 +91,18 @@ fn rejected_batches_never_reappear_after_a_crash() {
 }
 
 #[test]
-fn a_refused_group_is_not_taken_for_the_next_one_in_another_file() {
+fn recovery_does_not_mistake_a_rejected_group_for_its_successor() {
     let rig = Rig::new();
     // These appends leave two free pages in the first journal file.
     rig.append(0..5, 700);
     rig.flush_and_save();
     rig.disk.set_copy_on_write(true);
     // Only the group's header and table fit; the end of its batch does not.
-    rig.disk.set_capacity(Some(rig.disk.used() + 4096));
+    rig.leave_room(4096);
     rig.queue(0, 5, 5000).unwrap();
     rig.log.commit_step();
     assert_eq!(rig.acked(), [Err(AppendError::Full)]);
-    rig.disk.set_capacity(None);
-    while rig.log.health() != Health::Ok {
-        rig.log.flush_step();
-    }
+    rig.make_room();
     rig.append(5..8, 9000);
     let rig = rig.crash(Crash::KeepAll);
     assert_eq!(rig.end(), 8);

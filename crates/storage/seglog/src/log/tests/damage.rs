@@ -11,23 +11,10 @@ fn damage_in_a_segment_is_reported_and_the_rest_is_served() {
     let path = rig.file("0000.segment");
     // Corrupt the third batch's stored header, batch header and records in turn.
     let third = 64 + 2 * (32 + batch(0, 500).header().size as u64);
-    for byte in [
-        third,
-        third + 9,
-        third + 32,
-        third + 32 + 13,
-        third + 32 + 300,
-    ] {
+    for byte in [0, 9, 32, 32 + 13, 32 + 300].map(|at| third + at) {
         rig.flip(&path, byte);
-        let expected = ReadError::Damaged {
-            at: offset(2),
-            resume_at: offset(3),
-        };
-        assert_eq!(
-            rig.log.read(partition(0), offset(2), 100),
-            Err(expected),
-            "byte {byte}"
-        );
+        let read = rig.log.read(partition(0), offset(2), 100);
+        assert_eq!(read, Err(damaged(2, 3)), "byte {byte}");
         let before = rig.log.read(partition(0), offset(0), 9000).unwrap();
         assert_eq!(before, [batch(0, 500), batch(1, 500)], "byte {byte}");
         rig.check_records(3..20, 500);
@@ -38,7 +25,7 @@ fn damage_in_a_segment_is_reported_and_the_rest_is_served() {
 }
 
 #[test]
-fn a_missing_segment_is_damage_up_to_the_next() {
+fn a_missing_segment_is_reported_as_damage_up_to_the_next_segment() {
     let rig = Rig::new();
     rig.append(0..20, 500);
     rig.flush_and_save();
@@ -54,11 +41,7 @@ fn a_missing_segment_is_damage_up_to_the_next() {
 }
 
 #[test]
-fn indexes_are_made_again_when_they_are_missing_damaged_or_stale() {
-    let files = |rig: &Rig, suffix: &str| -> Vec<String> {
-        let files = rig.disk.files().into_iter().map(|(path, _)| path);
-        files.filter(|path| path.ends_with(suffix)).collect()
-    };
+fn missing_damaged_or_stale_indexes_are_rebuilt() {
     let spoil: [(&str, Spoil); 3] = [
         ("missing", |disk, path| disk.remove(path).unwrap()),
         ("damaged", |disk, path| assert!(disk.flip_bit(path, 5, 1))),
@@ -76,8 +59,8 @@ fn indexes_are_made_again_when_they_are_missing_damaged_or_stale() {
         let rig = Rig::new();
         rig.append(0..30, 500);
         rig.log.close();
-        let indexes = files(&rig, ".index");
-        assert_eq!(indexes.len(), files(&rig, ".segment").len());
+        let indexes = rig.files(".index");
+        assert_eq!(indexes.len(), rig.files(".segment").len());
         indexes.iter().for_each(|path| spoil(&rig.disk, path));
         let rig = rig.crash(Crash::KeepAll);
         rig.check_records(0..30, 500);
@@ -107,10 +90,7 @@ fn a_lost_newest_segment_costs_its_own_records_only() {
         rig.flush_and_save();
         assert_eq!(rig.log.health(), Health::Ok);
         let rig = rig.crash(Crash::LoseAll);
-        let expected = ReadError::Damaged {
-            at: offset(8),
-            resume_at: offset(9),
-        };
+        let expected = damaged(8, 9);
         assert_eq!(rig.log.read(partition(0), offset(8), 100), Err(expected));
         rig.check_records(9..14, 500);
     }
@@ -121,13 +101,12 @@ fn corrupt_missing_and_truncated_segments_are_restored() {
     let rig = Rig::new();
     rig.append(0..20, 500);
     rig.flush_and_save();
-    let files = rig.disk.files().into_iter().map(|(path, _)| path);
-    let segments: Vec<String> = files.filter(|path| path.ends_with(".segment")).collect();
+    let segments = rig.files(".segment");
     // Each segment holds six batches.
     let [first, second] = &segments[..2] else {
         panic!("{segments:?}")
     };
-    let whole = [first, second].map(|path| contents(&rig.disk, path));
+    let whole = [first, second].map(|path| rig.disk.contents(path).unwrap());
     let stored = 32 + batch(0, 500).header().size as u64;
     // Corrupt the stored headers of two adjacent batches.
     rig.flip(first, 64 + 2 * stored);
@@ -155,20 +134,13 @@ fn corrupt_missing_and_truncated_segments_are_restored() {
     rig.check_records(0..20, 500);
     let rig = rig.crash(Crash::LoseAll);
     rig.check_records(0..20, 500);
-    let after = [first, second].map(|path| contents(&rig.disk, path));
+    let after = [first, second].map(|path| rig.disk.contents(path).unwrap());
     assert!(whole == after, "the files are what they were");
 }
 
 fn restore(rig: &Rig, bases: std::ops::Range<u64>) {
     let batches = bases.map(|base| batch(base, 500)).collect();
     rig.log.restore(partition(0), batches).unwrap();
-}
-
-fn contents(disk: &SimDisk, path: &str) -> Vec<u8> {
-    let file = disk.open(path).unwrap();
-    let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
-    file.read_at(&mut bytes, 0).unwrap();
-    bytes
 }
 
 #[test]

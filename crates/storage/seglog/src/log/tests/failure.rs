@@ -6,7 +6,7 @@ use super::*;
 fn a_full_disk_refuses_all_that_is_queued_and_recovers() {
     let rig = Rig::new();
     rig.append(0..5, 500);
-    rig.disk.set_capacity(Some(rig.disk.used()));
+    rig.leave_room(0);
     let mut base = 5;
     while rig.log.health() == Health::Ok {
         assert!(base < 1000, "the disk never was full");
@@ -21,24 +21,14 @@ fn a_full_disk_refuses_all_that_is_queued_and_recovers() {
         }
         base = rig.end();
         let acked = rig.acked();
-        let first_refused = acked
-            .iter()
-            .position(|ack| ack.is_err())
-            .unwrap_or(acked.len());
-        assert!(
-            acked[first_refused..]
-                .iter()
-                .all(|ack| *ack == Err(AppendError::Full))
-        );
+        let mut refused = acked.iter().skip_while(|ack| ack.is_ok());
+        assert!(refused.all(|ack| *ack == Err(AppendError::Full)));
     }
     assert_eq!(rig.log.health(), Health::Full);
     assert_eq!(rig.queue(0, base, 1), Err(AppendError::Full));
     let end = rig.end();
     rig.check_sizes(0..end);
-    rig.disk.set_capacity(None);
-    while rig.log.health() != Health::Ok {
-        rig.log.flush_step();
-    }
+    rig.make_room();
     assert_eq!(rig.acked(), []);
     // The caller resumes from the durable end offset.
     rig.append(end..end + 3, 3000);
@@ -60,16 +50,13 @@ fn startup_on_a_full_disk_serves_existing_records() {
     rig.log.drop_partitions(&[partition(2)]).unwrap();
     let rig = rig.crash(Crash::LoseAll);
     assert_eq!(rig.log.partitions(), [partition(0), partition(1)]);
-    rig.disk.set_capacity(None);
-    while rig.log.health() != Health::Ok {
-        rig.log.flush_step();
-    }
+    rig.make_room();
     rig.append(9..12, 2000);
     rig.crash(Crash::LoseAll).check_records(0..12, 2000);
 }
 
 #[test]
-fn a_failed_sync_ends_the_log_and_is_never_repeated() {
+fn a_failed_sync_stops_the_log_and_is_never_retried() {
     let rig = Rig::new();
     rig.append(0..2, 100);
     rig.queue(0, 2, 100).unwrap();
@@ -91,20 +78,15 @@ fn a_failed_sync_ends_the_log_and_is_never_repeated() {
         rig.log.mark_durable_end();
     }
     rig.log.close();
-    let changes = rig
-        .disk
-        .ops_since(before)
-        .into_iter()
-        .filter(|op| op.kind.changes())
-        .count();
-    assert_eq!(changes, 0);
+    let ops = rig.disk.ops_since(before);
+    assert!(!ops.iter().any(|op| op.kind.changes()), "{ops:?}");
     rig.check_records(0..2, 100);
     let rig = rig.crash(Crash::LoseAll);
     rig.check_records(0..2, 100);
 }
 
 #[test]
-fn a_failed_segment_sync_ends_the_log_too() {
+fn a_failed_segment_sync_stops_the_log() {
     let rig = Rig::new();
     rig.append(0..2, 100);
     rig.log.flush_step();
@@ -122,14 +104,11 @@ fn a_panicking_callback_poisons_the_log() {
         .unwrap();
     let done: AppendDone = Box::new(|_| panic!("a caller's mistake"));
     store.append(partition(0), batch(0, 10), done).unwrap();
-    test_support::eventually("the log ends", Duration::from_secs(5), || {
+    eventually("the log ends", TIMEOUT, || {
         matches!(store.health(), Health::Failed(_))
     });
-    assert!(
-        store
-            .create_partitions(&[partition(1)], settings(4096))
-            .is_err()
-    );
+    let created = store.create_partitions(&[partition(1)], settings(4096));
+    assert!(created.is_err());
     assert!(store.read(partition(0), offset(0), 100).is_ok());
 }
 
@@ -144,7 +123,7 @@ fn a_full_disk_allows_changes_that_free_space() {
     assert_eq!(rig.log.stats().journal_files, 3);
     rig.flush_and_save();
     rig.acked();
-    rig.disk.set_capacity(Some(rig.disk.used()));
+    rig.leave_room(0);
     let mut base = 0;
     while rig.log.health() == Health::Ok {
         rig.queue(0, base, 3000).unwrap();
@@ -161,9 +140,7 @@ fn a_full_disk_allows_changes_that_free_space() {
     let bounds = rig.log.delete_before(partition(1), offset(1)).unwrap();
     assert_eq!(bounds.start, offset(1));
     rig.log.drop_partitions(&[partition(1)]).unwrap();
-    for _ in 0..5 {
-        rig.log.run_background_steps();
-    }
+    rig.settle();
     assert_eq!(
         rig.log.health(),
         Health::Ok,
@@ -185,15 +162,14 @@ fn the_reserve_outlasts_restarts_on_a_disk_that_others_fill() {
         ..options()
     };
     for (is_flushed, is_closed) in [(true, true), (true, false), (false, true), (false, false)] {
-        let mut rig = Rig::with(SimDisk::new(1), options()).unwrap();
-        let created = rig.log.create_partitions(&[partition(0)], settings(4096));
-        created.unwrap();
+        let mut rig = Rig::empty(options());
+        rig.create(&[partition(0)], settings(4096));
         rig.append(0..200, 1000);
         if is_flushed {
             rig.flush_and_save();
         }
         for _ in 0..3 {
-            rig.disk.set_capacity(Some(rig.disk.used()));
+            rig.leave_room(0);
             if is_closed {
                 rig.log.close();
             }
@@ -204,7 +180,7 @@ fn the_reserve_outlasts_restarts_on_a_disk_that_others_fill() {
         }
         let case = format!("flushed: {is_flushed}, closed: {is_closed}");
         assert_eq!(rig.log.health(), Health::Full, "{case}");
-        rig.disk.set_capacity(Some(rig.disk.used()));
+        rig.leave_room(0);
         rig.log.drop_partitions(&[partition(0)]).expect(&case);
         while rig.log.flush_step() == StepOutcome::Worked {}
         assert_eq!(rig.log.health(), Health::Ok, "{case}");
@@ -220,7 +196,7 @@ fn the_reserve_is_kept_for_checkpoints() {
     rig.append(3..6, 500);
     assert!(reserved(&rig));
     // Flushing does not use the reserve.
-    rig.disk.set_capacity(Some(rig.disk.used()));
+    rig.leave_room(0);
     while rig.log.health() == Health::Ok {
         let end = rig.end();
         rig.append(end..end + 1, 500);
@@ -234,7 +210,7 @@ fn the_reserve_is_kept_for_checkpoints() {
     let end = rig.end();
     rig.append(end..end + 1, 500);
     rig.log.flush_step();
-    rig.disk.set_capacity(Some(rig.disk.used()));
+    rig.leave_room(0);
     assert_eq!(rig.log.checkpoint_step(), StepOutcome::Worked);
     assert_eq!((rig.log.health(), reserved(&rig)), (Health::Full, false));
     rig.disk.set_capacity(None);
@@ -243,12 +219,11 @@ fn the_reserve_is_kept_for_checkpoints() {
 }
 
 #[test]
-fn a_full_disk_is_tried_again_though_nothing_waits_to_flush() {
+fn an_idle_log_notices_when_a_full_disk_has_space_again() {
     let options = LogOptions {
         reserve_bytes: 0,
         ..options()
     };
-    let soon = Duration::from_secs(5);
     let disk = SimDisk::new(1);
     let store = LogStore::open(Arc::new(disk.another_process()), options, None).unwrap();
     let one_segment = PartitionSettings {
@@ -262,7 +237,7 @@ fn a_full_disk_is_tried_again_though_nothing_waits_to_flush() {
         let done: AppendDone = Box::new(|result| result.unwrap());
         store.append(partition(0), batch(base, 500), done).unwrap();
     }
-    test_support::eventually("all is flushed, and nothing more comes", soon, || {
+    eventually("all is flushed, and nothing more comes", TIMEOUT, || {
         let log = &store.log;
         let end = log.bounds(partition(0)).unwrap().end;
         end == offset(20) && !log.journal.lock().is_unmarked() && log.unflushed().is_none()
@@ -270,9 +245,11 @@ fn a_full_disk_is_tried_again_though_nothing_waits_to_flush() {
     // Leave no space for the checkpoint that retention triggers.
     disk.set_capacity(Some(disk.used()));
     store.retain(&BTreeMap::new()).unwrap();
-    test_support::eventually("the disk is full", soon, || store.health() == Health::Full);
+    eventually("the disk is full", TIMEOUT, || {
+        store.health() == Health::Full
+    });
     disk.set_capacity(None);
-    test_support::eventually("the disk has space again", soon, || {
+    eventually("the disk has space again", TIMEOUT, || {
         store.health() == Health::Ok
     });
 }
@@ -310,19 +287,17 @@ fn filled() -> Rig {
         reserve_bytes: 32 * 1024,
         ..options()
     };
-    let rig = Rig::with(SimDisk::new(1), options).unwrap();
+    let rig = Rig::empty(options);
     rig.create(&[partition(0)], settings(24 * 1024));
     rig.append(0..300, 500);
     rig.flush_and_save();
-    rig.disk.set_capacity(Some(rig.disk.used()));
+    rig.leave_room(0);
     while rig.log.health() == Health::Ok {
         let end = rig.end();
         rig.queue(0, end, 500).unwrap();
         rig.log.commit_step();
         // Also use up the space that shrinking the journal frees.
-        for _ in 0..5 {
-            rig.log.run_background_steps();
-        }
+        rig.settle();
         rig.acked();
     }
     rig
@@ -342,12 +317,9 @@ fn compaction_makes_room_on_a_full_disk() {
             .unwrap();
     }
     assert!(rig.log.size(partition(0)).unwrap() < size / 2);
-    let segments = rig.disk.files().into_iter();
-    let segments = segments.filter(|(path, _)| path.ends_with(".segment"));
-    assert_eq!(segments.count(), parts.len(), "the newest one too");
-    for _ in 0..5 {
-        rig.log.run_background_steps();
-    }
+    let segments = rig.files(".segment");
+    assert_eq!(segments.len(), parts.len(), "the newest one too");
+    rig.settle();
     assert_eq!(rig.log.health(), Health::Ok);
     rig.append(end..end + 1, 500);
     let rig = rig.crash(Crash::LoseAll);
@@ -379,9 +351,7 @@ fn a_compaction_larger_than_the_reserve_changes_nothing() {
     }
     // The reserve was restored, so the drop succeeds.
     rig.log.drop_partitions(&[partition(0)]).unwrap();
-    for _ in 0..5 {
-        rig.log.run_background_steps();
-    }
+    rig.settle();
     assert_eq!(rig.log.health(), Health::Ok);
 }
 
@@ -404,21 +374,20 @@ fn with_whole_ring() -> Rig {
 fn the_journal_shrinks_on_a_small_disk() {
     let rig = with_whole_ring();
     // The ring may use an eighth of the disk, which is two journal files at this capacity.
-    rig.disk
-        .set_capacity(Some(rig.disk.used() + 14 * 32 * 1024));
+    rig.leave_room(14 * 32 * 1024);
     for files in [2, 1, 1] {
         let end = rig.end();
         rig.append(end..end + 1, 500);
         rig.flush_and_save();
         assert_eq!(rig.log.stats().journal_files, files);
-        rig.disk.set_capacity(Some(rig.disk.used() + 16 * 1024));
+        rig.leave_room(16 * 1024);
     }
     let end = rig.end();
     let rig = rig.crash(Crash::Reordered);
     assert_eq!(rig.end(), end);
     // The ring reuses a single file while the disk is small, and grows again when it is large.
     let room = 5 * 32 * 1024;
-    rig.disk.set_capacity(Some(rig.disk.used() + room));
+    rig.leave_room(room);
     rig.append(end..end + 40, 3000);
     assert_eq!(rig.log.stats().journal_files, 1);
     rig.disk.set_capacity(None);
@@ -429,7 +398,7 @@ fn the_journal_shrinks_on_a_small_disk() {
 #[test]
 fn a_full_disk_gets_space_from_the_journal() {
     let rig = with_whole_ring();
-    rig.disk.set_capacity(Some(rig.disk.used()));
+    rig.leave_room(0);
     let end = rig.end();
     // The two freed journal files hold about 15 records, after the reserve and a partial segment.
     for _ in 0..100 {

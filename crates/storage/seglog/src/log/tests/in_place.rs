@@ -15,7 +15,7 @@ fn in_place_options() -> LogOptions {
 
 /// Returns a log with one large record, whose segment is ready for writes in place.
 fn rig() -> Rig {
-    let rig = Rig::with(SimDisk::new(1), in_place_options()).unwrap();
+    let rig = Rig::empty(in_place_options());
     rig.create(&[partition(0)], settings(64 * 1024));
     rig.append(0..1, LARGE);
     rig.flush_and_save();
@@ -32,13 +32,12 @@ fn checkpoint_version(rig: &Rig) -> u8 {
 
 fn is_journaled(rig: &Rig, base: u64) -> bool {
     let frame = batch(base, LARGE).bytes().clone();
-    let files = rig.disk.files().into_iter();
-    let mut journal = files.filter(|(path, _)| path.ends_with(".journal"));
-    journal.any(|(path, _)| {
-        contents(rig, &path)
+    let holds = |path: &String| {
+        contents(rig, path)
             .windows(frame.len())
             .any(|it| it == frame)
-    })
+    };
+    rig.files(".journal").iter().any(holds)
 }
 
 #[test]
@@ -114,8 +113,8 @@ fn retention_and_compaction_spare_a_segment_while_a_run_is_written() {
 }
 
 #[test]
-fn older_releases_are_kept_out_only_from_a_large_append_to_a_clean_stop() {
-    let small = Rig::with(SimDisk::new(1), in_place_options()).unwrap();
+fn a_large_append_raises_the_format_version_until_a_clean_shutdown() {
+    let small = Rig::empty(in_place_options());
     small.create(&[partition(0)], settings(64 * 1024));
     small.append(0..3, 10);
     small.flush_and_save();
@@ -169,17 +168,16 @@ fn concurrent_steps_lose_and_reorder_nothing() {
                     let (sender, acked) = std::sync::mpsc::channel();
                     let done = Box::new(move |result| sender.send(result).unwrap());
                     store.append(id, nth(base), done).unwrap();
-                    assert_eq!(acked.recv_timeout(Duration::from_secs(60)), Ok(Ok(())));
+                    assert_eq!(acked.recv_timeout(TIMEOUT), Ok(Ok(())));
                     assert_eq!(store.read(id, offset(base), 1).unwrap(), [nth(base)]);
                 }
             });
         }
     });
     let rig = Rig::on(disk.crash(Crash::LoseAll, 0));
-    for (id, base) in ids
-        .into_iter()
-        .flat_map(|id| (0..300).map(move |base| (id, base)))
-    {
-        assert_eq!(rig.log.read(id, offset(base), 1).unwrap(), [nth(base)]);
+    for id in ids {
+        for base in 0..300 {
+            assert_eq!(rig.log.read(id, offset(base), 1).unwrap(), [nth(base)]);
+        }
     }
 }

@@ -17,7 +17,7 @@ fn a_batch_is_readable_once_it_is_durable_and_not_before() {
 }
 
 #[test]
-fn a_time_is_found_in_segments_and_in_memory() {
+fn a_timestamp_lookup_searches_segments_and_memory() {
     let rig = Rig::new();
     rig.append(0..20, 500);
     rig.log.flush_step();
@@ -82,7 +82,7 @@ fn a_dropped_partition_is_gone_and_can_be_made_again() {
 }
 
 #[test]
-fn the_start_moves_and_whole_segments_go() {
+fn deleting_records_moves_the_start_and_removes_whole_segments() {
     let rig = Rig::new();
     rig.append(0..30, 500);
     rig.flush_and_save();
@@ -101,7 +101,7 @@ fn the_start_moves_and_whole_segments_go() {
 }
 
 #[test]
-fn retention_by_time_takes_the_newest_segment_too_once_all_is_old() {
+fn retention_removes_the_active_segment_once_all_records_have_expired() {
     let rig = Rig::new();
     rig.append(0..30, 500);
     rig.log.retain(&aged(30));
@@ -115,12 +115,7 @@ fn retention_by_time_takes_the_newest_segment_too_once_all_is_old() {
     assert!((14..=20).contains(&start), "{start}");
     rig.log.retain(&aged(30));
     rig.flush_and_save();
-    assert!(
-        !rig.disk
-            .files()
-            .iter()
-            .any(|(path, _)| path.ends_with(".segment"))
-    );
+    assert_eq!(rig.files(".segment"), [""; 0]);
     let rig = rig.crash(Crash::LoseAll);
     let bounds = rig.log.bounds(partition(0)).unwrap();
     assert_eq!((bounds.start, bounds.end), (offset(30), offset(30)));
@@ -173,7 +168,7 @@ fn a_segment_is_written_and_synced_through_one_descriptor() {
         open_files_max: 2,
         ..options()
     };
-    let rig = Rig::with(SimDisk::new(1), few).unwrap();
+    let rig = Rig::empty(few);
     rig.create(&[partition(0)], settings(2048));
     for base in 0..8 {
         rig.append(base..base + 1, 600);
@@ -182,8 +177,7 @@ fn a_segment_is_written_and_synced_through_one_descriptor() {
     }
     rig.append(8..9, 600);
     rig.log.flush_step();
-    let mut files = rig.disk.files().into_iter().map(|(path, _)| path);
-    let newest = files.rfind(|path| path.ends_with(".segment"));
+    let newest = rig.files(".segment").pop();
     // Reads of older segments evict the active segment from the file cache.
     for at in 0..6 {
         rig.log.read(partition(0), offset(at), 100).unwrap();
@@ -231,13 +225,13 @@ fn a_slowly_filling_segment_rolls_for_retention_by_time() {
 
 /// There may be more partitions than file descriptors.
 #[test]
-fn however_many_partitions_there_are_few_files_are_open() {
+fn the_open_file_limit_holds_with_more_partitions_than_descriptors() {
     let few = LogOptions {
         open_files_max: 6,
         unflushed_bytes_max: 1 << 20,
         ..options()
     };
-    let rig = Rig::with(SimDisk::new(1), few).unwrap();
+    let rig = Rig::empty(few);
     let ids: Vec<PartitionId> = (0..40).map(partition).collect();
     rig.create(&ids, settings(4096));
     let check = |when: &str| {
@@ -268,7 +262,7 @@ fn new_appends_do_not_starve_a_flush_at_the_open_file_limit() {
         open_files_max: 4,
         ..options()
     };
-    let rig = Rig::with(SimDisk::new(1), few).unwrap();
+    let rig = Rig::empty(few);
     let ids: Vec<PartitionId> = (0..6).map(partition).collect();
     rig.create(&ids, settings(4096));
     // Each flush can write two of the six partitions.

@@ -26,7 +26,7 @@ fn acked_records_survive_every_crash_at_every_stage() {
 }
 
 #[test]
-fn the_ring_is_used_again_and_again() {
+fn journal_files_are_reused() {
     let rig = Rig::new();
     rig.append(0..200, 3000);
     assert!(rig.log.stats().journal_files <= 3);
@@ -36,7 +36,7 @@ fn the_ring_is_used_again_and_again() {
 }
 
 #[test]
-fn a_clean_end_leaves_nothing_to_replay() {
+fn a_clean_shutdown_completes_queued_appends_and_loses_nothing() {
     let rig = Rig::new();
     rig.append(0..30, 500);
     rig.queue(0, 30, 500).unwrap();
@@ -83,21 +83,17 @@ fn a_bad_table_below_the_durable_end_refuses_the_start_and_changes_nothing() {
         let (rig, path, _) = two_groups(true);
         rig.flip(&path, group + byte);
         let disk = rig.disk.crash(Crash::KeepAll, 1);
-        let before: Vec<_> = disk
-            .files()
-            .iter()
-            .map(|(path, _)| disk.contents(path))
-            .collect();
+        let contents = || -> Vec<_> {
+            let files = disk.files();
+            files.iter().map(|(path, _)| disk.contents(path)).collect()
+        };
+        let before = contents();
         let error = Rig::try_on(disk.another_process())
             .map(|rig| rig.end())
             .unwrap_err();
         let text = error.to_string();
         assert!(text.contains("journal/00000000.journal at byte"), "{text}");
-        let after: Vec<_> = disk
-            .files()
-            .iter()
-            .map(|(path, _)| disk.contents(path))
-            .collect();
+        let after = contents();
         // The failed startup may have added only the lock file.
         assert!(before.iter().all(|contents| after.contains(contents)));
     }
@@ -109,17 +105,14 @@ fn a_corrupt_durable_frame_fails_reads_but_not_startup() {
     rig.flip(&path, second - 4096 + 2000);
     let rig = rig.crash(Crash::KeepAll);
     assert_eq!(rig.end(), 2);
-    let expected = ReadError::Damaged {
-        at: offset(0),
-        resume_at: offset(1),
-    };
+    let expected = damaged(0, 1);
     assert_eq!(rig.log.read(partition(0), offset(0), 100), Err(expected));
     rig.check_records(1..2, 3000);
     assert_eq!(rig.log.stats().damaged_segments, 1);
 }
 
 #[test]
-fn one_copy_of_the_checkpoint_is_enough_and_none_is_not() {
+fn startup_needs_one_intact_copy_of_the_checkpoint() {
     let flushed = || {
         let rig = Rig::new();
         rig.append(0..10, 300);
@@ -161,16 +154,9 @@ fn a_journal_of_another_file_size_is_replayed_and_replaced() {
     let rig = Rig::with(disk, larger).unwrap();
     rig.append(9..40, 2000);
     rig.check_records(0..40, 2000);
-    let sizes = rig
-        .disk
-        .files()
-        .into_iter()
-        .filter(|(path, _)| path.ends_with(".journal"));
-    assert!(
-        sizes
-            .map(|(_, bytes)| bytes)
-            .all(|bytes| bytes == 64 * 1024)
-    );
+    for path in rig.files(".journal") {
+        assert_eq!(rig.disk.contents(&path).unwrap().len(), 64 * 1024);
+    }
 }
 
 #[test]
@@ -183,12 +169,12 @@ fn a_second_process_is_locked_out() {
 }
 
 #[test]
-fn a_close_is_clean_however_few_files_may_be_open() {
+fn shutdown_is_clean_with_a_low_open_file_limit() {
     let few = LogOptions {
         open_files_max: 4,
         ..options()
     };
-    let rig = Rig::with(SimDisk::new(1), few).unwrap();
+    let rig = Rig::empty(few);
     let ids: Vec<PartitionId> = (0..5).map(partition).collect();
     rig.create(&ids, settings(4096));
     for base in 0..3 {

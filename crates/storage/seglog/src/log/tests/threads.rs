@@ -1,7 +1,7 @@
 //! Power cuts at random moments while the log's threads run and partitions are created and dropped.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::thread;
 
 use super::*;
@@ -14,7 +14,7 @@ const BATCHES: u64 = 40;
 type AckedPartitions = Mutex<BTreeMap<u32, (u32, u64)>>;
 
 /// Repeatedly creates a partition, fills it, advances its start offset and drops it.
-fn write(store: &LogStore, index: u32, known: &Arc<AckedPartitions>) {
+fn write(store: &LogStore, index: u32, known: &Arc<AckedPartitions>, cuts: &AtomicUsize) {
     let settings = PartitionSettings {
         retention_bytes: Some(8 * 1024),
         ..settings(4096)
@@ -25,7 +25,9 @@ fn write(store: &LogStore, index: u32, known: &Arc<AckedPartitions>) {
             .unwrap();
         known.lock().insert(index, (round, 0));
         fill(store, index, known);
-        test_support::eventually("all acked", Duration::from_secs(20), || {
+        let has_cut = || cuts.load(Ordering::Relaxed) > round as usize;
+        eventually("a power cut for each round", TIMEOUT, has_cut);
+        eventually("all acked", TIMEOUT, || {
             known
                 .lock()
                 .get(&index)
@@ -101,12 +103,12 @@ fn acked_records_survive_power_cuts_while_threads_run() {
     let disk = SimDisk::new(5);
     let known = Arc::new(AckedPartitions::default());
     let store = LogStore::open(Arc::new(disk.another_process()), options(), None).unwrap();
-    let writing = AtomicBool::new(true);
+    let (writing, cuts) = (AtomicBool::new(true), AtomicUsize::new(0));
     thread::scope(|scope| {
         let writers: Vec<_> = (0..WRITERS)
             .map(|index| {
-                let (store, known) = (&store, &known);
-                scope.spawn(move || write(store, index, known))
+                let (store, known, cuts) = (&store, &known, &cuts);
+                scope.spawn(move || write(store, index, known, cuts))
             })
             .collect();
         scope.spawn(|| {
@@ -115,14 +117,13 @@ fn acked_records_survive_power_cuts_while_threads_run() {
                 thread::yield_now();
             }
         });
-        let mut cuts = 0;
         while !writers.iter().all(thread::ScopedJoinHandle::is_finished) {
-            let how = Crash::ALL[cuts % Crash::ALL.len()];
-            cut(&disk, &known, how, cuts as u64);
-            cuts += 1;
+            let number = cuts.load(Ordering::Relaxed);
+            let how = Crash::ALL[number % Crash::ALL.len()];
+            cut(&disk, &known, how, number as u64);
+            cuts.store(number + 1, Ordering::Relaxed);
         }
         writing.store(false, Ordering::Relaxed);
-        assert!(cuts > 3, "{cuts} power cuts");
     });
     drop(store);
     let rig = Rig::on(disk);

@@ -1,13 +1,17 @@
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use model::{LeaderEpoch, PartitionId};
 use seglog::AppendError;
+use test_support::eventually;
 use wire::Batch;
 
 use crate::engines::Engine;
-use crate::fixture::{TestStore, acked, base_of, blob, offset, partition, queue, texts, values};
+use crate::fixture::{
+    KEEP, TIMEOUT, TestStore, acked, base_of, blob, offset, partition, queue, record_at, texts,
+    values,
+};
 
 pub(super) fn acked_batches_read_back_in_order(engine: Engine) {
     let bench = TestStore::with_partition(engine);
@@ -31,7 +35,7 @@ pub(super) fn acks_come_in_the_order_of_appends(engine: Engine) {
             order.lock().unwrap().push(n);
             sender.send(result).unwrap();
         });
-        let batch = values(&["x"]).placed_at(offset(n), LeaderEpoch(0));
+        let batch = record_at(n, "x");
         bench.store().append(partition(0), batch, done).unwrap();
     }
     for _ in 0..200 {
@@ -40,21 +44,15 @@ pub(super) fn acks_come_in_the_order_of_appends(engine: Engine) {
     assert_eq!(*order.lock().unwrap(), (0..200).collect::<Vec<u64>>());
 }
 
-pub(super) fn an_append_out_of_order_is_refused(engine: Engine) {
+pub(super) fn an_out_of_order_append_is_refused(engine: Engine) {
     let bench = TestStore::with_partition(engine);
     let place = |base| values(&["x", "y"]).placed_at(offset(base), LeaderEpoch(0));
     let first = queue(bench.store(), partition(0), place(0)).unwrap();
     // The expected offset includes queued batches that are not durable yet.
     for given in [0, 1, 3, (1 << 40) + 1] {
         let error = queue(bench.store(), partition(0), place(given)).unwrap_err();
-        let expected = offset(2);
-        assert_eq!(
-            error,
-            AppendError::OutOfOrder {
-                expected,
-                given: offset(given)
-            }
-        );
+        let (expected, given) = (offset(2), offset(given));
+        assert_eq!(error, AppendError::OutOfOrder { expected, given });
     }
     let second = queue(bench.store(), partition(0), place(2)).unwrap();
     acked(&first).unwrap();
@@ -65,7 +63,7 @@ pub(super) fn an_append_out_of_order_is_refused(engine: Engine) {
 pub(super) fn a_batch_is_readable_when_its_ack_comes(engine: Engine) {
     let bench = TestStore::with_partition(engine);
     for n in 0..50 {
-        let batch = values(&["x"]).placed_at(offset(n), LeaderEpoch(0));
+        let batch = record_at(n, "x");
         acked(&queue(bench.store(), partition(0), batch.clone()).unwrap()).unwrap();
         assert_eq!(bench.bounds(partition(0)), (0, n + 1));
         assert_eq!(bench.read(partition(0), n), Ok(vec![batch]));
@@ -75,17 +73,13 @@ pub(super) fn a_batch_is_readable_when_its_ack_comes(engine: Engine) {
 pub(super) fn append_waits_are_counted(engine: Engine) {
     let bench = TestStore::with_partition(engine);
     bench.append_batch(partition(0), values(&["x"]));
-    let started = Instant::now();
     // The statistics are updated after the acknowledgement.
-    while bench.store().waits().disk.count == 0 {
-        assert!(started.elapsed() < Duration::from_secs(10), "not counted");
-        thread::sleep(Duration::from_millis(1));
-    }
+    eventually("counted", TIMEOUT, || bench.store().waits().disk.count > 0);
     let disk = bench.store().waits().disk;
     assert!(disk.longest > Duration::ZERO && disk.total >= disk.longest);
 }
 
-pub(super) fn batches_of_all_sizes_come_back_byte_for_byte(engine: Engine) {
+pub(super) fn batches_of_all_sizes_read_back_unchanged(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
     let sizes = [0, 1, 1_000, 4_096, 8_192, 65_536, 100_000, 1 << 20];
     let stored: Vec<Batch> = sizes
@@ -103,30 +97,27 @@ pub(super) fn concurrent_appenders_keep_order_and_lose_nothing(engine: Engine) {
     const PARTITIONS: u32 = 6;
     let mut bench = TestStore::new(engine);
     let ids: Vec<PartitionId> = (0..THREADS * PARTITIONS).map(partition).collect();
-    bench.create(&ids, crate::fixture::KEEP);
+    bench.create(&ids, KEEP);
     thread::scope(|scope| {
         for chunk in ids.chunks(PARTITIONS as usize) {
             let store = bench.store();
             scope.spawn(move || append_to_all(store, chunk, 40));
         }
     });
-    for reopened in [false, true] {
-        if reopened {
-            bench.reopen();
-        }
+    bench.before_and_after_reopening(|bench| {
         for id in &ids {
             let read: Vec<String> = bench.read_all(*id, 4_096).iter().flat_map(texts).collect();
             let expected: Vec<String> = (0..40).map(|n| format!("{id} {n}")).collect();
             assert_eq!(read, expected);
         }
-    }
+    });
 }
 
 fn append_to_all(store: &dyn seglog::Store, ids: &[PartitionId], count: u64) {
     let mut waiting = Vec::new();
     for n in 0..count {
         for id in ids {
-            let batch = values(&[&format!("{id} {n}")]).placed_at(offset(n), LeaderEpoch(0));
+            let batch = record_at(n, &format!("{id} {n}"));
             waiting.push(queue(store, *id, batch).unwrap());
         }
     }

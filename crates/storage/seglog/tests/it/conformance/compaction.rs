@@ -71,22 +71,17 @@ pub(super) fn finished_parts_are_rewritten(engine: Engine) {
     // Replace one part, one part with only a gap, and two parts at once.
     let few = |batch: &Batch| batch.header().base_offset.get().is_multiple_of(8);
     let together = parts[2].offsets.start..parts[3].offsets.end;
-    let mut expected = thinned(&all, &parts[0].offsets, few);
-    expected.extend(thinned(&all, &parts[1].offsets, |_| false));
-    expected.extend(thinned(&all, &together, few));
-    replace(
-        &bench,
-        &parts[0].offsets,
-        &thinned(&all, &parts[0].offsets, few),
-    )
-    .unwrap();
-    replace(
-        &bench,
-        &parts[1].offsets,
-        &thinned(&all, &parts[1].offsets, |_| false),
-    )
-    .unwrap();
-    replace(&bench, &together, &thinned(&all, &together, few)).unwrap();
+    let mut expected = Vec::new();
+    let ranges = [
+        (&parts[0].offsets, true),
+        (&parts[1].offsets, false),
+        (&together, true),
+    ];
+    for (offsets, keeps_some) in ranges {
+        let kept = thinned(&all, offsets, |batch| keeps_some && few(batch));
+        replace(&bench, offsets, &kept).unwrap();
+        expected.extend(kept);
+    }
     let rest = |batch: &&Batch| batch.header().base_offset >= together.end;
     expected.extend(all.iter().filter(rest).cloned());
     assert_eq!(bench.read_all(partition(0), 1 << 20), expected);
@@ -110,12 +105,12 @@ pub(super) fn finished_parts_are_rewritten(engine: Engine) {
     assert_eq!(bench.read_all(partition(0), 1 << 20), expected);
 }
 
-pub(super) fn a_read_inside_a_gap_begins_there(engine: Engine) {
+pub(super) fn a_read_inside_a_compacted_range_starts_at_the_requested_offset(engine: Engine) {
     let (bench, all, parts) = filled(engine);
     let offsets = &parts[1].offsets;
     replace(&bench, offsets, &thinned(&all, offsets, |_| false)).unwrap();
     for at in offsets.start.get()..offsets.end.get() {
-        let read = bench.store().read(partition(0), offset(at), 1).unwrap();
+        let read = bench.read_once(at, 1).unwrap();
         let gap = CompactedRange::read(&read[0]).unwrap();
         assert_eq!(gap.offsets, offset(at)..offsets.end);
     }

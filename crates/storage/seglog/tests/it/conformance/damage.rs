@@ -3,12 +3,12 @@ use seglog::ReadError;
 use wire::Batch;
 
 use crate::engines::Engine;
-use crate::fixture::{TestStore, base_of, blob, next_of, offset, partition};
+use crate::fixture::{KEEP, TestStore, assert_err, base_of, blob, next_of, offset, partition};
 
 pub(super) fn a_flipped_bit_is_reported_and_never_served(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
-    bench.create(&[partition(1)], crate::fixture::KEEP);
-    let stored = fill(&bench, 30);
+    bench.create(&[partition(1)], KEEP);
+    let stored = bench.fill(30, 9_000);
     let other = bench.append(partition(1), "elsewhere");
     bench.shut();
     engine.damage(bench.path(), partition(0), offset(12));
@@ -38,7 +38,7 @@ pub(super) fn a_flipped_bit_is_reported_and_never_served(engine: Engine) {
 
 pub(super) fn damage_at_both_ends_leaves_the_middle(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
-    let stored = fill(&bench, 30);
+    let stored = bench.fill(30, 9_000);
     bench.shut();
     engine.damage(bench.path(), partition(0), offset(0));
     engine.damage(bench.path(), partition(0), offset(29));
@@ -50,14 +50,12 @@ pub(super) fn damage_at_both_ends_leaves_the_middle(engine: Engine) {
     for batch in &served {
         assert_eq!(batch, &stored[usize::try_from(base_of(batch)).unwrap()]);
     }
-    let Err(ReadError::Damaged { .. }) = bench.read(partition(0), 0) else {
-        panic!("the damaged batch was served")
-    };
+    assert_err!(bench.read(partition(0), 0), ReadError::Damaged { .. });
 }
 
 pub(super) fn damage_is_repaired_from_another_replica(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
-    let stored = fill(&bench, 30);
+    let stored = bench.fill(30, 9_000);
     bench.shut();
     for base in [0, 12, 13, 29] {
         engine.damage(bench.path(), partition(0), offset(base));
@@ -89,7 +87,7 @@ pub(super) fn damage_is_repaired_from_another_replica(engine: Engine) {
 
 pub(super) fn a_damaged_end_can_be_truncated(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
-    let stored = fill(&bench, 30);
+    let stored = bench.fill(30, 9_000);
     bench.shut();
     engine.damage(bench.path(), partition(0), offset(29));
     bench.open();
@@ -102,12 +100,6 @@ pub(super) fn a_damaged_end_can_be_truncated(engine: Engine) {
     let (served, holes) = walk(&bench);
     assert_eq!((served.len(), holes), (30, Vec::new()));
     assert!(served.starts_with(&stored[..29]) && served.ends_with(&[next]));
-}
-
-fn fill(bench: &TestStore, count: usize) -> Vec<Batch> {
-    (0..count)
-        .map(|seed| bench.append_batch(partition(0), blob(9_000, seed)))
-        .collect()
 }
 
 /// Reads the whole partition, resuming after each damaged range. Returns the batches and the damaged ranges.

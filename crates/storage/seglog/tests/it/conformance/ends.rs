@@ -1,9 +1,8 @@
-use model::LeaderEpoch;
 use seglog::StoreError;
 use wire::Batch;
 
 use crate::engines::Engine;
-use crate::fixture::{TestStore, acked, offset, partition, queue, values};
+use crate::fixture::{TestStore, acked, assert_err, offset, partition, queue, record_at, values};
 
 const VALUE_BYTES: usize = 20_000;
 
@@ -66,10 +65,12 @@ pub(super) fn an_invalid_end_is_rejected(engine: Engine) {
     let bench = TestStore::with_partition(engine);
     let batch = bench.append_batch(partition(0), values(&["a", "b", "c"]));
     for (id, end) in [(partition(0), 1), (partition(9), 0)] {
-        let error = bench.store().set_end(id, offset(end)).unwrap_err();
-        assert!(matches!(error, StoreError::Invalid(_)), "{error}");
+        assert_err!(
+            bench.store().set_end(id, offset(end)),
+            StoreError::Invalid(_)
+        );
     }
     assert_eq!(bench.read(partition(0), 0), Ok(vec![batch]));
-    let next = values(&["d"]).placed_at(offset(3), LeaderEpoch(0));
+    let next = record_at(3, "d");
     acked(&queue(bench.store(), partition(0), next).unwrap()).unwrap();
 }

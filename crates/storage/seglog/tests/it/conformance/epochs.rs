@@ -3,7 +3,9 @@ use seglog::AppendError;
 use wire::Batch;
 
 use crate::engines::Engine;
-use crate::fixture::{TestStore, acked, at, offset, partition, queue, values, values_at};
+use crate::fixture::{
+    TestStore, acked, at, offset, partition, queue, record_at, values, values_at,
+};
 
 fn begin(bench: &TestStore, epoch: u64, value: &str) -> Batch {
     let base = offset(epoch * OFFSETS_PER_EPOCH);
@@ -12,7 +14,7 @@ fn begin(bench: &TestStore, epoch: u64, value: &str) -> Batch {
     batch
 }
 
-pub(super) fn a_later_epoch_leaves_offsets_out(engine: Engine) {
+pub(super) fn a_later_epoch_skips_offsets(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
     let mut expected = vec![bench.append(partition(0), "before")];
     for epoch in [1, 5, 6, 1_000_000] {
@@ -33,7 +35,7 @@ pub(super) fn a_later_epoch_leaves_offsets_out(engine: Engine) {
     assert!(found.is_some_and(|at| at <= offset(5 * OFFSETS_PER_EPOCH)));
 }
 
-pub(super) fn only_the_beginning_of_an_epoch_leaves_offsets_out(engine: Engine) {
+pub(super) fn offsets_may_be_skipped_only_up_to_the_start_of_an_epoch(engine: Engine) {
     let bench = TestStore::with_partition(engine);
     let end = bench.append(partition(0), "a").header().last_offset;
     for base in [end, offset(2), offset(OFFSETS_PER_EPOCH + 1)] {
@@ -46,7 +48,7 @@ pub(super) fn only_the_beginning_of_an_epoch_leaves_offsets_out(engine: Engine) 
         assert_eq!(refused.map(drop), Err(expected));
     }
     begin(&bench, 3, "c");
-    let back = values(&["d"]).placed_at(offset(OFFSETS_PER_EPOCH), LeaderEpoch(0));
+    let back = record_at(OFFSETS_PER_EPOCH, "d");
     assert!(queue(bench.store(), partition(0), back).is_err());
 }
 

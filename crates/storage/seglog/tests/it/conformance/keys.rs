@@ -1,10 +1,8 @@
-use std::path::Path;
-
 use seglog::seal::KEY_CHECK_FILE;
 use seglog::{Sealer, StoreError};
 
-use crate::engines::{Engine, key, key_line};
-use crate::fixture::{TestStore, partition};
+use crate::engines::{Engine, files_below, key, key_line};
+use crate::fixture::{TestStore, assert_err, partition};
 
 pub(super) fn wrong_keys_are_refused_at_open(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
@@ -21,10 +19,8 @@ pub(super) fn wrong_keys_are_refused_at_open(engine: Engine) {
         vec![(Some(key(1)), "without the key")]
     };
     for (sealer, says) in wrong {
-        match engine.open_with(bench.path(), sealer) {
-            Err(StoreError::Key(message)) => assert!(message.contains(says), "{message}"),
-            other => panic!("not refused: {other:?}"),
-        }
+        let refused = engine.open_with(bench.path(), sealer);
+        assert_err!(refused, StoreError::Key(why) if why.contains(says));
     }
     bench.open();
     assert_eq!(bench.read(partition(0), 0), Ok(vec![batch]));
@@ -40,7 +36,7 @@ pub(super) fn a_lost_key_check_is_written_again_for_the_right_keys(engine: Engin
     bench.shut();
     let ring = |lines: &[String]| Sealer::from_text(&lines.join("\n")).unwrap();
     let rotated = || ring(&[key_line(2), key_line(1)]);
-    bench.take(engine.open_with(bench.path(), Some(rotated())).unwrap());
+    bench.open_with(rotated());
     let new = bench.append(partition(0), "sealed with key 2");
     bench.shut();
     let file = bench.path().join(KEY_CHECK_FILE);
@@ -52,24 +48,17 @@ pub(super) fn a_lost_key_check_is_written_again_for_the_right_keys(engine: Engin
         (Some(ring(&[other, key_line(1)])), "give the right key"),
     ];
     for (sealer, says) in wrong {
-        match engine.open_with(bench.path(), sealer) {
-            Err(StoreError::Key(message)) => {
-                assert!(message.contains(says), "{message}");
-                assert!(message.contains("KEY_CHECK is missing"), "{message}");
-                assert!(message.contains("from a backup"), "{message}");
-            }
-            other => panic!("not refused: {other:?}"),
-        }
+        let parts = [says, "KEY_CHECK is missing", "from a backup"];
+        let refused = engine.open_with(bench.path(), sealer);
+        assert_err!(refused, StoreError::Key(why) if parts.iter().all(|it| why.contains(it)));
         assert!(!file.exists());
     }
-    bench.take(engine.open_with(bench.path(), Some(rotated())).unwrap());
+    bench.open_with(rotated());
     assert_eq!(bench.read(partition(0), 0), Ok(vec![old, new]));
     bench.shut();
     let refused = engine.open_with(bench.path(), Some(ring(&[key_line(1)])));
-    assert!(
-        matches!(refused, Err(StoreError::Key(_))),
-        "key 2 is forgotten"
-    );
+    // The new key check still requires key 2.
+    assert_err!(refused, StoreError::Key(_));
 }
 
 pub(super) fn a_key_is_rotated(engine: Engine) {
@@ -80,13 +69,11 @@ pub(super) fn a_key_is_rotated(engine: Engine) {
     let old = bench.append(partition(0), "sealed with key 1");
     bench.shut();
     let rotated = || Sealer::from_text(&[key_line(2), key_line(1)].join("\n")).unwrap();
-    let store = engine.open_with(bench.path(), Some(rotated())).unwrap();
-    bench.take(store);
+    bench.open_with(rotated());
     let new = bench.append(partition(0), "sealed with key 2");
     bench.shut();
-    assert!(matches!(engine.open(bench.path()), Err(StoreError::Key(_))));
-    let store = engine.open_with(bench.path(), Some(rotated())).unwrap();
-    bench.take(store);
+    assert_err!(engine.open(bench.path()), StoreError::Key(_));
+    bench.open_with(rotated());
     assert_eq!(bench.read(partition(0), 0), Ok(vec![old, new]));
 }
 
@@ -97,23 +84,10 @@ pub(super) fn only_a_sealed_store_hides_its_records(engine: Engine) {
     bench.append(partition(0), "attack at dusk");
     bench.shut();
     for words in ["attack at dawn", "attack at dusk"] {
-        assert_ne!(
-            anywhere(bench.path(), words.as_bytes()),
-            engine.sealed,
-            "{words}"
-        );
+        let is_visible = files_below(bench.path()).iter().any(|path| {
+            let bytes = std::fs::read(path).unwrap();
+            bytes.windows(words.len()).any(|it| it == words.as_bytes())
+        });
+        assert_ne!(is_visible, engine.sealed, "{words}");
     }
-}
-
-fn anywhere(directory: &Path, bytes: &[u8]) -> bool {
-    std::fs::read_dir(directory).unwrap().any(|entry| {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            return anywhere(&path, bytes);
-        }
-        std::fs::read(path)
-            .unwrap()
-            .windows(bytes.len())
-            .any(|window| window == bytes)
-    })
 }

@@ -1,9 +1,8 @@
-use model::LeaderEpoch;
 use seglog::{AppendError, Health, StoreError};
 use wire::Batch;
 
 use crate::engines::Engine;
-use crate::fixture::{KEEP, TestStore, acked, blob, offset, partition, queue, values};
+use crate::fixture::{KEEP, TestStore, assert_err, blob, offset, partition, queue, record_at};
 
 pub(super) fn a_reopened_store_has_everything(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
@@ -33,42 +32,27 @@ pub(super) fn a_second_open_is_locked_out(engine: Engine) {
     assert_eq!(bench.bounds(partition(0)), (0, 1));
 }
 
-pub(super) fn a_closed_store_refuses(engine: Engine) {
+pub(super) fn a_closed_store_refuses_appends_and_changes(engine: Engine) {
     let bench = TestStore::with_partition(engine);
     bench.append(partition(0), "x");
     let store = bench.store();
     store.close();
     store.close();
-    let next = values(&["y"]).placed_at(offset(1), LeaderEpoch(0));
-    assert!(matches!(
-        queue(store, partition(0), next),
-        Err(AppendError::Stopped(_))
-    ));
+    let next = record_at(1, "y");
+    assert_err!(queue(store, partition(0), next), AppendError::Stopped(_));
     let created = store.create_partitions(&[partition(1)], KEEP);
-    assert!(
-        matches!(created, Err(StoreError::Stopped(_))),
-        "{created:?}"
-    );
+    assert_err!(created, StoreError::Stopped(_));
     let dropped = store.drop_partitions(&[partition(0)]);
-    assert!(
-        matches!(dropped, Err(StoreError::Stopped(_))),
-        "{dropped:?}"
-    );
+    assert_err!(dropped, StoreError::Stopped(_));
     let deleted = store.delete_before(partition(0), offset(1));
-    assert!(
-        matches!(deleted, Err(StoreError::Stopped(_))),
-        "{deleted:?}"
-    );
+    assert_err!(deleted, StoreError::Stopped(_));
     assert!(matches!(store.health(), Health::Failed(_)));
 }
 
 pub(super) fn close_finishes_what_is_queued(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
     let waiting: Vec<_> = (0..100)
-        .map(|n| {
-            let batch = values(&["x"]).placed_at(offset(n), LeaderEpoch(0));
-            queue(bench.store(), partition(0), batch).unwrap()
-        })
+        .map(|n| queue(bench.store(), partition(0), record_at(n, "x")).unwrap())
         .collect();
     bench.store().close();
     for receiver in waiting {
@@ -80,10 +64,5 @@ pub(super) fn close_finishes_what_is_queued(engine: Engine) {
     }
     bench.reopen();
     assert_eq!(bench.bounds(partition(0)), (0, 100));
-    assert_eq!(acked(&queue_next(&bench)), Ok(()));
-}
-
-fn queue_next(bench: &TestStore) -> std::sync::mpsc::Receiver<Result<(), AppendError>> {
-    let batch = values(&["x"]).placed_at(offset(100), LeaderEpoch(0));
-    queue(bench.store(), partition(0), batch).unwrap()
+    bench.append(partition(0), "x");
 }

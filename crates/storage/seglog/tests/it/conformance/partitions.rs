@@ -1,8 +1,10 @@
-use model::{LeaderEpoch, PartitionId};
+use model::PartitionId;
 use seglog::{AppendError, PartitionSettings, ReadError, StoreError};
 
 use crate::engines::Engine;
-use crate::fixture::{KEEP, TestStore, acked, at, offset, partition, queue, texts, values};
+use crate::fixture::{
+    KEEP, TestStore, acked, assert_err, at, offset, partition, queue, record_at, texts, values,
+};
 
 pub(super) fn unknown_partitions_are_reported(engine: Engine) {
     let bench = TestStore::with_partition(engine);
@@ -15,8 +17,10 @@ pub(super) fn unknown_partitions_are_reported(engine: Engine) {
     assert_eq!(store.bounds(unknown), Err(ReadError::NoPartition));
     assert_eq!(store.find_time(unknown, at(0)), Err(ReadError::NoPartition));
     assert_eq!(store.size(unknown), Err(ReadError::NoPartition));
-    let error = store.delete_before(unknown, offset(0)).unwrap_err();
-    assert!(matches!(error, StoreError::Invalid(_)), "{error}");
+    assert_err!(
+        store.delete_before(unknown, offset(0)),
+        StoreError::Invalid(_)
+    );
     store.drop_partitions(&[unknown]).unwrap();
 }
 
@@ -36,7 +40,7 @@ pub(super) fn create_is_idempotent_and_changes_settings_only(engine: Engine) {
     assert_eq!(bench.store().partitions(), [partition(0), partition(1)]);
 }
 
-pub(super) fn a_dropped_partition_is_gone_and_starts_again(engine: Engine) {
+pub(super) fn a_dropped_partition_is_empty_when_created_again(engine: Engine) {
     let mut bench = TestStore::new(engine);
     let ids = [partition(0), partition(1), partition(2)];
     bench.create(&ids, KEEP);
@@ -52,23 +56,20 @@ pub(super) fn a_dropped_partition_is_gone_and_starts_again(engine: Engine) {
     bench.create(&[ids[0]], KEEP);
     assert_eq!(bench.bounds(ids[0]), (0, 0));
     bench.append(ids[0], "new");
-    for reopened in [false, true] {
-        if reopened {
-            bench.reopen();
-        }
+    bench.before_and_after_reopening(|bench| {
         assert_eq!(bench.store().partitions(), ids[..2]);
         assert_eq!(texts(&bench.read(ids[0], 0).unwrap()[0]), ["new"]);
         assert_eq!(texts(&bench.read(ids[1], 0).unwrap()[0]), ["old"]);
-    }
+    });
 }
 
-pub(super) fn many_partitions_at_one_go(engine: Engine) {
+pub(super) fn a_hundred_partitions_are_created_in_one_call(engine: Engine) {
     let mut bench = TestStore::new(engine);
     let ids: Vec<PartitionId> = (0..100).map(partition).collect();
     bench.create(&ids, KEEP);
     let mut waiting = Vec::new();
     for id in &ids {
-        let batch = values(&[&id.to_string()]).placed_at(offset(0), LeaderEpoch(0));
+        let batch = record_at(0, &id.to_string());
         waiting.push(queue(bench.store(), *id, batch).unwrap());
     }
     waiting.iter().for_each(|receiver| acked(receiver).unwrap());

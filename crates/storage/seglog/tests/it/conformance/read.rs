@@ -1,8 +1,7 @@
 use seglog::{Bounds, ReadError};
-use wire::Batch;
 
 use crate::engines::Engine;
-use crate::fixture::{TestStore, at, blob, offset, partition, values, values_at};
+use crate::fixture::{TestStore, at, offset, partition, values, values_at};
 
 pub(super) fn a_read_inside_a_batch_gives_the_whole_batch(engine: Engine) {
     let bench = TestStore::with_partition(engine);
@@ -34,14 +33,12 @@ pub(super) fn a_read_at_the_end_is_empty_and_past_it_out_of_range(engine: Engine
     );
 }
 
-pub(super) fn a_read_gives_about_as_much_as_asked_for(engine: Engine) {
+pub(super) fn a_read_returns_about_the_requested_size(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
-    let stored: Vec<Batch> = (0..10)
-        .map(|seed| bench.append_batch(partition(0), blob(1_000, seed)))
-        .collect();
+    let stored = bench.fill(10, 1_000);
     let size = stored[0].bytes().len();
     for asked in [0, 1, size, 3 * size, 100 * size] {
-        let read = bench.store().read(partition(0), offset(0), asked).unwrap();
+        let read = bench.read_once(0, asked).unwrap();
         assert!(!read.is_empty());
         assert!(
             read.len() <= asked / size + 1,
@@ -52,10 +49,7 @@ pub(super) fn a_read_gives_about_as_much_as_asked_for(engine: Engine) {
     }
     // After a restart the batches come from disk, where a read returns about the requested size.
     bench.reopen();
-    let read = bench
-        .store()
-        .read(partition(0), offset(0), 5 * size)
-        .unwrap();
+    let read = bench.read_once(0, 5 * size).unwrap();
     assert!(
         (4..=6).contains(&read.len()),
         "{} batches for 5",
@@ -66,9 +60,7 @@ pub(super) fn a_read_gives_about_as_much_as_asked_for(engine: Engine) {
 /// Reads across several segments, before and after a restart.
 pub(super) fn small_reads_give_the_whole_partition(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
-    let stored: Vec<Batch> = (0..40)
-        .map(|seed| bench.append_batch(partition(0), blob(9_000, seed)))
-        .collect();
+    let stored = bench.fill(40, 9_000);
     for max_bytes in [1, 10_000, 100_000] {
         assert_eq!(bench.read_all(partition(0), max_bytes), stored);
     }
@@ -77,15 +69,12 @@ pub(super) fn small_reads_give_the_whole_partition(engine: Engine) {
         assert_eq!(bench.read_all(partition(0), max_bytes), stored);
     }
     for (index, batch) in stored.iter().enumerate() {
-        let read = bench
-            .store()
-            .read(partition(0), offset(index as u64), 1)
-            .unwrap();
+        let read = bench.read_once(index as u64, 1).unwrap();
         assert_eq!(read[0], *batch);
     }
 }
 
-pub(super) fn a_time_is_found(engine: Engine) {
+pub(super) fn a_timestamp_lookup_finds_the_first_matching_batch(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
     let find = |bench: &TestStore, millis| {
         let found = bench.store().find_time(partition(0), at(millis)).unwrap();
@@ -105,14 +94,11 @@ pub(super) fn a_time_is_found(engine: Engine) {
         (5_000, Some(6)),
         (5_001, None),
     ];
-    for reopened in [false, true] {
-        if reopened {
-            bench.reopen();
-        }
+    bench.before_and_after_reopening(|bench| {
         for (millis, expected) in cases {
-            assert_eq!(find(&bench, millis), expected, "at {millis}");
+            assert_eq!(find(bench, millis), expected, "at {millis}");
         }
-    }
+    });
     // The result is never below the start offset.
     bench.delete_before(partition(0), 3);
     assert_eq!(find(&bench, 0), Some(3));
@@ -123,14 +109,8 @@ pub(super) fn a_time_is_found(engine: Engine) {
 pub(super) fn size_counts_what_is_stored(engine: Engine) {
     let bench = TestStore::with_partition(engine);
     let empty = bench.store().size(partition(0)).unwrap();
-    let stored: usize = (0..10)
-        .map(|seed| {
-            bench
-                .append_batch(partition(0), blob(5_000, seed))
-                .bytes()
-                .len()
-        })
-        .sum();
+    let batches = bench.fill(10, 5_000);
+    let stored: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
     let grown = bench.store().size(partition(0)).unwrap() - empty;
     let stored = stored as u64;
     assert!(

@@ -1,12 +1,14 @@
 use std::collections::BTreeMap;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use model::PartitionId;
-use seglog::{Bounds, PartitionSettings, ReadError, RetentionCutoff, StoreError};
+use seglog::{PartitionSettings, ReadError, RetentionCutoff, StoreError};
 use test_support::eventually;
 
 use crate::engines::Engine;
-use crate::fixture::{KEEP, TestStore, base_of, blob, offset, partition, values, values_at};
+use crate::fixture::{
+    KEEP, TIMEOUT, TestStore, assert_err, base_of, offset, partition, values, values_at,
+};
 
 pub(super) fn delete_before_moves_the_start(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
@@ -14,18 +16,9 @@ pub(super) fn delete_before_moves_the_start(engine: Engine) {
         bench.append_batch(partition(0), values(&["a", "b", "c", "d"]));
     }
     let bounds = bench.delete_before(partition(0), 10);
-    assert_eq!(
-        bounds,
-        Bounds {
-            start: offset(10),
-            end: offset(20)
-        }
-    );
+    assert_eq!((bounds.start, bounds.end), (offset(10), offset(20)));
     assert_eq!(bench.delete_before(partition(0), 3), bounds);
-    for reopened in [false, true] {
-        if reopened {
-            bench.reopen();
-        }
+    bench.before_and_after_reopening(|bench| {
         let wanted = offset(9);
         assert_eq!(
             bench.read(partition(0), 9),
@@ -34,19 +27,16 @@ pub(super) fn delete_before_moves_the_start(engine: Engine) {
         // The batch that contains the new start offset is returned whole.
         let read = bench.read(partition(0), 10).unwrap();
         assert_eq!(read.iter().map(base_of).collect::<Vec<_>>(), [8, 12, 16]);
-    }
+    });
     bench.append(partition(0), "more");
     assert_eq!(bench.bounds(partition(0)), (10, 21));
 }
 
-pub(super) fn delete_before_refuses_what_is_past_the_end(engine: Engine) {
+pub(super) fn delete_before_refuses_an_offset_past_the_end(engine: Engine) {
     let bench = TestStore::with_partition(engine);
     bench.append_batch(partition(0), values(&["a", "b"]));
-    let error = bench
-        .store()
-        .delete_before(partition(0), offset(3))
-        .unwrap_err();
-    assert!(matches!(error, StoreError::Invalid(_)), "{error}");
+    let deleted = bench.store().delete_before(partition(0), offset(3));
+    assert_err!(deleted, StoreError::Invalid(_));
     assert_eq!(bench.bounds(partition(0)), (0, 2));
 }
 
@@ -66,14 +56,14 @@ pub(super) fn delete_before_everything_keeps_the_end(engine: Engine) {
 }
 
 /// Expired records are removed to within one segment. Other records stay, regardless of their timestamps.
-pub(super) fn retention_by_time(engine: Engine) {
+pub(super) fn retention_by_time_removes_expired_segments(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
     // Four batches to a segment.
     let text = "x".repeat(20_000);
     for time in 0..40 {
         bench.append_batch(partition(0), values_at((time % 3) << 40, &[&text]));
     }
-    eventually("retention by time", Duration::from_secs(10), || {
+    eventually("retention by time", TIMEOUT, || {
         bench.store().retain(&aged(20, 0)).unwrap();
         bench.bounds(partition(0)).0 > 14
     });
@@ -85,7 +75,7 @@ pub(super) fn retention_by_time(engine: Engine) {
         bench.read_all(partition(0), 50_000).len() as u64,
         end - start
     );
-    eventually("all are too old", Duration::from_secs(10), || {
+    eventually("all are too old", TIMEOUT, || {
         bench.store().retain(&aged(40, 0)).unwrap();
         bench.bounds(partition(0)) == (40, 40)
     });
@@ -97,18 +87,14 @@ pub(super) fn retention_by_time_rolls_the_active_segment(engine: Engine) {
     let bench = TestStore::with_partition(engine);
     for count in 1..=4 {
         bench.append(partition(0), "a few bytes");
-        eventually("it is in a segment", Duration::from_secs(10), || {
+        eventually("it is in a segment", TIMEOUT, || {
             let written = bench.store().written(partition(0));
             written.last().is_some_and(|(end, _)| *end == offset(count))
         });
-        eventually(
-            "the older records are removed",
-            Duration::from_secs(10),
-            || {
-                bench.store().retain(&aged(count - 1, count)).unwrap();
-                bench.bounds(partition(0)) == (count - 1, count)
-            },
-        );
+        eventually("the older records are removed", TIMEOUT, || {
+            bench.store().retain(&aged(count - 1, count)).unwrap();
+            bench.bounds(partition(0)) == (count - 1, count)
+        });
     }
 }
 
@@ -119,7 +105,7 @@ pub(super) fn a_store_reports_when_records_were_stored(engine: Engine) {
     for _ in 0..5 {
         bench.append_batch(partition(0), values_at(now, &["a", "b"]));
     }
-    eventually("the time is reported", Duration::from_secs(10), || {
+    eventually("the time is reported", TIMEOUT, || {
         let written = bench.store().written(partition(0));
         let last = written.last().copied();
         last.is_some_and(|(end, at)| {
@@ -130,7 +116,7 @@ pub(super) fn a_store_reports_when_records_were_stored(engine: Engine) {
 }
 
 /// The oldest batches are removed as long as the rest still reaches the retention size. The newest batch always stays.
-pub(super) fn retention_by_size(engine: Engine) {
+pub(super) fn retention_by_size_removes_the_oldest_batches(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
     let limit = 300_000;
     let settings = PartitionSettings {
@@ -138,22 +124,17 @@ pub(super) fn retention_by_size(engine: Engine) {
         ..KEEP
     };
     bench.create(&[partition(0)], settings);
-    for seed in 0..40 {
-        bench.append_batch(partition(0), blob(20_000, seed));
-    }
+    bench.fill(40, 20_000);
     let most = limit + 2 * KEEP.segment_bytes;
-    eventually("retention by size", Duration::from_secs(10), || {
+    eventually("retention by size", TIMEOUT, || {
         bench.store().retain(&BTreeMap::new()).unwrap();
         bench.store().size(partition(0)).unwrap() <= most
     });
     let (start, _) = bench.bounds(partition(0));
     bench.reopen();
     assert_eq!(bench.bounds(partition(0)), (start, 40));
-    let kept: usize = bench
-        .read_all(partition(0), 50_000)
-        .iter()
-        .map(|batch| batch.bytes().len())
-        .sum();
+    let kept = bench.read_all(partition(0), 50_000);
+    let kept: usize = kept.iter().map(|batch| batch.bytes().len()).sum();
     assert!(kept as u64 >= limit, "{kept}");
 
     let settings = PartitionSettings {
@@ -166,7 +147,7 @@ pub(super) fn retention_by_size(engine: Engine) {
 }
 
 /// Retention by size must be accurate even if the configured segment size is large.
-pub(super) fn retention_by_size_keeps_little_more_than_asked_for(engine: Engine) {
+pub(super) fn retention_by_size_is_accurate_with_large_segments(engine: Engine) {
     let bench = TestStore::new(engine);
     let limit = 4 << 20;
     let settings = PartitionSettings {
@@ -174,10 +155,8 @@ pub(super) fn retention_by_size_keeps_little_more_than_asked_for(engine: Engine)
         ..PartitionSettings::default()
     };
     bench.create(&[partition(0)], settings);
-    for seed in 0..40 {
-        bench.append_batch(partition(0), blob(300_000, seed));
-    }
-    eventually("retention by size", Duration::from_secs(10), || {
+    bench.fill(40, 300_000);
+    eventually("retention by size", TIMEOUT, || {
         bench.store().retain(&BTreeMap::new()).unwrap();
         bench.store().size(partition(0)).unwrap() <= limit + limit / 4
     });
@@ -186,9 +165,7 @@ pub(super) fn retention_by_size_keeps_little_more_than_asked_for(engine: Engine)
 
 pub(super) fn without_retention_everything_stays(engine: Engine) {
     let bench = TestStore::with_partition(engine);
-    for seed in 0..10 {
-        bench.append_batch(partition(0), blob(20_000, seed));
-    }
+    bench.fill(10, 20_000);
     bench.store().retain(&BTreeMap::new()).unwrap();
     assert_eq!(bench.bounds(partition(0)), (0, 10));
     assert_eq!(bench.read_all(partition(0), usize::MAX).len(), 10);

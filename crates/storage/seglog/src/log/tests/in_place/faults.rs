@@ -77,7 +77,7 @@ fn a_run_that_a_full_disk_rejected_never_appears() {
     for free in (0..32 * 1024).step_by(1024) {
         let rig = rig();
         rig.disk.copy_all_files();
-        rig.disk.set_capacity(Some(rig.disk.used() + free));
+        rig.leave_room(free);
         rig.queue(0, 1, LARGE).unwrap();
         rig.log.commit_step();
         if rig.acked() == [Ok(())] {
