@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_write_leaves_the_value() {
+    fn a_failed_write_keeps_the_previous_commit() {
         let mut slot = Slot::new(None);
         (0..3).for_each(|_| slot.propose());
         slot.confirm(Some('a'));

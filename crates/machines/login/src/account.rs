@@ -167,6 +167,8 @@ fn read_credential(
 
 #[cfg(test)]
 mod tests {
+    use std::sync::LazyLock;
+
     use model::limits::{CREDENTIAL_BYTES_MAX, TOKEN_NAME_BYTES_MAX};
     use proptest::prelude::*;
 
@@ -225,12 +227,13 @@ mod tests {
 
         #[test]
         fn the_encoding_is_canonical(at in 0..330_usize, byte: u8, is_imported: bool) {
-            let mut account = fullest();
-            account.tokens.truncate(1);
-            if is_imported {
-                account = with_imported_keys(account, 2);
-            }
-            let mut bytes = account.encode();
+            // Deriving the keys of a password is slow.
+            static ENCODED: LazyLock<[Vec<u8>; 2]> = LazyLock::new(|| {
+                let mut account = fullest();
+                account.tokens.truncate(1);
+                [account.encode(), with_imported_keys(account, 2).encode()]
+            });
+            let mut bytes = ENCODED[usize::from(is_imported)].clone();
             bytes[at] = byte;
             if let Ok(read) = Account::decode(&bytes) {
                 prop_assert_eq!(read.encode(), bytes);

@@ -210,7 +210,7 @@ mod tests {
     use crate::rules::tests::rule;
 
     #[test]
-    fn operations_are_read_as_kafka_writes_them_too() {
+    fn operation_names_are_parsed_in_kafkas_spelling_too() {
         for operation in OPERATIONS {
             assert_eq!(parse_operation(operation_name(operation)), Ok(operation));
         }
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_users() {
+    fn user_names_are_validated() {
         for name in ["ann", "Ann Smith", "ann@example.org", "a/b", "ü"] {
             assert_eq!(check_user_name(name), Ok(()));
         }

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_holds_for_its_network_name_password_and_keys() {
+    fn a_failed_login_is_cached_by_network_name_password_and_keys() {
         let entropy = CountingEntropy::default();
         let [keys, changed] = [(); 2].map(|()| PasswordKeys::new("new", &entropy));
         let (mut rejected, old) = (

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_grow_and_are_forgotten() {
+    fn login_delays_grow_with_failures_and_expire() {
         let (mut throttle, mut now, client) = (Throttle::default(), START, ip("192.0.2.1"));
         let pauses = [(); 13].map(|()| {
             throttle.failed(now, client, "ann");

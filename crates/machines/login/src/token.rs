@@ -48,7 +48,7 @@ mod tests {
     use crate::CountingEntropy;
 
     #[test]
-    fn a_token_is_known_by_its_whole_text() {
+    fn a_token_matches_only_its_complete_text() {
         let (token, text) = Token::generate("änn", &CountingEntropy::default());
         let text = text.exposed();
         assert_eq!(Token::parse(text), Some(token.clone()));

@@ -62,7 +62,7 @@ mod tests {
     use crate::{CountingEntropy, PasswordKeys};
 
     #[test]
-    fn a_success_holds_for_its_client_password_and_keys() {
+    fn a_successful_login_is_cached_by_client_password_and_keys() {
         let entropy = CountingEntropy::default();
         let [keys, renewed] =
             [(); 2].map(|()| PasswordKeys::new("secret", &entropy).credentials.remove(0));

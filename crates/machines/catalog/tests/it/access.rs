@@ -43,7 +43,7 @@ fn rules() -> Catalog {
 }
 
 #[test]
-fn rules_come_and_go() {
+fn rules_are_added_and_deleted_idempotently() {
     let mut catalog = rules();
     let first = catalog.acls().next().unwrap().clone();
     applied_as_noop(&mut catalog, &Command::PutAcl(first.clone()));
@@ -54,7 +54,7 @@ fn rules_come_and_go() {
 }
 
 #[test]
-fn users_come_and_go() {
+fn users_are_added_changed_and_deleted_idempotently() {
     let mut catalog = cluster(1);
     let user = |credential: &[u8]| {
         Command::PutUser(User {
@@ -91,16 +91,14 @@ fn remove(name: &str, may_be_last: bool) -> Command {
 }
 
 #[test]
-fn a_change_of_a_user_does_not_undo_another() {
+fn a_stale_user_update_is_refused() {
     let mut catalog = cluster(1);
     applied(&mut catalog, &swap("ann", None, b"one"));
     applied_as_noop(&mut catalog, &swap("ann", None, b"one"));
     applied(&mut catalog, &swap("ann", Some(b"one"), b"two"));
     for late in [None, Some(&b"one"[..])] {
-        assert_eq!(
-            refused(&mut catalog, &swap("ann", late, b"three")),
-            Refusal::Stale
-        );
+        let refusal = refused(&mut catalog, &swap("ann", late, b"three"));
+        assert_eq!(refusal, Refusal::Stale);
     }
     applied(&mut catalog, &remove("ann", true));
     let revived = swap("ann", Some(b"two"), b"three");
@@ -120,10 +118,8 @@ fn removing_a_user_removes_its_rules_and_the_last_user_is_protected() {
     assert!(!catalog.shares_access_with(&before));
     let of_others = before.acls().filter(|rule| rule.principal != "ann");
     assert!(catalog.acls().eq(of_others));
-    assert_eq!(
-        refused(&mut catalog, &remove("bob", false)),
-        Refusal::LastUser
-    );
+    let refusal = refused(&mut catalog, &remove("bob", false));
+    assert_eq!(refusal, Refusal::LastUser);
     applied(&mut catalog, &remove("bob", true));
 }
 

@@ -1,10 +1,10 @@
 //! Admission of connecting peers.
 
-use catalog::{Catalog, Command, PeerIdentity, Refusal};
+use catalog::{Catalog, PeerIdentity, Refusal};
 use model::{ClusterId, Incarnation, NodeId};
 
 use crate::clusters::{
-    CLUSTER, applied, boot, cluster, forget, register, set_fenced, start, storage,
+    CLUSTER, applied, boot, cluster, forget, register, remove_node, set_fenced, start, storage,
 };
 
 /// Returns the claim of the node of [`cluster`] that has storage id `disk`, which is node `disk - 1`.
@@ -25,17 +25,13 @@ fn catalog() -> Catalog {
     let mut second = start(2, 202);
     second.known_boots = vec![boot(102)];
     applied(&mut catalog, &register(second));
-    let remove = Command::RemoveNode {
-        id: NodeId(2),
-        lose_partitions: false,
-    };
-    applied(&mut catalog, &remove);
+    applied(&mut catalog, &remove_node(2, false));
     catalog
 }
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "it is a table")]
-fn only_certainly_wrong_claims_are_refused() {
+fn a_peer_is_refused_only_if_the_catalog_contradicts_its_identity() {
     let other = ClusterId::from_bytes([9; 16]);
     let unrelated = PeerIdentity {
         cluster: None,

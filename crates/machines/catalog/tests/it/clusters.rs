@@ -1,7 +1,8 @@
 //! Fixtures and helpers for building small catalogs.
 
 use catalog::{
-    Addresses, Catalog, Command, Node, Outcome, Refusal, Registration, Topic, TopicSettings,
+    Addresses, Catalog, Command, Node, NodeState, Outcome, Refusal, Registration, Topic,
+    TopicSettings,
 };
 use model::{
     BootId, ClusterId, Mode, NodeId, PartitionId, PartitionIndex, Site, StorageId, Timestamp,
@@ -51,6 +52,35 @@ pub(crate) fn register(registration: Registration) -> Command {
     Command::Register(registration)
 }
 
+pub(crate) fn remove_node(id: u16, lose_partitions: bool) -> Command {
+    Command::RemoveNode {
+        id: NodeId(id),
+        lose_partitions,
+    }
+}
+
+pub(crate) fn set_state(id: u16, state: NodeState) -> Command {
+    let id = NodeId(id);
+    Command::SetNodeState { id, state }
+}
+
+pub(crate) fn ids(ids: &[u16]) -> Vec<NodeId> {
+    ids.iter().copied().map(NodeId).collect()
+}
+
+/// Returns a command that creates a topic with the given replicas for each partition.
+pub(crate) fn place(topic: u8, places: &[&[u16]]) -> Command {
+    Command::PlaceTopic {
+        id: topic_id(topic),
+        name: format!("t{topic}").parse().unwrap(),
+        places: places.iter().map(|place| ids(place)).collect(),
+        copies: None,
+        mode: Mode::Leader,
+        settings: TopicSettings::default(),
+        created: Timestamp::default(),
+    }
+}
+
 pub(crate) fn create(topic: u8, name: &str, partitions: u32) -> Command {
     Command::CreateTopic {
         id: topic_id(topic),
@@ -95,6 +125,18 @@ pub(crate) fn refused(catalog: &mut Catalog, command: &Command) -> Refusal {
     let refusal = catalog.apply(command).unwrap_err();
     assert_eq!(*catalog, before, "{command:?}");
     refusal
+}
+
+/// Asserts that a catalog's encoding is canonical: a flipped bit gives either a different value or an error.
+pub(crate) fn assert_one_encoding(catalog: &Catalog) {
+    let bytes = catalog.encode();
+    for bit in 0..bytes.len() * 8 {
+        let mut flipped = bytes.clone();
+        flipped[bit / 8] ^= 1 << (bit % 8);
+        if let Ok(catalog) = Catalog::decode(&flipped) {
+            assert_eq!(catalog.encode(), flipped, "bit {bit}");
+        }
+    }
 }
 
 pub(crate) fn node(catalog: &Catalog, id: u16) -> &Node {

@@ -11,7 +11,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use crate::clusters::{
-    CLUSTER, applied, cluster, create, register, set_fenced, start, storage, topic_id,
+    CLUSTER, applied, assert_one_encoding, cluster, create, register, remove_node, set_fenced,
+    start, storage, topic_id,
 };
 use crate::strategies::command;
 
@@ -23,11 +24,7 @@ fn full() -> Catalog {
     applied(&mut catalog, &create(1, "orders", 3));
     applied(&mut catalog, &create(2, "gone", 1));
     applied(&mut catalog, &Command::DeleteTopic { id: topic_id(2) });
-    let remove = Command::RemoveNode {
-        id: NodeId(2),
-        lose_partitions: true,
-    };
-    applied(&mut catalog, &remove);
+    applied(&mut catalog, &remove_node(2, true));
     set_fenced(&mut catalog, 1, true);
     applied(&mut catalog, &Command::TakeProducerIds { count: 1_000 });
     let user = catalog::User {
@@ -102,7 +99,7 @@ fn results() -> Vec<Result<Outcome, Refusal>> {
 }
 
 #[test]
-fn every_result_reads_back() {
+fn every_result_round_trips() {
     for result in results() {
         assert_eq!(decode_result(&encode_result(&result)), Ok(result));
     }
@@ -110,7 +107,7 @@ fn every_result_reads_back() {
 
 /// These bytes are in released logs, and must never change.
 #[test]
-fn bytes_of_a_command() {
+fn the_encoding_of_commands_is_stable() {
     let hex = |command: &Command| -> String {
         command
             .encode()
@@ -124,7 +121,7 @@ fn bytes_of_a_command() {
 }
 
 #[test]
-fn bytes_of_a_catalog() {
+fn the_encoding_of_a_catalog_is_stable() {
     let catalog = full();
     assert_eq!(Catalog::decode(&catalog.encode()).as_ref(), Ok(&catalog));
     expect!["321 bytes, e9d5b0612e50c08d"].assert_eq(&format!(
@@ -150,17 +147,9 @@ fn truncated_and_trailing_bytes_are_rejected() {
     }
 }
 
-/// The encoding is canonical, so a flipped bit gives either a different value or an error.
 #[test]
-fn flipped_bits() {
-    let bytes = full().encode();
-    for bit in 0..bytes.len() * 8 {
-        let mut flipped = bytes.clone();
-        flipped[bit / 8] ^= 1 << (bit % 8);
-        if let Ok(catalog) = Catalog::decode(&flipped) {
-            assert_eq!(catalog.encode(), flipped, "bit {bit}");
-        }
-    }
+fn a_snapshot_has_one_encoding() {
+    assert_one_encoding(&full());
 }
 
 #[test]
@@ -231,7 +220,7 @@ fn malformed_commands_fail_to_decode() {
 
 proptest! {
     #[test]
-    fn every_command_reads_back(command in command()) {
+    fn every_command_round_trips(command in command()) {
         prop_assert_eq!(Command::decode(&command.encode()), Ok(command));
     }
 
@@ -247,7 +236,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes(bytes in vec(any::<u8>(), 0..200), kind in 1..16u8) {
+    fn arbitrary_bytes_are_rejected_or_round_trip(bytes in vec(any::<u8>(), 0..200), kind in 1..16u8) {
         let bytes = [&[1, kind], &bytes[..]].concat();
         if let Ok(command) = Command::decode(&bytes) {
             prop_assert_eq!(command.encode(), bytes);

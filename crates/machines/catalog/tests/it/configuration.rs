@@ -6,7 +6,9 @@ use catalog::{
 };
 use model::{Mode, NodeId, Timestamp};
 
-use crate::clusters::{applied, applied_as_noop, cluster, refused, topic, topic_id};
+use crate::clusters::{
+    applied, applied_as_noop, assert_one_encoding, cluster, refused, topic, topic_id,
+};
 
 fn properties(all: &[(&str, &str)]) -> Properties {
     let all = all.iter();
@@ -113,10 +115,8 @@ fn partitions_are_added_once() {
     applied(&mut catalog, &add(1, 2));
     applied_as_noop(&mut catalog, &add(1, 2));
     assert_eq!(refused(&mut catalog, &add(1, 3)), Refusal::Stale);
-    assert_eq!(
-        refused(&mut catalog, &add(3, 9_998)),
-        Refusal::Partitions(10_001)
-    );
+    let refusal = refused(&mut catalog, &add(3, 9_998));
+    assert_eq!(refusal, Refusal::Partitions(10_001));
     applied(&mut catalog, &add(3, 1));
     assert_eq!(topic(&catalog, 1).partitions.len(), 4);
     assert_eq!(catalog.initial_partitions(topic_id(1)), Some(1));
@@ -127,12 +127,5 @@ fn partitions_are_added_once() {
 fn a_snapshot_with_properties_has_one_encoding() {
     let mut catalog = defined();
     applied(&mut catalog, &add(1, 1));
-    let bytes = catalog.encode();
-    for bit in 0..bytes.len() * 8 {
-        let mut flipped = bytes.clone();
-        flipped[bit / 8] ^= 1 << (bit % 8);
-        if let Ok(catalog) = Catalog::decode(&flipped) {
-            assert_eq!(catalog.encode(), flipped, "bit {bit}");
-        }
-    }
+    assert_one_encoding(&catalog);
 }

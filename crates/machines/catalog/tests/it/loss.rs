@@ -3,7 +3,9 @@
 use catalog::{Catalog, Command, PartitionState, Refusal};
 use model::{LeaderEpoch, NodeId};
 
-use crate::clusters::{applied, cluster, create, forget, refused, set_fenced, topic, topic_id};
+use crate::clusters::{
+    applied, cluster, create, forget, refused, remove_node, set_fenced, topic, topic_id,
+};
 
 fn loaded() -> Catalog {
     let mut catalog = cluster(3);
@@ -24,19 +26,10 @@ fn a_node_that_holds_partitions_is_removed_only_if_their_loss_is_accepted() {
     let mut catalog = loaded();
     let before = states(&catalog);
     let held = catalog.held_by(NodeId(1)).count();
-    let remove = |lose_partitions| Command::RemoveNode {
-        id: NodeId(1),
-        lose_partitions,
-    };
-    let refusal = refused(&mut catalog, &remove(false));
-    assert_eq!(
-        refusal,
-        Refusal::HoldsPartitions {
-            id: NodeId(1),
-            partitions: held
-        }
-    );
-    applied(&mut catalog, &remove(true));
+    let refusal = refused(&mut catalog, &remove_node(1, false));
+    let (id, partitions) = (NodeId(1), held);
+    assert_eq!(refusal, Refusal::HoldsPartitions { id, partitions });
+    applied(&mut catalog, &remove_node(1, true));
     assert_eq!(catalog.held_by(NodeId(1)).count(), 0);
     for (before, after) in before.iter().zip(states(&catalog)) {
         if !before.is_held_by(NodeId(1)) {
@@ -63,17 +56,13 @@ fn a_node_that_coordinates_groups_is_removed_only_if_their_loss_is_accepted() {
     let held = catalog.held_by(id);
     let partitions = held.filter(|(topic, ..)| topic.id == topic_id(2)).count();
     assert!(partitions > 0 && catalog.held_by(id).count() > partitions);
-    let remove = |lose_partitions| Command::RemoveNode {
-        id,
-        lose_partitions,
-    };
-    let refusal = refused(&mut catalog, &remove(false));
+    let refusal = refused(&mut catalog, &remove_node(1, false));
     assert_eq!(refusal, Refusal::HoldsPartitions { id, partitions });
     applied(&mut catalog, &Command::DeleteTopic { id: topic_id(2) });
-    let refusal = refused(&mut catalog, &remove(false));
+    let refusal = refused(&mut catalog, &remove_node(1, false));
     assert_eq!(refusal, Refusal::HoldsGroups(id));
     assert!(!refusal.to_string().contains("Delete"), "{refusal}");
-    applied(&mut catalog, &remove(true));
+    applied(&mut catalog, &remove_node(1, true));
 }
 
 #[test]
@@ -82,10 +71,7 @@ fn removal_is_refused_if_no_node_can_take_the_partitions() {
     for id in [0, 2] {
         set_fenced(&mut catalog, id, true);
     }
-    let remove = Command::RemoveNode {
-        id: NodeId(1),
-        lose_partitions: true,
-    };
+    let remove = remove_node(1, true);
     assert_eq!(refused(&mut catalog, &remove), Refusal::NoPlace);
 }
 
@@ -97,15 +83,12 @@ fn partitions_start_over_on_a_new_disk() {
     set_fenced(&mut catalog, 2, true);
     let keeping = forget(&catalog, 2, false);
     let refusal = refused(&mut catalog, &keeping);
-    assert_eq!(
-        refusal,
-        Refusal::HoldsPartitions {
-            id: NodeId(2),
-            partitions: held
-        }
-    );
+    let (id, partitions) = (NodeId(2), held);
+    assert_eq!(refusal, Refusal::HoldsPartitions { id, partitions });
     let losing = forget(&catalog, 2, true);
-    applied_with_loss(&mut catalog, &losing);
+    applied(&mut catalog, &losing);
+    let changed = catalog.topics().map(|topic| topic.changed);
+    assert_eq!(changed.max(), Some(catalog.revision()));
     for (before, after) in before.iter().zip(states(&catalog)) {
         let mut expected = before.clone();
         if before.is_held_by(NodeId(2)) {
@@ -114,10 +97,4 @@ fn partitions_start_over_on_a_new_disk() {
         }
         assert_eq!(after, expected);
     }
-}
-
-fn applied_with_loss(catalog: &mut Catalog, command: &Command) {
-    applied(catalog, command);
-    let changed = catalog.topics().map(|topic| topic.changed);
-    assert_eq!(changed.max(), Some(catalog.revision()));
 }

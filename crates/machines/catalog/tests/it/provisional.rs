@@ -22,7 +22,7 @@ fn upgraded() -> Catalog {
 }
 
 #[test]
-fn the_first_of_adoption_and_discard_wins() {
+fn a_provisional_topic_is_either_adopted_or_discarded() {
     let topic = provisional();
     let discard = Command::DiscardTopic { id: topic.id };
 
@@ -39,7 +39,7 @@ fn the_first_of_adoption_and_discard_wins() {
 }
 
 #[test]
-fn a_view_has_the_topic_only_while_its_name_is_free() {
+fn a_provisional_topic_is_visible_only_while_its_name_is_free() {
     let topic = provisional();
     for is_taken in [false, true] {
         let mut agreed = cluster(3);

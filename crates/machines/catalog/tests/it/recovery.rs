@@ -1,16 +1,16 @@
 //! Recovery from one surviving node.
 
-use catalog::{Catalog, Command, Outcome, TopicSettings};
-use model::{ClusterId, Mode, NodeId, Timestamp};
+use catalog::{Catalog, Command, Outcome};
+use model::{ClusterId, NodeId};
 
-use crate::clusters::{CLUSTER, applied, cluster, create, partition, topic, topic_id};
+use crate::clusters::{CLUSTER, applied, cluster, create, ids, partition, place, topic};
 
 #[test]
 fn recovery_keeps_topics_and_places_nothing_on_lost_nodes() {
     let mut before = cluster(3);
     applied(&mut before, &create(1, "orders", 6));
-    let ids = Command::TakeProducerIds { count: 10 };
-    applied(&mut before, &ids);
+    let take = Command::TakeProducerIds { count: 10 };
+    applied(&mut before, &take);
     let after = CLUSTER.recovered([9; 4]);
     let mut catalog = before.clone().recovered(NodeId(1), after);
 
@@ -20,7 +20,7 @@ fn recovery_keeps_topics_and_places_nothing_on_lost_nodes() {
     applied(&mut catalog, &create(2, "more", 6));
     assert_eq!(topic(&catalog, 2).leaders(), [NodeId(1)]);
     // Producer ids whose allocation the survivor may have missed are not reused.
-    let Outcome::ProducerIds { first, .. } = applied(&mut catalog, &ids) else {
+    let Outcome::ProducerIds { first, .. } = applied(&mut catalog, &take) else {
         panic!("no ids");
     };
     assert!(first >= 1 << 32, "{first}");
@@ -30,17 +30,7 @@ fn recovery_keeps_topics_and_places_nothing_on_lost_nodes() {
 #[test]
 fn the_survivor_does_not_wait_for_lost_replicas() {
     let mut before = cluster(3);
-    let ids = |ids: &[u16]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
-    let place = Command::PlaceTopic {
-        id: topic_id(1),
-        name: "orders".parse().unwrap(),
-        places: vec![ids(&[0, 1, 2]), ids(&[1, 0]), ids(&[2, 0])],
-        copies: None,
-        mode: Mode::Leader,
-        settings: TopicSettings::default(),
-        created: Timestamp::default(),
-    };
-    applied(&mut before, &place);
+    applied(&mut before, &place(1, &[&[0, 1, 2], &[1, 0], &[2, 0]]));
     let catalog = before.recovered(NodeId(1), CLUSTER.recovered([9; 4]));
     let after = |index| {
         let state = catalog.partition(partition(1, index)).unwrap();

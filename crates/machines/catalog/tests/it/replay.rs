@@ -109,13 +109,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn any_history_leads_to_a_sound_catalog(commands in vec(command(), 0..120)) {
+    fn random_commands_preserve_the_invariants(commands in vec(command(), 0..120)) {
         let mut watched = CheckedCatalog::found();
         commands.iter().for_each(|command| watched.apply(command));
     }
 
     #[test]
-    fn a_snapshot_and_the_tail_are_the_whole_log(
+    fn a_snapshot_plus_the_log_tail_equals_a_full_replay(
         commands in vec(command(), 1..80),
         cut in any::<prop::sample::Index>(),
     ) {
@@ -137,7 +137,7 @@ proptest! {
 }
 
 #[test]
-fn catalogs_that_differ_have_other_fingerprints() {
+fn different_catalogs_have_different_fingerprints() {
     let founded = |byte| {
         let mut catalog = Catalog::default();
         let cluster = ClusterId::from_bytes([byte; 16]);

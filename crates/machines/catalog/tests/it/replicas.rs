@@ -1,27 +1,11 @@
 //! Replica sets, the ISR and leader election.
 
-use catalog::{
-    Catalog, Command, Outcome, PartitionChange, Refusal, ReplicationChanges, TopicSettings,
+use catalog::{Catalog, Command, Outcome, PartitionChange, Refusal, ReplicationChanges};
+use model::NodeId;
+
+use crate::clusters::{
+    applied, cluster, ids, node, partition, place, refused, set_fenced, topic_id,
 };
-use model::{Mode, NodeId, Timestamp};
-
-use crate::clusters::{applied, cluster, node, partition, refused, set_fenced, topic_id};
-
-fn ids(ids: &[u16]) -> Vec<NodeId> {
-    ids.iter().copied().map(NodeId).collect()
-}
-
-fn place(topic: u8, places: &[&[u16]]) -> Command {
-    Command::PlaceTopic {
-        id: topic_id(topic),
-        name: format!("t{topic}").parse().unwrap(),
-        places: places.iter().map(|place| ids(place)).collect(),
-        copies: None,
-        mode: Mode::Leader,
-        settings: TopicSettings::default(),
-        created: Timestamp::default(),
-    }
-}
 
 /// Returns a command that sets the replicas and the ISR, with the first ISR member as leader.
 fn change(expected_epoch: u64, replicas: &[u16], isr: &[u16]) -> Command {
@@ -91,7 +75,7 @@ fn a_node_that_is_down_does_not_become_in_sync() {
 }
 
 #[test]
-fn replicas_and_leaders_move() {
+fn valid_reassignments_apply_and_invalid_ones_are_ignored() {
     let mut catalog = cluster(4);
     applied(&mut catalog, &place(1, &[&[0, 1]]));
     applied(&mut catalog, &change(0, &[3, 0, 1], &[0, 1]));

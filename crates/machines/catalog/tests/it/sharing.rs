@@ -51,7 +51,7 @@ fn touched_since_lists_the_changed_topics() {
 }
 
 #[test]
-fn changes_of_long_ago_are_forgotten() {
+fn the_history_of_changed_topics_is_bounded() {
     let mut catalog = cluster(1);
     applied(&mut catalog, &create(0, "t", 1));
     let seen = catalog.revision();

@@ -24,10 +24,8 @@ fn a_topic_is_signed_from_its_first_batch_or_never() {
         id: topic_id(1),
         is_on: true,
     };
-    assert!(matches!(
-        refused(&mut catalog, &compact),
-        Refusal::Invalid(_)
-    ));
+    let refusal = refused(&mut catalog, &compact);
+    assert!(matches!(refusal, Refusal::Invalid(_)), "{refusal}");
     assert_eq!(Catalog::decode(&catalog.encode()).unwrap(), catalog);
     applied(&mut catalog, &Command::DeleteTopic { id: topic_id(1) });
     assert!(!catalog.is_signed(topic_id(1)));
@@ -49,8 +47,6 @@ fn a_node_keeps_its_old_keys() {
     assert_eq!(catalog.keys_of(Slot(0)).count(), 0);
     assert_eq!(Catalog::decode(&catalog.encode()).unwrap(), catalog);
     (10..72).for_each(|key| drop(applied(&mut catalog, &add(key))));
-    assert!(matches!(
-        refused(&mut catalog, &add(200)),
-        Refusal::Limit(_)
-    ));
+    let refusal = refused(&mut catalog, &add(200));
+    assert!(matches!(refusal, Refusal::Limit(_)), "{refusal}");
 }

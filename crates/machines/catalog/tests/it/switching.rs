@@ -57,10 +57,8 @@ fn the_successor_takes_the_name_and_the_predecessor_remains() {
     let again = catalog.apply(&switch(1, 2, Mode::Gossip));
     assert!(matches!(again, Ok(Outcome::Topic(topic)) if topic.id == topic_id(2)));
     assert_eq!(catalog, before);
-    assert_eq!(
-        refused(&mut catalog, &switch(1, 3, Mode::Gossip)),
-        Refusal::Stale
-    );
+    let refusal = refused(&mut catalog, &switch(1, 3, Mode::Gossip));
+    assert_eq!(refusal, Refusal::Stale);
 
     applied(&mut catalog, &switch(2, 3, Mode::Leader));
     assert_eq!(catalog.before(topic_id(3)), [topic_id(1), topic_id(2)]);
@@ -75,10 +73,8 @@ fn a_predecessor_is_complete_once_all_partitions_are_closed() {
     let mut catalog = switched();
     let after = |catalog: &Catalog| catalog.succession(topic_id(1)).unwrap().clone();
     assert_eq!(refused(&mut catalog, &close(1, 1, 7, 9)), Refusal::Stale);
-    assert_eq!(
-        refused(&mut catalog, &close(1, 2, 0, 9)),
-        Refusal::UnknownTopic
-    );
+    let refusal = refused(&mut catalog, &close(1, 2, 0, 9));
+    assert_eq!(refusal, Refusal::UnknownTopic);
     assert_eq!(refused(&mut catalog, &close(2, 0, 0, 9)), Refusal::Stale);
     applied(&mut catalog, &close(1, 1, 0, 9));
     assert!(!after(&catalog).is_complete());
@@ -131,10 +127,8 @@ fn repartitioning_needs_version_7() {
 fn a_mode_switch_needs_version_4() {
     let mut catalog = cluster(3);
     applied(&mut catalog, &create(1, "t", 2));
-    assert_eq!(
-        refused(&mut catalog, &switch(1, 2, Mode::Gossip)),
-        Refusal::Mode
-    );
+    let refusal = refused(&mut catalog, &switch(1, 2, Mode::Gossip));
+    assert_eq!(refusal, Refusal::Mode);
     let same = catalog.apply(&switch(1, 2, Mode::Leader));
     assert!(matches!(same, Ok(Outcome::Topic(topic)) if topic.id == topic_id(1)));
 }

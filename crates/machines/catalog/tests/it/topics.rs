@@ -3,12 +3,20 @@
 use std::time::Duration;
 
 use catalog::{Catalog, Command, Outcome, Refusal, TopicChanges, TopicSettings};
-use expect_test::{Expect, expect};
+use expect_test::expect;
 use model::{LeaderEpoch, Mode, NodeId, PartitionId};
 
 use crate::clusters::{
-    applied, applied_as_noop, cluster, create, partition, refused, topic, topic_id,
+    applied, applied_as_noop, cluster, create, partition, refused, register, start, topic, topic_id,
 };
+
+fn gossiped(partitions: u32) -> Command {
+    let mut command = create(1, "t", partitions);
+    if let Command::CreateTopic { mode, .. } = &mut command {
+        *mode = Mode::Gossip;
+    }
+    command
+}
 
 #[test]
 fn a_topic_is_spread_over_the_nodes() {
@@ -72,21 +80,18 @@ fn many_topics_fill_the_nodes_evenly() {
 #[test]
 fn a_topic_can_be_pinned_to_one_node() {
     let mut catalog = cluster(3);
-    let at = |preferred_leader| {
+    let at = |node| {
         let mut command = create(1, "old", 5);
         if let Command::CreateTopic {
-            preferred_leader: wanted,
-            ..
+            preferred_leader, ..
         } = &mut command
         {
-            *wanted = Some(NodeId(preferred_leader));
+            *preferred_leader = Some(NodeId(node));
         }
         command
     };
-    assert_eq!(
-        refused(&mut catalog, &at(9)),
-        Refusal::UnknownNode(NodeId(9))
-    );
+    let refusal = refused(&mut catalog, &at(9));
+    assert_eq!(refusal, Refusal::UnknownNode(NodeId(9)));
     applied(&mut catalog, &at(2));
     assert_eq!(topic(&catalog, 1).leaders(), [NodeId(2)]);
     assert_eq!(catalog.held_by(NodeId(2)).count(), 5);
@@ -96,10 +101,8 @@ fn a_topic_can_be_pinned_to_one_node() {
 fn topic_commands_are_idempotent() {
     let mut catalog = cluster(2);
     let first = applied(&mut catalog, &create(1, "orders", 2));
-    assert_eq!(
-        applied_as_noop(&mut catalog, &create(1, "orders", 2)),
-        first
-    );
+    let outcome = applied_as_noop(&mut catalog, &create(1, "orders", 2));
+    assert_eq!(outcome, first);
     let exists = Refusal::TopicExists("orders".to_owned());
     assert_eq!(refused(&mut catalog, &create(2, "orders", 2)), exists);
     assert_eq!(refused(&mut catalog, &create(1, "other", 2)), exists);
@@ -109,10 +112,8 @@ fn topic_commands_are_idempotent() {
     assert!(catalog.is_deleted(topic_id(1)));
     assert!(catalog.topic_by_id(topic_id(1)).is_none());
     // A topic id cannot be reused, but a name can.
-    assert_eq!(
-        refused(&mut catalog, &create(1, "orders", 2)),
-        Refusal::Stale
-    );
+    let refusal = refused(&mut catalog, &create(1, "orders", 2));
+    assert_eq!(refusal, Refusal::Stale);
     applied(&mut catalog, &create(2, "orders", 2));
     applied_as_noop(&mut catalog, &delete);
     let unknown = Command::DeleteTopic { id: topic_id(9) };
@@ -139,11 +140,7 @@ fn invalid_topics_are_refused() {
         }
         command
     };
-    let mut gossiped = create(1, "t", 1);
-    if let Command::CreateTopic { mode, .. } = &mut gossiped {
-        *mode = Mode::Gossip;
-    }
-    let cases: Vec<(Command, Expect)> = vec![
+    let cases = [
         (
             create(1, "t", 0),
             expect!["a topic has 1 to 10000 partitions, not 0"],
@@ -161,7 +158,7 @@ fn invalid_topics_are_refused() {
             expect!["replication factor 3 is not possible: each copy needs its own available node"],
         ),
         (
-            gossiped,
+            gossiped(1),
             expect!["mode 'gossip' needs a newer release on all nodes; use 'leader'"],
         ),
         (
@@ -192,14 +189,7 @@ fn invalid_topics_are_refused() {
 }
 
 #[test]
-fn a_gossiped_topic_has_no_partitions_that_the_cluster_places() {
-    let gossiped = |partitions| {
-        let mut command = create(1, "t", partitions);
-        if let Command::CreateTopic { mode, .. } = &mut command {
-            *mode = Mode::Gossip;
-        }
-        command
-    };
+fn a_gossip_topic_has_no_placed_partitions() {
     let mut catalog = cluster(2);
     applied(&mut catalog, &Command::RaiseVersion { version: 3 });
     let why = refused(&mut catalog, &gossiped(1));
@@ -212,7 +202,7 @@ fn a_gossiped_topic_has_no_partitions_that_the_cluster_places() {
 }
 
 #[test]
-fn limits_of_a_cluster() {
+fn new_partitions_are_refused_while_all_nodes_are_full() {
     let mut catalog = cluster(2);
     for n in 0..40 {
         applied(&mut catalog, &create(n, &format!("t{n}"), 10_000));
@@ -220,14 +210,14 @@ fn limits_of_a_cluster() {
     let full = refused(&mut catalog, &create(99, "more", 1));
     expect!["the nodes have no room for 1 more partitions: each holds at most 200000; add a node, or delete topics that are no longer needed"]
         .assert_eq(&full.to_string());
-    let third = crate::clusters::start(9, 109);
-    applied(&mut catalog, &crate::clusters::register(third));
+    let third = start(9, 109);
+    applied(&mut catalog, &register(third));
     applied(&mut catalog, &create(99, "more", 10_000));
     assert_eq!(topic(&catalog, 99).leaders(), [NodeId(2)]);
 }
 
 #[test]
-fn settings_change_one_by_one() {
+fn a_settings_change_leaves_other_settings_alone() {
     let mut catalog = cluster(1);
     applied(&mut catalog, &create(1, "t", 1));
     let configure = |changes| Command::ConfigureTopic {
@@ -260,10 +250,8 @@ fn settings_change_one_by_one() {
         max_message_bytes: Some(Some(0)),
         ..TopicChanges::default()
     };
-    assert!(matches!(
-        refused(&mut catalog, &configure(bad)),
-        Refusal::Invalid(_)
-    ));
+    let refusal = refused(&mut catalog, &configure(bad));
+    assert!(matches!(refusal, Refusal::Invalid(_)), "{refusal}");
     let unknown = Command::ConfigureTopic {
         id: topic_id(9),
         changes: TopicChanges::default(),
@@ -272,7 +260,7 @@ fn settings_change_one_by_one() {
 }
 
 #[test]
-fn leaders_change_by_comparing_and_setting() {
+fn a_leader_change_needs_the_current_epoch() {
     let mut catalog = cluster(1);
     applied(&mut catalog, &create(1, "t", 1));
     let alter = |partition: PartitionId, expected_epoch, leader: Option<u16>, isr: &[u16]| {
@@ -308,7 +296,7 @@ fn leaders_change_by_comparing_and_setting() {
 }
 
 #[test]
-fn producer_ids_are_given_once() {
+fn producer_ids_are_never_allocated_twice() {
     let mut catalog = cluster(1);
     let take = |count| Command::TakeProducerIds { count };
     let first = applied(&mut catalog, &take(1_000));
@@ -327,8 +315,6 @@ fn producer_ids_are_given_once() {
             count: 7
         }
     );
-    assert!(matches!(
-        refused(&mut catalog, &take(0)),
-        Refusal::Invalid(_)
-    ));
+    let refusal = refused(&mut catalog, &take(0));
+    assert!(matches!(refusal, Refusal::Invalid(_)), "{refusal}");
 }

@@ -141,7 +141,7 @@ fn fewest_moves(mut held: Vec<usize>, partitions: usize) -> usize {
 
 proptest! {
     #[test]
-    fn every_partition_has_one_reader_and_all_have_the_same_share(
+    fn every_partition_has_one_owner_and_assignments_are_balanced(
         topics in topics(), subscriptions in any::<bool>().prop_flat_map(subscriptions), held in claims(),
     ) {
         let assigned = run(&topics, &subscriptions, &held);
@@ -193,7 +193,7 @@ proptest! {
 }
 
 #[test]
-fn a_leaver_s_partitions_are_spread_and_nothing_else_moves() {
+fn only_the_partitions_of_a_leaving_member_move() {
     let topics = Topics::from([(topic(0), 12)]);
     let topics_wanted: BTreeSet<TopicId> = [topic(0)].into();
     let before = run(&topics, &vec![topics_wanted.clone(); 4], &vec![]);
@@ -216,7 +216,7 @@ fn new_partitions_go_to_the_least_loaded_members() {
 }
 
 #[test]
-fn a_large_group_is_assigned_in_reasonable_time() {
+fn a_group_of_a_thousand_members_gets_a_balanced_assignment() {
     let topics: Topics = (0..100).map(|number| (topic(number), 100)).collect();
     let subscriptions: Subscriptions = vec![topics.keys().copied().collect(); 1_000];
     let before = run(&topics, &subscriptions, &vec![]);

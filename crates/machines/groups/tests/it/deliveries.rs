@@ -101,7 +101,7 @@ impl World {
 }
 
 #[test]
-fn a_slow_member_times_out_once_and_then_fits() {
+fn the_batch_size_adapts_to_a_slow_member_after_one_timeout() {
     // Each row has milliseconds per batch and per record, whether the member is alone, and the expected final batch
     // size.
     let cases = [
@@ -151,7 +151,7 @@ fn batches_shrink_while_members_with_new_names_time_out() {
 }
 
 #[test]
-fn a_long_session_ends_when_it_is_no_longer_needed() {
+fn an_extended_session_timeout_shrinks_again_for_a_fast_member() {
     let mut world = World::default();
     world.read("a");
     world.pass(15 * SECOND);
@@ -164,7 +164,7 @@ fn a_long_session_ends_when_it_is_no_longer_needed() {
 }
 
 #[test]
-fn a_hold_lasts_while_its_holder_makes_progress() {
+fn a_handover_waits_while_the_previous_owner_commits() {
     for (commits, timeout) in [(0, SESSION), (3, HANDOVER_TIMEOUT)] {
         let mut world = World::default();
         world.read("a");
@@ -182,7 +182,7 @@ fn a_hold_lasts_while_its_holder_makes_progress() {
 }
 
 #[test]
-fn empty_commits_keep_a_hold_for_any_length_of_time() {
+fn empty_commits_delay_a_handover_indefinitely() {
     let mut world = World::default();
     world.read("a");
     for _ in 0..10 {
@@ -194,7 +194,7 @@ fn empty_commits_keep_a_hold_for_any_length_of_time() {
 }
 
 #[test]
-fn a_hold_ends_with_a_commit_a_poll_or_the_membership() {
+fn a_handover_completes_when_the_previous_owner_commits_polls_or_leaves() {
     let endings: [fn(&mut World); 5] = [
         |world| world.commit("a", 500),
         |world| assert_eq!(world.poll("a", &[], None).0, 0),
@@ -212,7 +212,7 @@ fn a_hold_ends_with_a_commit_a_poll_or_the_membership() {
 }
 
 #[test]
-fn a_new_coordinator_learns_holds_from_polls() {
+fn a_new_coordinator_learns_of_uncommitted_batches_from_polls() {
     let mut world = World::default();
     world.poll("a", &[], Some(30));
     assert_eq!(world.read("b"), 0);

@@ -106,6 +106,7 @@ proptest! {
     fn the_same_history_has_the_same_trace(ops in vec(op(), 1..120)) {
         let trace = || {
             let mut world = World::new();
+            world.trace = Some(String::new());
             ops.iter().for_each(|op| world.step(op));
             world.trace
         };

@@ -129,13 +129,13 @@ fn record() -> impl Strategy<Value = StateRecord> {
 
 proptest! {
     #[test]
-    fn a_record_reads_back_what_it_writes(record in record()) {
+    fn records_round_trip(record in record()) {
         let (key, value) = (record.key(), record.value());
         prop_assert_eq!(StateRecord::decode(&key, value.as_deref()), Ok(record));
     }
 
     #[test]
-    fn a_record_cut_short_or_lengthened_is_refused(record in record(), cut in any::<prop::sample::Index>()) {
+    fn truncated_records_and_trailing_bytes_are_rejected(record in record(), cut in any::<prop::sample::Index>()) {
         let (key, value) = (record.key(), record.value());
         let short = &key[..cut.index(key.len())];
         prop_assert!(StateRecord::decode(short, value.as_deref()).is_err());
@@ -165,7 +165,7 @@ proptest! {
 }
 
 #[test]
-fn the_bytes_are_as_described() {
+fn a_commit_record_has_the_documented_bytes() {
     let group = "g".parse().unwrap();
     let partition = PartitionId {
         topic: TopicId::from_bytes([0xaa; 16]),
@@ -196,37 +196,28 @@ fn the_bytes_are_as_described() {
 }
 
 #[test]
-fn a_count_without_its_elements_is_cut_short() {
-    let record = StateRecord::Membership {
-        group: "g".parse().unwrap(),
-        value: None,
-    };
+fn a_forged_count_is_reported_as_truncation() {
     // version, generation, assigner, protocol type, no protocol, no leader, four billion members
     let value = [&[1][..], &[0; 4], &[0], &[0; 4], &[0], &[0], &[0xff; 4]].concat();
-    assert_eq!(
-        StateRecord::decode(&record.key(), Some(&value)).map_err(|it| it.fault),
-        Err(DecodeFault::Truncated)
-    );
+    let truncated = fault(&membership_key(), Some(&value));
+    assert_eq!(truncated, DecodeFault::Truncated);
 }
 
 #[test]
 fn unknown_versions_and_tags_are_rejected() {
-    let record = StateRecord::Membership {
-        group: "g".parse().unwrap(),
-        value: None,
-    };
-    assert_eq!(
-        StateRecord::decode(&record.key(), Some(&[2])).map_err(|it| it.fault),
-        Err(DecodeFault::Version("the records of groups", 2))
-    );
-    assert_eq!(
-        StateRecord::decode(&[9], None).map_err(|it| it.fault),
-        Err(DecodeFault::Tag("StateRecord", 9))
-    );
-    assert_eq!(
-        StateRecord::decode(&[], None).map_err(|it| it.fault),
-        Err(DecodeFault::Truncated)
-    );
+    let version = DecodeFault::Version("the records of groups", 2);
+    assert_eq!(fault(&membership_key(), Some(&[2])), version);
+    assert_eq!(fault(&[9], None), DecodeFault::Tag("StateRecord", 9));
+    assert_eq!(fault(&[], None), DecodeFault::Truncated);
+}
+
+fn membership_key() -> Vec<u8> {
+    let (group, value) = ("g".parse().unwrap(), None);
+    StateRecord::Membership { group, value }.key().into()
+}
+
+fn fault(key: &[u8], value: Option<&[u8]>) -> DecodeFault {
+    StateRecord::decode(key, value).unwrap_err().fault
 }
 
 /// Each sample is the length of the key, the key and the value.

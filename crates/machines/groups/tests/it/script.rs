@@ -181,12 +181,8 @@ impl Script {
             instance: options.get("instance").map(|name| name.parse().unwrap()),
             client: who.into(),
             host: "10.0.0.1".into(),
-            session_timeout: options
-                .get("session")
-                .map_or(Duration::from_secs(10), |s| duration(s)),
-            rebalance_timeout: options
-                .get("rebalance")
-                .map_or(Duration::from_secs(30), |s| duration(s)),
+            session_timeout: duration(options.get("session").unwrap_or(&"10")),
+            rebalance_timeout: duration(options.get("rebalance").unwrap_or(&"30")),
             subscription,
             member_id_required: options.contains_key("id-first"),
         }
@@ -375,14 +371,8 @@ impl Script {
             return;
         }
         let request = &self.requests[usize::try_from(token.0).unwrap()];
-        let client = request
-            .rsplit(' ')
-            .next()
-            .unwrap()
-            .split('#')
-            .next()
-            .unwrap()
-            .to_owned();
+        let who = request.rsplit(' ').next().unwrap();
+        let client = who.split('#').next().unwrap();
         let name = (1..)
             .map(|n| format!("{client}#{n}"))
             .find(|name| !self.ids.contains_key(name));

@@ -111,7 +111,7 @@ mod tests {
 
     /// Adds a node to each rack in turn, and to a new rack.
     #[test]
-    fn shares_never_grow_when_a_node_comes() {
+    fn shares_never_grow_when_a_node_joins() {
         let mut sizes = Vec::new();
         for_all_sizes(&mut sizes, &mut |sizes| {
             for copies in 1..=sizes.iter().sum::<usize>().min(5) {

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scope_survives_as_a_byte() {
+    fn a_scope_round_trips_through_its_byte() {
         for level in 0..=LEVEL_MAX {
             for suspect_level in 0..=level {
                 let scope = Scope {

@@ -101,16 +101,33 @@ impl Placed {
         copies: usize,
         members: &[Member<'_>],
     ) {
-        let ids: Vec<_> = (0..partitions)
-            .map(|n| PartitionId {
-                topic,
-                index: PartitionIndex(n),
-            })
-            .collect();
+        let ids = partitions_of(topic, partitions);
         let places = place(&ids, copies, &self.candidates(members)).unwrap();
         for (id, replicas) in ids.into_iter().zip(places) {
             self.push(id, replicas);
         }
+    }
+
+    /// Places one topic on an empty cluster.
+    pub(crate) fn of(topic: TopicId, partitions: u32, copies: usize, on: &[Member<'_>]) -> Self {
+        let mut placed = Self::default();
+        placed.add(topic, partitions, copies, on);
+        placed
+    }
+
+    /// Returns the largest deviation of a node's leaderships from the mean, in thousandths of the mean.
+    pub(crate) fn leader_imbalance(&self, members: &[Member<'_>]) -> usize {
+        let total: usize = members.iter().map(|m| load(&self.leads, m)).sum();
+        let mean = total as f64 / members.len().max(1) as f64;
+        let off = members.iter().map(|m| off(load(&self.leads, m), mean));
+        off.max().unwrap_or_default()
+    }
+
+    /// Returns the largest deviation of a node's replicas from its share, in thousandths of the share.
+    pub(crate) fn replica_imbalance(&self, members: &[Member<'_>], copies: usize) -> usize {
+        let shares = shares(members, self.partitions.len(), copies);
+        let off = |m: &Member<'_>| off(load(&self.holds, m), shares[&m.id]);
+        members.iter().map(off).max().unwrap_or_default()
     }
 
     pub(crate) fn push(&mut self, id: PartitionId, replicas: Vec<NodeId>) {
@@ -124,35 +141,19 @@ impl Placed {
     }
 
     fn candidates<'a>(&self, members: &[Member<'a>]) -> Vec<Candidate<'a>> {
-        let load = |loads: &BTreeMap<_, _>, id| loads.get(&id).copied().unwrap_or_default();
         let candidates = members.iter().map(|member| Candidate {
             member: *member,
-            leads: load(&self.leads, member.id),
-            holds: load(&self.holds, member.id),
+            leads: load(&self.leads, member),
+            holds: load(&self.holds, member),
             room: usize::MAX,
         });
         candidates.collect()
     }
 }
 
-/// Returns the largest deviation of a node's load from the mean, in thousandths of the mean.
-pub(crate) fn imbalance(loads: &BTreeMap<NodeId, usize>, members: &[Member<'_>]) -> usize {
-    let total: usize = members.iter().map(|m| load(loads, m)).sum();
-    let mean = total as f64 / members.len().max(1) as f64;
-    let off = members.iter().map(|m| off(load(loads, m), mean));
-    off.max().unwrap_or_default()
-}
-
-/// Returns the largest deviation of a node's load from its share, in thousandths of the share.
-pub(crate) fn off_shares(
-    loads: &BTreeMap<NodeId, usize>,
-    members: &[Member<'_>],
-    partitions: usize,
-    copies: usize,
-) -> usize {
-    let shares = shares(members, partitions, copies);
-    let off = members.iter().map(|m| off(load(loads, m), shares[&m.id]));
-    off.max().unwrap_or_default()
+pub(crate) fn partitions_of(topic: TopicId, count: u32) -> Vec<PartitionId> {
+    let indexes = (0..count).map(PartitionIndex);
+    indexes.map(|index| PartitionId { topic, index }).collect()
 }
 
 fn load(loads: &BTreeMap<NodeId, usize>, member: &Member<'_>) -> usize {

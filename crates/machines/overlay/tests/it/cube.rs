@@ -12,7 +12,7 @@ fn ids(nodes: &[NodeId]) -> Vec<u16> {
 }
 
 #[test]
-fn distances() {
+fn the_distance_is_the_number_of_differing_bits() {
     let cases = [
         (0, 0, 0),
         (0, 1, 1),
@@ -27,7 +27,7 @@ fn distances() {
 }
 
 #[test]
-fn cubes_with_and_without_holes() {
+fn neighbours_are_found_in_complete_and_incomplete_cubes() {
     type Row<'a> = (&'a [u16], u32, u16, &'a [u16], &'a [u16]);
     let cases: &[Row<'_>] = &[
         // Nodes, dimension, a node, its neighbours, and all other nodes from nearest to farthest.

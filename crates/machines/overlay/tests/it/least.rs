@@ -126,8 +126,7 @@ fn check(
     let mut numbers = Random::new(seed);
     let all = members(&numbers.ids(nodes + 1), ALL_RACKS[racks].1);
     let mut now = all[..nodes].to_vec();
-    let mut placed = Placed::default();
-    placed.add(numbers.topic(), 80, copies, &now);
+    let mut placed = Placed::of(numbers.topic(), 80, copies, &now);
     for step in 0..leave {
         let then = now.clone();
         if comes && step == 0 {

@@ -9,8 +9,7 @@ use overlay::placement::{Member, plan};
 use proptest::prelude::*;
 
 use crate::clusters::{
-    ALL_RACKS, FOUR, NO_RACKS, PARTITIONS, Placed, Racks, Random, assert_spread, imbalance,
-    members, off_shares, shares,
+    ALL_RACKS, FOUR, NO_RACKS, PARTITIONS, Placed, Racks, Random, assert_spread, members, shares,
 };
 
 pub(crate) struct Cost {
@@ -79,9 +78,9 @@ impl Worst {
 
     fn note(&mut self, cost: &Cost, copies: usize, now: &[Member<'_>]) {
         let after = &cost.after;
-        let off = off_shares(&after.holds, now, after.partitions.len(), copies);
+        let off = after.replica_imbalance(now, copies);
         self.moved = self.moved.max(cost.copied * 1_000 / cost.fair);
-        self.leaders = self.leaders.max(imbalance(&after.leads, now));
+        self.leaders = self.leaders.max(after.leader_imbalance(now));
         self.replicas = self.replicas.max(off);
     }
 }
@@ -91,8 +90,7 @@ fn up_and_down(from: usize, to: usize, partitions: u32, copies: usize, racks: Ra
     let mut numbers = Random::new(copies as u64);
     let all = members(&numbers.ids(to), racks);
     let mut now = all[..from].to_vec();
-    let mut placed = Placed::default();
-    placed.add(numbers.topic(), partitions, copies, &now);
+    let mut placed = Placed::of(numbers.topic(), partitions, copies, &now);
     let mut worst = Worst::default();
     for step in 0..2 * (to - from) {
         let then = now.clone();
@@ -178,8 +176,7 @@ fn replicas_of_ten_thousand_partitions_move_little() {
     for (nodes, racks) in [(5, NO_RACKS), (16, FOUR), (40, FOUR), (63, NO_RACKS)] {
         let mut numbers = Random::new(nodes as u64);
         let all = members(&numbers.ids(nodes + 1), racks);
-        let mut placed = Placed::default();
-        placed.add(numbers.topic(), PARTITIONS, 3, &all[..nodes]);
+        let placed = Placed::of(numbers.topic(), PARTITIONS, 3, &all[..nodes]);
         for now in [&all[..], &all[1..nodes]] {
             let cost = change(&placed, 3, &all[..nodes], now);
             worst.note(&cost, 3, now);
@@ -191,7 +188,7 @@ fn replicas_of_ten_thousand_partitions_move_little() {
 
 /// Adds and removes every node of every subset of eight ids.
 #[test]
-fn little_moves_on_all_small_cubes() {
+fn few_replicas_move_in_every_small_cluster() {
     for taken in 1..256_u32 {
         let ids = (0..8).filter(|bit| taken & 1 << bit != 0).map(NodeId);
         let all = members(&ids.collect::<Vec<_>>(), NO_RACKS);
@@ -202,8 +199,7 @@ fn little_moves_on_all_small_cubes() {
                 continue;
             }
             for (then, now) in [(&all, &fewer), (&fewer, &all)] {
-                let mut placed = Placed::default();
-                placed.add(Random::new(taken.into()).topic(), 24, copies, then);
+                let placed = Placed::of(Random::new(taken.into()).topic(), 24, copies, then);
                 let cost = change(&placed, copies, then, now);
                 assert_spread(&cost.after, now, copies, "small");
                 let (copied, fair) = (cost.copied, cost.fair);
@@ -218,7 +214,7 @@ fn little_moves_on_all_small_cubes() {
 
 proptest! {
     #[test]
-    fn a_plan_leaves_nothing_out(
+    fn a_plan_gives_every_partition_its_replicas_in_one_step(
         seed in 0..10_000u64,
         before in 1..20usize,
         after in 0..20usize,
@@ -229,8 +225,7 @@ proptest! {
         let all = members(&numbers.ids(24), ALL_RACKS[racks].1);
         let then = &all[..before.max(copies)];
         let now = &all[24 - after..];
-        let mut placed = Placed::default();
-        placed.add(numbers.topic(), 200, copies, then);
+        let placed = Placed::of(numbers.topic(), 200, copies, then);
         let cost = change(&placed, copies, then, now);
         let there: BTreeSet<NodeId> = now.iter().map(|member| member.id).collect();
         for (_, replicas) in &cost.after.partitions {

@@ -3,13 +3,13 @@
 use std::fmt::Write as _;
 
 use expect_test::expect;
-use model::{NodeId, PartitionId, PartitionIndex, TopicId};
+use model::{NodeId, TopicId};
 use overlay::distance;
 use overlay::placement::{Candidate, Member, place};
 
 use crate::clusters::{
-    ALL_RACKS, FOUR, NO_RACKS, PARTITIONS, Placed, Racks, Random, TWO, assert_spread, imbalance,
-    members, off_shares,
+    ALL_RACKS, FOUR, NO_RACKS, PARTITIONS, Placed, Racks, Random, TWO, assert_spread, members,
+    partitions_of,
 };
 
 #[test]
@@ -18,9 +18,8 @@ fn one_large_topic_is_balanced_on_every_cube() {
     for nodes in 1..=64 {
         let mut numbers = Random::new(nodes as u64);
         let members = members(&numbers.ids(nodes), NO_RACKS);
-        let mut placed = Placed::default();
-        placed.add(numbers.topic(), PARTITIONS, 1, &members);
-        worst = worst.max((imbalance(&placed.leads, &members), nodes));
+        let placed = Placed::of(numbers.topic(), PARTITIONS, 1, &members);
+        worst = worst.max((placed.leader_imbalance(&members), nodes));
     }
     assert!(worst.0 <= 150);
     expect!["(0, 64)"].assert_eq(&format!("{worst:?}"));
@@ -37,7 +36,7 @@ fn many_small_topics_are_balanced_on_every_cube() {
             let partitions = 1 + numbers.below(12) as u32;
             placed.add(numbers.topic(), partitions, 1, &members);
         }
-        worst = worst.max((imbalance(&placed.leads, &members), nodes));
+        worst = worst.max((placed.leader_imbalance(&members), nodes));
     }
     assert!(worst.0 <= 150);
     expect!["(0, 64)"].assert_eq(&format!("{worst:?}"));
@@ -49,11 +48,10 @@ fn worst_imbalance(partitions: u32, racks: Racks, what: &str) -> (usize, usize) 
     for nodes in (3..=64).step_by(3) {
         let mut numbers = Random::new(nodes as u64 + 200);
         let members = members(&numbers.ids(nodes), racks);
-        let mut placed = Placed::default();
-        placed.add(numbers.topic(), partitions, 3, &members);
+        let placed = Placed::of(numbers.topic(), partitions, 3, &members);
         assert_spread(&placed, &members, 3, what);
-        leads = leads.max(imbalance(&placed.leads, &members));
-        holds = holds.max(off_shares(&placed.holds, &members, partitions as usize, 3));
+        leads = leads.max(placed.leader_imbalance(&members));
+        holds = holds.max(placed.replica_imbalance(&members, 3));
     }
     (leads, holds)
 }
@@ -84,13 +82,9 @@ fn ten_thousand_partitions_are_spread_and_balanced() {
     for nodes in [3, 5, 12, 33, 64] {
         let mut numbers = Random::new(nodes as u64 + 300);
         let members = members(&numbers.ids(nodes), FOUR);
-        let mut placed = Placed::default();
-        placed.add(numbers.topic(), PARTITIONS, 3, &members);
+        let placed = Placed::of(numbers.topic(), PARTITIONS, 3, &members);
         assert_spread(&placed, &members, 3, "four");
-        assert_eq!(
-            off_shares(&placed.holds, &members, PARTITIONS as usize, 3),
-            0
-        );
+        assert_eq!(placed.replica_imbalance(&members, 3), 0);
     }
 }
 
@@ -109,12 +103,7 @@ fn replicas_of_many_small_topics_are_balanced() {
                 placed.add(numbers.topic(), partitions, 3, &members);
             }
             assert_spread(&placed, &members, 3, name);
-            off = off.max(off_shares(
-                &placed.holds,
-                &members,
-                placed.partitions.len(),
-                3,
-            ));
+            off = off.max(placed.replica_imbalance(&members, 3));
         }
         assert!(off <= 150, "{name}: {off}");
         writeln!(worst, "{name}: {off}").unwrap();
@@ -144,21 +133,19 @@ fn shares_are_exact_on_all_small_cubes() {
         for copies in 1..=ids.len().min(4) {
             let (_, racks) = ALL_RACKS[numbers.below(ALL_RACKS.len() as u64) as usize];
             let members = members(&ids, racks);
-            let mut placed = Placed::default();
-            placed.add(numbers.topic(), 24, copies, &members);
+            let placed = Placed::of(numbers.topic(), 24, copies, &members);
             assert_spread(&placed, &members, copies, "small");
-            let off = off_shares(&placed.holds, &members, 24, copies);
+            let off = placed.replica_imbalance(&members, copies);
             assert_eq!(off, 0, "{copies} copies on {members:?}");
         }
     }
 }
 
 #[test]
-fn followers_are_the_nearest_where_the_cube_is_whole() {
+fn followers_are_neighbours_of_the_leader_in_a_complete_cube() {
     let ids: Vec<_> = (0..16).map(NodeId).collect();
     let members = members(&ids, NO_RACKS);
-    let mut placed = Placed::default();
-    placed.add(TopicId::from_bytes([7; 16]), 1_600, 3, &members);
+    let placed = Placed::of(TopicId::from_bytes([7; 16]), 1_600, 3, &members);
     let near = |replicas: &[NodeId]| {
         let mut followers = replicas[1..].iter();
         followers.all(|id| distance(replicas[0], *id) == 1)
@@ -170,7 +157,7 @@ fn followers_are_the_nearest_where_the_cube_is_whole() {
 
 /// Replaying a Raft log must give the same placement in every release.
 #[test]
-fn placement_never_changes() {
+fn placement_is_stable_across_releases() {
     let ids: Vec<_> = [0, 1, 2, 4, 7, 12].map(NodeId).into();
     let mut placed = Placed::default();
     placed.add(TopicId::from_bytes([1; 16]), 7, 1, &members(&ids, NO_RACKS));
@@ -198,7 +185,7 @@ fn placement_never_changes() {
 }
 
 #[test]
-fn nodes_that_are_full_or_too_few() {
+fn placement_respects_capacity_and_fails_without_enough_nodes() {
     let candidate = |id, leads, room| Candidate {
         member: Member {
             id: NodeId(id),
@@ -208,15 +195,7 @@ fn nodes_that_are_full_or_too_few() {
         holds: leads,
         room,
     };
-    let partitions = |count| -> Vec<_> {
-        let topic = TopicId::from_bytes([9; 16]);
-        (0..count)
-            .map(|n| PartitionId {
-                topic,
-                index: PartitionIndex(n),
-            })
-            .collect()
-    };
+    let partitions = |count| partitions_of(TopicId::from_bytes([9; 16]), count);
     let loads = |count, copies, nodes: &[Candidate<'_>]| {
         let mut loads = vec![0; 3];
         for replicas in place(&partitions(count), copies, nodes)? {
@@ -224,19 +203,11 @@ fn nodes_that_are_full_or_too_few() {
         }
         Some(loads)
     };
-    let even = [
-        candidate(0, 0, 100),
-        candidate(1, 0, 100),
-        candidate(2, 0, 100),
-    ];
+    let even = [0, 1, 2].map(|id| candidate(id, 0, 100));
     assert_eq!(loads(9, 1, &even), Some(vec![3, 3, 3]));
     assert_eq!(loads(9, 3, &even), Some(vec![9, 9, 9]));
     // A topic is spread evenly even over loaded nodes, but a single partition goes to the least loaded node.
-    let uneven = [
-        candidate(0, 50, 100),
-        candidate(1, 50, 100),
-        candidate(2, 0, 100),
-    ];
+    let uneven = [(0, 50), (1, 50), (2, 0)].map(|(id, leads)| candidate(id, leads, 100));
     assert_eq!(loads(9, 1, &uneven), Some(vec![3, 3, 3]));
     assert_eq!(loads(1, 1, &uneven), Some(vec![0, 0, 1]));
     let narrow = [candidate(0, 0, 1), candidate(1, 0, 100), candidate(2, 0, 0)];

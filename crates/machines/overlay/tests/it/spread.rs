@@ -33,23 +33,15 @@ fn without_faults_nothing_is_sent_twice() {
         let levels = u32::BITS - (nodes - 1).leading_zeros();
         for origin in (0..nodes).map(Peer) {
             let outcome = swarm.publish(origin, TIMEOUT);
-            assert_eq!(
-                outcome.deliveries(),
-                u64::from(nodes) - 1,
-                "{nodes} from {origin:?}"
-            );
-            assert_eq!(
-                outcome.sends,
-                u64::from(nodes) - 1,
-                "{nodes} from {origin:?}"
-            );
+            let (counts, others) = ([outcome.deliveries(), outcome.sends], u64::from(nodes) - 1);
+            assert_eq!(counts, [others; 2], "{nodes} from {origin:?}");
             assert!(outcome.hops_max() <= levels, "{nodes} from {origin:?}");
         }
     }
 }
 
 #[test]
-fn one_dead_node_holds_up_nobody() {
+fn one_dead_node_does_not_delay_delivery() {
     for nodes in 3..=17 {
         for dead in (0..nodes).map(Peer) {
             let mut swarm = GossipSimulation::new(options(nodes, nodes.into()));

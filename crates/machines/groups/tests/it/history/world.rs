@@ -46,7 +46,8 @@ pub(super) struct World {
     pub(super) highest_generation: BTreeMap<GroupName, u32>,
     pub(super) owners: BTreeMap<(GroupName, u32, PartitionId), String>,
     pub(super) seen: BTreeMap<String, usize>,
-    pub(super) trace: String,
+    /// Every output, if the test asks for them.
+    pub(super) trace: Option<String>,
 }
 
 impl World {
@@ -64,7 +65,7 @@ impl World {
             highest_generation: BTreeMap::new(),
             owners: BTreeMap::new(),
             seen: BTreeMap::new(),
-            trace: String::new(),
+            trace: None,
         };
         world.step(&Op::Topic { topic: 0, count: 4 });
         world
@@ -383,7 +384,9 @@ impl World {
 
     pub(super) fn drain(&mut self) {
         while let Some(output) = self.coordinator.poll() {
-            writeln!(self.trace, "{output:?}").unwrap();
+            if let Some(trace) = &mut self.trace {
+                writeln!(trace, "{output:?}").unwrap();
+            }
             match output {
                 Output::Persist { ticket, records } => {
                     assert!(self.writes.insert(ticket, records).is_none());
