@@ -114,6 +114,13 @@ impl Driver {
         }
     }
 
+    pub(crate) fn with_open<T: Default>(
+        &self,
+        act: impl FnOnce(&Log) -> Result<T, Violation>,
+    ) -> Result<T, Violation> {
+        self.log.as_ref().map_or(Ok(T::default()), act)
+    }
+
     fn drive<T>(&self, step: impl FnOnce(&Log) -> T) -> Result<(), Violation> {
         if let Some(log) = &self.log {
             step(log);

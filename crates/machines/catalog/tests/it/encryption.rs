@@ -5,7 +5,7 @@ use catalog::EncryptionRequired::{NoKey, Unannounced};
 use catalog::{Catalog, Encryption, Registration, new_boot_id};
 use model::{BootId, NodeId};
 
-use crate::clusters::cluster;
+use crate::clusters::{cluster, start};
 use crate::versions::restart;
 
 /// `None` is a boot of version 14, whose random bytes happen to look like [`On`].

@@ -47,5 +47,3 @@ pub(super) const V6: &str = "V6";
 pub(super) const B1: &str = "B1";
 pub(super) const B2: &str = "B2";
 pub(super) const B3: &str = "B3";
-/// Not an invariant: marks a failure of the simulator itself.
-pub(super) const HARNESS: &str = "X1";
