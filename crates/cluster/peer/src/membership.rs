@@ -10,7 +10,6 @@
 //! rest of the node uses the [`Membership`] trait.
 
 mod codec;
-mod fixed;
 mod gossip;
 mod identity;
 mod profile;
@@ -24,7 +23,6 @@ use std::sync::Arc;
 use model::{BootId, Incarnation, NodeId};
 use tokio::sync::watch;
 
-pub use fixed::FixedMembership;
 pub use gossip::{Gossip, GossipCounters, GossipInbox, GossipOptions, MemberSyncClient};
 pub use identity::MemberId;
 pub use model::Clock;
