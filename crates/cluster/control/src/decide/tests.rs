@@ -71,6 +71,11 @@ impl Scene {
         self.hear(id, if alive { Duration::ZERO } else { SILENT });
     }
 
+    fn fence_down(&mut self, id: u16) {
+        self.node(id).fenced = true;
+        self.believe(id, false);
+    }
+
     fn hear(&mut self, id: u16, ago: Duration) {
         let raft_id = self.node(id).raft_id;
         self.leading().heard.insert(raft_id, ago);
@@ -83,18 +88,18 @@ impl Scene {
     /// Ticks every 250 ms, and returns a trace of the changes in the actions, without applying them.
     fn watch(&mut self, seconds: u64) -> String {
         let begin = self.facts.now;
-        let mut trace = String::new();
+        let mut trace = Vec::new();
         let mut before = Vec::new();
         for _ in 0..=seconds * 4 {
             let actions = self.look();
             if actions != before {
                 let at = self.facts.now.since(begin);
-                trace += &format!("{at:?}: {}\n", shown(&actions));
+                trace.push(format!("{at:?}: {}", shown(&actions)));
             }
             before = actions;
             self.facts.now = self.facts.now.after(Duration::from_millis(250));
         }
-        trace
+        trace.join(" | ")
     }
 }
 
@@ -164,35 +169,20 @@ fn a_node_is_fenced_while_it_is_down() {
     };
     restarted.facts.members.insert(NodeId(1), down);
     restarted.hear(1, SILENT);
-    expect![[r#"
-        0ns: -
-        2.5s: -, fence 1
-    "#]]
-    .assert_eq(&restarted.watch(3));
+    expect!["0ns: - | 2.5s: -, fence 1"].assert_eq(&restarted.watch(3));
     restarted.node(1).incarnation = Incarnation(2);
-    expect![[r#"
-        0ns: -
-        2.5s: -, fence 1
-    "#]]
-    .assert_eq(&restarted.watch(3));
+    expect!["0ns: - | 2.5s: -, fence 1"].assert_eq(&restarted.watch(3));
     // A node that gossip has never seen is fenced after `unknown_after`.
     let mut unknown = Scene::new(5, 5, 5);
     unknown.facts.members.remove(&NodeId(1));
     unknown.leading().heard.clear();
-    expect![[r#"
-        0ns: -
-        10s: -, fence 1
-    "#]]
-    .assert_eq(&unknown.watch(12));
+    expect!["0ns: - | 10s: -, fence 1"].assert_eq(&unknown.watch(12));
     // A node that responds to the leader is not fenced, whatever gossip says.
     let mut answers = Scene::new(5, 5, 5);
     answers.facts.members.clear();
     answers.believe(1, false);
     answers.hear(1, Duration::from_millis(200));
-    expect![[r#"
-        0ns: -
-    "#]]
-    .assert_eq(&answers.watch(30));
+    expect!["0ns: -"].assert_eq(&answers.watch(30));
     // A leader that has no quorum, or is busy, changes no fences.
     let mut deaf = Scene::new(5, 5, 5);
     deaf.node(1).fenced = true;
@@ -206,82 +196,41 @@ fn a_node_is_fenced_while_it_is_down() {
 
 #[test]
 fn leadership_moves_to_the_highest_voter_once_it_is_stable() {
-    expect![[r#"
-        0ns: -
-        30s: -, transfer 5
-        30.25s: -
-        33s: silent
-        36s: -
-        37s: silent
-        40s: -
-    "#]]
+    expect![
+        "0ns: - | 30s: -, transfer 5 | 30.25s: - | 33s: silent | 36s: - | 37s: silent | 40s: -"
+    ]
     .assert_eq(&Scene::new(5, 5, 1).watch(40));
     // The leader already has the highest id.
-    expect![[r#"
-        0ns: -
-    "#]]
-    .assert_eq(&Scene::new(5, 5, 5).watch(100));
+    expect!["0ns: -"].assert_eq(&Scene::new(5, 5, 5).watch(100));
     // The next transfer comes a minute after the last known one.
     let mut early = Scene::new(3, 3, 1);
     early.facts.transfer_seen = Some(early.facts.now);
-    expect![[r#"
-        0ns: -
-        60s: -, transfer 3
-        60.25s: -
-    "#]]
-    .assert_eq(&early.watch(61));
+    expect!["0ns: - | 60s: -, transfer 3 | 60.25s: -"].assert_eq(&early.watch(61));
     // The highest node has just returned. The leader waits for it, and does not pick the second highest.
     let mut back = Scene::new(3, 3, 1);
     back.watch(10);
     back.believe(3, true);
     back.memory.steady.remove(&RaftId(3));
-    expect![[r#"
-        0ns: -
-        30s: -, transfer 3
-    "#]]
-    .assert_eq(&back.watch(30));
+    expect!["0ns: - | 30s: -, transfer 3"].assert_eq(&back.watch(30));
     // The same holds if the highest node restarts before gossip notices.
     let mut again = Scene::new(3, 3, 1);
     again.watch(10);
     again.node(3).incarnation = Incarnation(2);
-    expect![[r#"
-        0ns: -
-        30s: -, transfer 3
-    "#]]
-    .assert_eq(&again.watch(30));
+    expect!["0ns: - | 30s: -, transfer 3"].assert_eq(&again.watch(30));
     // A node that lacks the last entry does not get leadership.
     let mut behind = Scene::new(3, 3, 1);
     behind.leading().matched.insert(RaftId(3), 99);
-    expect![[r#"
-        0ns: -
-    "#]]
-    .assert_eq(&behind.watch(60));
+    expect!["0ns: -"].assert_eq(&behind.watch(60));
 }
 
 #[test]
 fn a_leader_without_a_quorum_is_silent_for_three_quarters_of_the_time() {
     let mut scene = Scene::new(3, 3, 3);
-    let mut trace = String::new();
     for seconds in 0..13 {
         scene.leading().quorum_heard = Some(Duration::from_secs(seconds));
-        trace += &format!("{seconds} {}\n", shown(&scene.look()));
+        let is_silent = matches!(seconds, 3..=5 | 7..=9 | 11..);
+        assert_eq!(scene.look(), [Action::Silence(is_silent)], "{seconds} s");
     }
-    expect![[r#"
-        0 -
-        1 -
-        2 -
-        3 silent
-        4 silent
-        5 silent
-        6 -
-        7 silent
-        8 silent
-        9 silent
-        10 -
-        11 silent
-        12 silent
-    "#]]
-    .assert_eq(&trace);
     // Only a leader gets the `Silence` action.
     scene.facts.leading = None;
     check(scene, expect!["-"]);

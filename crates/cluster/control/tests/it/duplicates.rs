@@ -5,7 +5,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use control::{Control, Role};
 use model::BootId;
-
 use tokio::time::Instant;
 
 use crate::helpers::{raft, sleep_ms, sleep_secs, topic};

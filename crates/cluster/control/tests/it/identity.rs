@@ -6,7 +6,6 @@ use catalog::{Command, Refusal};
 use control::testing::MemoryDisk;
 use control::{Control, ControlError, ProposeError, Role};
 use model::NodeId;
-
 use tokio::time::Instant;
 
 use crate::helpers::sleep_secs;

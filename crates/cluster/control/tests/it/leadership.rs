@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use control::Role;
-
 use tokio::time::Instant;
 
 use crate::helpers::{sleep_ms, sleep_secs, topic};

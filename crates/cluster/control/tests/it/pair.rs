@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use catalog::{NodeState, RaftId, Refusal};
 use control::ProposeError;
-
 use tokio::time::Instant;
 
 use crate::helpers::{raft, remove_node, set_state, sleep_ms, sleep_secs, topic};

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use catalog::{Command, Outcome, Refusal};
 use control::ProposeError;
-
 use tokio::time::Instant;
 
 use crate::helpers::{first_of, has_topic, sleep_ms, sleep_secs, topic};

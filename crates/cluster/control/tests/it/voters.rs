@@ -6,7 +6,6 @@ use std::time::Duration;
 use catalog::{NodeState, RaftId};
 use control::testing::MemoryDisk;
 use model::NodeId;
-
 use tokio::time::Instant;
 
 use crate::helpers::{raft, remove_node, set_state, sleep_ms, sleep_secs, topic};

@@ -94,7 +94,8 @@ impl Node {
         body: impl Into<Bytes>,
     ) -> Result<Bytes, CallError> {
         let target = other.target();
-        (self.peers.call(&target, service, body.into(), TIMEOUT)).await
+        let answer = self.peers.call(&target, service, body.into(), TIMEOUT);
+        answer.await
     }
 
     pub(crate) async fn ask(&self, other: &Self, words: &str) -> Result<Bytes, CallError> {

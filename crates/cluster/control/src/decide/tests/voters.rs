@@ -53,13 +53,11 @@ fn an_even_voter_set_becomes_odd() {
     check(Scene::new(2, 2, 1), expect!["-, vote 1"]);
     check(Scene::new(4, 4, 1), expect!["-, vote 1+3+4"]);
     let mut down = Scene::new(4, 4, 4);
-    down.node(3).fenced = true;
-    down.believe(3, false);
+    down.fence_down(3);
     check(down, expect!["-, vote 1+2+4"]);
     // No change while the old set lacks a majority.
     let mut half = Scene::new(2, 2, 2);
-    half.node(1).fenced = true;
-    half.believe(1, false);
+    half.fence_down(1);
     check(half, expect!["-"]);
     // A draining leader transfers leadership first.
     let mut leaves = Scene::new(4, 4, 4);
@@ -69,21 +67,13 @@ fn an_even_voter_set_becomes_odd() {
 
 #[test]
 fn the_higher_of_two_nodes_becomes_the_only_voter() {
-    expect![[r#"
-        0ns: -
-        30s: -, vote 2
-        30.25s: -
-    "#]]
-    .assert_eq(&Scene::new(2, 1, 1).watch(40));
+    expect!["0ns: - | 30s: -, vote 2 | 30.25s: -"].assert_eq(&Scene::new(2, 1, 1).watch(40));
     // The vote moves to the lower node only if the higher one drains.
     let mut highest = Scene::new(2, 1, 1).with(|facts| {
         facts.me = RaftId(2);
         std::mem::swap(&mut facts.voters, &mut facts.learners);
     });
-    expect![[r#"
-        0ns: -
-    "#]]
-    .assert_eq(&highest.watch(100));
+    expect!["0ns: -"].assert_eq(&highest.watch(100));
     highest.node(2).state = NodeState::Draining;
     check(highest, expect!["-, vote 1"]);
     // After the change commits, leadership follows the vote unless openraft has already moved it.
@@ -95,10 +85,7 @@ fn the_higher_of_two_nodes_becomes_the_only_voter() {
     let mut silent = Scene::new(2, 1, 1);
     silent.hear(2, SILENT);
     for mut scene in [behind, silent] {
-        expect![[r#"
-            0ns: -
-        "#]]
-        .assert_eq(&scene.watch(60));
+        expect!["0ns: -"].assert_eq(&scene.watch(60));
     }
 }
 
@@ -134,8 +121,7 @@ fn removed_and_draining_nodes_are_replaced() {
     // The removed voter leaves, together with the voter that is down.
     let mut several = Scene::new(5, 5, 5).with(removed);
     several.node(1).state = NodeState::Draining;
-    several.node(4).fenced = true;
-    several.believe(4, false);
+    several.fence_down(4);
     check(several, expect!["-, vote 1+3+5"]);
     // No change while a voter of the new set is unresponsive: node 1 may have just died, although gossip still sees it.
     // Once it is known to be down, it is replaced first.
@@ -145,8 +131,7 @@ fn removed_and_draining_nodes_are_replaced() {
     check(dying, expect!["-"]);
     let mut down = Scene::new(4, 3, 3);
     down.node(2).state = NodeState::Draining;
-    down.node(1).fenced = true;
-    down.believe(1, false);
+    down.fence_down(1);
     check(down, expect!["-, vote 2+3+4"]);
     let mut dead = Scene::new(3, 3, 3).with(removed);
     dead.hear(1, SILENT);
@@ -187,19 +172,11 @@ fn a_draining_leader_transfers_leadership_to_a_responsive_voter() {
 fn voters_that_are_down_are_replaced_but_not_dropped() {
     let mut alone = Scene::new(5, 5, 5);
     alone.believe(2, false);
-    expect![[r#"
-        0ns: -
-        2.5s: -, fence 2
-    "#]]
-    .assert_eq(&alone.watch(20));
+    expect!["0ns: - | 2.5s: -, fence 2"].assert_eq(&alone.watch(20));
     alone.node(2).fenced = true;
-    expect![[r#"
-        0ns: -
-    "#]]
-    .assert_eq(&alone.watch(20));
+    expect!["0ns: -"].assert_eq(&alone.watch(20));
     let mut replaced = Scene::new(7, 5, 5);
-    replaced.believe(2, false);
-    replaced.node(2).fenced = true;
+    replaced.fence_down(2);
     check(replaced, expect!["-, vote 1+3+4+5+7"]);
 }
 

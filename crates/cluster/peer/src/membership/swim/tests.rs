@@ -27,10 +27,15 @@ fn at(millis: u64) -> Instant {
 
 /// Creates node 0 of a five-node cluster.
 fn swim() -> Swim {
-    let mut swim = Swim::new(at(0), id(0, 5), SwimTimings::LAN, 1);
-    let member_list = (0..5).map(|node| listed(id(node, 1)));
-    swim.handle(at(0), Input::MemberList(member_list.collect()));
+    let mut swim = swim_of(id(0, 5), 5);
     drain(&mut swim);
+    swim
+}
+
+fn swim_of(me: MemberId, nodes: u16) -> Swim {
+    let mut swim = Swim::new(at(0), me, SwimTimings::LAN, 1);
+    let member_list = (0..nodes).map(|node| listed(id(node, 1)));
+    swim.handle(at(0), Input::MemberList(member_list.collect()));
     swim
 }
 
@@ -61,6 +66,17 @@ fn message(
     Bytes::from(codec::write(&header, claims))
 }
 
+fn gossip(swim: &mut Swim, now: Instant, from: MemberId, claims: &[Member<MemberId>]) {
+    let bytes = message(from, swim.me(), Message::Gossip, claims);
+    swim.handle(now, Input::Message(bytes));
+}
+
+/// Delivers node 1's claim about node `of`.
+fn claim(swim: &mut Swim, millis: u64, of: u16, counter: u16, state: State) {
+    let claim = Member::new(id(of, 1), counter, state);
+    gossip(swim, at(millis), id(1, 1), &[claim]);
+}
+
 /// Delivers `bytes`, and returns the messages then sent to `node`.
 fn sent_to(swim: &mut Swim, now: Instant, node: u16, bytes: Bytes) -> Vec<Bytes> {
     swim.handle(now, Input::Message(bytes));
@@ -82,11 +98,7 @@ fn liveness(swim: &Swim, node: u16) -> Liveness {
 /// Delivers a message from each of `nodes`, so that they count as alive.
 fn meet(swim: &mut Swim, nodes: &[u16]) {
     for node in nodes {
-        let me = swim.me();
-        swim.handle(
-            at(1),
-            Input::Message(message(id(*node, 1), me, Message::Gossip, &[])),
-        );
+        gossip(swim, at(1), id(*node, 1), &[]);
         assert_eq!(liveness(swim, *node), Liveness::Alive);
     }
     drain(swim);
@@ -135,9 +147,7 @@ fn an_announce_is_as_long_as_the_longest_answer() {
 
 #[test]
 fn longer_messages_of_earlier_releases_are_read_whole() {
-    let mut swim = Swim::new(at(0), id(0, 5), SwimTimings::LAN, 1);
-    let member_list = (0..40).map(|node| listed(id(node, 1)));
-    swim.handle(at(0), Input::MemberList(member_list.collect()));
+    let mut swim = swim_of(id(0, 5), 40);
     drain(&mut swim);
     let claims: Vec<_> = (2..34).map(|node| Member::alive(id(node, 1))).collect();
     let ping = message(id(1, 1), swim.me(), Message::Ping(1), &claims);
@@ -154,21 +164,11 @@ fn unlisted_nodes_and_garbage_get_no_response() {
     let ping = message(id(9, 1), swim.me(), Message::Ping(1), &[]);
     swim.handle(at(1), Input::Message(ping));
     swim.handle(at(1), Input::Message(Bytes::from_static(b"garbage")));
-    let claim = Member::alive(id(9, 1));
-    let me = swim.me();
-    swim.handle(
-        at(1),
-        Input::Message(message(id(1, 1), me, Message::Gossip, &[claim])),
-    );
-    assert!(
-        drain(&mut swim)
-            .iter()
-            .all(|output| *output == Output::Changed)
-    );
-    assert_eq!(
-        (swim.counters().unlisted, swim.counters().malformed),
-        (2, 1)
-    );
+    claim(&mut swim, 1, 9, 0, State::Alive);
+    let outputs = drain(&mut swim);
+    assert!(outputs.iter().all(|output| *output == Output::Changed));
+    assert_eq!(swim.counters().unlisted, 2);
+    assert_eq!(swim.counters().malformed, 1);
     assert!(swim.rows().iter().all(|row| row.id.0 < 5));
 }
 
@@ -192,10 +192,8 @@ fn a_down_claim_starts_as_a_suspicion() {
         dst: me,
         message: Message::Gossip,
     };
-    swim.handle(
-        at(20),
-        Input::Message(Bytes::from(codec::write(&header, &[]))),
-    );
+    let refutation = Bytes::from(codec::write(&header, &[]));
+    swim.handle(at(20), Input::Message(refutation));
     assert_eq!(liveness(&swim, 2), Liveness::Alive);
     swim.handle(at(30), Input::Message(claim));
     assert_eq!(liveness(&swim, 2), Liveness::Alive);
@@ -205,22 +203,14 @@ fn a_down_claim_starts_as_a_suspicion() {
 fn a_down_claim_is_accepted_after_a_suspicion_or_a_voluntary_leave() {
     let mut swim = swim();
     meet(&mut swim, &[1, 2, 3]);
-    let me = swim.me();
-    let claim = |of: u16, counter, state| {
-        let claim = Member::new(id(of, 1), counter, state);
-        Input::Message(message(id(1, 1), me, Message::Gossip, &[claim]))
-    };
-    swim.handle(at(10), claim(2, 0, State::Suspect));
-    swim.handle(at(1100), claim(2, 0, State::Down));
+    claim(&mut swim, 10, 2, 0, State::Suspect);
+    claim(&mut swim, 1100, 2, 0, State::Down);
     assert_eq!(liveness(&swim, 2), Liveness::Down);
     let gone = Member::new(id(3, 1), 0, State::Down);
-    swim.handle(
-        at(1100),
-        Input::Message(message(id(3, 1), me, Message::Gossip, &[gone])),
-    );
+    gossip(&mut swim, at(1100), id(3, 1), &[gone]);
     assert_eq!(liveness(&swim, 3), Liveness::Down);
     // A voluntary leave is accepted even when another member forwards it.
-    swim.handle(at(1100), claim(1, u16::MAX, State::Down));
+    claim(&mut swim, 1100, 1, u16::MAX, State::Down);
     assert_eq!(liveness(&swim, 1), Liveness::Down);
 }
 
@@ -228,16 +218,11 @@ fn a_down_claim_is_accepted_after_a_suspicion_or_a_voluntary_leave() {
 fn a_refutation_voids_earlier_claims() {
     let mut swim = swim();
     meet(&mut swim, &[1, 2]);
-    let me = swim.me();
-    let claim = |counter, state| {
-        let claim = Member::new(id(2, 1), counter, state);
-        Input::Message(message(id(1, 1), me, Message::Gossip, &[claim]))
-    };
     // The member refuted once and is suspected again; the verdict on the first suspicion arrives late.
-    swim.handle(at(10), claim(1, State::Suspect));
-    swim.handle(at(1900), claim(0, State::Down));
+    claim(&mut swim, 10, 2, 1, State::Suspect);
+    claim(&mut swim, 1900, 2, 0, State::Down);
     assert_eq!(liveness(&swim, 2), Liveness::Suspected);
-    swim.handle(at(1900), claim(1, State::Down));
+    claim(&mut swim, 1900, 2, 1, State::Down);
     assert_eq!(liveness(&swim, 2), Liveness::Down);
 }
 
@@ -284,11 +269,8 @@ fn a_node_verifies_a_claim_that_it_was_replaced_and_keeps_running() {
             assert!(calls >= challenged);
             assert_eq!(swim.me(), me);
             let ping = message(id(1, 1), me, Message::Ping(1), &[]);
-            assert_eq!(
-                sent_to(&mut swim, at(500), 1, ping).len(),
-                1,
-                "the node keeps running"
-            );
+            let acks = sent_to(&mut swim, at(500), 1, ping);
+            assert_eq!(acks.len(), 1, "the node keeps running");
         }
     }
 }
@@ -309,11 +291,8 @@ fn a_later_boot_of_another_node_counts_once_the_catalog_has_it() {
     }
     assert_eq!(swim.counters().unregistered, 2);
     let ping = message(id(1, 1), me, Message::Ping(1), &[]);
-    assert_eq!(
-        sent_to(&mut swim, at(3), 1, ping).len(),
-        1,
-        "heard as before"
-    );
+    let acks = sent_to(&mut swim, at(3), 1, ping);
+    assert_eq!(acks.len(), 1, "the registered process is still heard");
     // The process sent messages before it was registered, so this node now contacts it.
     let member_list = vec![listed(later), listed(id(2, 1))];
     swim.handle(at(4), Input::MemberList(member_list));
@@ -331,10 +310,7 @@ fn a_superseded_process_learns_its_successor() {
     meet(&mut swim, &[1]);
     let (earlier, later, me) = (id(1, 1), id(1, 2), swim.me());
     swim.handle(at(2), Input::MemberList(vec![listed(later)]));
-    swim.handle(
-        at(2),
-        Input::Message(message(later, me, Message::Gossip, &[])),
-    );
+    gossip(&mut swim, at(2), later, &[]);
     drain(&mut swim);
     let ping = message(earlier, me, Message::Ping(1), &[]);
     let answers = sent_to(&mut swim, at(3), 1, ping.clone());
@@ -353,11 +329,8 @@ fn late_timers_mark_no_member_down() {
     drain(&mut swim);
     swim.handle(at(60_000), Input::Tick);
     assert_eq!(swim.counters().late, 1);
-    assert!(
-        [1, 2]
-            .iter()
-            .all(|node| liveness(&swim, *node) == Liveness::Alive)
-    );
+    assert_eq!(liveness(&swim, 1), Liveness::Alive);
+    assert_eq!(liveness(&swim, 2), Liveness::Alive);
     let next = swim.deadline().unwrap();
     assert!(
         next.since(at(60_000)) >= Duration::from_millis(100),
@@ -397,8 +370,7 @@ fn a_withheld_suspicion_is_gossiped_once_a_message_arrives() {
     };
     let heard = (1..5).find(|node| *node != silent).unwrap();
     let now = swim.deadline().unwrap();
-    let word = message(id(heard, 1), swim.me(), Message::Gossip, &[]);
-    swim.handle(now, Input::Message(word));
+    gossip(&mut swim, now, id(heard, 1), &[]);
     let notified: BTreeSet<NodeId> = notified_of_suspicion(drain(&mut swim))
         .into_iter()
         .collect();

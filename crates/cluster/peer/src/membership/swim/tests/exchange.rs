@@ -14,8 +14,7 @@ fn a_down_claim_in_an_exchange_triggers_no_rejoin() {
     assert_eq!(swim.me().renewals, 0);
     // The same claim in a datagram triggers a rejoin.
     let given_up = Member::down(swim.me());
-    let gossip = message(id(1, 1), swim.me(), Message::Gossip, &[given_up]);
-    swim.handle(at(2), Input::Message(gossip));
+    gossip(&mut swim, at(2), id(1, 1), &[given_up]);
     assert_eq!(swim.me().renewals, 1);
 }
 
@@ -41,11 +40,8 @@ fn next_exchange(swim: &mut Swim, from: Instant) -> (Instant, NodeId, Bytes) {
 fn an_exchange_merges_the_state_in_both_directions() {
     let mut one = swim();
     meet(&mut one, &[2, 3]);
-    let mut two = Swim::new(at(0), id(1, 1), SwimTimings::LAN, 1);
-    let member_list = (0..5).map(|node| listed(id(node, 1)));
-    two.handle(at(0), Input::MemberList(member_list.collect()));
-    let hello = message(id(4, 1), two.me(), Message::Gossip, &[]);
-    two.handle(at(1), Input::Message(hello));
+    let mut two = swim_of(id(1, 1), 5);
+    gossip(&mut two, at(1), id(4, 1), &[]);
     let (now, with, ask) = next_exchange(&mut two, at(1));
     assert!(now < at(2000), "the first comes soon");
     let answer_of = |one: &mut Swim, body| {
@@ -58,11 +54,8 @@ fn an_exchange_merges_the_state_in_both_directions() {
     // Node 0 responds, whichever node was picked.
     let answer = answer_of(&mut one, ask);
     two.handle(now, Input::Exchanged { with, answer });
-    assert!(
-        [2, 3]
-            .iter()
-            .all(|node| liveness(&two, *node) == Liveness::Alive)
-    );
+    assert_eq!(liveness(&two, 2), Liveness::Alive);
+    assert_eq!(liveness(&two, 3), Liveness::Alive);
     assert_eq!(
         liveness(&two, 0),
         Liveness::NeverSeen,
