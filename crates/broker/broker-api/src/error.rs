@@ -358,7 +358,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_advice_is_given_once() {
+    fn advice_to_retry_is_not_repeated() {
         let full = Outage::from(TopicError::Full);
         let rejected = Outage::Rejected(NodeId(2), Box::new(full.clone()));
         let nested = Outage::Fetch(Box::new(FetchError::Unavailable(Outage::NoMajority)));

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_touches_only_what_it_names() {
+    fn a_settings_change_leaves_other_settings_unchanged() {
         let before = TopicSettings {
             retention_bytes: Some(5),
             segment_bytes: Some(1 << 20),

@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_busy_log_leaves_room_for_others() {
+    async fn a_busy_log_does_not_starve_other_logs() {
         let backlogs = [500, 2, 400, 1];
         let logs = (0..).zip(backlogs);
         let logs = logs.map(|(index, batches)| log(index, batches));

@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_rewritten_when_most_of_it_is_dead() {
+    fn a_log_is_rewritten_when_most_of_it_is_obsolete() {
         let growth = LogGrowth::new(MAX);
         assert!(!growth.wants_rewrite(at(0)));
         growth.add(1);

@@ -167,7 +167,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn logs_in_order_of_time_are_merged_by_it(
+        fn sorted_logs_are_merged_by_timestamp(
             mut logs in prop::collection::vec(prop::collection::vec(0..NOW - 250, 0..12), 1..5),
             share in 1..5_usize,
             records_max in 1..9_usize,
@@ -183,7 +183,7 @@ mod tests {
         }
 
         #[test]
-        fn every_log_keeps_its_order_whatever_the_times(
+        fn each_log_keeps_its_order_regardless_of_timestamps(
             logs in prop::collection::vec(prop::collection::vec(0..2 * NOW, 0..12), 1..5),
             share in 1..5_usize,
         ) {
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn new_records_wait_for_a_log_that_may_bring_earlier_ones() {
+    fn recent_records_are_held_while_earlier_ones_may_arrive() {
         let logs = [vec![NOW - 300, NOW - 100], vec![NOW - 400]];
         assert_eq!(read_all(&logs, 9, 9), [(1, 0), (0, 0)]);
         // Records do not wait for a log that already has later ones.

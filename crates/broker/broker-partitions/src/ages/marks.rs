@@ -223,7 +223,7 @@ mod tests {
 
     /// Appends one record per minute for a month.
     #[test]
-    fn few_marks_approximate_the_age() {
+    fn a_bounded_number_of_marks_approximates_record_ages() {
         let week = Duration::from_secs(7 * 24 * 3600);
         for (retention, marks_max) in [(Some(week), 40), (None, 90)] {
             let spacing = MarkSpacing::of(retention);

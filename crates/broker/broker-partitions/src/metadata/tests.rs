@@ -25,7 +25,7 @@ fn rows(metadata: &Metadata) -> Vec<TopicRow> {
 }
 
 #[test]
-fn topics_are_there_after_a_reopen() {
+fn topics_survive_a_reopen() {
     let dir = tempfile::tempdir().unwrap();
     let metadata = Metadata::open(dir.path(), [1; 16]).unwrap();
     metadata.hold(&row("a")).unwrap();
@@ -59,7 +59,7 @@ fn topics_are_there_after_a_reopen() {
 }
 
 #[test]
-fn holding_a_topic_again_adds_partitions() {
+fn recording_a_topic_again_adds_its_new_partitions() {
     let dir = tempfile::tempdir().unwrap();
     let metadata = Metadata::open(dir.path(), [1; 16]).unwrap();
     metadata.hold(&row("a")).unwrap();

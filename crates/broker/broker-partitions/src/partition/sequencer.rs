@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn few_publishers_are_remembered() {
+    fn the_number_of_remembered_publishers_is_bounded() {
         let sequencer = Sequencer::default();
         for id in 0..1000 {
             sequencer.pass(&batch(id, 0).header());

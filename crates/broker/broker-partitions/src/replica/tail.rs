@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn gives_the_run_that_holds_an_offset() {
+    fn the_cache_returns_the_batches_from_an_offset_on() {
         let tail = TailCache::new(Arc::default());
         tail.push(batch(10, 5, 1));
         tail.push(batch(15, 2, 1));
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_has_no_hole() {
+    fn cached_batches_are_contiguous() {
         let tail = TailCache::new(Arc::default());
         tail.push(batch(10, 5, 1));
         tail.push(batch(17, 1, 1));
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn keeps_no_more_than_its_share() {
+    fn a_partition_caches_no_more_than_its_limit() {
         let node = Arc::new(AtomicUsize::new(0));
         let tail = TailCache::new(Arc::clone(&node));
         for base in 0..5 {
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_node_keeps_nothing_more() {
+    fn nothing_is_cached_beyond_the_nodes_limit() {
         let node = Arc::new(AtomicUsize::new(TAIL_CACHE_BYTES_MAX));
         let tail = TailCache::new(Arc::clone(&node));
         tail.push(batch(0, 1, 1));

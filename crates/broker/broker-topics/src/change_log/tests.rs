@@ -86,7 +86,7 @@ fn lead(catalog: &Catalog, leader: u16) -> Command {
 }
 
 #[test]
-fn the_life_of_a_topic_is_logged() {
+fn each_change_of_a_topic_is_logged() {
     let catalog = &mut cluster();
     assert_eq!(
         logged(catalog, [create(1, "sports", 1, [1, 0, 2])]),
@@ -136,7 +136,7 @@ fn the_life_of_a_topic_is_logged() {
 }
 
 #[test]
-fn large_changes_make_few_lines_and_only_replicas_log_the_in_sync_set() {
+fn large_changes_are_summarised_and_only_replicas_log_the_in_sync_set() {
     let catalog = &mut cluster();
     let topics = (1..=50).map(|number| create(number, &format!("t{number}"), 100, [1, 0, 2]));
     let elsewhere = create(51, "elsewhere", 100, [1, 2, 3]);

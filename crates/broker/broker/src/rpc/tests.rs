@@ -228,7 +228,7 @@ fn an_overlong_list_is_rejected() {
 }
 
 #[test]
-fn an_unknown_version_is_named() {
+fn the_error_for_an_unknown_protocol_version_names_it() {
     for fault in faults(vec![9, 7, 0]) {
         let expected = "version 9 of the broker's protocol is not known here";
         assert_eq!(fault.to_string(), expected);

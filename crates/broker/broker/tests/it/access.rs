@@ -186,7 +186,7 @@ async fn every_way_to_lose_a_right_stops_a_change_through_a_stale_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_harmless_change_of_the_account_does_not_fail_a_request() {
+async fn an_unrelated_account_change_does_not_fail_a_request_through_a_stale_node() {
     let (hub, nodes) = cluster(true).await;
     let client = ann(&nodes[0].broker, &nodes[1].broker, &[]).await;
     client.add_user("bob", role(false)).await.unwrap();
@@ -200,7 +200,7 @@ async fn a_harmless_change_of_the_account_does_not_fail_a_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cluster_without_logins_can_still_roll_back() {
+async fn a_change_without_logins_does_not_raise_the_catalog_version() {
     let (hub, nodes) = cluster(true).await;
     let client = nodes[1].broker.client(LoginOptions::default());
     assert_eq!(change(&client, 1).await, None);
@@ -208,7 +208,7 @@ async fn a_cluster_without_logins_can_still_roll_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn records_are_not_deleted_on_a_right_that_no_majority_confirms() {
+async fn deleting_records_fails_if_no_majority_confirms_the_right() {
     let (hub, nodes) = cluster(true).await;
     let client = ann(&nodes[0].broker, &nodes[1].broker, &[]).await;
     hub.cut(STALE, true);

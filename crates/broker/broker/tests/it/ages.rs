@@ -9,8 +9,8 @@ use test_broker::{eventually, options};
 use crate::node::{Engine, Node, on_both_engines, record, texts};
 
 on_both_engines!(
-    the_clocks_of_publishers_delete_nothing,
-    a_clock_that_is_set_deletes_nothing,
+    retention_ignores_record_timestamps,
+    retention_ignores_jumps_of_the_wall_clock,
     downtime_counts_towards_retention,
     a_new_retention_time_applies_to_old_records,
 );
@@ -45,7 +45,7 @@ fn start(node: &Node, name: &TopicName) -> u64 {
     topic.partitions[0].held.unwrap().start.get()
 }
 
-async fn the_clocks_of_publishers_delete_nothing(engine: Engine) {
+async fn retention_ignores_record_timestamps(engine: Engine) {
     let node = Node::with(engine, frequent_retention()).await;
     node.clock.set(100 * HOUR_MS);
     let name = topic_with_retention(&node, "t", Some(Duration::from_millis(HOUR_MS))).await;
@@ -66,7 +66,7 @@ async fn the_clocks_of_publishers_delete_nothing(engine: Engine) {
     eventually("all records expire together", || start(&node, &name) == 5).await;
 }
 
-async fn a_clock_that_is_set_deletes_nothing(engine: Engine) {
+async fn retention_ignores_jumps_of_the_wall_clock(engine: Engine) {
     let node = Node::with(engine, frequent_retention()).await;
     let name = topic_with_retention(&node, "t", Some(Duration::from_millis(HOUR_MS))).await;
     node.send(&name, &["a"]).await;

@@ -163,7 +163,7 @@ async fn records_of_a_key_keep_their_order_through_all_nodes() {
 
 /// Concurrent appends reach a remote leader in the order in which they were started.
 #[tokio::test(start_paused = true)]
-async fn appends_to_another_node_keep_their_order() {
+async fn forwarded_appends_keep_their_order() {
     let (hub, nodes) = Hub::of(2).await;
     let name = spread(&nodes, "t", 2).await;
     let partition = led_by(&nodes[1].broker, &name, NodeId(1))[0];

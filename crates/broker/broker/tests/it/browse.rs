@@ -174,7 +174,7 @@ async fn a_search_is_bounded_and_continues_with_the_next_page() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn unavailable_partitions_keep_their_place() {
+async fn a_browse_cursor_keeps_its_position_in_unavailable_partitions() {
     let (hub, nodes) = Hub::of(3).await;
     let (name, broker) = (spread(&nodes, "t", 3).await, &nodes[0].broker);
     for partition in 0..3 {
@@ -256,7 +256,7 @@ async fn a_passive_read_does_not_subscribe_the_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_read_on_a_node_has_the_acknowledged_records() {
+async fn the_first_page_of_a_gossip_topic_on_a_node_has_all_acknowledged_records() {
     let (_hub, nodes, name) = cluster_with(4, 1).await;
     let brokers = nodes.iter().map(|node| &node.broker);
     let (assigned, others): (Vec<_>, Vec<_>) =

@@ -46,7 +46,7 @@ async fn a_reply_sorts_after_its_cause_despite_clock_skew() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn partitions_of_several_leaders_are_merged() {
+async fn partitions_of_several_leaders_are_merged_by_timestamp() {
     let (_hub, nodes) = Hub::of(3).await;
     let name = topic("t");
     let new = NewTopic {

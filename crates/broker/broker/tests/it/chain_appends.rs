@@ -129,7 +129,7 @@ async fn only_the_leader_has_no_remote_route() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_does_not_keep_its_request_alive() {
+async fn an_appended_batch_does_not_pin_its_request_buffer() {
     let (_hub, nodes, grant) = cluster(Mode::Leader, 3).await;
     for (node, sequence) in nodes.iter().zip(0..) {
         let mut request = batch(grant, 0, sequence, &["a"]).bytes().to_vec();

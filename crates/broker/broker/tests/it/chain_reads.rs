@@ -127,7 +127,7 @@ async fn drain(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_crosses_every_kind_of_change_through_any_node() {
+async fn reads_continue_across_mode_and_partition_changes_on_any_node() {
     let (hub, nodes) = cluster(3, 4, 1).await;
     let broker = |at: usize| &nodes[at].broker;
     append(broker(0), 1, "a", 10).await;
@@ -212,7 +212,7 @@ async fn a_waiting_read_gets_records_from_another_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deposed_leader_never_calls_a_valid_offset_out_of_range() {
+async fn a_deposed_leader_never_reports_a_valid_offset_as_out_of_range() {
     let (hub, nodes) = cluster(3, 1, 3).await;
     append(&nodes[0].broker, 0, "a", 1).await;
     let old = &nodes[led(&hub, 0).1];

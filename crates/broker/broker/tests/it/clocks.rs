@@ -56,7 +56,7 @@ fn count(broker: &Broker, name: &TopicName) -> Option<u64> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wrong_clock_is_named_and_deletes_nothing() {
+async fn a_skewed_clock_is_reported_and_expires_no_records() {
     let hub = Hub::new(1);
     (0..3).for_each(|id| hub.register(NodeId(id)));
     let dirs: Vec<TempDir> = (0..3).map(|_| data_dir()).collect();
@@ -98,7 +98,7 @@ async fn a_wrong_clock_is_named_and_deletes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn publishers_are_known_to_all_nodes() {
+async fn every_node_lists_the_publishers_of_all_nodes() {
     let (_hub, nodes) = Hub::of(2).await;
     let name = published(&nodes[0].broker, "t", HOUR).await;
     for (node, client, records) in [(0, 1, 3), (1, 1, 4), (1, 2, 5)] {

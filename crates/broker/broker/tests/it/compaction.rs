@@ -24,10 +24,10 @@ use crate::node::{AppendAcked, Engine, Node, on_both_engines, poll, record, time
 const KEYS: u32 = 40;
 
 on_both_engines!(
-    the_newest_record_of_each_key_stays,
+    compaction_keeps_the_newest_record_of_each_key,
     tombstones_expire,
-    compaction_and_tombstones_wait_as_long_as_the_topic_asks,
-    pages_cross_the_holes,
+    compaction_honours_the_topics_lag_and_tombstone_retention,
+    browsing_skips_the_offsets_that_compaction_removed,
     producer_state_survives_compaction_and_a_restart,
     compaction_drops_expired_records_among_newer_ones,
 );
@@ -116,7 +116,7 @@ fn check(all: &[Delivered], count: u32) {
     }
 }
 
-async fn the_newest_record_of_each_key_stays(engine: Engine) {
+async fn compaction_keeps_the_newest_record_of_each_key(engine: Engine) {
     let (node, name) = compacted(engine).await;
     write(&node, &name, 0..2_000).await;
     check(&until_small(&node, &name).await, 2_000);
@@ -135,7 +135,7 @@ async fn the_newest_record_of_each_key_stays(engine: Engine) {
     assert!(!topic.is_compacted);
 }
 
-async fn pages_cross_the_holes(engine: Engine) {
+async fn browsing_skips_the_offsets_that_compaction_removed(engine: Engine) {
     let (node, name) = compacted(engine).await;
     let lasting = Record {
         key: Some("lasting".into()),
@@ -189,7 +189,7 @@ async fn tombstones_expire(engine: Engine) {
     );
 }
 
-async fn compaction_and_tombstones_wait_as_long_as_the_topic_asks(engine: Engine) {
+async fn compaction_honours_the_topics_lag_and_tombstone_retention(engine: Engine) {
     const DAY: Duration = Duration::from_secs(24 * 3600);
     let (node, witness) = compacted(engine).await;
     let mut configuration = node
@@ -306,7 +306,7 @@ async fn compaction_drops_expired_records_among_newer_ones(engine: Engine) {
 
 /// The topic's only segment fills the disk before it reaches the size at which it rolls.
 #[tokio::test(start_paused = true)]
-async fn a_full_disk_gets_room_from_compaction() {
+async fn compaction_frees_space_on_a_full_disk() {
     let disk = SimDisk::new(1);
     let options = LogOptions {
         journal_file_bytes: 1 << 20,

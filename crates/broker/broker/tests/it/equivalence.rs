@@ -129,7 +129,7 @@ proptest! {
     })]
 
     #[test]
-    fn three_nodes_answer_like_one(steps in steps()) {
+    fn a_cluster_responds_like_a_single_node(steps in steps()) {
         let runtime = crate::node::paused_runtime().build().unwrap();
         runtime.block_on(async {
             let (mut one, mut three) = (World::of(1).await, World::of(3).await);

@@ -14,10 +14,10 @@ use crate::memory::MemoryStore;
 use crate::node::{Engine, Node, gap, offset, on_both_engines, poll, topic, until_waiting};
 
 on_both_engines!(
-    whole_batches,
+    a_fetch_returns_whole_batches,
     a_fetch_waits_for_enough_bytes,
-    errors_are_returned_at_once,
-    the_first_batch_comes_whole,
+    a_partition_error_ends_a_fetch_without_waiting,
+    the_first_batch_may_exceed_the_byte_limit,
     a_cursor_continues_a_batch_read,
 );
 
@@ -63,7 +63,7 @@ fn bases(row: &PartitionBatches) -> Vec<u64> {
         .collect()
 }
 
-async fn whole_batches(engine: Engine) {
+async fn a_fetch_returns_whole_batches(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 2).await;
     for texts in [["a", "b"], ["c", "d"]] {
@@ -115,7 +115,7 @@ async fn a_fetch_waits_for_enough_bytes(engine: Engine) {
     assert!(started.elapsed() >= wait);
 }
 
-async fn errors_are_returned_at_once(engine: Engine) {
+async fn a_partition_error_ends_a_fetch_without_waiting(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 1).await;
     node.send(&name, &["a"]).await;
@@ -147,7 +147,7 @@ async fn errors_are_returned_at_once(engine: Engine) {
     assert_eq!(started.elapsed(), Duration::ZERO);
 }
 
-async fn the_first_batch_comes_whole(engine: Engine) {
+async fn the_first_batch_may_exceed_the_byte_limit(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 2).await;
     let large = "x".repeat(10_000);
@@ -190,7 +190,7 @@ async fn a_full_response_does_not_wait() {
 
 /// A partition that exceeds the byte limit does not keep out the next one, and the fetch does not wait.
 #[tokio::test(start_paused = true)]
-async fn a_full_partition_leaves_the_rest_to_the_next() {
+async fn an_oversized_batch_does_not_block_the_next_partition() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 2).await;
     let large = "x".repeat(10_000);
@@ -210,7 +210,7 @@ async fn a_full_partition_leaves_the_rest_to_the_next() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn damage_is_an_error_of_its_partition() {
+async fn a_damaged_batch_fails_only_its_partition() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
     let name = node.topic("t", 2).await;

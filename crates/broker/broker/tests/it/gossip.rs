@@ -127,7 +127,7 @@ async fn an_origin_log_recovers_from_a_full_disk() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_nodes_write_and_all_readers_have_everything_once() {
+async fn every_node_delivers_the_records_of_all_nodes_exactly_once() {
     let (_hub, nodes, name) = cluster(5).await;
     let mut expected = vec![Vec::new(); nodes.len()];
     for round in 0..10 {
@@ -182,7 +182,7 @@ async fn both_sides_of_a_partition_accept_records_and_converge() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn acks_choose_the_number_of_disks() {
+async fn acks_set_the_number_of_replicas_in_a_receipt() {
     let (_hub, nodes, name) = cluster(4).await;
     let send = async |acks| {
         let publish = Publish::new(&name, vec![record("m"), record("n")]);
@@ -211,7 +211,7 @@ async fn acks_choose_the_number_of_disks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_shares_the_logs_and_its_lag_counts_messages() {
+async fn a_group_reads_all_origin_logs_and_its_lag_counts_records() {
     let (_hub, nodes, name) = cluster(3).await;
     for (id, node) in nodes.iter().enumerate() {
         send(&node.broker, &name, &numbered_texts(id, 0..4)).await;

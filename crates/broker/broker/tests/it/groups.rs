@@ -28,11 +28,11 @@ use crate::node::{Engine, Node, offset, on_both_engines, texts, until_waiting};
 on_both_engines!(
     one_member_reads_and_commits,
     uncommitted_records_are_redelivered,
-    two_members_share,
+    two_members_split_the_partitions,
     a_member_takes_over_from_one_that_left,
-    a_member_takes_over_from_one_that_is_silent,
+    a_member_takes_over_when_another_session_times_out,
     commits_and_members_outlive_a_restart,
-    latest_means_the_latest_of_the_first_poll,
+    latest_is_resolved_at_the_first_poll,
 );
 
 pub(crate) fn group_poll(topic: &TopicName, consumer: &str) -> GroupPoll {
@@ -171,7 +171,7 @@ async fn uncommitted_records_are_redelivered(engine: Engine) {
     assert!(third.polled.records.is_empty());
 }
 
-async fn two_members_share(engine: Engine) {
+async fn two_members_split_the_partitions(engine: Engine) {
     let node = Arc::new(Node::new(engine).await);
     let name = node.topic("t", 4).await;
     let alone = poll(&node, group_poll(&name, "one")).await;
@@ -219,7 +219,7 @@ async fn a_member_takes_over_from_one_that_left(engine: Engine) {
     );
 }
 
-async fn a_member_takes_over_from_one_that_is_silent(engine: Engine) {
+async fn a_member_takes_over_when_another_session_times_out(engine: Engine) {
     let node = Arc::new(Node::new(engine).await);
     let name = node.topic("t", 2).await;
     node.send(&name, &["a"]).await;
@@ -304,7 +304,7 @@ async fn commits_and_members_outlive_a_restart(engine: Engine) {
     );
 }
 
-async fn latest_means_the_latest_of_the_first_poll(engine: Engine) {
+async fn latest_is_resolved_at_the_first_poll(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 1).await;
     node.send(&name, &["before"]).await;
@@ -321,7 +321,7 @@ async fn latest_means_the_latest_of_the_first_poll(engine: Engine) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_topic_reaches_members_that_wait() {
+async fn creating_a_subscribed_topic_wakes_waiting_members() {
     let node = Arc::new(Node::new(Engine::Log).await);
     let name = node.topic("t", 1).await;
     let later = crate::node::topic("later");
@@ -346,7 +346,7 @@ async fn a_new_topic_reaches_members_that_wait() {
 
 /// A poll with an older `done` cursor arrives while a newer commit is still in flight.
 #[tokio::test(start_paused = true)]
-async fn a_poll_that_is_overtaken_does_not_move_a_commit_back() {
+async fn an_older_done_cursor_does_not_rewind_a_commit_in_flight() {
     for is_overtaken_by_a_poll in [false, true] {
         let store = MemoryStore::new();
         let node = Node::on_memory(&store).await;

@@ -67,7 +67,7 @@ async fn overwritten_commits_are_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_that_was_rewritten_is_read_back() {
+async fn a_rewritten_groups_log_is_restored_after_a_restart() {
     let node = Node::new(Engine::Log).await;
     node.topic("t", PARTITIONS).await;
     commit_much(&node, &topic("t")).await;
@@ -108,7 +108,7 @@ async fn commits_in_flight_are_bounded() {
 
 /// Concurrent large commits trigger a rewrite, and a restart restores the last commit.
 #[tokio::test(start_paused = true)]
-async fn the_log_of_groups_does_not_grow_without_limit() {
+async fn a_commit_in_flight_during_a_rewrite_survives_a_crash() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
     let partitions = 5_000;

@@ -15,10 +15,10 @@ use crate::memory::MemoryStore;
 use crate::node::{AppendAcked, Engine, Node, error_code, on_both_engines, record, texts, time};
 
 on_both_engines!(
-    a_retry_has_the_offset_of_the_original,
+    a_retry_gets_the_offset_of_the_original_batch,
     a_retry_is_recognised_after_a_restart,
-    grants_are_never_repeated,
-    a_batch_for_one_topic_never_goes_into_another,
+    producer_ids_are_unique_across_restarts,
+    an_append_by_topic_id_is_refused_after_the_topic_is_recreated,
 );
 
 pub(crate) fn batch(grant: ProducerGrant, epoch: u16, base: i32, texts: &[&str]) -> Batch {
@@ -39,7 +39,7 @@ async fn append(node: &Node, name: &TopicName, batch: Batch) -> Result<Receipt, 
         .await
 }
 
-async fn a_retry_has_the_offset_of_the_original(engine: Engine) {
+async fn a_retry_gets_the_offset_of_the_original_batch(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 1).await;
     let grant = node.broker.new_producer().await.unwrap();
@@ -136,7 +136,7 @@ async fn a_retry_is_recognised_after_a_crash() {
     assert_eq!((next.offset.get(), next.duplicate), (9, false));
 }
 
-async fn a_batch_for_one_topic_never_goes_into_another(engine: Engine) {
+async fn an_append_by_topic_id_is_refused_after_the_topic_is_recreated(engine: Engine) {
     let node = Node::new(engine).await;
     let name: TopicName = "t".parse().unwrap();
     let new = node.broker.new_producer_for(&name).await.unwrap();
@@ -162,7 +162,7 @@ async fn a_batch_for_one_topic_never_goes_into_another(engine: Engine) {
     assert!(node.read_all(&name).await.is_empty());
 }
 
-async fn grants_are_never_repeated(engine: Engine) {
+async fn producer_ids_are_unique_across_restarts(engine: Engine) {
     let mut node = Node::new(engine).await;
     let mut seen = std::collections::BTreeSet::new();
     for _ in 0..3 {

@@ -40,7 +40,7 @@ pub(crate) fn place(receipt: Result<Receipt, PublishError>) -> (u64, bool) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_repeat_gets_the_first_receipt_whatever_the_clocks_say() {
+async fn a_repeated_id_gets_the_first_receipt_regardless_of_timestamps() {
     let node = Node::on_memory(&MemoryStore::new()).await;
     let name = node.topic("t", 8).await;
     let at = |millis| Record {
@@ -170,7 +170,7 @@ async fn ids_survive_a_restart(engine: Engine) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_table_refuses_new_ids_and_forgets_none() {
+async fn a_full_id_table_refuses_new_ids_and_evicts_none() {
     let mut small = options();
     small.memory.limit.bytes = 32 << 10;
     let node = Node::on(MemoryStore::new(), small).await;
@@ -240,7 +240,7 @@ async fn repeats_are_recognised_after_changes_of_partitions_and_mode() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn in_a_gossip_topic_the_accepting_node_knows_the_id_without_a_majority() {
+async fn a_gossip_node_deduplicates_ids_without_a_majority() {
     let (hub, nodes, name) = cluster_with(2, 2).await;
     hub.move_to_minority(NodeId(1));
     let (at, _) = place(send(&nodes[1].broker, &name, with_id("a", "1")).await);

@@ -79,7 +79,7 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_read_on_a_node_finds_everything() {
+async fn the_first_read_on_a_node_pulls_all_existing_records() {
     let (_hub, nodes, name) = cluster_with(6, 3).await;
     for (id, node) in nodes.iter().enumerate() {
         let publish = Publish::new(
@@ -108,7 +108,7 @@ async fn the_first_read_on_a_node_finds_everything() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_cut_off_subscribes_and_gets_everything_later() {
+async fn an_isolated_node_subscribes_and_catches_up_after_reconnecting() {
     let (hub, nodes, name) = cluster_with(6, 3).await;
     let homes = of(&nodes[0].broker, &name).homes;
     let other = (0..6).find(|id| !homes.contains(&NodeId(*id))).unwrap();

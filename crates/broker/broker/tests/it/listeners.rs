@@ -38,7 +38,7 @@ async fn listeners_are_matched_by_position() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_of_an_older_release_is_not_asked() {
+async fn listeners_are_not_fetched_from_an_older_release() {
     let (hub, mut nodes) = Hub::of(1).await;
     hub.register_older(NodeId(2));
     let older = hub.start(NodeId(2), options()).await;

@@ -93,7 +93,7 @@ async fn pages_cover_the_groups_of_all_coordinators() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pages_report_what_an_unreachable_node_holds() {
+async fn pages_flag_the_topics_and_groups_of_an_unreachable_node() {
     const DOWN: NodeId = NodeId(2);
     let (hub, nodes) = Hub::of(3).await;
     let client = populate(&nodes).await;

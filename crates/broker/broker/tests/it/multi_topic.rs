@@ -89,7 +89,7 @@ async fn put(broker: &Broker, name: &str, text: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn old_topics_begin_at_the_start_and_later_ones_at_their_first_record() {
+async fn existing_topics_start_at_the_given_position_and_new_ones_at_their_first_record() {
     let (_hub, nodes) = Hub::without_balancer(3).await;
     let (broker, topics) = (&nodes[0].broker, "orders.*,audit");
     let old = spread(&nodes, "orders.eu", 3).await;
@@ -149,7 +149,7 @@ async fn topics_are_followed_when_recreated_repartitioned_and_switched() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lagging_node_repeats_nothing() {
+async fn a_stale_node_does_not_add_a_deleted_topic_to_the_cursor() {
     let (hub, nodes) = Hub::without_balancer(2).await;
     let broker = &nodes[0].broker;
     put(broker, "t.gone", "seen").await;
@@ -175,7 +175,7 @@ async fn a_lagging_node_repeats_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn patterns_follow_the_rights() {
+async fn a_pattern_matches_only_the_topics_that_the_caller_may_read() {
     let (_hub, nodes) = Hub::without_balancer(1).await;
     let owner = &nodes[0].broker;
     put(owner, "t.open", "old").await;
@@ -216,7 +216,7 @@ async fn patterns_follow_the_rights() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn limits_hold_for_the_response_and_no_topic_starves() {
+async fn limits_apply_to_the_whole_response_and_no_topic_starves() {
     let node = Node::new(Engine::Log).await;
     let (busy, quiet) = (node.topic("a", 1).await, node.topic("b", 1).await);
     node.send(&busy, &["0123456789"; 1_000]).await;

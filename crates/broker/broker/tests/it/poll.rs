@@ -21,12 +21,12 @@ use crate::node::{
 
 on_both_engines!(
     a_cursor_continues_after_the_last_response,
-    starts,
+    each_start_position_selects_the_expected_records,
     a_reader_continues_in_a_recreated_topic,
     an_unknown_topic_is_refused_without_auto_creation,
-    every_partition_has_its_turn,
-    the_last_record,
-    the_last_record_of_a_key,
+    partitions_share_a_response_fairly,
+    last_returns_the_newest_record_of_all_partitions,
+    last_of_key_returns_the_newest_retained_record_of_a_key,
 );
 
 async fn a_cursor_continues_after_the_last_response(engine: Engine) {
@@ -81,7 +81,7 @@ async fn a_cursor_continues_after_the_last_response(engine: Engine) {
     assert_eq!(texts(&rest.records), ["a", "b", "c", "d"]);
 }
 
-async fn starts(engine: Engine) {
+async fn each_start_position_selects_the_expected_records(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 1).await;
     let records = [100, 200, 150, 300].map(|at| Record {
@@ -190,7 +190,7 @@ async fn an_unknown_topic_is_refused_without_auto_creation(engine: Engine) {
     assert_eq!(error, FetchError::UnknownTopic("t".into()));
 }
 
-async fn every_partition_has_its_turn(engine: Engine) {
+async fn partitions_share_a_response_fairly(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 4).await;
     for partition in 0..4 {
@@ -216,7 +216,7 @@ async fn every_partition_has_its_turn(engine: Engine) {
     assert_eq!(seen.len(), 4);
 }
 
-async fn the_last_record(engine: Engine) {
+async fn last_returns_the_newest_record_of_all_partitions(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 3).await;
     assert_eq!(node.broker.last(&name).await.unwrap(), None);
@@ -246,7 +246,7 @@ async fn the_last_record(engine: Engine) {
     assert_eq!(last.partition, PartitionIndex(2));
 }
 
-async fn the_last_record_of_a_key(engine: Engine) {
+async fn last_of_key_returns_the_newest_retained_record_of_a_key(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 3).await;
     let send = async |partition: Option<u32>, keys: Vec<String>| {

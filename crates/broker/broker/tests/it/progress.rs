@@ -67,7 +67,7 @@ async fn the_far_side_of_a_partition_falls_behind_and_converges() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn gossip_provides_the_last_ends_without_an_earlier_report() {
+async fn progress_of_an_unreachable_node_falls_back_to_gossiped_offsets() {
     let (hub, nodes, name) = cluster_with(2, 2).await;
     // The second push is sent only after the first was acknowledged.
     for _ in 0..2 {

@@ -19,7 +19,7 @@ use crate::node::{
 
 on_both_engines!(
     receipts_come_in_the_order_of_records,
-    keys_choose_partitions,
+    a_key_is_hashed_to_its_partition,
     records_without_a_key_are_spread,
     a_large_publish_is_split_into_batches,
     invalid_publishes_are_refused,
@@ -60,7 +60,7 @@ async fn receipts_come_in_the_order_of_records(engine: Engine) {
     assert_eq!(node.broker.monitor().counters().published.records, 7);
 }
 
-async fn keys_choose_partitions(engine: Engine) {
+async fn a_key_is_hashed_to_its_partition(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 8).await;
     for key in ["", "21", "foobar", "a-little-bit-long-string"] {

@@ -75,7 +75,7 @@ impl Pair {
 }
 
 #[tokio::test(start_paused = true)]
-async fn receipts_say_where_the_records_are() {
+async fn forwarded_publishes_get_the_leaders_receipts() {
     let pair = Pair::new().await;
     pair.send(&["a"]).await.unwrap();
     let receipts = pair.send(&["b", "c"]).await.unwrap();
@@ -97,7 +97,7 @@ async fn receipts_say_where_the_records_are() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn batches_keep_the_order_in_which_they_were_given() {
+async fn forwarded_batches_keep_their_order_behind_a_slow_disk() {
     let pair = Pair::new().await;
     pair.there().store.hold();
     let calls = pair.hub.calls();
@@ -317,7 +317,7 @@ async fn a_hung_leader_leaves_memory_for_local_partitions() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_publish_that_is_partly_written_says_how_much() {
+async fn a_publish_to_one_unreachable_leader_reports_the_acknowledged_count() {
     let pair = Pair::new().await;
     // Keys spread the records over the partitions of both nodes.
     let keyed = (0..64).map(|number: u32| Record {

@@ -234,7 +234,7 @@ async fn a_purged_or_deleted_queue_refuses_its_old_leases() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_disk_confirms_nothing_and_uses_no_attempt() {
+async fn takes_and_acks_fail_on_a_full_disk_without_using_an_attempt() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
     send(&node.broker, &["a1"]).await;
@@ -300,7 +300,7 @@ async fn a_rewrite_of_the_groups_log_keeps_the_queue() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_busy_key_fills_the_queue_only_up_to_the_nodes_memory() {
+async fn messages_blocked_by_one_key_are_limited_by_the_memory_budget() {
     let mut options = options();
     options.memory.queues = 0;
     let node = Node::on(MemoryStore::new(), options).await;

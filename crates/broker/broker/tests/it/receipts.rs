@@ -53,7 +53,7 @@ async fn retried(first: &ClusterNode, second: &ClusterNode, name: &TopicName) ->
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_names_its_replicas_through_every_node() {
+async fn receipts_list_the_replicas_through_every_node() {
     let (_hub, nodes) = Hub::of(3).await;
     let name = topic("t");
     let new = NewTopic {

@@ -73,7 +73,7 @@ async fn each_node_creates_its_partitions() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn changes_reach_every_node() {
+async fn topic_changes_reach_every_node() {
     let (_hub, nodes) = Hub::of(2).await;
     let name = topic("t");
     let created = nodes[0].broker.create_topic(new_topic("t", 4)).await;
@@ -132,7 +132,7 @@ async fn a_topic_created_through_another_node_is_found_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_cut_off_does_not_say_that_a_topic_does_not_exist() {
+async fn an_isolated_node_reports_unknown_topics_as_unavailable() {
     let (hub, nodes) = Hub::of(2).await;
     nodes[0]
         .broker
@@ -181,7 +181,7 @@ async fn publishers_on_several_nodes_create_one_topic() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn producer_ids_are_given_out_once_in_the_cluster() {
+async fn producer_ids_are_unique_across_nodes() {
     let (_hub, nodes) = Hub::of(2).await;
     let mut ids = Vec::new();
     for _ in 0..3 {
@@ -195,7 +195,7 @@ async fn producer_ids_are_given_out_once_in_the_cluster() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_without_a_majority_still_has_producer_ids_to_give() {
+async fn a_node_allocates_producer_ids_without_a_majority() {
     let (hub, nodes) = Hub::of(2).await;
     hub.until_ids_allocated(&nodes).await;
     hub.move_to_minority(nodes[0].id);
@@ -219,7 +219,7 @@ async fn a_full_disk_prevents_topic_creation() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_node_creates_its_partitions_once_it_has_room() {
+async fn a_node_with_a_full_disk_creates_its_partitions_once_it_has_space() {
     let (_hub, nodes) = Hub::of(2).await;
     nodes[1].store.set_health(Health::Full);
     let created = nodes[0]

@@ -93,7 +93,7 @@ async fn messages_survive_a_restart_and_arrive_in_order(engine: Engine) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_is_checked_when_it_is_scheduled() {
+async fn invalid_messages_are_refused_when_they_are_scheduled() {
     let mut options = options();
     options.memory.limit.bytes = 1_000;
     let node = Node::on(MemoryStore::new(), options).await;
@@ -179,7 +179,7 @@ async fn a_full_disk_refuses_new_messages_and_loses_none() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_jump_of_the_clock_counts_only_when_it_lasts() {
+async fn a_clock_jump_releases_messages_only_once_it_has_lasted() {
     let (node, name) = (Node::on_memory(&MemoryStore::new()).await, topic("t"));
     schedule(&node.broker, &name, delayed("later", HOUR))
         .await
@@ -197,7 +197,7 @@ async fn a_jump_of_the_clock_counts_only_when_it_lasts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_that_is_interrupted_for_longer_than_ids_last_delivers_once() {
+async fn a_release_interrupted_beyond_the_id_window_delivers_once() {
     let store = MemoryStore::new();
     let (node, name) = (Node::on_memory(&store).await, topic("t"));
     schedule(&node.broker, &name, delayed("a", HOUR))
@@ -279,7 +279,7 @@ async fn a_message_that_its_topic_refuses_waits_and_blocks_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_log_shrinks_around_the_messages_that_still_wait() {
+async fn compacting_the_log_keeps_the_waiting_messages() {
     let store = MemoryStore::new();
     let (node, name) = (Node::on_memory(&store).await, topic("t"));
     let first = vec![delayed("a", HOUR), delayed("b", HOUR)];

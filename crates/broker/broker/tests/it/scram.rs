@@ -79,7 +79,7 @@ async fn guesses_are_throttled_without_delaying_passwords() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn imported_credentials_wait_for_every_node() {
+async fn importing_credentials_needs_all_nodes_to_be_upgraded() {
     let (hub, nodes) = Hub::of(1).await;
     let (node, change) = (&nodes[0].broker, credential("a"));
     let version = hub.catalog().version();

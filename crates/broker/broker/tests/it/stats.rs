@@ -19,7 +19,7 @@ fn sums(stats: &ClusterStats) -> (u64, u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sums_count_each_message_once() {
+async fn cluster_totals_count_each_record_once() {
     for mode in [Mode::Leader, Mode::Gossip] {
         let (_hub, nodes) = Hub::of(3).await;
         let name = topic("t");

@@ -114,7 +114,7 @@ async fn a_lost_or_older_hark_db_prevents_startup() {
 
 /// The next boot succeeds wherever the previous one crashed.
 #[tokio::test(start_paused = true)]
-async fn interrupted_boots_do_no_harm() {
+async fn a_node_starts_after_a_crash_at_any_step_of_its_last_boot() {
     let (hub, dir) = (Hub::new(1), data_dir());
     // Boot 1 crashed before creating `hark.db`; boot 2 crashed before learning of its registration.
     bind(dir.path(), &claim(2, &[1], 0)).unwrap();
@@ -142,7 +142,7 @@ async fn the_hark_db_of_another_directory_is_refused() {
 
 /// A backup from the node's standalone days is rejected after the node has joined a cluster.
 #[tokio::test(start_paused = true)]
-async fn a_hark_db_from_before_the_cluster_is_refused_once_there_is_one() {
+async fn a_standalone_hark_db_is_refused_after_joining_a_cluster() {
     let dir = data_dir();
     bind(dir.path(), &claim(1, &[], 0)).unwrap();
     let raw = rusqlite::Connection::open(database(&dir)).unwrap();

@@ -144,7 +144,7 @@ async fn a_node_without_a_majority_subscribes_to_a_new_topic() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_beyond_the_limit_changes_nothing() {
+async fn subscribing_to_too_many_topics_changes_nothing() {
     let (_hub, nodes) = Hub::of(2).await;
     let names = (0..=TOPICS_AWAITED_MAX).map(|number| topic(&format!("t{number}")));
     let names: Vec<TopicName> = names.collect();

@@ -221,7 +221,7 @@ async fn a_group_finishes_the_predecessor_before_the_successor() {
 
 /// A key's newest record is found in the predecessor at first, and later across all origin logs.
 #[tokio::test(start_paused = true)]
-async fn the_newest_of_a_key_is_found_on_every_node() {
+async fn last_of_key_spans_a_mode_change_on_every_node() {
     let (_hub, nodes, name) = cluster(Mode::Leader).await;
     let key = Bytes::from_static(b"key");
     let send = async |node: usize, text: &str, at: u64| {
@@ -365,7 +365,7 @@ async fn the_minimum_isr_size_survives_changes_of_partitions_and_mode() {
 
 /// A node that missed the mode change accepts messages for the gossip topic, in an epoch that started after the change.
 #[tokio::test(start_paused = true)]
-async fn offsets_grow_also_where_a_node_did_not_know_of_the_change() {
+async fn offsets_grow_even_if_an_isolated_node_missed_the_mode_change() {
     let (hub, nodes) = Hub::of(3).await;
     let name = topic("news");
     let new = NewTopic {
@@ -402,7 +402,7 @@ async fn offsets_grow_also_where_a_node_did_not_know_of_the_change() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_successor_accepts_overtaken_batches() {
+async fn a_successor_accepts_out_of_order_batches_from_before_the_change() {
     let (_hub, nodes, name) = cluster(Mode::Gossip).await;
     let broker = &nodes[0].broker;
     let grant = broker.new_producer().await.unwrap();

@@ -9,7 +9,7 @@ use crate::memory::MemoryStore;
 use crate::node::{Node, after, texts, topic};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_read_after_a_receipt_has_the_record() {
+async fn a_record_is_readable_as_soon_as_it_is_acknowledged() {
     let node = Arc::new(Node::on_memory(&MemoryStore::new()).await);
     let clients = [("leader", Mode::Leader), ("gossip", Mode::Gossip)].map(|(name, mode)| {
         let (node, name) = (Arc::clone(&node), topic(name));

@@ -18,8 +18,8 @@ use crate::reconcile::new_topic;
 on_both_engines!(
     topics_outlive_a_restart,
     settings_can_be_changed,
-    a_deleted_topic_is_gone,
-    retention_moves_the_start,
+    deleting_a_topic_removes_its_records_permanently,
+    retention_advances_the_log_start,
     unset_settings_inherit_the_node_defaults,
 );
 
@@ -108,7 +108,7 @@ async fn settings_can_be_changed(engine: Engine) {
     assert_eq!(unknown.unwrap_err().code().as_str(), "unknown_topic");
 }
 
-async fn a_deleted_topic_is_gone(engine: Engine) {
+async fn deleting_a_topic_removes_its_records_permanently(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 2).await;
     node.send(&name, &["old"]).await;
@@ -128,7 +128,7 @@ async fn a_deleted_topic_is_gone(engine: Engine) {
     assert_eq!(texts(&node.read_all(&name).await), ["new"]);
 }
 
-async fn retention_moves_the_start(engine: Engine) {
+async fn retention_advances_the_log_start(engine: Engine) {
     let frequent_retention = BrokerOptions {
         retention_interval: Duration::from_millis(20),
         ..options()
@@ -227,7 +227,7 @@ async fn unset_settings_inherit_the_node_defaults(engine: Engine) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn impossible_defaults_are_refused() {
+async fn invalid_topic_defaults_prevent_startup() {
     let dir = data_dir();
     let impossible = BrokerOptions {
         topic_defaults: TopicSettings {
@@ -311,7 +311,7 @@ async fn a_cancelled_creation_leaves_no_partial_topic() {
 
 /// The store stays healthy when it reaches its partition limit.
 #[tokio::test(start_paused = true)]
-async fn the_partition_limit_rejects_a_topic_without_harm() {
+async fn the_partition_limit_rejects_a_topic_and_keeps_the_store_healthy() {
     let options_of_log = LogOptions {
         partitions_max: 100,
         reserve_bytes: 0,

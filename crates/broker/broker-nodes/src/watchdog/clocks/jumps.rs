@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_jump_is_believed_after_a_minute() {
+    fn a_clock_jump_is_accepted_after_a_minute() {
         let rows = [
             (0, 5_000, (5_000, 5_000)),
             (1, 5_010, (5_010, 5_010)),

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn no_single_clock_moves_the_time() {
+    fn one_skewed_clock_does_not_move_the_cluster_time() {
         let (late, slow) = (Some(3_600_000), Some(-900_000));
         for (own, others, earliest, latest) in [
             // A single node has only its own clock.
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clock_that_is_off_is_named() {
+    fn a_skewed_clock_is_reported() {
         for (own, others, expected) in [
             (0, &[][..], &[][..]),
             (9, &[Some(0)], &[9, -9]),

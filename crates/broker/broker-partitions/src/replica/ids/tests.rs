@@ -162,7 +162,7 @@ fn a_follower_skips_the_ids_that_expired_on_the_leader() {
 }
 
 #[test]
-fn a_table_that_overflowed_calls_no_id_new_until_the_window_has_passed() {
+fn an_overflowed_table_accepts_no_new_id_until_the_window_has_passed() {
     let (mut table, pool, clock) = table(16 << 10);
     (0..100).for_each(|id| add(&mut table, id, "v", id));
     assert!(pool.used() < 50 && !table.has_room());

@@ -138,7 +138,7 @@ fn the_least_recently_used_producer_is_evicted() {
 }
 
 #[test]
-fn nothing_but_a_snapshot_decodes() {
+fn only_a_complete_snapshot_decodes() {
     let mut log = Log::default();
     log.offer(1, 2, 3, 4);
     log.sync();
@@ -186,7 +186,7 @@ struct Client {
 proptest! {
     /// Each batch is stored exactly once and in order, despite retries, failed writes and restarts from a snapshot.
     #[test]
-    fn each_batch_once(steps in steps()) {
+    fn each_batch_is_accepted_exactly_once(steps in steps()) {
         let mut log = Log::default();
         let mut clients: BTreeMap<u64, Client> = BTreeMap::new();
         // Offsets given to batches that are not yet durable: (client, index, offset).
@@ -244,7 +244,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_decode_or_are_refused(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn decoding_arbitrary_bytes_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         if let Some(table) = ProducerTable::decode(&bytes) {
             let again = ProducerTable::decode(&table.encode(Offset::MAX));
             prop_assert_eq!(again.map(|t| t.len()), Some(table.len()));

@@ -131,7 +131,7 @@ async fn batches_are_fetched_through_any_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fetch_waits_for_enough_from_all_nodes() {
+async fn min_bytes_counts_the_batches_of_all_leaders() {
     let (_hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 3).await;
     let waiting = {
@@ -157,7 +157,7 @@ async fn a_fetch_waits_for_enough_from_all_nodes() {
 /// A partition restarts empty on a new leader. Waiting fetches on all nodes fail at once instead of seeing an empty
 /// log.
 #[tokio::test(start_paused = true)]
-async fn fetches_that_wait_follow_a_partition_to_its_new_leader() {
+async fn waiting_fetches_fail_when_their_partition_restarts_on_a_new_leader() {
     let (hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 3).await;
     let partition = led_by(&nodes[0].broker, &name, NodeId(1))[0];
@@ -256,7 +256,7 @@ async fn a_hung_leader_does_not_delay_a_fetch() {
 
 /// A fetch waits for a dead leader before failing, so that a retrying client does not spin.
 #[tokio::test(start_paused = true)]
-async fn a_fetch_waits_for_a_leader_that_is_gone() {
+async fn a_fetch_waits_for_an_unreachable_leader_before_it_fails() {
     let (hub, nodes) = Hub::of(2).await;
     let name = spread(&nodes, "t", 2).await;
     let [local, gone] = [0, 1].map(|node| led_by(&nodes[0].broker, &name, NodeId(node))[0]);

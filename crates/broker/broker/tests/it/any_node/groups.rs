@@ -62,7 +62,7 @@ async fn describe(node: &ClusterNode, group: &str) -> GroupDescription {
 
 /// Two clients with one consumer name both get every message, so the group's description flags the name.
 #[tokio::test(start_paused = true)]
-async fn two_programs_with_one_name_are_found_on_any_node() {
+async fn every_node_flags_a_consumer_name_that_two_clients_share() {
     let (_hub, nodes) = Hub::of(2).await;
     let name = spread(&nodes, "t", 2).await;
     choose_coordinators(&nodes[0], &name).await;
@@ -292,7 +292,7 @@ async fn refusals(
 }
 
 #[tokio::test(start_paused = true)]
-async fn groups_are_changed_and_refused_through_any_node() {
+async fn group_administration_gives_the_same_results_through_any_node() {
     let (hub, nodes) = Hub::without_balancer(3).await;
     let name = spread(&nodes, "t", 3).await;
     for partition in 0..3 {

@@ -20,7 +20,7 @@ fn named(unavailable: &[Unavailable], node: NodeId) -> Vec<u32> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replay_names_unavailable_partitions() {
+async fn a_read_from_the_start_reports_unavailable_partitions() {
     let (hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 6).await;
     for partition in 0..6 {

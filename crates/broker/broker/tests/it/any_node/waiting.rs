@@ -12,7 +12,7 @@ use crate::cluster::Hub;
 use crate::node::{after, texts, until_waiting};
 
 #[tokio::test(start_paused = true)]
-async fn a_record_on_any_node_ends_a_wait() {
+async fn a_record_on_any_node_wakes_a_long_poll() {
     let (hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 3).await;
     let mut start = Start::Earliest;

@@ -28,7 +28,7 @@ async fn next(broker: &Broker, request: &mut Browse) -> Browsed {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_remote_record_ends_the_wait() {
+async fn a_record_on_another_node_wakes_a_waiting_browse() {
     let (_hub, nodes) = Hub::of(2).await;
     let (name, broker) = (spread(&nodes, "t", 2).await, nodes[0].broker.clone());
     let remote = led_by(&broker, &name, NodeId(1))[0];
@@ -41,7 +41,7 @@ async fn a_remote_record_ends_the_wait() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn older_records_are_skipped_across_switches_and_a_recreation() {
+async fn following_returns_the_newest_records_across_mode_changes_and_recreation() {
     // A successor's offsets derive from the time, so this test needs a hub's running clock.
     let (_hub, nodes) = Hub::of(1).await;
     let (name, broker) = (spread(&nodes, "t", 1).await, &nodes[0].broker);
@@ -80,7 +80,7 @@ async fn older_records_are_skipped_across_switches_and_a_recreation() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_origin_log_that_arrives_late_is_new() {
+async fn following_returns_the_records_of_an_origin_log_that_arrives_late() {
     let (hub, nodes, name) = cluster_with(3, 3).await;
     let broker = &nodes[0].broker;
     hub.part([NodeId(2)]);

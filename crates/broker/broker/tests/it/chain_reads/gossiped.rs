@@ -41,7 +41,7 @@ async fn a_partitioned_node_serves_what_it_has_and_waits_for_the_rest() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_in_two_logs_is_read_once_and_both_ends_are_reached() {
+async fn a_batch_in_two_origin_logs_is_read_once_and_blocks_neither() {
     let (hub, nodes, name) = cluster_with(4, 4).await;
     let grant = nodes[0].broker.new_producer_for(&name).await.unwrap().grant;
     for node in &nodes {

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn large_first_batches_are_neither_all_sent_nor_all_read() {
+async fn byte_limits_bound_both_the_response_and_the_store_reads() {
     let (_hub, nodes) = cluster(1, 50, 1).await;
     let ClusterNode { broker, store, .. } = &nodes[0];
     for partition in 0..50 {

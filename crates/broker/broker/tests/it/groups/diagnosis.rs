@@ -19,7 +19,7 @@ fn reasons(report: &GroupReport) -> Vec<&str> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_consumer_that_never_commits_is_named_until_it_does() {
+async fn a_consumer_is_diagnosed_as_not_committing_until_it_commits() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
     node.send(&name, &["a"]).await;
@@ -50,7 +50,7 @@ async fn a_consumer_that_never_commits_is_named_until_it_does() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_oldest_message_may_be_in_a_predecessor() {
+async fn the_backlog_age_includes_records_from_before_a_mode_change() {
     // A successor's offsets derive from the time, so the clock must be realistic.
     const START: u64 = 1_800_000_000_000;
     let node = Node::new(Engine::Log).await;

@@ -12,7 +12,7 @@ use crate::memory::MemoryStore;
 use crate::node::{Engine, Node, at, error_code, texts};
 
 #[tokio::test(start_paused = true)]
-async fn names_and_timeouts_out_of_bounds() {
+async fn invalid_names_timeouts_and_cursors_are_rejected() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
     let long = "x".repeat(250);

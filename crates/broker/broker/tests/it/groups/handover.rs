@@ -17,7 +17,7 @@ const KEYS: usize = 7;
 const ROUND: usize = 70;
 
 #[tokio::test(start_paused = true)]
-async fn a_partition_moves_once_its_holder_has_committed() {
+async fn a_reassigned_partition_is_withheld_until_its_old_owner_commits() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 2).await;
     let send = async |text| {
@@ -61,7 +61,7 @@ async fn a_partition_moves_once_its_holder_has_committed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_waits_for_its_own_commits_at_its_limit() {
+async fn max_uncommitted_pauses_a_member_until_it_commits() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
     node.send(&name, &["a", "b", "c"]).await;

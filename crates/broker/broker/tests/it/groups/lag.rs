@@ -8,14 +8,14 @@ use super::{group_poll, poll, poll_until};
 use crate::cluster::Hub;
 use crate::node::{Engine, Node, on_both_engines, topic};
 
-on_both_engines!(the_lag_counts_from_where_the_group_begins);
+on_both_engines!(lag_without_a_commit_counts_from_the_log_start);
 
 fn lags(commits: &[GroupCommit]) -> Vec<(u32, u64, Option<u64>)> {
     let lag = |it: &GroupCommit| (it.partition.0, it.offset.get(), it.lag);
     commits.iter().map(lag).collect()
 }
 
-async fn the_lag_counts_from_where_the_group_begins(engine: Engine) {
+async fn lag_without_a_commit_counts_from_the_log_start(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 2).await;
     node.send_to(&name, 0, &["a", "b", "c"]).await.unwrap();

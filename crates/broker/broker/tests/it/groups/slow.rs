@@ -106,7 +106,7 @@ async fn a_member_reads_ahead_of_its_commits(engine: Engine) {
 
 /// The member commits with an outdated generation, but still owns a partition.
 #[tokio::test(start_paused = true)]
-async fn a_member_that_only_commits_keeps_what_it_holds() {
+async fn commits_count_as_heartbeats_during_a_rebalance() {
     let node = Arc::new(Node::new(Engine::Log).await);
     let name = node.topic("t", 2).await;
     node.send(&name, &["a", "b"]).await;

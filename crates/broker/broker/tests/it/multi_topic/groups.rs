@@ -341,7 +341,7 @@ async fn a_waiting_poll_does_not_rejoin_after_its_consumer_has_left() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn commits_in_a_predecessor_show_that_a_topic_is_new() {
+async fn a_group_with_commits_only_in_a_predecessor_reads_new_topics_from_their_start() {
     let (hub, nodes) = Hub::of(1).await;
     let broker = &nodes[0].broker;
     put(broker, "t.a", "old").await;

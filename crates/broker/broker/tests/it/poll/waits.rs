@@ -14,11 +14,11 @@ use tokio::time::Instant;
 use crate::node::{Engine, Node, at, on_both_engines, poll, texts, until_waiting};
 
 on_both_engines!(
-    a_wait_ends_with_a_record,
-    a_wait_times_out,
-    a_wait_ends_at_the_callers_deadline,
-    thousands_wait_for_one_record,
-    nothing_is_skipped_between_two_waits,
+    a_record_wakes_a_long_poll,
+    a_long_poll_times_out_with_a_cursor,
+    a_long_poll_ends_at_the_callers_deadline,
+    one_record_wakes_thousands_of_long_polls,
+    batches_between_two_cached_ones_are_not_skipped,
 );
 
 async fn start_waiting(node: &Arc<Node>, name: &TopicName) -> JoinHandle<Polled> {
@@ -28,7 +28,7 @@ async fn start_waiting(node: &Arc<Node>, name: &TopicName) -> JoinHandle<Polled>
     waiting
 }
 
-async fn a_wait_ends_with_a_record(engine: Engine) {
+async fn a_record_wakes_a_long_poll(engine: Engine) {
     let node = Arc::new(Node::new(engine).await);
     let name = node.topic("t", 3).await;
     let waiting = start_waiting(&node, &name).await;
@@ -38,7 +38,7 @@ async fn a_wait_ends_with_a_record(engine: Engine) {
     assert_eq!(node.broker.monitor().counters().delivered.records, 1);
 }
 
-async fn a_wait_ends_at_the_callers_deadline(engine: Engine) {
+async fn a_long_poll_ends_at_the_callers_deadline(engine: Engine) {
     let node = Node::new(engine).await;
     let mut long = poll(&node.topic("t", 1).await, Start::Latest);
     long.wait = Duration::from_secs(300);
@@ -50,7 +50,7 @@ async fn a_wait_ends_at_the_callers_deadline(engine: Engine) {
     assert_eq!(polled.await.unwrap().unwrap().records, []);
 }
 
-async fn a_wait_times_out(engine: Engine) {
+async fn a_long_poll_times_out_with_a_cursor(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 1).await;
     let started = Instant::now();
@@ -68,7 +68,7 @@ async fn a_wait_times_out(engine: Engine) {
     );
 }
 
-async fn thousands_wait_for_one_record(engine: Engine) {
+async fn one_record_wakes_thousands_of_long_polls(engine: Engine) {
     let node = Arc::new(Node::new(engine).await);
     let name = node.topic("t", 2).await;
     let readers: Vec<_> = (0..2_000)
@@ -86,7 +86,7 @@ async fn thousands_wait_for_one_record(engine: Engine) {
 
 /// The tail cache stores batches only while a poll is waiting. A consumer must not skip the uncached batches between
 /// two cached ones.
-async fn nothing_is_skipped_between_two_waits(engine: Engine) {
+async fn batches_between_two_cached_ones_are_not_skipped(engine: Engine) {
     let node = Arc::new(Node::new(engine).await);
     let name = node.topic("t", 1).await;
     for texts in [["a", "b"], ["c", "d"]] {
@@ -111,7 +111,7 @@ async fn shutdown_ends_waiting_polls() {
 
 /// Ten thousand polls may wait at once, so their futures must be small.
 #[tokio::test(start_paused = true)]
-async fn a_waiting_poll_is_small() {
+async fn the_future_of_a_waiting_poll_is_small() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
     let waiting = node.broker.poll(poll(&name, Start::Latest));

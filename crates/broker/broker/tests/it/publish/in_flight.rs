@@ -37,7 +37,7 @@ async fn a_full_disk_refuses_and_recovers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_in_flight_fail_and_their_offsets_are_used_again() {
+async fn offsets_of_failed_appends_are_reused() {
     let store = MemoryStore::new();
     let node = Arc::new(Node::on_memory(&store).await);
     let name = node.topic("t", 2).await;
@@ -65,7 +65,7 @@ async fn many_in_flight_fail_and_their_offsets_are_used_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_part_of_a_publish_may_be_on_disk() {
+async fn a_partly_written_publish_reports_the_acknowledged_count() {
     let store = MemoryStore::new();
     let node = Arc::new(Node::on_memory(&store).await);
     let settings = TopicSettings {

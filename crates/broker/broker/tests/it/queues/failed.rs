@@ -39,7 +39,7 @@ async fn failed(broker: &Broker) -> Vec<QueueMessage> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_kills_its_workers_fails_and_releases_its_key() {
+async fn a_message_whose_leases_keep_expiring_fails_and_releases_its_key() {
     let node = Node::new(Engine::Log).await;
     send(&node.broker, &["a1", "a2"]).await;
     create(&node.broker, with_failed_topic()).await;
@@ -63,7 +63,7 @@ async fn a_message_that_kills_its_workers_fails_and_releases_its_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_redrive_outlasts_retention_and_publishes_nothing() {
+async fn a_redrive_delivers_deleted_messages_without_republishing_them() {
     let node = Node::new(Engine::Log).await;
     let (broker, name) = (&node.broker, node.topic("t", 1).await);
     node.send(&topic("dead"), &["from another publisher"]).await;

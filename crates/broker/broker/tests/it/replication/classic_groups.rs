@@ -157,7 +157,7 @@ async fn a_coordinator_of_an_older_release_gets_no_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn groups_reveal_and_change_only_what_the_client_may() {
+async fn classic_group_requests_are_limited_by_the_clients_rights() {
     let (_hub, nodes) = Hub::of(1).await;
     let owner = &nodes[0].broker;
     let (group, other): (GroupName, GroupName) = ("g".parse().unwrap(), "other".parse().unwrap());

@@ -8,7 +8,7 @@ use test_broker::{eventually, options, until};
 use super::Replicas;
 
 #[tokio::test(start_paused = true)]
-async fn a_full_disk_is_known_to_all_nodes() {
+async fn every_node_reports_a_full_disk() {
     let cluster = Replicas::new(3, Some(3), options()).await;
     let disk = |node: NodeId| DiskSpace {
         used_bytes: 1_000,

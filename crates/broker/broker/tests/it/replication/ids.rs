@@ -25,7 +25,7 @@ impl Replicas {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_next_leader_knows_the_ids_even_if_it_has_just_caught_up() {
+async fn a_new_leader_deduplicates_ids_that_it_replicated_while_catching_up() {
     let cluster = Replicas::new(2, Some(2), options()).await;
     let (old, next) = (cluster.leader(), cluster.other_than(cluster.leader()));
     assert_eq!(place(cluster.send_id(next, "live", "0").await).0, 0);
@@ -43,7 +43,7 @@ async fn the_next_leader_knows_the_ids_even_if_it_has_just_caught_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_truncated_record_takes_its_id_with_it() {
+async fn truncating_a_record_frees_its_id() {
     let cluster = Replicas::new(2, Some(2), options()).await;
     let (old, next) = (cluster.leader(), cluster.other_than(cluster.leader()));
     place(cluster.send_id(old, "kept", "0").await);

@@ -54,7 +54,7 @@ async fn a_new_leader_delivers_what_was_not_cancelled() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_wrong_clock_neither_releases_nor_delays() {
+async fn one_skewed_clock_does_not_change_delivery_times() {
     let (hub, nodes, name, holder) = replicated().await;
     hub.set_clock(nodes[holder].id, HOUR * 2);
     let broker = &nodes[holder].broker;
@@ -161,7 +161,7 @@ async fn a_drained_gossip_node_hands_its_messages_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_starts_with_a_wrong_clock_waits_for_the_deciding_one() {
+async fn a_node_with_a_skewed_clock_schedules_only_after_comparing_with_a_majority() {
     let (hub, name) = (Hub::new(1), topic("t"));
     let [wrong, prompt, late] = [0, 1, 2].map(NodeId);
     [wrong, prompt, late]
