@@ -4,21 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, Caller, Client, Commit, GroupPoll, GroupSubscribe, LoginOptions, NewTopic,
-    NodeChange, NodeState, Publish, ReplicationChanges, Start, TopicChanges, UserChanges,
+    Acks, Broker, Caller, Client, GroupPoll, LoginOptions, NewTopic, NodeChange, NodeState,
+    Publish, ReplicationChanges, Start, TopicChanges, UserChanges,
 };
 use login::{AclEntry, Effect, LoginProof, Token, parse_operation, parse_pattern};
-use model::{ErrorCode, Mode, NodeId, Offset, PartitionIndex, Record, TopicName};
+use model::{ErrorCode, Mode, NodeId, Offset, PartitionIndex, Record};
 use test_broker::options;
 
+use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub};
+use crate::fixtures::{assert_mentions, group_poll, subscription, topic};
 
 const STALE: NodeId = NodeId(1);
 const CHANGES: usize = 19;
-
-fn name(text: &str) -> TopicName {
-    text.parse().unwrap()
-}
 
 /// Parses `EFFECT PRINCIPAL OPERATION KIND [NAME]`.
 pub(crate) fn rule(text: &str) -> AclEntry {
@@ -42,8 +40,8 @@ fn role(is_admin: bool) -> UserChanges {
     }
 }
 
-fn message(topic: &str) -> Publish {
-    Publish::new(&name(topic), vec![Record::default()])
+fn message(name: &str) -> Publish {
+    Publish::new(&topic(name), vec![Record::default()])
 }
 
 /// Adds the user ann, as an administrator if `rules` is empty, and logs in with her token at `node`.
@@ -70,7 +68,7 @@ async fn change(client: &Client, number: usize) -> Option<ErrorCode> {
             $call.await.err().map(|error| error.code())
         };
     }
-    let (topic, any_rule) = (&name("t"), &rule("allow eve all cluster"));
+    let (name, any_rule) = (&topic("t"), &rule("allow eve all cluster"));
     let retention = TopicChanges {
         retention: Some(Some(Duration::from_secs(1))),
         ..TopicChanges::default()
@@ -80,25 +78,25 @@ async fn change(client: &Client, number: usize) -> Option<ErrorCode> {
         in_sync_min: None,
     };
     match number {
-        0 => fault!(client.delete_topic(topic)),
-        1 => fault!(client.create_topic(NewTopic::named(name("new")))),
+        0 => fault!(client.delete_topic(name)),
+        1 => fault!(client.create_topic(NewTopic::named(topic("new")))),
         2 => fault!(client.publish(message("new"), Acks::Usual)),
-        3 => fault!(client.new_producer_for(&name("new"))),
-        4 => fault!(client.configure_topic(topic, retention)),
-        5 => fault!(client.configure_copies(topic, copies)),
-        6 => fault!(client.set_compaction(topic, true)),
-        7 => fault!(client.switch_mode(topic, Mode::Gossip, None)),
-        8 => fault!(client.repartition(topic, 3)),
+        3 => fault!(client.new_producer_for(&topic("new"))),
+        4 => fault!(client.configure_topic(name, retention)),
+        5 => fault!(client.configure_copies(name, copies)),
+        6 => fault!(client.set_compaction(name, true)),
+        7 => fault!(client.switch_mode(name, Mode::Gossip, None)),
+        8 => fault!(client.repartition(name, 3)),
         9 => fault!(client.change_node(NodeId(0), NodeChange::State(NodeState::Draining))),
         10 => fault!(client.add_user("eve", role(true))),
         11 => fault!(client.change_user("root", role(false))),
         12 => fault!(client.delete_user("root", true)),
         13 => fault!(client.add_token("root", "stolen", None)),
         14 => fault!(client.add_rule(any_rule)),
-        15 => fault!(client.delete_records(topic, PartitionIndex(0), Offset::ZERO)),
+        15 => fault!(client.delete_records(name, PartitionIndex(0), Offset::ZERO)),
         16 => fault!(client.delete_group("g")),
-        17 => fault!(client.reset_group("g", topic, &Start::Latest)),
-        _ => fault!(client.subscribe_node(std::slice::from_ref(topic), None, true)),
+        17 => fault!(client.reset_group("g", name, &Start::Latest)),
+        _ => fault!(client.subscribe_node(std::slice::from_ref(name), None, true)),
     }
 }
 
@@ -115,11 +113,7 @@ async fn cluster(has_guards: bool) -> (Arc<Hub>, Vec<ClusterNode>) {
     for id in [NodeId(0), STALE] {
         nodes.push(hub.start(id, options()).await);
     }
-    nodes[0]
-        .broker
-        .publish(message("t"), Acks::All)
-        .await
-        .unwrap();
+    nodes[0].publish(message("t"), Acks::All).await.unwrap();
     (hub, nodes)
 }
 
@@ -162,7 +156,7 @@ async fn every_way_to_lose_a_right_stops_a_change_through_a_stale_node() {
     for ending in ["deleted", "revoked", "demoted", "first user"] {
         let (hub, nodes) = cluster(true).await;
         let owner = &nodes[0].broker;
-        let mut client = nodes[1].broker.client(LoginOptions::default());
+        let mut client = nodes[1].client(LoginOptions::default());
         if ending != "first user" {
             client = ann(owner, &nodes[1].broker, &[]).await;
             client.add_user("bob", role(false)).await.unwrap();
@@ -181,7 +175,7 @@ async fn every_way_to_lose_a_right_stops_a_change_through_a_stale_node() {
             ErrorCode::NotAuthenticated
         };
         assert_eq!(change(&client, 0).await, Some(expected), "{ending}");
-        assert_eq!(owner.topic_names(), [name("t")]);
+        assert_eq!(owner.topic_names(), [topic("t")]);
     }
 }
 
@@ -191,18 +185,14 @@ async fn an_unrelated_account_change_does_not_fail_a_request_through_a_stale_nod
     let client = ann(&nodes[0].broker, &nodes[1].broker, &[]).await;
     client.add_user("bob", role(false)).await.unwrap();
     hub.set_stale(STALE, true);
-    nodes[0]
-        .broker
-        .add_token("ann", "second", None)
-        .await
-        .unwrap();
+    nodes[0].add_token("ann", "second", None).await.unwrap();
     assert_eq!(change(&client, 0).await, None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_change_without_logins_does_not_raise_the_catalog_version() {
     let (hub, nodes) = cluster(true).await;
-    let client = nodes[1].broker.client(LoginOptions::default());
+    let client = nodes[1].client(LoginOptions::default());
     assert_eq!(change(&client, 1).await, None);
     assert!(hub.catalog().version() <= 9);
 }
@@ -212,11 +202,9 @@ async fn deleting_records_fails_if_no_majority_confirms_the_right() {
     let (hub, nodes) = cluster(true).await;
     let client = ann(&nodes[0].broker, &nodes[1].broker, &[]).await;
     hub.cut(STALE, true);
-    let topic = name("t");
-    let refusal = client
-        .delete_records(&topic, PartitionIndex(0), Offset::ZERO)
-        .await;
-    assert!(refusal.unwrap_err().to_string().contains("cannot confirm"));
+    let name = topic("t");
+    let refusal = client.delete_records(&name, PartitionIndex(0), Offset::ZERO);
+    assert_mentions(refusal.await.unwrap_err(), "cannot confirm");
 }
 
 #[tokio::test(start_paused = true)]
@@ -246,7 +234,7 @@ async fn a_denial_of_create_stops_publishes_from_creating_topics() {
                 );
             }
         }
-        assert_eq!(owner.topic_names(), [name("t")]);
+        assert_eq!(owner.topic_names(), [topic("t")]);
     }
 }
 
@@ -254,48 +242,22 @@ async fn a_denial_of_create_stops_publishes_from_creating_topics() {
 async fn a_shared_consumer_name_and_a_foreign_cursor_reveal_no_hidden_topic() {
     let (_hub, nodes) = Hub::of(1).await;
     let owner = &nodes[0].broker;
-    let client = ann(
-        owner,
-        owner,
-        &["allow ann read topic news", "allow ann read group g"],
-    )
-    .await;
-    let poll = |topic| GroupPoll {
-        group: "g".to_owned(),
-        consumer: "worker".to_owned(),
-        topic: name(topic),
-        done: None,
-        start: Start::Earliest,
-        auto_commit: false,
-        max_records: 10,
+    let rules = ["allow ann read topic news", "allow ann read group g"];
+    let client = ann(owner, owner, &rules).await;
+    let poll = |name| GroupPoll {
         wait: Duration::from_secs(30),
-        session_timeout: Duration::from_secs(30),
+        ..group_poll(&topic(name), "one")
     };
     for topic in ["news", "hidden"] {
         owner.publish(message(topic), Acks::All).await.unwrap();
     }
-    let cursor = owner
-        .group_poll(poll("hidden"), None)
-        .await
-        .unwrap()
-        .polled
-        .cursor;
-    let polled = client.group_poll(poll("news"), None).await.unwrap();
-    let subscribed = client.group_subscribe(GroupSubscribe {
-        group: "g".to_owned(),
-        consumer: "worker".to_owned(),
-        topics: vec![name("news")],
-        session_timeout: Duration::from_secs(30),
-    });
+    let cursor = owner.poll_group(poll("hidden")).await.polled.cursor;
+    let polled = client.poll_group(poll("news")).await;
+    let subscribed = client.group_subscribe(subscription("g", &[&topic("news")]));
     for assignment in [polled.assignment, subscribed.await.unwrap()] {
         let topics = assignment.partitions.into_iter().map(|(topic, _)| topic);
-        assert_eq!(Vec::from_iter(topics), [name("news")]);
+        assert_eq!(Vec::from_iter(topics), [topic("news")]);
     }
-    let commit = Commit {
-        group: "g".to_owned(),
-        consumer: None,
-        cursor,
-    };
-    let refusal = client.commit(commit).await.unwrap_err();
+    let refusal = client.try_commit("g", None, cursor).await.unwrap_err();
     assert!(refusal.code() == ErrorCode::NotAuthorized && !refusal.to_string().contains("hidden"));
 }

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use broker::{Acks, BrokerOptions, Publish, Start, TopicSettings};
-use model::{Record, Timestamp, TopicName};
-use test_broker::{eventually, options};
+use broker::{Publish, Start, TopicChanges, TopicSettings};
+use model::TopicName;
+use test_broker::eventually;
 
-use crate::node::{Engine, Node, on_both_engines, record, texts};
+use crate::calls::Calls as _;
+use crate::fixtures::{frequent_retention, texts, timed};
+use crate::node::{Engine, Node, on_both_engines};
 
 on_both_engines!(
     retention_ignores_record_timestamps,
@@ -17,19 +19,12 @@ on_both_engines!(
 
 const HOUR_MS: u64 = 3_600_000;
 
-fn frequent_retention() -> BrokerOptions {
-    BrokerOptions {
-        retention_interval: Duration::from_millis(10),
-        ..options()
-    }
-}
-
 async fn topic_with_retention(node: &Node, name: &str, retention: Option<Duration>) -> TopicName {
     let settings = TopicSettings {
         retention,
         ..TopicSettings::default()
     };
-    node.topic_with(name, 1, settings).await
+    node.add_topic_with(name, 1, settings).await
 }
 
 /// Waits for a retention pass, by watching a short-lived record expire.
@@ -37,27 +32,20 @@ async fn until_retention_pass(node: &Node) {
     let name = topic_with_retention(node, "moment", Some(Duration::from_millis(1))).await;
     node.send(&name, &["short-lived"]).await;
     eventually("the record expires", || start(node, &name) == 1).await;
-    node.broker.delete_topic(&name).await.unwrap();
+    node.delete_topic(&name).await.unwrap();
 }
 
 fn start(node: &Node, name: &TopicName) -> u64 {
-    let topic = node.broker.topic(name).unwrap();
-    topic.partitions[0].held.unwrap().start.get()
+    node.extent(name, 0).start.get()
 }
 
 async fn retention_ignores_record_timestamps(engine: Engine) {
-    let node = Node::with(engine, frequent_retention()).await;
+    let node = Node::with(engine, frequent_retention(10)).await;
     node.clock.set(100 * HOUR_MS);
     let name = topic_with_retention(&node, "t", Some(Duration::from_millis(HOUR_MS))).await;
     for hours in [0, 76, 100, 124, 10_000] {
-        let publish = Publish::new(
-            &name,
-            vec![Record {
-                timestamp: Timestamp::from_millis(hours * 3_600_000),
-                ..record(&hours.to_string())
-            }],
-        );
-        node.broker.publish(publish, Acks::Usual).await.unwrap();
+        let publish = Publish::new(&name, vec![timed(hours * HOUR_MS, &hours.to_string())]);
+        node.submit(publish).await;
     }
     until_retention_pass(&node).await;
     let all = ["0", "76", "100", "124", "10000"];
@@ -67,7 +55,7 @@ async fn retention_ignores_record_timestamps(engine: Engine) {
 }
 
 async fn retention_ignores_jumps_of_the_wall_clock(engine: Engine) {
-    let node = Node::with(engine, frequent_retention()).await;
+    let node = Node::with(engine, frequent_retention(10)).await;
     let name = topic_with_retention(&node, "t", Some(Duration::from_millis(HOUR_MS))).await;
     node.send(&name, &["a"]).await;
     until_retention_pass(&node).await;
@@ -80,7 +68,7 @@ async fn retention_ignores_jumps_of_the_wall_clock(engine: Engine) {
 }
 
 async fn downtime_counts_towards_retention(engine: Engine) {
-    let node = Node::with(engine, frequent_retention()).await;
+    let node = Node::with(engine, frequent_retention(10)).await;
     let long = topic_with_retention(&node, "long", Some(Duration::from_millis(10 * HOUR_MS))).await;
     let short =
         topic_with_retention(&node, "short", Some(Duration::from_millis(2 * HOUR_MS))).await;
@@ -88,28 +76,34 @@ async fn downtime_counts_towards_retention(engine: Engine) {
         node.send(name, &["a"]).await;
     }
     let away = |hours: u64| 1_000_000 + hours * HOUR_MS;
-    let node = node.reopen_at(engine, frequent_retention(), away(1)).await;
+    let node = node
+        .reopen_at(engine, frequent_retention(10), away(1))
+        .await;
     node.send(&short, &["b"]).await;
     until_retention_pass(&node).await;
     assert_eq!((start(&node, &long), start(&node, &short)), (0, 0));
-    let node = node.reopen_at(engine, frequent_retention(), away(3)).await;
+    let node = node
+        .reopen_at(engine, frequent_retention(10), away(3))
+        .await;
     eventually("the old record expires", || start(&node, &short) > 0).await;
     assert_eq!(start(&node, &long), 0);
-    let node = node.reopen_at(engine, frequent_retention(), away(12)).await;
+    let node = node
+        .reopen_at(engine, frequent_retention(10), away(12))
+        .await;
     eventually("the long-lived record expires", || start(&node, &long) == 1).await;
 }
 
 async fn a_new_retention_time_applies_to_old_records(engine: Engine) {
-    let node = Node::with(engine, frequent_retention()).await;
+    let node = Node::with(engine, frequent_retention(10)).await;
     let name = topic_with_retention(&node, "t", None).await;
     node.send(&name, &["old"]).await;
     until_retention_pass(&node).await;
     node.clock.pass(Duration::from_millis(20 * HOUR_MS));
-    let changes = broker::TopicChanges {
+    let changes = TopicChanges {
         retention: Some(Some(Duration::from_millis(10 * HOUR_MS))),
         ..Default::default()
     };
-    node.broker.configure_topic(&name, changes).await.unwrap();
+    node.configure_topic(&name, changes).await.unwrap();
     eventually("the record expires", || start(&node, &name) == 1).await;
     node.send(&name, &["new"]).await;
     until_retention_pass(&node).await;

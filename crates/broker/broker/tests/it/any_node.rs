@@ -9,29 +9,24 @@ mod unavailable;
 mod unresponsive;
 mod waiting;
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, Broker, Delivered, Poll, Polled, Publish, Receipt, Start};
-use model::{NodeId, PartitionIndex, Record, TopicName};
+use broker::{Broker, Delivered, Poll, Polled, Publish, Start};
+use model::{NodeId, PartitionIndex, TopicName};
 use test_broker::eventually;
-use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use wire::BatchBuilder;
 
+use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub};
-use crate::node::{AppendAcked, poll, record, texts, time, topic};
-use crate::reconcile::new_topic;
+use crate::fixtures::{keyed, peek, plain_batch, poll, texts};
 
 const LONG: Duration = Duration::from_secs(20);
 
 /// Creates a topic in which every node leads a partition, and waits until all nodes know it.
 pub(crate) async fn spread(nodes: &[ClusterNode], name: &str, partitions: u32) -> TopicName {
-    let name = topic(name);
-    let new = new_topic(name.as_str(), partitions);
-    nodes[0].broker.create_topic(new).await.unwrap();
+    let name = nodes[0].add_topic(name, partitions).await;
     for node in nodes {
-        eventually("all know the topic", || node.broker.topic(&name).is_ok()).await;
+        eventually("all know the topic", || node.topic(&name).is_ok()).await;
         assert!(!led_by(&nodes[0].broker, &name, node.id).is_empty());
     }
     name
@@ -42,27 +37,6 @@ pub(crate) fn led_by(broker: &Broker, name: &TopicName, node: NodeId) -> Vec<u32
     let led = described.partitions.iter();
     let led = led.filter(|partition| partition.leader == Some(node));
     led.map(|partition| partition.index.0).collect()
-}
-
-pub(crate) async fn send(broker: &Broker, name: &TopicName, partition: u32, text: &str) -> Receipt {
-    let publish = Publish::new(name, vec![record(text)]).to(PartitionIndex(partition));
-    broker
-        .publish(publish, Acks::Usual)
-        .await
-        .unwrap()
-        .remove(0)
-}
-
-fn spawn_poll(node: &ClusterNode, poll: Poll) -> JoinHandle<Result<Polled, broker::FetchError>> {
-    let broker = node.broker.clone();
-    tokio::spawn(async move { broker.poll(poll).await })
-}
-
-fn peek(name: &TopicName, start: Start) -> Poll {
-    Poll {
-        wait: Duration::ZERO,
-        ..poll(name, start)
-    }
 }
 
 fn wait(name: &TopicName, start: Start) -> Poll {
@@ -86,7 +60,7 @@ async fn read_in_turn(nodes: &[ClusterNode], name: &TopicName, max: usize) -> Ve
             max_records: max,
             ..peek(name, start)
         };
-        let polled = nodes[turn % nodes.len()].broker.poll(poll).await.unwrap();
+        let polled = nodes[turn % nodes.len()].poll(poll).await.unwrap();
         if polled.records.is_empty() {
             break;
         }
@@ -99,11 +73,10 @@ async fn read_in_turn(nodes: &[ClusterNode], name: &TopicName, max: usize) -> Ve
 
 #[tokio::test(start_paused = true)]
 async fn records_are_published_and_read_through_any_node() {
-    let (_hub, nodes) = Hub::of(3).await;
-    let name = spread(&nodes, "t", 6).await;
+    let (_hub, nodes, name) = Hub::with_spread_topic(3, 6).await;
     for number in 0..60_u32 {
         let (node, partition) = (&nodes[number as usize % 3], number % 6);
-        let receipt = send(&node.broker, &name, partition, &number.to_string()).await;
+        let receipt = node.send_one(&name, partition, &number.to_string()).await;
         assert_eq!(receipt.partition, PartitionIndex(partition));
         assert_eq!(receipt.offset.get(), u64::from(number / 6));
         assert!(!receipt.duplicate);
@@ -118,28 +91,20 @@ async fn records_are_published_and_read_through_any_node() {
         }
     }
     for node in &nodes {
-        let last = node.broker.last(&name).await.unwrap().unwrap();
+        let last = node.last(&name).await.unwrap().unwrap();
         assert_eq!(last.offset.get(), 9);
-        let counters = node.broker.monitor().counters();
+        let counters = node.monitor().counters();
         assert!(counters.published.records > 0, "{counters:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn records_of_a_key_keep_their_order_through_all_nodes() {
-    let (_hub, nodes) = Hub::of(3).await;
-    let name = spread(&nodes, "t", 6).await;
+    let (_hub, nodes, name) = Hub::with_spread_topic(3, 6).await;
     for number in 0..30 {
-        let record = Record {
-            key: Some(format!("key {}", number % 5).into()),
-            ..record(&number.to_string())
-        };
+        let record = keyed(&format!("key {}", number % 5), &number.to_string());
         let publish = Publish::new(&name, vec![record]);
-        nodes[number % 3]
-            .broker
-            .publish(publish, Acks::Usual)
-            .await
-            .unwrap();
+        nodes[number % 3].submit(publish).await;
     }
     let all = read_in_turn(&nodes, &name, 4).await;
     for key in 0..5 {
@@ -155,7 +120,7 @@ async fn records_of_a_key_keep_their_order_through_all_nodes() {
         assert!(numbers.is_sorted(), "{key}: {numbers:?}");
         let newest = numbers.last().unwrap().to_string();
         for node in &nodes {
-            let last = node.broker.last_of_key(&name, &key.clone().into()).await;
+            let last = node.last_of_key(&name, &key.clone().into()).await;
             assert_eq!(texts(&[last.unwrap().unwrap()]), [newest.as_str()]);
         }
     }
@@ -164,39 +129,28 @@ async fn records_of_a_key_keep_their_order_through_all_nodes() {
 /// Concurrent appends reach a remote leader in the order in which they were started.
 #[tokio::test(start_paused = true)]
 async fn forwarded_appends_keep_their_order() {
-    let (hub, nodes) = Hub::of(2).await;
-    let name = spread(&nodes, "t", 2).await;
+    let (hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
     let partition = led_by(&nodes[1].broker, &name, NodeId(1))[0];
     let before = hub.calls();
     let appending = (0..200_u32).map(|number| {
-        let mut builder = BatchBuilder::new(time(1));
-        builder.push(&record(&number.to_string())).unwrap();
-        let batch = builder.build().unwrap();
-        nodes[0]
-            .broker
-            .append_acked(&name, PartitionIndex(partition), batch)
+        let batch = plain_batch(&[&number.to_string()]);
+        nodes[0].append_to(&name, partition, batch)
     });
     let receipts = futures_util::future::join_all(appending).await;
-    let offsets: Vec<u64> = receipts
-        .into_iter()
-        .map(|r| r.unwrap().offset.get())
-        .collect();
-    assert_eq!(offsets, (0..200).collect::<Vec<_>>());
+    let offsets = receipts.into_iter().map(|r| r.unwrap().offset.get());
+    assert_eq!(Vec::from_iter(offsets), Vec::from_iter(0..200));
     assert!(hub.calls() - before < 50, "queued appends are batched");
 }
 
 async fn polled(node: &ClusterNode, poll: Poll) -> Polled {
-    timeout(LONG, node.broker.poll(poll))
-        .await
-        .unwrap()
-        .unwrap()
+    let polled = timeout(LONG, node.poll(poll)).await;
+    polled.unwrap().unwrap()
 }
 
 #[tokio::test(start_paused = true)]
 async fn malformed_requests_are_rejected() {
-    let (_hub, nodes) = Hub::of(2).await;
-    let name = spread(&nodes, "t", 2).await;
-    let broker = Arc::new(nodes[0].broker.clone());
+    let (_hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
+    let rpc = nodes[0].rpc();
     for bytes in [
         &b""[..],
         b"\x01",
@@ -204,15 +158,12 @@ async fn malformed_requests_are_rejected() {
         &[1; 300],
         &[0xff; 64],
     ] {
-        let answer = broker
-            .rpc()
-            .answer(NodeId(1), bytes::Bytes::copy_from_slice(bytes))
-            .await;
+        let answer = rpc.answer(NodeId(1), bytes.to_vec().into()).await;
         assert_eq!(answer[..2], [1, 0], "refused: {bytes:?}");
     }
     let unknown_tag = bytes::Bytes::from_static(b"\x01\0\0\0\0\0\0\0\0\xfe");
-    let answer = broker.rpc().answer(NodeId(1), unknown_tag).await;
+    let answer = rpc.answer(NodeId(1), unknown_tag).await;
     let refusal = b"\x01\0\0\0\0\x2bRequestKind has no variant 254 (at byte 10)";
     assert_eq!(answer, refusal[..]);
-    send(&nodes[1].broker, &name, 0, "a").await;
+    nodes[1].send_one(&name, 0, "a").await;
 }

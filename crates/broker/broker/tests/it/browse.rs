@@ -5,15 +5,18 @@ mod model_test;
 
 use std::time::Duration;
 
-use broker::{Acks, Broker, Browse, Browsed, Delivered, GapReason, Publish, ReadMode, Search};
-use broker::{ReadAllowance, SearchFields};
+use broker::{
+    Broker, Browse, Browsed, Delivered, GapReason, Publish, ReadAllowance, ReadMode, Search,
+    SearchFields,
+};
 use model::{NodeId, PartitionIndex, StartAt, TopicName};
 use wire::cursor::{BrowseCursor, BrowseKind};
 
-use crate::any_node::{led_by, send, spread};
+use crate::any_node::{led_by, spread};
+use crate::calls::Calls as _;
 use crate::cluster::Hub;
-use crate::gossip::cluster_with;
-use crate::node::{Engine, Node, error_code, gap, offset, record, texts, time, topic};
+use crate::fixtures::{assert_code, batch_builder, gap, offset, record, texts, time, timed, topic};
+use crate::node::{Engine, Node};
 
 pub(crate) fn first_page(topic: &TopicName, kind: BrowseKind, max_records: usize) -> Browse {
     let from = match kind {
@@ -69,13 +72,11 @@ fn at(cursor: &BrowseCursor, request: &Browse) -> Browse {
 #[tokio::test(start_paused = true)]
 async fn a_page_starts_at_a_time_or_an_offset() {
     use BrowseKind::{Newest, Oldest};
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 2).await;
+    let (node, name) = Node::with_topic(Engine::Log, 2).await;
     for number in 0..6_u32 {
-        let mut record = record(&number.to_string());
-        record.timestamp = Some(time(1000 + 10 * u64::from(number)));
+        let record = timed(1000 + 10 * u64::from(number), &number.to_string());
         let publish = Publish::new(&name, vec![record]).to(PartitionIndex(number % 2));
-        node.broker.publish(publish, Acks::Usual).await.unwrap();
+        node.submit(publish).await;
     }
     for (kind, from, expected) in [
         (Newest, StartAt::Time(time(1020)), "210"),
@@ -97,7 +98,7 @@ async fn a_page_starts_at_a_time_or_an_offset() {
 #[tokio::test(start_paused = true)]
 async fn paging_continues_while_records_are_deleted() {
     let node = Node::new(Engine::Log).await;
-    let (name, broker) = (node.topic("t", 1).await, &node.broker);
+    let (name, broker) = (node.add_topic("t", 1).await, &node.broker);
     node.send(&name, &["0", "1", "2", "3", "4", "5"]).await;
     let mut rest = Vec::new();
     for kind in [BrowseKind::Newest, BrowseKind::Oldest] {
@@ -106,10 +107,7 @@ async fn paging_continues_while_records_are_deleted() {
         rest.push(at(&page.next.unwrap(), &first_page(&name, kind, 9)));
     }
     let first = PartitionIndex(0);
-    broker
-        .delete_records(&name, first, offset(3))
-        .await
-        .unwrap();
+    broker.delete_before(&name, first, offset(3)).await;
     let older = broker.browse(rest[0].clone()).await.unwrap();
     assert_eq!((shown(&older).concat(), older.next), ("43".into(), None));
     let newer = broker.browse(rest[1].clone()).await.unwrap();
@@ -117,18 +115,14 @@ async fn paging_continues_while_records_are_deleted() {
     assert_eq!(newer.gaps, [gap(first, 1..3, GapReason::Deleted)]);
 
     broker.delete_topic(&name).await.unwrap();
-    assert_eq!(error_code!(broker.browse(rest[0].clone())), "unknown_topic");
-    node.topic("t", 1).await;
-    assert_eq!(
-        error_code!(broker.browse(rest[0].clone())),
-        "foreign_cursor"
-    );
+    assert_code!(broker.browse(rest[0].clone()).await, "unknown_topic");
+    node.add_topic("t", 1).await;
+    assert_code!(broker.browse(rest[0].clone()).await, "foreign_cursor");
 }
 
 #[tokio::test(start_paused = true)]
 async fn large_records_after_small_ones_are_paged_within_the_byte_limit() {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
     let large = "x".repeat(700_000);
     for _ in 0..6 {
         node.send(&name, &[&large]).await;
@@ -147,17 +141,12 @@ async fn large_records_after_small_ones_are_paged_within_the_byte_limit() {
 
 #[tokio::test(start_paused = true)]
 async fn a_search_is_bounded_and_continues_with_the_next_page() {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
     node.send(&name, &["a Needle"]).await;
-    let mut hay = wire::BatchBuilder::new(time(1));
-    hay.push(&record(&"x".repeat(1_000_000))).unwrap();
+    let hay = batch_builder(&["x".repeat(1_000_000)]);
     let hay = compress::build(hay, wire::Compression::Lz4).unwrap();
     for _ in 0..70 {
-        let append = node
-            .broker
-            .append(&name, None, PartitionIndex(0), hay.clone(), Acks::Usual);
-        append.await.unwrap();
+        node.send_batch(&name, hay.clone()).await;
     }
     let fields = SearchFields {
         message: false,
@@ -178,12 +167,14 @@ async fn a_browse_cursor_keeps_its_position_in_unavailable_partitions() {
     let (hub, nodes) = Hub::of(3).await;
     let (name, broker) = (spread(&nodes, "t", 3).await, &nodes[0].broker);
     for partition in 0..3 {
-        send(broker, &name, partition, &partition.to_string()).await;
+        broker
+            .send_one(&name, partition, &partition.to_string())
+            .await;
     }
     let away = led_by(broker, &name, NodeId(2))[0];
     let request = first_page(&name, BrowseKind::Newest, 9);
     let head = broker.browse(request.clone()).await.unwrap().head;
-    send(broker, &name, away, "new").await;
+    broker.send_one(&name, away, "new").await;
 
     hub.cut(NodeId(2), true);
     let page = broker.browse(request.clone()).await.unwrap();
@@ -217,7 +208,7 @@ async fn a_later_page_reads_only_the_partitions_near_its_records() {
         ..record("m")
     });
     let publish = Publish::new(&name, all.collect());
-    broker.publish(publish, Acks::Usual).await.unwrap();
+    broker.submit(publish).await;
     let request = first_page(&name, BrowseKind::Newest, 5);
     let first = broker.browse(request.clone()).await.unwrap();
     assert_eq!(first.records.len(), 5);
@@ -233,11 +224,15 @@ async fn a_later_page_reads_only_the_partitions_near_its_records() {
 
 #[tokio::test(start_paused = true)]
 async fn a_passive_read_does_not_subscribe_the_node() {
-    let (_hub, nodes, name) = cluster_with(3, 1).await;
+    let (_hub, nodes, name) = Hub::with_gossip_topic(3, 1).await;
     let stores = |broker: &&Broker| broker.can_read_passively(&name).unwrap();
     let request = first_page(&name, BrowseKind::Newest, 9);
     let brokers = || nodes.iter().map(|node| &node.broker);
-    crate::gossip::send(brokers().find(stores).unwrap(), &name, &["m".into()]).await;
+    brokers()
+        .find(stores)
+        .unwrap()
+        .send_texts(&name, &["m"])
+        .await;
     let other = brokers().find(|it| !stores(it)).unwrap();
     let passive = Browse {
         mode: ReadMode::Passive,
@@ -252,17 +247,17 @@ async fn a_passive_read_does_not_subscribe_the_node() {
     assert!(stores(&other));
 
     let missing = first_page(&topic("missing"), BrowseKind::Newest, 9);
-    assert_eq!(error_code!(other.browse(missing)), "unknown_topic");
+    assert_code!(other.browse(missing).await, "unknown_topic");
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_first_page_of_a_gossip_topic_on_a_node_has_all_acknowledged_records() {
-    let (_hub, nodes, name) = cluster_with(4, 1).await;
+    let (_hub, nodes, name) = Hub::with_gossip_topic(4, 1).await;
     let brokers = nodes.iter().map(|node| &node.broker);
     let (assigned, others): (Vec<_>, Vec<_>) =
         brokers.partition(|it| it.can_read_passively(&name).unwrap());
     for (broker, count) in others.into_iter().zip(1_usize..) {
-        crate::gossip::send(assigned[0], &name, &["m".into()]).await;
+        assigned[0].send_texts(&name, &["m"]).await;
         let request = first_page(&name, BrowseKind::Newest, 9);
         let page = broker.browse(request).await.unwrap();
         assert_eq!(page.records.len(), count, "{page:?}");

@@ -3,28 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, ChainAppend, Client, NewTopic, ProducerGrant, PublishError, Receipt};
+use broker::{Acks, ChainAppend, Client, ProducerGrant, PublishError, Receipt};
 use model::{ErrorCode, Mode, NodeId, PartitionIndex};
 use tokio::sync::Notify;
 use wire::Batch;
 
 use crate::access::ann;
-use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::gossip::{Reader, cluster_with};
-use crate::idempotence::batch;
-use crate::node::topic;
+use crate::calls::Calls as _;
+use crate::cluster::{ClusterNode, Hub};
+use crate::fixtures::{producer_batch, topic, topic_in_mode};
+use crate::gossip::Reader;
 
 async fn cluster(mode: Mode, copies: u16) -> (Arc<Hub>, Vec<ClusterNode>, ProducerGrant) {
-    let (hub, nodes) = Hub::of(3).await;
-    let new = NewTopic {
-        partitions: (mode == Mode::Leader).then_some(3),
-        replication_factor: Some(copies),
-        mode,
-        ..NewTopic::named(topic("news"))
-    };
-    nodes[0].broker.create_topic(new).await.unwrap();
-    until_applied(&nodes).await;
-    let grant = nodes[0].broker.new_producer_for_any_topic().await.unwrap();
+    let mut new = topic_in_mode("news", mode, Some(copies));
+    new.partitions = (mode == Mode::Leader).then_some(3);
+    let (hub, nodes, _) = Hub::with_topic(3, new).await;
+    let grant = nodes[0].new_producer_for_any_topic().await.unwrap();
     (hub, nodes, grant)
 }
 
@@ -44,7 +38,7 @@ async fn append(client: &Client, partition: u32, batch: Batch) -> Result<Receipt
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_is_cut_off_writes_every_gossip_partition_to_its_own_log() {
-    let (hub, nodes, name) = cluster_with(3, 3).await;
+    let (hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
     let broker = &nodes[1].broker;
     hub.move_to_minority(NodeId(1));
     hub.cut(NodeId(1), true);
@@ -52,16 +46,16 @@ async fn a_node_that_is_cut_off_writes_every_gossip_partition_to_its_own_log() {
     for is_retry in [false, true] {
         for partition in 0..3 {
             // All three batches have the same producer and sequence number.
-            let receipt = append(broker, partition, batch(grant, 0, 0, &["a"])).await;
+            let receipt = append(broker, partition, producer_batch(grant, 0, &["a"])).await;
             let receipt = receipt.unwrap();
             assert_eq!((receipt.partition.0, receipt.duplicate), (1, is_retry));
         }
     }
-    let beyond = append(broker, 3, batch(grant, 0, 0, &["a"])).await;
+    let beyond = append(broker, 3, producer_batch(grant, 0, &["a"])).await;
     assert_eq!(beyond.unwrap_err().code(), ErrorCode::UnknownPartition);
     hub.return_to_majority(NodeId(1));
     hub.cut(NodeId(1), false);
-    Reader::default().read_all(&nodes[0].broker, &name, 3).await;
+    Reader::of(&nodes[0].broker, &name, 3).await;
 }
 
 /// Each partition gets a batch before and after every change, and all are retried through every node. With one replica,
@@ -71,7 +65,7 @@ async fn retries_are_stored_once(first: Mode, changes: &[(Mode, Option<u32>)]) {
     let mut sent = Vec::new();
     for sequence in 0..=changes.len() {
         for partition in 0..3 {
-            let batch = batch(grant, 0, sequence as i32, &["a"]);
+            let batch = producer_batch(grant, sequence as i32, &["a"]);
             let receipt = append(&nodes[partition as usize].broker, partition, batch.clone());
             let receipt = receipt.await.unwrap();
             assert!(!receipt.duplicate, "{sequence} in {partition}");
@@ -80,8 +74,7 @@ async fn retries_are_stored_once(first: Mode, changes: &[(Mode, Option<u32>)]) {
         let Some((mode, partitions)) = changes.get(sequence) else {
             break;
         };
-        let switched = nodes[0].broker.switch_mode(&name, *mode, *partitions);
-        switched.await.unwrap();
+        nodes[0].switch(&name, *mode, *partitions).await;
         hub.until_switched(&nodes).await;
         for node in &nodes {
             for (partition, batch, original) in &sent {
@@ -118,10 +111,10 @@ async fn only_the_leader_has_no_remote_route() {
     let ((_hub, nodes, grant), name) = (cluster(Mode::Leader, 1).await, topic("news"));
     let partition = PartitionIndex(0);
     for (node, sequence) in nodes.iter().zip(0..) {
-        let receipt = append(&node.broker, 0, batch(grant, 0, sequence, &["a"])).await;
+        let receipt = append(&node.broker, 0, producer_batch(grant, sequence, &["a"])).await;
         assert_eq!(receipt.unwrap().offset.to_wire(), i64::from(sequence));
-        let leader = node.broker.route(&name).unwrap().partitions[0].leader;
-        let writer = node.broker.writers(vec![&name]).await.remove(0).unwrap();
+        let leader = node.route(&name).unwrap().partitions[0].leader;
+        let writer = node.writers(vec![&name]).await.remove(0).unwrap();
         let remote = writer.remote_route(partition).and_then(|it| it.1.leader);
         assert_eq!(remote, leader.filter(|it| *it != node.id));
         assert_eq!(writer.log_start(partition).is_some(), remote.is_none());
@@ -132,7 +125,7 @@ async fn only_the_leader_has_no_remote_route() {
 async fn an_appended_batch_does_not_pin_its_request_buffer() {
     let (_hub, nodes, grant) = cluster(Mode::Leader, 3).await;
     for (node, sequence) in nodes.iter().zip(0..) {
-        let mut request = batch(grant, 0, sequence, &["a"]).bytes().to_vec();
+        let mut request = producer_batch(grant, sequence, &["a"]).bytes().to_vec();
         let size = request.len();
         request.resize(1 << 20, 0);
         let request = bytes::Bytes::from(request);
@@ -154,7 +147,7 @@ async fn a_user_who_may_write_any_topic_gets_a_producer_id() {
         let ann = ann(&nodes[0].broker, &nodes[0].broker, &[rule]).await;
         let granted = ann.new_producer_for_any_topic().await;
         assert_eq!(granted.err().map(|it| it.code()), of_id, "{rule}");
-        let appended = append(&ann, 0, batch(grant, 0, 0, &["a"])).await;
+        let appended = append(&ann, 0, producer_batch(grant, 0, &["a"])).await;
         assert_eq!(appended.err().map(|it| it.code()), of_append, "{rule}");
     }
 }

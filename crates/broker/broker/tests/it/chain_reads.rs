@@ -7,16 +7,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    Broker, ChainPart, ChainPosition, ChainRead, FetchError, NewTopic, OffsetQuery, ReadAllowance,
+    Acks, Broker, ChainPart, ChainPosition, ChainRead, FetchError, OffsetQuery, ReadAllowance,
     TopicKey,
 };
 use model::limits::TAIL_CACHE_BYTES_PER_PARTITION_MAX;
-use model::{ErrorCode, Mode, NodeId, Offset, PartitionId, PartitionIndex, Record, TopicName};
+use model::{ErrorCode, Mode, NodeId, Offset, PartitionId, PartitionIndex, TopicName};
 use test_broker::Retry;
 use wire::BatchBuilder;
 
-use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::node::{AppendAcked as _, offset, record, time, topic, until_waiting};
+use crate::calls::Calls as _;
+use crate::cluster::{ClusterNode, Hub};
+use crate::fixtures::{offset, producer_batch, publish_of, replicated_topic, time, timed, topic};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -25,14 +26,8 @@ fn name() -> TopicName {
 }
 
 async fn cluster(nodes: u16, partitions: u32, replicas: u16) -> (Arc<Hub>, Vec<ClusterNode>) {
-    let (hub, nodes) = Hub::of(nodes).await;
-    let new = NewTopic {
-        partitions: Some(partitions),
-        replication_factor: Some(replicas),
-        ..NewTopic::named(name())
-    };
-    nodes[0].broker.create_topic(new).await.unwrap();
-    until_applied(&nodes).await;
+    let new = replicated_topic("news", partitions, replicas);
+    let (hub, nodes, _) = Hub::with_topic(nodes, new).await;
     (hub, nodes)
 }
 
@@ -47,22 +42,15 @@ fn led(hub: &Hub, index: u32) -> (PartitionId, usize) {
 
 async fn append(broker: &Broker, partition: u32, text: &str, millis: u64) -> Offset {
     let mut builder = BatchBuilder::new(time(millis));
-    let timestamp = Some(time(millis));
-    let record = Record {
-        timestamp,
-        ..record(text)
-    };
-    builder.push(&record).unwrap();
+    builder.push(&timed(millis, text)).unwrap();
     let (name, batch) = (name(), builder.build().unwrap());
-    let appended = broker.append_acked(&name, PartitionIndex(partition), batch);
+    let appended = broker.append_to(&name, partition, batch);
     appended.await.unwrap().offset
 }
 
 /// Changes the topic, and waits until every node reads the successor.
 async fn switch(hub: &Hub, nodes: &[ClusterNode], mode: Mode, partitions: Option<u32>) {
-    let name = name();
-    let next = nodes[0].broker.switch_mode(&name, mode, partitions);
-    next.await.unwrap();
+    nodes[0].switch(&name(), mode, partitions).await;
     hub.until_switched(nodes).await;
 }
 
@@ -177,11 +165,7 @@ async fn an_emptied_predecessor_resets_only_readers_that_missed_records() {
     switch(&hub, &nodes, Mode::Leader, Some(2)).await;
     let b = append(&nodes[0].broker, 0, "b", 1).await;
     let name = name();
-    let delete = |before| {
-        nodes[0]
-            .broker
-            .delete_records(&name, PartitionIndex(0), before)
-    };
+    let delete = |before| nodes[0].delete_records(&name, PartitionIndex(0), before);
     delete(offset(1)).await.unwrap();
     for ClusterNode { broker, .. } in &nodes {
         assert_eq!(find(broker, 0, OffsetQuery::Earliest).await, Some(b));
@@ -203,7 +187,7 @@ async fn a_waiting_read_gets_records_from_another_leader() {
     let (leader, other) = (&nodes[leader].broker, &nodes[1 - leader].broker);
     let request = request(&[(0, Offset::ZERO)], TIMEOUT * 4);
     let publish = async {
-        until_waiting(other, 1).await;
+        other.until_waiting(1).await;
         append(leader, 0, "a", 1).await
     };
     let (mut parts, _) = tokio::join!(other.read_chains(&request), publish);
@@ -216,13 +200,12 @@ async fn a_deposed_leader_never_reports_a_valid_offset_as_out_of_range() {
     let (hub, nodes) = cluster(3, 1, 3).await;
     append(&nodes[0].broker, 0, "a", 1).await;
     let old = &nodes[led(&hub, 0).1];
-    hub.cut(old.id, true);
-    hub.fence(old.id, true);
+    hub.set_down(old.id, true);
     let new = &nodes[led(&hub, 0).1].broker;
     drain(new, 0, Offset::ZERO, 1).await;
     let end = append(new, 0, "b", 1).await.saturating_add(1);
     let at_end = request(&[(0, end)], Duration::ZERO);
-    let refused = old.broker.read_chains(&at_end).await.remove(0).unwrap_err();
+    let refused = old.read_chains(&at_end).await.remove(0).unwrap_err();
     assert_eq!(refused.code(), ErrorCode::LeaderUnavailable);
     hub.cut(old.id, false);
     assert_eq!(drain(&old.broker, 0, end, 0).await, (Vec::new(), end));
@@ -233,7 +216,7 @@ async fn only_partitions_of_other_nodes_are_routed_elsewhere() {
     let (hub, nodes) = cluster(2, 2, 1).await;
     let (key, all) = (TopicKey::Name(name()), [0, 1, 2].map(PartitionIndex));
     let elsewhere = u32::from(led(&hub, 0).1 == 0);
-    let routes = nodes[0].broker.routes_elsewhere(&key, &all);
+    let routes = nodes[0].routes_elsewhere(&key, &all);
     let routes: Vec<_> = routes.iter().map(|it| (it.1.0, it.2.leader)).collect();
     assert_eq!(routes, [(elsewhere, Some(NodeId(1)))]);
 }

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::{Delivered, Receipt};
-use model::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicName};
+use broker::{Delivered, ProducerGrant, Receipt};
+use model::{Offset, PartitionIndex, TopicName};
 use proptest::prelude::*;
 use seglog::AppendError;
-use wire::BatchBuilder;
-use wire::batch::Producer;
 
+use crate::calls::Calls as _;
+use crate::fixtures::{producer_batch, texts};
 use crate::memory::MemoryStore;
-use crate::node::{AppendAcked, Node, record, texts, time};
+use crate::node::Node;
 
 const PARTITIONS: u32 = 2;
 
@@ -49,8 +49,8 @@ type Records = BTreeMap<(PartitionIndex, Offset), String>;
 async fn run(steps: Vec<Step>) {
     let store = MemoryStore::new();
     let node = Arc::new(Node::on_memory(&store).await);
-    let name = node.topic("t", PARTITIONS).await;
-    let grant = node.broker.new_producer().await.unwrap();
+    let name = node.add_topic("t", PARTITIONS).await;
+    let grant = node.new_producer().await.unwrap();
     let mut sequence = 0;
     let mut pending = Vec::new();
     for (number, step) in steps.into_iter().enumerate() {
@@ -58,7 +58,7 @@ async fn run(steps: Vec<Step>) {
             Step::Plain(partition) => pending.push(plain(&node, &name, partition, number)),
             Step::Idempotent { again } => {
                 sequence += i32::from(!again);
-                pending.push(idempotent(&node, &name, grant.id, sequence));
+                pending.push(idempotent(&node, &name, grant, sequence));
             }
             Step::Hold => store.hold(),
             Step::Release => store.release(),
@@ -82,21 +82,17 @@ fn plain(node: &Arc<Node>, name: &TopicName, partition: u32, number: usize) -> P
     })
 }
 
-fn idempotent(node: &Arc<Node>, name: &TopicName, id: ProducerId, sequence: i32) -> PendingPublish {
+fn idempotent(
+    node: &Arc<Node>,
+    name: &TopicName,
+    grant: ProducerGrant,
+    sequence: i32,
+) -> PendingPublish {
     let text = format!("sequence {sequence}");
-    let mut builder = BatchBuilder::new(time(1)).producer(Producer {
-        id,
-        epoch: ProducerEpoch(0),
-        base_sequence: Sequence::from_wire(sequence).unwrap(),
-    });
-    builder.push(&record(&text)).unwrap();
-    let batch = builder.build().unwrap();
+    let batch = producer_batch(grant, sequence, &[&text]);
     let (node, name) = (Arc::clone(node), name.clone());
     tokio::spawn(async move {
-        let appended = node
-            .broker
-            .append_acked(&name, PartitionIndex(0), batch)
-            .await;
+        let appended = node.append_to(&name, 0, batch).await;
         Some((appended.ok()?, text))
     })
 }

@@ -3,39 +3,29 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, Broker, BrokerOptions, Caller, NewTopic, Publish, TopicSettings};
+use broker::{Broker, Caller, Publish};
 use model::{NodeId, TopicName};
 use tempfile::TempDir;
-use test_broker::{data_dir, eventually, options};
+use test_broker::{data_dir, eventually};
 
+use crate::calls::Calls as _;
 use crate::cluster::Hub;
-use crate::node::{Engine, open_store, record, topic};
+use crate::fixtures::{frequent_retention, record, replicated_topic};
+use crate::node::{Engine, open_store};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
 async fn open(hub: &Arc<Hub>, id: u16, dir: &TempDir) -> Broker {
-    let frequent_retention = BrokerOptions {
-        retention_interval: Duration::from_millis(10),
-        ..options()
-    };
     let store = open_store(Engine::Log, dir);
-    hub.open(NodeId(id), dir, store, frequent_retention)
-        .await
-        .unwrap()
+    let opened = hub.open(NodeId(id), dir, store, frequent_retention(10));
+    opened.await.unwrap()
 }
 
 /// Creates a topic with one partition on each of three nodes, and publishes to the one on node 1.
 async fn published(broker: &Broker, name: &str, retention: Duration) -> TopicName {
-    let new = NewTopic {
-        partitions: Some(3),
-        replication_factor: Some(1),
-        settings: TopicSettings {
-            retention: Some(retention),
-            ..TopicSettings::default()
-        },
-        ..NewTopic::named(topic(name))
-    };
-    let created = broker.create_topic(new).await.unwrap();
+    let mut new = replicated_topic(name, 3, 1);
+    new.settings.retention = Some(retention);
+    let created = broker.create(new).await;
     let led = created.partitions.iter();
     let led = led.filter(|it| it.leader == Some(NodeId(1)));
     let partition = led.map(|it| it.index).next();
@@ -44,7 +34,7 @@ async fn published(broker: &Broker, name: &str, retention: Duration) -> TopicNam
         partition,
         records: vec![record("a")],
     };
-    broker.publish(publish, Acks::Usual).await.unwrap();
+    broker.submit(publish).await;
     created.name
 }
 
@@ -57,8 +47,7 @@ fn count(broker: &Broker, name: &TopicName) -> Option<u64> {
 
 #[tokio::test(start_paused = true)]
 async fn a_skewed_clock_is_reported_and_expires_no_records() {
-    let hub = Hub::new(1);
-    (0..3).for_each(|id| hub.register(NodeId(id)));
+    let hub = Hub::registered(3);
     let dirs: Vec<TempDir> = (0..3).map(|_| data_dir()).collect();
     hub.set_clock(NodeId(2), HOUR);
     let first = open(&hub, 0, &dirs[0]).await;
@@ -102,16 +91,16 @@ async fn every_node_lists_the_publishers_of_all_nodes() {
     let (_hub, nodes) = Hub::of(2).await;
     let name = published(&nodes[0].broker, "t", HOUR).await;
     for (node, client, records) in [(0, 1, 3), (1, 1, 4), (1, 2, 5)] {
-        let client = nodes[node].broker.for_caller(Caller {
+        let client = nodes[node].for_caller(Caller {
             address: Some(([10, 0, 0, client], 1).into()),
             agent: Some("test/1".into()),
             ..Caller::default()
         });
         let publish = Publish::new(&name, vec![record("x"); records]);
-        client.publish(publish, Acks::Usual).await.unwrap();
+        client.submit(publish).await;
     }
     for node in &nodes {
-        let publishers = node.broker.topic_detailed(&name).await.unwrap().publishers;
+        let publishers = node.topic_detailed(&name).await.unwrap().publishers;
         let mut known: Vec<_> = publishers
             .iter()
             .map(|it| (it.client.as_str(), it.records))

@@ -1,8 +1,10 @@
 //! An in-process test cluster: brokers share one catalog behind a lock, and their RPCs are function calls.
 
 mod member;
+mod setups;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,12 +19,13 @@ use model::{
 use parking_lot::Mutex;
 use seglog::Store;
 use tempfile::TempDir;
-use test_broker::{TestClock, data_dir, eventually, options, until};
+use test_broker::{TestClock, data_dir, eventually, until};
 use tokio::sync::{Notify, watch};
 
 use self::member::Member;
+use crate::calls::Calls as _;
+use crate::fixtures::topic;
 use crate::memory::MemoryStore;
-use crate::node::{copy_as_crashed, topic};
 
 /// Responses up to this size are never queued.
 const SMALL_BYTES: usize = 64 * 1024;
@@ -93,12 +96,24 @@ pub(crate) struct ClusterNode {
     pub(crate) dir: TempDir,
 }
 
-impl ClusterNode {
-    /// Simulates a crash, and returns the node's files and store. Copies the files first, because a dropped broker
-    /// closes them cleanly at an unpredictable time.
-    pub(crate) fn crash(self) -> (TempDir, Arc<MemoryStore>) {
-        (copy_as_crashed(&self.dir), self.store)
+impl Deref for ClusterNode {
+    type Target = Broker;
+
+    fn deref(&self) -> &Broker {
+        &self.broker
     }
+}
+
+/// The files and the store of a node that has crashed.
+pub(crate) struct CrashedNode {
+    pub(crate) id: NodeId,
+    pub(crate) dir: TempDir,
+    pub(crate) store: Arc<MemoryStore>,
+}
+
+/// Returns the number of reads that wait on all nodes together.
+pub(crate) fn polls_waiting(nodes: &[ClusterNode]) -> u64 {
+    nodes.iter().map(|node| node.polls_waiting()).sum()
 }
 
 /// Waits until the nodes have applied the current catalog.
@@ -126,30 +141,6 @@ impl Hub {
             clock: TestClock::running(),
             clocks: Mutex::default(),
         })
-    }
-
-    pub(crate) async fn of(nodes: u16) -> (Arc<Self>, Vec<ClusterNode>) {
-        Self::with_options(nodes, options()).await
-    }
-
-    pub(crate) async fn with_options(
-        nodes: u16,
-        options: BrokerOptions,
-    ) -> (Arc<Self>, Vec<ClusterNode>) {
-        let hub = Self::new(1);
-        (0..nodes).for_each(|id| hub.register(NodeId(id)));
-        let mut started = Vec::new();
-        for id in 0..nodes {
-            started.push(hub.start(NodeId(id), options.clone()).await);
-        }
-        (hub, started)
-    }
-
-    /// Starts nodes without a controller, which would add replicas to `__groups` at some point during the test.
-    pub(crate) async fn without_balancer(nodes: u16) -> (Arc<Self>, Vec<ClusterNode>) {
-        let (hub, nodes) = Self::of(nodes).await;
-        hub.state.lock().controller = None;
-        (hub, nodes)
     }
 
     pub(crate) fn register(&self, id: NodeId) {
@@ -197,10 +188,8 @@ impl Hub {
     }
 
     pub(crate) async fn start(self: &Arc<Self>, id: NodeId, options: BrokerOptions) -> ClusterNode {
-        let dir = data_dir();
-        self.start_on(id, dir, MemoryStore::new(), options)
-            .await
-            .unwrap()
+        let started = self.start_on(id, data_dir(), MemoryStore::new(), options);
+        started.await.unwrap()
     }
 
     pub(crate) async fn start_on(
@@ -416,6 +405,12 @@ impl Hub {
         self.agree(&fence).unwrap();
     }
 
+    /// Isolates and fences a node, or brings it back.
+    pub(crate) fn set_down(&self, id: NodeId, is_down: bool) {
+        self.cut(id, is_down);
+        self.fence(id, is_down);
+    }
+
     pub(crate) fn agree(&self, command: &Command) -> Result<Outcome, ProposeError> {
         let mut state = self.state.lock();
         let mut catalog = Catalog::clone(&state.catalog);
@@ -458,16 +453,10 @@ impl State {
         self.queued_bytes_max = self.queued_bytes_max.max(bytes);
         true
     }
+}
 
-    fn reroutes_answer(&mut self, of: NodeId) -> bool {
-        let left = self.rerouted_answers.entry(of).or_default();
-        std::mem::replace(left, left.saturating_sub(1)) > 0
-    }
-
-    fn loses_answer(&mut self, of: NodeId) -> bool {
-        let left = self.lost_answers.entry(of).or_default();
-        let is_lost = *left > 0;
-        *left = left.saturating_sub(1);
-        is_lost
-    }
+/// Uses up one of the faults that are left for a node. Returns false if there is none.
+fn take_fault(faults: &mut BTreeMap<NodeId, usize>, node: NodeId) -> bool {
+    let left = faults.entry(node).or_default();
+    std::mem::replace(left, left.saturating_sub(1)) > 0
 }

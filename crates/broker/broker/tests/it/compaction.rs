@@ -5,21 +5,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    Acks, BrokerOptions, Delivered, Poll, Publish, PublishError, Start, TopicChanges, TopicSettings,
+    Acks, ChangeMode, Delivered, Publish, PublishError, Start, TopicChanges, TopicSettings,
 };
 use bytes::Bytes;
 use model::limits::SEGMENT_BYTES_MIN;
-use model::{PartitionIndex, ProducerEpoch, Record, Sequence, TopicName};
+use model::{ProducerEpoch, Record, Sequence, TopicName};
 use seglog::{LogOptions, LogStore};
 use simdisk::SimDisk;
-use test_broker::{FaultyStore, Retry, options, until};
+use test_broker::{FaultyStore, Retry, until};
 use wire::batch::Producer;
 use wire::cursor::BrowseKind;
 use wire::{Batch, BatchBuilder};
 
 use crate::browse::{first_page, pages, records};
+use crate::calls::Calls as _;
+use crate::fixtures::{frequent_retention, keyed, peek, time};
 use crate::growth::definition;
-use crate::node::{AppendAcked, Engine, Node, on_both_engines, poll, record, time};
+use crate::node::{Engine, Node, on_both_engines};
 
 const KEYS: u32 = 40;
 
@@ -32,31 +34,21 @@ on_both_engines!(
     compaction_drops_expired_records_among_newer_ones,
 );
 
-fn frequent_retention() -> BrokerOptions {
-    BrokerOptions {
-        retention_interval: Duration::from_millis(20),
-        ..options()
-    }
-}
-
 async fn compacted(engine: Engine) -> (Node, TopicName) {
-    let node = Node::with(engine, frequent_retention()).await;
+    let node = Node::with(engine, frequent_retention(20)).await;
     let settings = TopicSettings {
         segment_bytes: Some(SEGMENT_BYTES_MIN),
         ..TopicSettings::default()
     };
-    let name = node.topic_with("t", 1, settings).await;
-    let topic = node.broker.set_compaction(&name, true).await.unwrap();
+    let name = node.add_topic_with("t", 1, settings).await;
+    let topic = node.set_compaction(&name, true).await.unwrap();
     assert!(topic.is_compacted);
     (node, name)
 }
 
 /// Returns a publish of numbered 1 KB records that cycle through the keys.
 fn numbered(topic: &TopicName, numbers: impl Iterator<Item = u32>) -> Publish {
-    let records = numbers.map(|number| Record {
-        key: Some(format!("key {}", number % KEYS).into()),
-        ..record(&format!("{number:>1000}"))
-    });
+    let records = numbers.map(|it| keyed(&format!("key {}", it % KEYS), &format!("{it:>1000}")));
     Publish::new(topic, records.collect())
 }
 
@@ -64,18 +56,15 @@ async fn write(node: &Node, name: &TopicName, numbers: std::ops::Range<u32>) {
     let all: Vec<u32> = numbers.collect();
     for numbers in all.chunks(7) {
         let publish = numbered(name, numbers.iter().copied());
-        node.broker.publish(publish, Acks::Usual).await.unwrap();
+        node.submit(publish).await;
     }
 }
 
 async fn read(node: &Node, name: &TopicName) -> Vec<Delivered> {
     let (mut all, mut start) = (Vec::new(), Start::Earliest);
     loop {
-        let poll = Poll {
-            wait: Duration::ZERO,
-            ..poll(name, start)
-        };
-        let polled = node.broker.poll(poll).await.unwrap();
+        let poll = peek(name, start);
+        let polled = node.poll(poll).await.unwrap();
         assert_eq!(polled.gaps, []);
         if polled.records.is_empty() {
             return all;
@@ -122,27 +111,22 @@ async fn compaction_keeps_the_newest_record_of_each_key(engine: Engine) {
     check(&until_small(&node, &name).await, 2_000);
     write(&node, &name, 2_000..4_000).await;
     check(&until_small(&node, &name).await, 4_000);
-    let size = node.broker.topic(&name).unwrap().partitions[0]
-        .held
-        .unwrap();
+    let size = node.extent(&name, 0);
     assert!(size.bytes < 1_000_000, "{size:?}");
-    let node = node.reopen_with(engine, frequent_retention()).await;
+    let node = node.reopen_with(engine, frequent_retention(20)).await;
     check(&read(&node, &name).await, 4_000);
     let key = Bytes::from_static(b"key 7");
-    let last = node.broker.last_of_key(&name, &key).await.unwrap();
+    let last = node.last_of_key(&name, &key).await.unwrap();
     assert_eq!(number_of(&last.unwrap()), 3_967);
-    let topic = node.broker.set_compaction(&name, false).await.unwrap();
+    let topic = node.set_compaction(&name, false).await.unwrap();
     assert!(!topic.is_compacted);
 }
 
 async fn browsing_skips_the_offsets_that_compaction_removed(engine: Engine) {
     let (node, name) = compacted(engine).await;
-    let lasting = Record {
-        key: Some("lasting".into()),
-        ..record("before the holes")
-    };
+    let lasting = keyed("lasting", "before the holes");
     let publish = Publish::new(&name, vec![lasting.clone()]);
-    node.broker.publish(publish, Acks::Usual).await.unwrap();
+    node.submit(publish).await;
     write(&node, &name, 1..500).await;
     until_small(&node, &name).await;
     for kind in [BrowseKind::Newest, BrowseKind::Oldest] {
@@ -158,15 +142,12 @@ async fn browsing_skips_the_offsets_that_compaction_removed(engine: Engine) {
 async fn tombstones_expire(engine: Engine) {
     let (node, name) = compacted(engine).await;
     let send = async |key: Option<&'static str>, value: Option<&'static str>| {
-        let publish = Publish::new(
-            &name,
-            vec![Record {
-                key: key.map(|text| Bytes::from_static(text.as_bytes())),
-                value: value.map(|text| Bytes::from_static(text.as_bytes())),
-                ..Record::default()
-            }],
-        );
-        node.broker.publish(publish, Acks::Usual).await.unwrap();
+        let record = Record {
+            key: key.map(Bytes::from),
+            value: value.map(Bytes::from),
+            ..Record::default()
+        };
+        node.submit(Publish::new(&name, vec![record])).await;
     };
     send(Some("gone"), Some("once")).await;
     send(None, Some("without a key")).await;
@@ -192,11 +173,7 @@ async fn tombstones_expire(engine: Engine) {
 async fn compaction_honours_the_topics_lag_and_tombstone_retention(engine: Engine) {
     const DAY: Duration = Duration::from_secs(24 * 3600);
     let (node, witness) = compacted(engine).await;
-    let mut configuration = node
-        .broker
-        .topic_configuration(&witness)
-        .unwrap()
-        .configuration;
+    let mut configuration = node.topic_configuration(&witness).unwrap().configuration;
     for (name, time) in [
         (broker::COMPACTION_LAG, DAY),
         (broker::TOMBSTONE_RETENTION, 30 * DAY),
@@ -205,20 +182,14 @@ async fn compaction_honours_the_topics_lag_and_tombstone_retention(engine: Engin
             .properties
             .insert(name.to_owned(), time.as_millis().to_string());
     }
-    let defining = node.broker.define_topic(
-        definition("patient", configuration),
-        broker::ChangeMode::Apply,
-    );
-    defining.await.unwrap();
+    let patient = definition("patient", configuration);
+    node.define_topic(patient, ChangeMode::Apply).await.unwrap();
     let name: TopicName = "patient".parse().unwrap();
     let tombstone = Record {
         key: Some("gone".into()),
         ..Record::default()
     };
-    node.broker
-        .publish(Publish::new(&name, vec![tombstone]), Acks::Usual)
-        .await
-        .unwrap();
+    node.submit(Publish::new(&name, vec![tombstone])).await;
     write(&node, &name, 1..500).await;
     // The other topic shows that compaction has had its turn.
     write(&node, &witness, 0..500).await;
@@ -232,33 +203,24 @@ async fn compaction_honours_the_topics_lag_and_tombstone_retention(engine: Engin
 
 async fn producer_state_survives_compaction_and_a_restart(engine: Engine) {
     let (node, name) = compacted(engine).await;
-    let grant = node.broker.new_producer().await.unwrap();
+    let grant = node.new_producer().await.unwrap();
     let batch = |base: i32| -> Batch {
         let mut builder = BatchBuilder::new(time(7)).producer(Producer {
             id: grant.id,
             epoch: ProducerEpoch(0),
             base_sequence: Sequence::from_wire(base).unwrap(),
         });
-        let record = Record {
-            key: Some("key 0".into()),
-            ..record("by a producer")
-        };
-        builder.push(&record).unwrap();
+        builder.push(&keyed("key 0", "by a producer")).unwrap();
         builder.build().unwrap()
     };
-    let append = async |node: &Node, base| {
-        let appended = node
-            .broker
-            .append_acked(&name, PartitionIndex(0), batch(base));
-        appended.await
-    };
+    let append = async |node: &Node, base| node.append_to(&name, 0, batch(base)).await;
     for base in 0..10 {
         append(&node, base).await.unwrap();
     }
     // Supersede all records of the idle producer.
     write(&node, &name, 0..2_000).await;
     until_small(&node, &name).await;
-    let node = node.reopen_with(engine, frequent_retention()).await;
+    let node = node.reopen_with(engine, frequent_retention(20)).await;
     assert!(append(&node, 9).await.unwrap().duplicate);
     assert!(append(&node, 11).await.is_err());
     assert!(!append(&node, 10).await.unwrap().duplicate);
@@ -271,16 +233,10 @@ async fn compaction_drops_expired_records_among_newer_ones(engine: Engine) {
         retention: Some(Some(Duration::from_millis(10 * hour))),
         ..TopicChanges::default()
     };
-    node.broker.configure_topic(&name, changes).await.unwrap();
+    node.configure_topic(&name, changes).await.unwrap();
     let send = async |key: &'static str| {
-        let publish = Publish::new(
-            &name,
-            vec![Record {
-                key: Some(key.into()),
-                ..record("0")
-            }],
-        );
-        node.broker.publish(publish, Acks::Usual).await.unwrap();
+        let publish = Publish::new(&name, vec![keyed(key, "0")]);
+        node.submit(publish).await;
     };
     send("old").await;
     write(&node, &name, 0..1_000).await;
@@ -315,14 +271,14 @@ async fn compaction_frees_space_on_a_full_disk() {
         ..LogOptions::default()
     };
     let store = LogStore::open(Arc::new(disk.another_process()), options, None).unwrap();
-    let node = Node::on(FaultyStore::wrap(store), frequent_retention()).await;
-    let name = node.topic("t", 1).await;
-    node.broker.set_compaction(&name, true).await.unwrap();
+    let node = Node::on(FaultyStore::wrap(store), frequent_retention(20)).await;
+    let name = node.add_topic("t", 1).await;
+    node.set_compaction(&name, true).await.unwrap();
     disk.set_capacity(Some(8 << 20));
     let mut count = 0;
     let mut publish = async || {
         let publish = numbered(&name, count..count + 50);
-        let published = node.broker.publish(publish, Acks::Usual).await;
+        let published = node.publish(publish, Acks::Usual).await;
         count += if published.is_ok() { 50 } else { 0 };
         published.map(drop)
     };

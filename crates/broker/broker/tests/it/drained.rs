@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use broker::{Acks, Broker, NodeChange, NodeState, Publish, PublishError};
-use model::{NodeId, PartitionIndex, Sequence, Timestamp, TopicName};
+use broker::{Acks, Broker, NodeChange, NodeState, ProducerGrant, PublishError};
+use model::{NodeId, PartitionIndex, TopicName};
 use test_broker::{Retry, until};
-use wire::BatchBuilder;
-use wire::batch::Producer;
 
-use crate::gossip::{Reader, cluster_with, numbered_texts, send};
+use crate::calls::Calls as _;
+use crate::cluster::Hub;
+use crate::fixtures::{assert_mentions, numbered_texts, producer_batch, publish_of};
+use crate::gossip::Reader;
 use crate::load::Load;
-use crate::node::{AppendAcked, record};
 
+const DRAIN: NodeChange = NodeChange::State(NodeState::Draining);
 const REMOVE: NodeChange = NodeChange::Remove {
     lose_partitions: false,
 };
@@ -27,48 +28,33 @@ enum Client {
 async fn publish(
     broker: &Broker,
     client: Client,
-    (producer, number): (Producer, u32),
+    (grant, number): (ProducerGrant, i32),
     topic: &TopicName,
     text: &str,
 ) -> Result<(), PublishError> {
     match client {
         Client::Records => {
-            let publish = Publish::new(topic, vec![record(text)]);
-            broker.publish(publish, Acks::Usual).await.map(drop)
+            let published = broker.publish(publish_of(topic, &[text]), Acks::Usual);
+            published.await.map(drop)
         }
         Client::Batches => {
-            let mut builder = BatchBuilder::new(Timestamp::default()).producer(Producer {
-                base_sequence: Sequence::ZERO.wrapping_add(number),
-                ..producer
-            });
-            builder.push(&record(text)).unwrap();
-            let batch = builder.build().unwrap();
-            broker
-                .append_acked(topic, PartitionIndex(0), batch)
-                .await
-                .map(drop)
+            let batch = producer_batch(grant, number, &[text]);
+            broker.append_to(topic, 0, batch).await.map(drop)
         }
     }
 }
 
 async fn check(client: Client) {
-    let (hub, nodes, name) = cluster_with(3, 3).await;
-    let grant = nodes[0].broker.new_producer().await.unwrap();
-    let producer = Producer {
-        id: grant.id,
-        epoch: grant.epoch,
-        base_sequence: Sequence::ZERO,
-    };
+    let (hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
+    let grant = nodes[0].new_producer().await.unwrap();
     let (load, broker, topic) = (Load::default(), nodes[0].broker.clone(), name.clone());
     let publisher = tokio::spawn(load.clone().run(move |number| {
         let (broker, topic, text) = (broker.clone(), topic.clone(), format!("0:{number}"));
-        async move { publish(&broker, client, (producer, number as u32), &topic, &text).await }
+        async move { publish(&broker, client, (grant, number as i32), &topic, &text).await }
     }));
     load.until_more(20).await;
-    let change = async |change| nodes[1].broker.change_node(NodeId(0), change).await;
-    change(NodeChange::State(NodeState::Draining))
-        .await
-        .unwrap();
+    let change = async |change| nodes[1].change_node(NodeId(0), change).await;
+    change(DRAIN).await.unwrap();
     load.until_more(20).await;
     let retry = Retry::start();
     while let Err(error) = change(REMOVE).await {
@@ -82,10 +68,8 @@ async fn check(client: Client) {
     // The outcome of the last publish may be unknown.
     let codes = ["leader_unavailable", "outcome_unknown"];
     assert!(codes.contains(&refused.code().as_str()), "{refused}");
-    let (taken, mut reader) = (
-        Vec::from_iter((0..count).map(|it| format!("0:{it}"))),
-        Reader::default(),
-    );
+    let taken = Vec::from_iter((0..count).map(|it| format!("0:{it}")));
+    let mut reader = Reader::default();
     let lost = async || {
         reader.read_from(&nodes[1].broker, &name).await;
         let read: BTreeSet<String> = reader.all().into_iter().collect();
@@ -102,40 +86,30 @@ async fn removing_a_drained_node_loses_no_acknowledged_message() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_may_have_the_only_copy_of_messages_is_not_removed() {
-    let (hub, nodes, name) = cluster_with(3, 3).await;
+    let (hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
     let broker = &nodes[1].broker;
     let change = async |change| broker.change_node(NodeId(0), change).await;
-    send(&nodes[0].broker, &name, &numbered_texts(0, 0..3)).await;
+    nodes[0].send_texts(&name, &numbered_texts(0, 0..3)).await;
     // The isolated node still accepts messages.
     hub.cut(NodeId(0), true);
-    send(&nodes[0].broker, &name, &numbered_texts(0, 3..6)).await;
+    nodes[0].send_texts(&name, &numbered_texts(0, 3..6)).await;
     hub.fence(NodeId(0), true);
     let forget = NodeChange::ForgetDisk {
         lose_partitions: false,
     };
     for refused in [REMOVE, forget] {
         let error = change(refused).await.unwrap_err();
-        assert!(error.to_string().contains("cut off"), "{error}");
+        assert_mentions(error, "cut off");
     }
     // Reconnected and drained, the node hands off its records.
-    hub.cut(NodeId(0), false);
-    hub.fence(NodeId(0), false);
-    change(NodeChange::State(NodeState::Draining))
-        .await
-        .unwrap();
-    let mut reader = Reader::default();
-    reader.read_all(broker, &name, 6).await;
+    hub.set_down(NodeId(0), false);
+    change(DRAIN).await.unwrap();
+    Reader::of(broker, &name, 6).await;
     // From now on, publishes through it go to another node's origin log.
     let acks = [Acks::Usual, Acks::All, Acks::Copies(2)];
     for (number, acks) in acks.into_iter().enumerate() {
-        let publish = Publish::new(&name, vec![record(&format!("0:{number}"))]);
-        let send = async || {
-            nodes[0]
-                .broker
-                .publish(publish.clone(), acks)
-                .await
-                .unwrap()
-        };
+        let publish = publish_of(&name, &[&format!("0:{number}")]);
+        let send = async || nodes[0].publish(publish.clone(), acks).await.unwrap();
         let receipts = until(send, |it| it[0].partition != PartitionIndex(0)).await;
         let receipt = &receipts[0];
         assert!(receipt.copies >= [1, 2, 2][number], "{receipt:?}");
@@ -147,15 +121,11 @@ async fn a_node_that_may_have_the_only_copy_of_messages_is_not_removed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_reactivated_node_stops_forwarding() {
-    let (_hub, nodes, name) = cluster_with(2, 2).await;
+    let (_hub, nodes, name) = Hub::with_gossip_topic(2, 2).await;
     for (state, is_own) in [(NodeState::Draining, false), (NodeState::Active, true)] {
         let change = NodeChange::State(state);
-        nodes[1]
-            .broker
-            .change_node(NodeId(0), change)
-            .await
-            .unwrap();
-        let publish = async || send(&nodes[0].broker, &name, &numbered_texts(0, 0..1)).await;
+        nodes[1].change_node(NodeId(0), change).await.unwrap();
+        let publish = async || nodes[0].send_texts(&name, &numbered_texts(0, 0..1)).await;
         until(publish, |it| {
             (it[0].partition == PartitionIndex(0)) == is_own
         })

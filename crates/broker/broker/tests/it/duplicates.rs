@@ -5,34 +5,32 @@ use std::time::Duration;
 
 use broker::GroupPoll;
 use futures_util::future::join;
-use model::PartitionIndex;
 use test_broker::Retry;
 
-use crate::gossip::{Reader, cluster_with};
-use crate::groups::group_poll;
-use crate::idempotence::batch;
-use crate::node::{AppendAcked, texts};
+use crate::calls::Calls as _;
+use crate::cluster::Hub;
+use crate::fixtures::{group_poll, producer_batch, texts};
+use crate::gossip::Reader;
 
 const COUNT: i32 = 100;
 
 #[tokio::test(start_paused = true)]
 async fn a_batch_accepted_by_two_nodes_at_once_is_read_once() {
-    let (_hub, nodes, name) = cluster_with(3, 3).await;
-    let grant = nodes[0].broker.new_producer_for(&name).await.unwrap().grant;
+    let (_hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
+    let grant = nodes[0].new_producer_for(&name).await.unwrap().grant;
     let expected: Vec<String> = (0..COUNT).map(|number| format!("{number:04}")).collect();
     for (base, text) in (0..).zip(&expected) {
-        let batch = batch(grant, 0, base, &[text]);
+        let batch = producer_batch(grant, base, &[text]);
         let give = |node: usize| {
             let broker = &nodes[node].broker;
-            broker.append_acked(&name, PartitionIndex(0), batch.clone())
+            broker.append_to(&name, 0, batch.clone())
         };
         let (first, second) = join(give(0), give(1)).await;
         first.unwrap();
         second.unwrap();
     }
     for node in &nodes {
-        let mut reader = Reader::default();
-        reader.read_all(&node.broker, &name, expected.len()).await;
+        Reader::of(&node.broker, &name, expected.len()).await;
     }
 
     let mut read: BTreeMap<String, u32> = BTreeMap::new();
@@ -45,7 +43,7 @@ async fn a_batch_accepted_by_two_nodes_at_once_is_read_once() {
     while read.len() < expected.len() {
         retry.pause(&read).await;
         for (member, node) in members.iter_mut().zip(&nodes) {
-            let polled = node.broker.group_poll(member.clone(), None).await.unwrap();
+            let polled = node.poll_group(member.clone()).await;
             for text in texts(&polled.polled.records) {
                 *read.entry(text).or_default() += 1;
             }

@@ -1,17 +1,16 @@
 //! Fetching whole batches.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    Batches, Broker, FetchError, GapReason, Order, PartitionBatches, Poll, Positions,
-    ReadAllowance, ReadRequest, Start,
+    Batches, FetchError, GapReason, PartitionBatches, Positions, ReadAllowance, ReadRequest, Start,
 };
-use model::{NodeId, PartitionId, PartitionIndex, TopicName};
+use model::{PartitionId, PartitionIndex};
 use tokio::time::{Instant, timeout};
 
-use crate::memory::MemoryStore;
-use crate::node::{Engine, Node, gap, offset, on_both_engines, poll, topic, until_waiting};
+use crate::calls::Calls as _;
+use crate::fixtures::{assert_code, fetch, gap, offset, poll, topic};
+use crate::node::{Engine, Node, on_both_engines};
 
 on_both_engines!(
     a_fetch_returns_whole_batches,
@@ -20,40 +19,6 @@ on_both_engines!(
     the_first_batch_may_exceed_the_byte_limit,
     a_cursor_continues_a_batch_read,
 );
-
-pub(crate) fn fetch(topic: &TopicName, positions: &[(u32, u64)]) -> ReadRequest {
-    let position = |(index, at): &(u32, u64)| (PartitionIndex(*index), offset(*at));
-    let positions = Positions::Exact(positions.iter().map(position).collect());
-    ReadRequest::new(topic.clone(), positions, Duration::from_secs(2))
-}
-
-pub(crate) fn by_time(poll: Poll) -> ReadRequest {
-    ReadRequest {
-        order: Order::Time,
-        ..poll.into()
-    }
-}
-
-pub(crate) fn from_replica(node: NodeId, poll: Poll) -> ReadRequest {
-    ReadRequest {
-        copy: Some(node),
-        ..poll.into()
-    }
-}
-
-pub(crate) trait ReadOne {
-    async fn batches(&self, request: impl Into<ReadRequest>) -> Result<Batches, FetchError>;
-
-    async fn fetch(&self, request: ReadRequest) -> Result<Vec<PartitionBatches>, FetchError> {
-        Ok(self.batches(request).await?.parts)
-    }
-}
-
-impl ReadOne for Broker {
-    async fn batches(&self, request: impl Into<ReadRequest>) -> Result<Batches, FetchError> {
-        self.read(vec![request.into()]).await.remove(0)
-    }
-}
 
 fn bases(row: &PartitionBatches) -> Vec<u64> {
     let batches = row.batches.as_ref().unwrap();
@@ -64,38 +29,28 @@ fn bases(row: &PartitionBatches) -> Vec<u64> {
 }
 
 async fn a_fetch_returns_whole_batches(engine: Engine) {
-    let node = Node::new(engine).await;
-    let name = node.topic("t", 2).await;
+    let (node, name) = Node::with_topic(engine, 2).await;
     for texts in [["a", "b"], ["c", "d"]] {
         node.send(&name, &texts).await;
     }
     // An offset inside a batch returns the whole batch; the end offset returns nothing.
-    let rows = node
-        .broker
-        .fetch(fetch(&name, &[(0, 1), (1, 0)]))
-        .await
-        .unwrap();
+    let rows = node.fetch(fetch(&name, &[(0, 1), (1, 0)])).await;
     assert_eq!(bases(&rows[0]), [0, 2]);
     assert_eq!((rows[0].start, rows[0].end), (offset(0), offset(4)));
     assert_eq!(bases(&rows[1]), [] as [u64; 0]);
-    let rows = node.broker.fetch(fetch(&name, &[(0, 2)])).await.unwrap();
+    let rows = node.fetch(fetch(&name, &[(0, 2)])).await;
     assert_eq!(bases(&rows[0]), [2]);
-    assert_eq!(node.broker.monitor().counters().delivered.records, 6);
+    assert_eq!(node.monitor().counters().delivered.records, 6);
 }
 
 async fn a_fetch_waits_for_enough_bytes(engine: Engine) {
-    let node = Arc::new(Node::new(engine).await);
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(engine, 1).await;
     node.send(&name, &["first"]).await;
-    let waiting = {
-        let (node, name) = (Arc::clone(&node), name.clone());
-        let fetch = ReadRequest {
-            min_bytes: 250,
-            ..fetch(&name, &[(0, 0)])
-        };
-        tokio::spawn(async move { node.broker.fetch(fetch).await.unwrap() })
-    };
-    until_waiting(&node.broker, 1).await;
+    let waiting = node.spawn_fetch(ReadRequest {
+        min_bytes: 250,
+        ..fetch(&name, &[(0, 0)])
+    });
+    node.until_waiting(1).await;
     node.send(&name, &["second"]).await;
     node.send(&name, &["third"]).await;
     node.send(&name, &["fourth"]).await;
@@ -108,71 +63,59 @@ async fn a_fetch_waits_for_enough_bytes(engine: Engine) {
         wait,
         ..fetch(&name, &[(0, 4)])
     };
-    assert_eq!(
-        bases(&node.broker.fetch(idle).await.unwrap()[0]),
-        [] as [u64; 0]
-    );
+    assert_eq!(bases(&node.fetch(idle).await[0]), [] as [u64; 0]);
     assert!(started.elapsed() >= wait);
 }
 
 async fn a_partition_error_ends_a_fetch_without_waiting(engine: Engine) {
-    let node = Node::new(engine).await;
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(engine, 1).await;
     node.send(&name, &["a"]).await;
     let started = Instant::now();
     let patient = ReadRequest {
         wait: Duration::from_secs(60),
         ..fetch(&name, &[(0, 1), (7, 0)])
     };
-    let rows = node.broker.fetch(patient.clone()).await.unwrap();
-    assert_eq!(
-        rows[1].batches.as_ref().unwrap_err().code().as_str(),
-        "unknown_partition"
-    );
+    let rows = node.fetch(patient.clone()).await;
+    assert_code!(rows[1].batches.as_ref(), "unknown_partition");
     let past = ReadRequest {
         positions: Positions::Exact(vec![(PartitionIndex(0), offset(2))]),
         ..patient.clone()
     };
-    let rows = node.broker.fetch(past).await.unwrap();
-    assert_eq!(
-        rows[0].batches.as_ref().unwrap_err().code().as_str(),
-        "offset_out_of_range"
-    );
+    let rows = node.fetch(past).await;
+    assert_code!(rows[0].batches.as_ref(), "offset_out_of_range");
     assert_eq!(rows[0].end, offset(1), "the error comes with the bounds");
     let nothing = ReadRequest {
         positions: Positions::Exact(vec![]),
         ..patient
     };
-    assert!(node.broker.fetch(nothing).await.unwrap().is_empty());
+    assert!(node.fetch(nothing).await.is_empty());
     assert_eq!(started.elapsed(), Duration::ZERO);
 }
 
 async fn the_first_batch_may_exceed_the_byte_limit(engine: Engine) {
-    let node = Node::new(engine).await;
-    let name = node.topic("t", 2).await;
+    let (node, name) = Node::with_topic(engine, 2).await;
     let large = "x".repeat(10_000);
     for partition in [0, 0, 1] {
-        node.send_to(&name, partition, &[&large]).await.unwrap();
+        node.send_one(&name, partition, &large).await;
     }
     let small = ReadRequest {
         max_bytes: ReadAllowance::new(100),
         ..fetch(&name, &[(0, 0), (1, 0)])
     };
-    let rows = node.broker.fetch(small).await.unwrap();
+    let rows = node.fetch(small).await;
     assert_eq!((bases(&rows[0]), bases(&rows[1])), (vec![0], vec![]));
     let more = ReadRequest {
         max_bytes: ReadAllowance::new(25_000),
         ..fetch(&name, &[(0, 0), (1, 0)])
     };
-    let rows = node.broker.fetch(more).await.unwrap();
+    let rows = node.fetch(more).await;
     assert_eq!((bases(&rows[0]), bases(&rows[1])), (vec![0, 1], vec![]));
 }
 
 /// A response that has reached `max_bytes` returns at once, even below `min_bytes`.
 #[tokio::test(start_paused = true)]
 async fn a_full_response_does_not_wait() {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
     let large = "x".repeat(10_000);
     node.send(&name, &[&large]).await;
     node.send(&name, &[&large]).await;
@@ -183,7 +126,7 @@ async fn a_full_response_does_not_wait() {
         wait: Duration::from_secs(60),
         ..fetch(&name, &[(0, 0)])
     };
-    let rows = node.broker.fetch(fetch).await.unwrap();
+    let rows = node.fetch(fetch).await;
     assert_eq!(bases(&rows[0]), [0]);
     assert_eq!(started.elapsed(), Duration::ZERO);
 }
@@ -191,11 +134,10 @@ async fn a_full_response_does_not_wait() {
 /// A partition that exceeds the byte limit does not keep out the next one, and the fetch does not wait.
 #[tokio::test(start_paused = true)]
 async fn an_oversized_batch_does_not_block_the_next_partition() {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 2).await;
+    let (node, name) = Node::with_topic(Engine::Log, 2).await;
     let large = "x".repeat(10_000);
     for (partition, message) in [(0, &*large), (0, &*large), (1, &large[..1_000])] {
-        node.send_to(&name, partition, &[message]).await.unwrap();
+        node.send_one(&name, partition, message).await;
     }
     let started = Instant::now();
     let fetch = ReadRequest {
@@ -204,26 +146,21 @@ async fn an_oversized_batch_does_not_block_the_next_partition() {
         wait: Duration::from_secs(60),
         ..fetch(&name, &[(0, 0), (1, 0)])
     };
-    let rows = node.broker.fetch(fetch).await.unwrap();
+    let rows = node.fetch(fetch).await;
     assert_eq!((bases(&rows[0]), bases(&rows[1])), (vec![0], vec![0]));
     assert_eq!(started.elapsed(), Duration::ZERO);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_damaged_batch_fails_only_its_partition() {
-    let store = MemoryStore::new();
-    let node = Node::on_memory(&store).await;
-    let name = node.topic("t", 2).await;
+    let (node, store) = Node::in_memory().await;
+    let name = node.add_topic("t", 2).await;
     for partition in [0, 1] {
-        node.send_to(&name, partition, &["a"]).await.unwrap();
+        node.send_one(&name, partition, "a").await;
     }
-    let (topic, index) = (node.broker.topic(&name).unwrap().id, PartitionIndex(0));
+    let (topic, index) = (node.topic(&name).unwrap().id, PartitionIndex(0));
     store.engine().damage(PartitionId { topic, index }, 0);
-    let rows = node
-        .broker
-        .fetch(fetch(&name, &[(0, 0), (1, 0)]))
-        .await
-        .unwrap();
+    let rows = node.fetch(fetch(&name, &[(0, 0), (1, 0)])).await;
     let (at, resume_at) = (offset(0), offset(1));
     let damaged = FetchError::Damaged {
         partition: index,
@@ -249,11 +186,10 @@ fn shown(polled: &Batches) -> Vec<(u32, u64, Vec<u64>)> {
 }
 
 async fn a_cursor_continues_a_batch_read(engine: Engine) {
-    let node = Node::new(engine).await;
-    let name = node.topic("t", 2).await;
+    let (node, name) = Node::with_topic(engine, 2).await;
     node.send(&name, &["a", "b", "c"]).await;
-    node.send_to(&name, 1, &["A"]).await.unwrap();
-    let ask = |start| node.broker.batches(poll(&name, start));
+    node.send_one(&name, 1, "A").await;
+    let ask = |start| node.batches(poll(&name, start));
 
     let first = ask(Start::Earliest).await.unwrap();
     assert_eq!(shown(&first), [(0, 0, vec![0]), (1, 0, vec![0])]);
@@ -263,17 +199,16 @@ async fn a_cursor_continues_a_batch_read(engine: Engine) {
     let inside = ask(Start::Offset(offset(1))).await.unwrap();
     assert_eq!(shown(&inside), [(0, 1, vec![0, 3])], "a batch comes whole");
 
-    let late = node.broker.batches(poll(&name, Start::Latest));
+    let late = node.batches(poll(&name, Start::Latest));
     let (late, ()) = tokio::join!(late, async {
-        until_waiting(&node.broker, 1).await;
+        node.until_waiting(1).await;
         node.send(&name, &["e"]).await;
     });
     assert_eq!(shown(&late.unwrap()), [(0, 4, vec![4])]);
 
     // Records deleted since the cursor was issued are reported once, as a gap.
     let index = PartitionIndex(0);
-    let deleted = node.broker.delete_records(&name, index, offset(5));
-    deleted.await.unwrap();
+    node.delete_before(&name, index, offset(5)).await;
     node.send(&name, &["f"]).await;
     let after_gap = ask(Start::Cursor(second.cursor)).await.unwrap();
     let gap = gap(index, 4..5, GapReason::Deleted);
@@ -285,12 +220,15 @@ async fn a_cursor_continues_a_batch_read(engine: Engine) {
 #[tokio::test(start_paused = true)]
 async fn one_read_waits_for_several_topics() {
     let node = Node::new(Engine::Log).await;
-    let (idle, busy) = (node.topic("idle", 1).await, node.topic("busy", 1).await);
+    let (idle, busy) = (
+        node.add_topic("idle", 1).await,
+        node.add_topic("busy", 1).await,
+    );
     let request = |name| ReadRequest::new(name, Start::Earliest.into(), Duration::from_secs(300));
     let requests = [idle, busy.clone(), topic("not-yet")].map(request);
-    let read = timeout(Duration::from_secs(60), node.broker.read(requests.into()));
+    let read = timeout(Duration::from_secs(60), node.read(requests.into()));
     let (answers, ()) = tokio::join!(read, async {
-        until_waiting(&node.broker, 3).await;
+        node.until_waiting(3).await;
         node.send(&busy, &["a"]).await;
     });
     let answers = answers.unwrap().into_iter().map(|it| shown(&it.unwrap()));
@@ -298,7 +236,7 @@ async fn one_read_waits_for_several_topics() {
         answers.collect::<Vec<_>>(),
         [vec![], vec![(0, 0, vec![0])], vec![]]
     );
-    assert_eq!(node.broker.monitor().counters().polls_waiting, 0);
+    assert_eq!(node.polls_waiting(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -306,14 +244,14 @@ async fn several_topics_share_the_byte_limit() {
     let node = Node::new(Engine::Log).await;
     let mut requests = Vec::new();
     for name in ["a", "b", "c"] {
-        let name = node.topic(name, 1).await;
+        let name = node.add_topic(name, 1).await;
         node.send(&name, &[&"x".repeat(10_000)]).await;
         requests.push(ReadRequest {
             max_bytes: ReadAllowance::new(25_000),
             ..fetch(&name, &[(0, 0)])
         });
     }
-    let answers = node.broker.read(requests).await.into_iter();
+    let answers = node.read(requests).await.into_iter();
     assert_eq!(
         answers.flat_map(|it| bases(&it.unwrap().parts[0])).count(),
         2

@@ -1,48 +1,22 @@
 //! Gossip topics: every node accepts records, and every consumer gets each one once, in order per origin.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, Broker, Delivered, NewTopic, Publish, Receipt, Start};
-use model::{Mode, NodeId, PartitionIndex, Sequence, Timestamp, TopicName};
+use broker::{Acks, Broker, Delivered, Publish, Start};
+use model::{Mode, NodeId, PartitionIndex, TopicName};
 use seglog::AppendError;
 use test_broker::options;
 use tokio::time::Instant;
-use wire::BatchBuilder;
-use wire::batch::Producer;
 use wire::cursor::Cursor;
 
-use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::groups::{group_poll, poll_until};
-use crate::node::{AppendAcked, poll, record, texts, topic};
+use crate::calls::Calls as _;
+use crate::cluster::Hub;
+use crate::fixtures::{
+    assert_code, group_poll, numbered_texts, poll, producer_batch, publish_of, record, texts,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
-
-async fn cluster(nodes: u16) -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
-    cluster_with(nodes, nodes).await
-}
-
-pub(crate) async fn cluster_with(
-    nodes: u16,
-    replicas: u16,
-) -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
-    let (hub, nodes) = Hub::of(nodes).await;
-    let name = topic("news");
-    let new = NewTopic {
-        replication_factor: Some(replicas),
-        mode: Mode::Gossip,
-        ..NewTopic::named(name.clone())
-    };
-    nodes[0].broker.create_topic(new).await.unwrap();
-    until_applied(&nodes).await;
-    (hub, nodes, name)
-}
-
-pub(crate) async fn send(broker: &Broker, topic: &TopicName, texts: &[String]) -> Vec<Receipt> {
-    let publish = Publish::new(topic, texts.iter().map(|text| record(text)).collect());
-    broker.publish(publish, Acks::Usual).await.unwrap()
-}
 
 /// A consumer that reads a topic from the beginning, and may switch nodes.
 #[derive(Default)]
@@ -54,6 +28,13 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
+    /// Reads a topic that has `count` records.
+    pub(crate) async fn of(broker: &Broker, topic: &TopicName, count: usize) -> Self {
+        let mut reader = Self::default();
+        reader.read_all(broker, topic, count).await;
+        reader
+    }
+
     pub(crate) async fn read_from(&mut self, broker: &Broker, topic: &TopicName) {
         let start = self.cursor.take().map_or(Start::Earliest, Start::Cursor);
         let mut poll = poll(topic, start);
@@ -100,40 +81,30 @@ impl Reader {
     }
 }
 
-pub(crate) fn numbered_texts(node: usize, range: std::ops::Range<usize>) -> Vec<String> {
-    range.map(|number| format!("{node}:{number:04}")).collect()
-}
-
 /// A full disk cannot start a new epoch. Other nodes must not wait for offsets that were never written.
 #[tokio::test(start_paused = true)]
 async fn an_origin_log_recovers_from_a_full_disk() {
-    let (_hub, nodes, name) = cluster(2).await;
+    let (_hub, nodes, name) = Hub::with_gossip_topic(2, 2).await;
     nodes[1].store.fail_with(Some(AppendError::Full));
     for _ in 0..3 {
-        let publish = Publish::new(&name, vec![record("refused")]);
-        let refused = nodes[1]
-            .broker
-            .publish(publish, Acks::Usual)
-            .await
-            .unwrap_err();
-        assert_eq!(refused.code().as_str(), "disk_full");
+        let publish = publish_of(&name, &["refused"]);
+        assert_code!(nodes[1].publish(publish, Acks::Usual).await, "disk_full");
     }
     nodes[1].store.fail_with(None);
     let texts = ["first".to_owned(), "second".to_owned()];
-    send(&nodes[1].broker, &name, &texts).await;
-    let mut reader = Reader::default();
-    reader.read_all(&nodes[0].broker, &name, texts.len()).await;
+    nodes[1].send_texts(&name, &texts).await;
+    let reader = Reader::of(&nodes[0].broker, &name, texts.len()).await;
     assert_eq!(reader.all(), texts);
 }
 
 #[tokio::test(start_paused = true)]
 async fn every_node_delivers_the_records_of_all_nodes_exactly_once() {
-    let (_hub, nodes, name) = cluster(5).await;
+    let (_hub, nodes, name) = Hub::with_gossip_topic(5, 5).await;
     let mut expected = vec![Vec::new(); nodes.len()];
     for round in 0..10 {
         for (id, node) in nodes.iter().enumerate() {
             let texts = numbered_texts(id, round * 3..round * 3 + 3);
-            let receipts = send(&node.broker, &name, &texts).await;
+            let receipts = node.send_texts(&name, &texts).await;
             assert!(
                 receipts
                     .iter()
@@ -144,29 +115,24 @@ async fn every_node_delivers_the_records_of_all_nodes_exactly_once() {
         }
     }
     for node in &nodes {
-        let mut reader = Reader::default();
-        reader.read_all(&node.broker, &name, 150).await;
+        let reader = Reader::of(&node.broker, &name, 150).await;
         reader.check(&expected);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn both_sides_of_a_partition_accept_records_and_converge() {
-    let (hub, nodes, name) = cluster(5).await;
+    let (hub, nodes, name) = Hub::with_gossip_topic(5, 5).await;
     let mut expected = vec![Vec::new(); nodes.len()];
     let mut readers: Vec<Reader> = nodes.iter().map(|_| Reader::default()).collect();
     for phase in 0..3 {
         // The network is partitioned only during phase 1.
-        hub.part(
-            (phase == 1)
-                .then_some([NodeId(1), NodeId(3)])
-                .into_iter()
-                .flatten(),
-        );
+        let half = (phase == 1).then_some([NodeId(1), NodeId(3)]);
+        hub.part(half.into_iter().flatten());
         for round in 0..5 {
             for (id, node) in nodes.iter().enumerate() {
                 let texts = numbered_texts(id, phase * 5 + round..phase * 5 + round + 1);
-                send(&node.broker, &name, &texts).await;
+                node.send_texts(&name, &texts).await;
                 expected[id].extend(texts);
             }
             for (reader, node) in readers.iter_mut().zip(&nodes) {
@@ -183,10 +149,10 @@ async fn both_sides_of_a_partition_accept_records_and_converge() {
 
 #[tokio::test(start_paused = true)]
 async fn acks_set_the_number_of_replicas_in_a_receipt() {
-    let (_hub, nodes, name) = cluster(4).await;
+    let (_hub, nodes, name) = Hub::with_gossip_topic(4, 4).await;
     let send = async |acks| {
         let publish = Publish::new(&name, vec![record("m"), record("n")]);
-        nodes[1].broker.publish(publish, acks).await
+        nodes[1].publish(publish, acks).await
     };
     let cases = [
         (Acks::Usual, 1),
@@ -206,19 +172,17 @@ async fn acks_set_the_number_of_replicas_in_a_receipt() {
         reader.read_from(&node.broker, &name).await;
         assert_eq!(reader.count, 8);
     }
-    let refused = send(Acks::Copies(5)).await.unwrap_err();
-    assert_eq!(refused.code().as_str(), "invalid_setting", "{refused}");
+    assert_code!(send(Acks::Copies(5)).await, "invalid_setting");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_group_reads_all_origin_logs_and_its_lag_counts_records() {
-    let (_hub, nodes, name) = cluster(3).await;
+    let (_hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
     for (id, node) in nodes.iter().enumerate() {
-        send(&node.broker, &name, &numbered_texts(id, 0..4)).await;
+        node.send_texts(&name, &numbered_texts(id, 0..4)).await;
     }
-    let mut reader = Reader::default();
-    reader.read_all(&nodes[1].broker, &name, 12).await;
-    let described = nodes[1].broker.topic_detailed(&name).await.unwrap();
+    Reader::of(&nodes[1].broker, &name, 12).await;
+    let described = nodes[1].topic_detailed(&name).await.unwrap();
     let records = described.partitions.iter().map(|it| it.records());
     assert_eq!(records.collect::<Vec<_>>(), [Some(4); 3]);
 
@@ -227,17 +191,17 @@ async fn a_group_reads_all_origin_logs_and_its_lag_counts_records() {
     polling.max_records = 5;
     let mut read = BTreeMap::new();
     while read.len() < 12 {
-        let found = poll_until(broker, polling.clone(), 3).await.polled;
+        let found = broker.poll_until(polling.clone(), 3).await.polled;
         for delivered in &found.records {
             let place = (delivered.partition, delivered.offset);
             assert_eq!(read.insert(place, ()), None, "{place:?} came twice");
         }
         polling.done = Some(found.cursor);
     }
-    send(&nodes[0].broker, &name, &numbered_texts(0, 4..7)).await;
+    nodes[0].send_texts(&name, &numbered_texts(0, 4..7)).await;
     // This poll commits the last response.
     polling.max_records = 1;
-    let next = poll_until(broker, polling.clone(), 3).await.polled;
+    let next = broker.poll_until(polling.clone(), 3).await.polled;
     let group = broker.group("g").await.unwrap();
     let lag = group.commits.iter().map(|commit| commit.lag.unwrap());
     assert!(lag.sum::<u64>() <= 3, "{group:?} {next:?}");
@@ -246,17 +210,17 @@ async fn a_group_reads_all_origin_logs_and_its_lag_counts_records() {
 /// "Latest" is fixed at the first read, also for nodes that have not published anything yet.
 #[tokio::test(start_paused = true)]
 async fn latest_includes_the_first_messages_of_new_origins() {
-    let (hub, mut nodes, name) = cluster(3).await;
+    let (hub, mut nodes, name) = Hub::with_gossip_topic(3, 3).await;
     // Any node may become the coordinator, and resolves "latest" from its own replica.
     let old = Publish::new(&name, vec![record("old"); 2]);
-    nodes[0].broker.publish(old, Acks::All).await.unwrap();
+    nodes[0].publish(old, Acks::All).await.unwrap();
     let mut before = Reader::default();
     before.read_all(&nodes[1].broker, &name, 2).await;
     let mut polling = group_poll(&name, "one");
     polling.start = Start::Latest;
     let broker = nodes[1].broker.clone();
-    poll_until(&broker, polling.clone(), 3).await;
-    let alone = broker.poll(poll(&name, Start::Latest)).await.unwrap();
+    broker.poll_until(polling.clone(), 3).await;
+    let alone = broker.poll_from(&name, Start::Latest).await;
     assert_eq!(alone.records, []);
     // A fourth node joins after the first read.
     hub.register(NodeId(3));
@@ -264,7 +228,7 @@ async fn latest_includes_the_first_messages_of_new_origins() {
     let mut expected = Vec::new();
     for (id, node) in nodes.iter().enumerate() {
         let texts = numbered_texts(id, 2..5);
-        send(&node.broker, &name, &texts).await;
+        node.send_texts(&name, &texts).await;
         expected.extend(texts);
     }
     // A second member polls for the first time after these publishes.
@@ -275,18 +239,11 @@ async fn latest_includes_the_first_messages_of_new_origins() {
     while of_group.len() < expected.len() || of_reader.len() < expected.len() {
         assert!(started.elapsed() < TIMEOUT, "{of_group:?} {of_reader:?}");
         for polling in [&mut polling, &mut other] {
-            let polled = broker
-                .group_poll(polling.clone(), None)
-                .await
-                .unwrap()
-                .polled;
+            let polled = broker.poll_group(polling.clone()).await.polled;
             of_group.extend(texts(&polled.records));
             polling.done = Some(polled.cursor);
         }
-        let polled = broker
-            .poll(poll(&name, Start::Cursor(cursor)))
-            .await
-            .unwrap();
+        let polled = broker.poll_from(&name, Start::Cursor(cursor)).await;
         of_reader.extend(texts(&polled.records));
         cursor = polled.cursor;
     }
@@ -298,25 +255,22 @@ async fn latest_includes_the_first_messages_of_new_origins() {
 
 #[tokio::test(start_paused = true)]
 async fn offsets_grow_across_isolated_restarts() {
-    let (hub, mut nodes, name) = cluster(3).await;
+    let (hub, mut nodes, name) = Hub::with_gossip_topic(3, 3).await;
     let mut expected = vec![Vec::new(); 3];
     let mut reader = Reader::default();
     let mut last = None;
     for round in 0..4 {
         let texts = numbered_texts(2, round..round + 1);
-        let receipt = send(&nodes[2].broker, &name, &texts).await.remove(0);
+        let receipt = nodes[2].send_texts(&name, &texts).await.remove(0);
         assert!(last < Some(receipt.offset), "{last:?} {receipt:?}");
         last = Some(receipt.offset);
         expected[2].extend(texts);
         reader.read_from(&nodes[round % 2].broker, &name).await;
         // The node restarts; in even rounds it is isolated and unregistered.
-        let node = nodes.remove(2);
-        hub.forget(NodeId(2));
-        let (dir, store) = node.crash();
+        let crashed = hub.crash(nodes.remove(2));
         hub.cut(NodeId(2), round % 2 == 0);
         hub.set_unregistered(NodeId(2), round % 2 == 0);
-        let again = hub.start_on(NodeId(2), dir, store, options()).await;
-        nodes.push(again.unwrap());
+        nodes.push(hub.restart(crashed, options()).await);
     }
     hub.cut(NodeId(2), false);
     hub.set_unregistered(NodeId(2), false);
@@ -326,25 +280,13 @@ async fn offsets_grow_across_isolated_restarts() {
 
 #[tokio::test(start_paused = true)]
 async fn a_batch_resent_across_a_partition_is_read_once() {
-    let (hub, nodes, name) = cluster(3).await;
-    let grant = nodes[0].broker.new_producer().await.unwrap();
-    let batch = |number: u32| {
-        let mut builder = BatchBuilder::new(Timestamp::default()).producer(Producer {
-            id: grant.id,
-            epoch: grant.epoch,
-            base_sequence: Sequence::ZERO.wrapping_add(number),
-        });
-        for part in 0..3 {
-            let text = format!("0:{}", number + part);
-            builder.push(&record(&text)).unwrap();
-        }
-        builder.build().unwrap()
+    let (hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
+    let grant = nodes[0].new_producer().await.unwrap();
+    let batch = |number: i32| {
+        let texts = [0, 1, 2].map(|part| format!("0:{}", number + part));
+        producer_batch(grant, number, &texts.each_ref().map(String::as_str))
     };
-    let send = async |node: usize, number| {
-        let log = PartitionIndex(0);
-        let sent = nodes[node].broker.append_acked(&name, log, batch(number));
-        sent.await.unwrap()
-    };
+    let send = async |node: usize, number| nodes[node].send_batch(&name, batch(number)).await;
     // Simulate a publisher that resends timed-out batches to a node across a network partition.
     let mut readers: Vec<Reader> = nodes.iter().map(|_| Reader::default()).collect();
     hub.part([NodeId(1)]);

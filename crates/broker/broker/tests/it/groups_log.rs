@@ -1,9 +1,8 @@
 //! The groups log is rewritten, so that overwritten commits do not accumulate.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Commit, GroupCommit};
+use broker::{Broker, GroupCommit};
 use model::limits::{COMMIT_POSITIONS_IN_FLIGHT_MAX, GROUPS_PARTITIONS};
 use model::{PartitionId, PartitionIndex, TopicId, TopicName};
 use seglog::Store;
@@ -11,9 +10,9 @@ use test_broker::eventually;
 use tokio::time::timeout;
 use wire::cursor::Cursor;
 
-use crate::groups::commit;
-use crate::memory::MemoryStore;
-use crate::node::{Engine, Node, offset, topic};
+use crate::calls::Calls as _;
+use crate::fixtures::{offset, topic};
+use crate::node::{Engine, Node};
 
 /// Enough partitions for one commit to take almost a megabyte.
 const PARTITIONS: u32 = 10_000;
@@ -26,15 +25,10 @@ async fn commit_much(node: &Node, name: &TopicName) {
     }
 }
 
-async fn commit_all(node: &Node, name: &TopicName, at: u64) {
-    let id = node.broker.topic(name).unwrap().id;
+async fn commit_all(node: &Broker, name: &TopicName, at: u64) {
+    let id = node.topic(name).unwrap().id;
     let positions = (0..PARTITIONS).map(|n| (PartitionIndex(n), offset(at)));
-    let commit = Commit {
-        group: "g".to_owned(),
-        consumer: None,
-        cursor: Cursor::new(id, positions),
-    };
-    node.broker.commit(commit).await.unwrap();
+    node.commit_for("g", Cursor::new(id, positions)).await;
 }
 
 fn log_of_groups() -> PartitionId {
@@ -45,7 +39,7 @@ fn log_of_groups() -> PartitionId {
 }
 
 async fn assert_last_round(node: &Node) {
-    let commits = node.broker.group("g").await.unwrap().commits;
+    let commits = node.group("g").await.unwrap().commits;
     assert_eq!(commits.len(), PARTITIONS as usize);
     let last = offset(ROUNDS as u64 - 1);
     let is_last = |commit: &GroupCommit| commit.offset == last;
@@ -54,9 +48,8 @@ async fn assert_last_round(node: &Node) {
 
 #[tokio::test(start_paused = true)]
 async fn overwritten_commits_are_deleted() {
-    let store = MemoryStore::new();
-    let node = Node::on_memory(&store).await;
-    let name = node.topic("t", PARTITIONS).await;
+    let (node, store) = Node::in_memory().await;
+    let name = node.add_topic("t", PARTITIONS).await;
     commit_much(&node, &name).await;
     let log = log_of_groups();
     let bounds = || store.bounds(log).unwrap();
@@ -69,7 +62,7 @@ async fn overwritten_commits_are_deleted() {
 #[tokio::test(start_paused = true)]
 async fn a_rewritten_groups_log_is_restored_after_a_restart() {
     let node = Node::new(Engine::Log).await;
-    node.topic("t", PARTITIONS).await;
+    node.add_topic("t", PARTITIONS).await;
     commit_much(&node, &topic("t")).await;
     let node = node.reopen(Engine::Log).await;
     assert_last_round(&node).await;
@@ -78,12 +71,11 @@ async fn a_rewritten_groups_log_is_restored_after_a_restart() {
 /// Cancelled commits must not exhaust the memory of a node whose disk hangs.
 #[tokio::test(start_paused = true)]
 async fn commits_in_flight_are_bounded() {
-    let store = MemoryStore::new();
-    let node = Arc::new(Node::on_memory(&store).await);
-    let name = node.topic("t", PARTITIONS).await;
+    let (node, store) = Node::in_memory().await;
+    let name = node.add_topic("t", PARTITIONS).await;
     store.hold();
     let commits = (0..30).map(|_| {
-        let (node, name) = (Arc::clone(&node), name.clone());
+        let (node, name) = (node.broker.clone(), name.clone());
         tokio::spawn(async move { commit_all(&node, &name, 1).await })
     });
     let commits: Vec<_> = commits.collect();
@@ -102,18 +94,17 @@ async fn commits_in_flight_are_bounded() {
     assert_eq!(store.queued(), most);
     store.release();
     commit_all(&node, &name, 3).await;
-    let commits = node.broker.group("g").await.unwrap().commits;
+    let commits = node.group("g").await.unwrap().commits;
     assert!(commits.iter().all(|commit| commit.offset == offset(3)));
 }
 
 /// Concurrent large commits trigger a rewrite, and a restart restores the last commit.
 #[tokio::test(start_paused = true)]
 async fn a_commit_in_flight_during_a_rewrite_survives_a_crash() {
-    let store = MemoryStore::new();
-    let node = Node::on_memory(&store).await;
+    let (node, store) = Node::in_memory().await;
     let partitions = 5_000;
-    let name = node.topic("t", partitions).await;
-    let id = node.broker.topic(&name).unwrap().id;
+    let name = node.add_topic("t", partitions).await;
+    let id = node.topic(&name).unwrap().id;
     let log = log_of_groups();
     let mut round = 0;
     let is_whole = || store.bounds(log).ok().is_none_or(|it| it.start.get() == 0);
@@ -125,15 +116,14 @@ async fn a_commit_in_flight_during_a_rewrite_survives_a_crash() {
         };
         // The second commit is in flight while the first may trigger the rewrite.
         let (one, two) = tokio::join!(
-            commit(&node, None, cursor(2 * round)),
-            commit(&node, None, cursor(2 * round + 1)),
+            node.try_commit("g", None, cursor(2 * round)),
+            node.try_commit("g", None, cursor(2 * round + 1)),
         );
         one.and(two).unwrap();
         assert!(round < 1_000, "it grows indefinitely");
     }
-    let store: Arc<dyn Store> = store;
     let node = node.reopen_on(store).await.unwrap();
-    let commits = node.broker.group("g").await.unwrap().commits;
+    let commits = node.group("g").await.unwrap().commits;
     assert_eq!(commits.len(), partitions as usize);
     assert!(
         commits

@@ -8,15 +8,13 @@ use broker::{
 };
 use model::{NodeId, PartitionId, PartitionIndex, TopicName};
 use seglog::Store as _;
-use test_broker::{eventually, options};
+use test_broker::eventually;
 use tokio::time::timeout;
 
-use crate::any_node::send;
+use crate::calls::Calls as _;
 use crate::cluster::Hub;
-use crate::groups::{group_poll, poll_until};
-use crate::node::{
-    Engine, Node, after, offset, on_both_engines, poll, texts, topic, until_waiting,
-};
+use crate::fixtures::{after, assert_mentions, group_poll, offset, poll, texts, topic};
+use crate::node::{Engine, Node, on_both_engines};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -36,23 +34,20 @@ pub(crate) fn definition(name: &str, configuration: TopicConfiguration) -> Topic
 }
 
 async fn grow(broker: &Broker, name: &TopicName, count: u32) {
-    broker
-        .add_partitions(name, count, &[], ChangeMode::Apply)
-        .await
-        .unwrap();
+    let added = broker.add_partitions(name, count, &[], ChangeMode::Apply);
+    added.await.unwrap();
 }
 
 async fn cursors_read_added_partitions_from_their_start_even_after_a_restart(engine: Engine) {
-    let node = Node::new(engine).await;
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(engine, 1).await;
     node.send(&name, &["old"]).await;
     let start = after(&node.peek(&name, Start::Latest).await.unwrap());
-    let waiting = node.broker.poll(Poll {
+    let waiting = node.poll(Poll {
         wait: 2 * TIMEOUT,
         ..poll(&name, start)
     });
     let growing = async {
-        until_waiting(&node.broker, 1).await;
+        node.until_waiting(1).await;
         grow(&node.broker, &name, 2).await;
     };
     let (polled, ()) = timeout(TIMEOUT, async { tokio::join!(waiting, growing) })
@@ -61,25 +56,24 @@ async fn cursors_read_added_partitions_from_their_start_even_after_a_restart(eng
     for count in [3, 20] {
         grow(&node.broker, &name, count).await;
     }
-    assert_eq!(send(&node.broker, &name, 19, "new").await.offset, offset(0));
+    assert_eq!(node.send_one(&name, 19, "new").await.offset, offset(0));
     let node = node.reopen(engine).await;
-    assert_eq!(node.broker.topic(&name).unwrap().partitions.len(), 20);
-    let polled = node.poll(&name, after(&polled.unwrap())).await.unwrap();
+    assert_eq!(node.topic(&name).unwrap().partitions.len(), 20);
+    let polled = node.poll_from(&name, after(&polled.unwrap())).await;
     assert_eq!(texts(&polled.records), ["new"]);
 }
 
 async fn a_group_that_began_at_the_end_reads_added_partitions_from_their_start(engine: Engine) {
-    let node = Node::new(engine).await;
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(engine, 1).await;
     node.send(&name, &["old"]).await;
     let polling = GroupPoll {
         start: Start::Latest,
         ..group_poll(&name, "one")
     };
-    poll_until(&node.broker, polling.clone(), 1).await;
+    node.poll_until(polling.clone(), 1).await;
     grow(&node.broker, &name, 2).await;
-    send(&node.broker, &name, 1, "new").await;
-    let polled = poll_until(&node.broker, polling, 2).await;
+    node.send_one(&name, 1, "new").await;
+    let polled = node.poll_until(polling.clone(), 2).await;
     assert_eq!(texts(&polled.polled.records), ["new"]);
 }
 
@@ -118,7 +112,7 @@ async fn added_partitions_are_replicated_and_served_by_every_node() {
         .unwrap();
     grow(broker, &name, 4).await;
     for index in 1..4 {
-        assert_eq!(send(broker, &name, index, "new").await.offset, offset(0));
+        assert_eq!(broker.send_one(&name, index, "new").await.offset, offset(0));
         let partition = PartitionId {
             topic: id,
             index: PartitionIndex(index),
@@ -133,30 +127,13 @@ async fn added_partitions_are_replicated_and_served_by_every_node() {
         }
     }
     assert_eq!(hub.catalog().topic_by_id(id).unwrap().leaders().len(), 3);
-    let start = after(
-        &nodes[1]
-            .broker
-            .poll(poll(&name, Start::Earliest))
-            .await
-            .unwrap(),
-    );
-    nodes[2]
-        .broker
-        .poll(Poll {
-            wait: Duration::ZERO,
-            ..poll(&name, start)
-        })
-        .await
-        .unwrap();
+    let start = after(&nodes[1].poll_from(&name, Start::Earliest).await);
+    nodes[2].peek(&name, start).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_new_formats_need_all_nodes_to_be_upgraded() {
-    let hub = Hub::new(1);
-    hub.register(NodeId(0));
-    hub.register_older(NodeId(1));
-    hub.fence(NodeId(1), true);
-    let node = hub.start(NodeId(0), options()).await;
+    let (hub, node) = Hub::with_older_node_down().await;
     let (broker, name, plain) = (&node.broker, topic("t"), TopicConfiguration::default());
     broker
         .define_topic(definition("t", plain.clone()), ChangeMode::Apply)
@@ -195,7 +172,7 @@ async fn only_new_formats_need_all_nodes_to_be_upgraded() {
             .unwrap_err(),
     ];
     for error in errors {
-        assert!(error.to_string().contains("an older release"), "{error}");
+        assert_mentions(error, "an older release");
     }
     assert_eq!(hub.catalog().version(), 0);
 }
@@ -216,9 +193,7 @@ async fn a_topic_is_compacted_from_its_first_revision() {
             .unwrap();
         first.is_compacted(first.topic(&topic("t")).unwrap().id)
     };
-    let defining = nodes[0]
-        .broker
-        .define_topic(definition("t", configuration), ChangeMode::Apply);
+    let defining = nodes[0].define_topic(definition("t", configuration), ChangeMode::Apply);
     let (is_compacted, defined) = tokio::join!(watching, defining);
     assert!(is_compacted && defined.is_ok());
 }

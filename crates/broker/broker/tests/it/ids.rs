@@ -3,18 +3,19 @@
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, ID_BYTES_MAX, ID_HEADER, ID_WINDOW, NewTopic, Publish, PublishError, Receipt,
-    set_id,
+    Acks, Broker, ID_BYTES_MAX, ID_HEADER, ID_WINDOW, Publish, PublishError, Receipt, set_id,
 };
 use futures_util::future::join3;
 use model::{Header, Mode, NodeId, PartitionId, PartitionIndex, Record, TopicName};
 use seglog::{AppendError, Reader as _, Store as _};
 use test_broker::{eventually, options};
 
+use crate::calls::Calls as _;
 use crate::cluster::{Hub, until_applied};
-use crate::gossip::{Reader, cluster_with};
+use crate::fixtures::{offset, record, texts, time, topic};
+use crate::gossip::Reader;
 use crate::memory::MemoryStore;
-use crate::node::{AppendAcked, Engine, Node, offset, on_both_engines, record, texts, time, topic};
+use crate::node::{Engine, Node, on_both_engines};
 
 on_both_engines!(ids_survive_a_restart);
 
@@ -42,7 +43,7 @@ pub(crate) fn place(receipt: Result<Receipt, PublishError>) -> (u64, bool) {
 #[tokio::test(start_paused = true)]
 async fn a_repeated_id_gets_the_first_receipt_regardless_of_timestamps() {
     let node = Node::on_memory(&MemoryStore::new()).await;
-    let name = node.topic("t", 8).await;
+    let name = node.add_topic("t", 8).await;
     let at = |millis| Record {
         timestamp: Some(time(millis)),
         ..with_id("a", "one")
@@ -71,7 +72,7 @@ async fn a_repeated_id_gets_the_first_receipt_regardless_of_timestamps() {
 #[tokio::test(start_paused = true)]
 async fn one_publish_may_mix_repeats_reused_ids_and_plain_records() {
     let node = Node::on_memory(&MemoryStore::new()).await;
-    let name = node.topic("t", 1).await;
+    let name = node.add_topic("t", 1).await;
     let records = vec![
         record("0"),
         with_id("a", "1"),
@@ -82,7 +83,7 @@ async fn one_publish_may_mix_repeats_reused_ids_and_plain_records() {
         record("4"),
     ];
     let publish = Publish::new(&name, records);
-    let published = node.broker.publish_each(publish, Acks::Usual).await;
+    let published = node.publish_each(publish, Acks::Usual).await;
     let published = published.unwrap();
     assert_eq!(published.refusal, Some(PublishError::IdReused));
     let places = published.receipts.into_iter();
@@ -107,7 +108,7 @@ async fn one_publish_may_mix_repeats_reused_ids_and_plain_records() {
 #[tokio::test(start_paused = true)]
 async fn an_invalid_id_is_refused() {
     let node = Node::on_memory(&MemoryStore::new()).await;
-    let name = node.topic("t", 1).await;
+    let name = node.add_topic("t", 1).await;
     let long = "x".repeat(ID_BYTES_MAX + 1);
     for ids in [
         &[None][..],
@@ -131,9 +132,8 @@ async fn an_invalid_id_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn concurrent_repeats_share_the_outcome_and_a_failed_write_frees_the_id() {
-    let store = MemoryStore::new();
-    let node = Node::on_memory(&store).await;
-    let name = node.topic("t", 1).await;
+    let (node, store) = Node::in_memory().await;
+    let name = node.add_topic("t", 1).await;
     // Later publishes reach the store on their first poll.
     place(send(&node.broker, &name, with_id("first", "0")).await);
     for failure in [Some(AppendError::Full), None] {
@@ -158,8 +158,7 @@ async fn concurrent_repeats_share_the_outcome_and_a_failed_write_frees_the_id() 
 }
 
 async fn ids_survive_a_restart(engine: Engine) {
-    let node = Node::new(engine).await;
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(engine, 1).await;
     node.send(&name, &["before"]).await;
     place(send(&node.broker, &name, with_id("a", "1")).await);
     let node = node.reopen(engine).await.reopen(engine).await;
@@ -174,10 +173,10 @@ async fn a_full_id_table_refuses_new_ids_and_evicts_none() {
     let mut small = options();
     small.memory.limit.bytes = 32 << 10;
     let node = Node::on(MemoryStore::new(), small).await;
-    let name = node.topic("t", 1).await;
+    let name = node.add_topic("t", 1).await;
     let records = (0..200).map(|id| with_id(&id.to_string(), "v")).collect();
     let publish = Publish::new(&name, records);
-    let published = node.broker.publish_each(publish, Acks::Usual).await;
+    let published = node.publish_each(publish, Acks::Usual).await;
     let refusal = published.unwrap().refusal.unwrap();
     assert_eq!(refusal.code().as_str(), "busy");
     let oldest = send(&node.broker, &name, with_id("0", "v")).await;
@@ -189,16 +188,15 @@ async fn a_full_id_table_refuses_new_ids_and_evicts_none() {
 
 #[tokio::test(start_paused = true)]
 async fn raw_batches_are_never_deduplicated_by_id() {
-    let store = MemoryStore::new();
-    let node = Node::on_memory(&store).await;
-    let name = node.topic("t", 1).await;
+    let (node, store) = Node::in_memory().await;
+    let name = node.add_topic("t", 1).await;
     place(send(&node.broker, &name, with_id("a", "1")).await);
     let has_records = |id: &PartitionId| store.bounds(*id).unwrap().end == offset(1);
     let id = store.partitions().into_iter().find(has_records).unwrap();
     let fetched = store.read(id, offset(0), 1).unwrap().remove(0);
-    let copy = node.topic("copy", 1).await;
+    let copy = node.add_topic("copy", 1).await;
     for expected in 0..2 {
-        let appended = node.broker.append_acked(&copy, id.index, fetched.clone());
+        let appended = node.append_to(&copy, id.index.0, fetched.clone());
         assert_eq!(place(appended.await), (expected, false));
     }
     let published = send(&node.broker, &copy, with_id("a", "1")).await;
@@ -208,19 +206,15 @@ async fn raw_batches_are_never_deduplicated_by_id() {
 #[tokio::test(start_paused = true)]
 async fn repeats_are_recognised_after_changes_of_partitions_and_mode() {
     let (hub, nodes) = Hub::without_balancer(2).await;
-    let (name, broker) = (topic("t"), &nodes[0].broker);
-    let new = NewTopic {
-        partitions: Some(2),
-        ..NewTopic::named(name.clone())
-    };
-    broker.create_topic(new).await.unwrap();
+    let broker = &nodes[0].broker;
+    let name = broker.add_topic("t", 2).await;
     until_applied(&nodes).await;
     let mut first: Vec<(PartitionIndex, u64)> = Vec::new();
     for step in 0..4 {
         match step {
             1 => drop(broker.repartition(&name, 3).await.unwrap()),
-            2 => drop(broker.switch_mode(&name, Mode::Gossip, None).await.unwrap()),
-            3 => drop(broker.switch_mode(&name, Mode::Leader, None).await.unwrap()),
+            2 => drop(broker.switch(&name, Mode::Gossip, None).await),
+            3 => drop(broker.switch(&name, Mode::Leader, None).await),
             _ => {}
         }
         hub.until_switched(&nodes).await;
@@ -241,22 +235,18 @@ async fn repeats_are_recognised_after_changes_of_partitions_and_mode() {
 
 #[tokio::test(start_paused = true)]
 async fn a_gossip_node_deduplicates_ids_without_a_majority() {
-    let (hub, nodes, name) = cluster_with(2, 2).await;
+    let (hub, nodes, name) = Hub::with_gossip_topic(2, 2).await;
     hub.move_to_minority(NodeId(1));
     let (at, _) = place(send(&nodes[1].broker, &name, with_id("a", "1")).await);
     let again = send(&nodes[1].broker, &name, with_id("a", "1")).await;
     assert_eq!(place(again), (at, true));
     hub.return_to_majority(NodeId(1));
-    Reader::default().read_all(&nodes[0].broker, &name, 1).await;
+    Reader::of(&nodes[0].broker, &name, 1).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_of_an_older_release_blocks_ids() {
-    let hub = Hub::new(1);
-    hub.register(NodeId(0));
-    hub.register_older(NodeId(1));
-    hub.fence(NodeId(1), true);
-    let node = hub.start(NodeId(0), options()).await;
+    let (_hub, node) = Hub::with_older_node_down().await;
     send(&node.broker, &topic("t"), record("0")).await.unwrap();
     let refused = send(&node.broker, &topic("t"), with_id("a", "1")).await;
     let why = refused.unwrap_err().to_string();

@@ -8,19 +8,20 @@ use model::NodeId;
 use tempfile::TempDir;
 use test_broker::{TestClock, data_dir, options};
 
+use crate::calls::Calls as _;
 use crate::cluster::Hub;
-use crate::node::{Engine, Node, open_store, texts, topic};
-use crate::reconcile::{new_topic, read_all};
+use crate::fixtures::{new_topic, texts, topic};
+use crate::node::{Engine, Node};
 
 /// Returns the directory of a standalone node that has these topics, one record each, and has allocated a producer id.
 async fn standalone_dir(names: &[&str]) -> TempDir {
     let node = Node::new(Engine::Log).await;
     for name in names {
-        let name = node.topic(name, 2).await;
+        let name = node.add_topic(name, 2).await;
         node.send(&name, &[name.as_str()]).await;
     }
-    assert_eq!(node.broker.new_producer().await.unwrap().id.0, 0);
-    node.close().await
+    assert_eq!(node.new_producer().await.unwrap().id.0, 0);
+    node.into_dir().await
 }
 
 /// Makes the directory look like one from a release without clusters.
@@ -44,12 +45,9 @@ async fn topics_of_a_release_without_clusters_are_imported() {
 }
 
 async fn assert_imported(dir: &TempDir) {
-    let hub = Hub::new(1);
-    hub.register(NodeId(0));
-    hub.register(NodeId(1));
+    let hub = Hub::registered(2);
     for start in 0..2 {
-        let store = open_store(Engine::Log, dir);
-        let broker = hub.open(NodeId(1), dir, store, options()).await.unwrap();
+        let broker = hub.open_on_log(NodeId(1), dir).await;
         let catalog = hub.catalog();
         assert_eq!(catalog.topics().count(), 2);
         if start == 0 {
@@ -59,7 +57,7 @@ async fn assert_imported(dir: &TempDir) {
         }
         for name in ["a", "b"] {
             assert_eq!(
-                texts(&read_all(&broker, name).await),
+                texts(&broker.read_all(&topic(name)).await),
                 [name],
                 "start {start}"
             );
@@ -74,22 +72,19 @@ async fn assert_imported(dir: &TempDir) {
 #[tokio::test(start_paused = true)]
 async fn a_topic_whose_name_is_taken_in_the_cluster_is_kept() {
     let dir = standalone_dir(&["a", "b"]).await;
-    let hub = Hub::new(1);
-    hub.register(NodeId(0));
-    hub.register(NodeId(1));
+    let hub = Hub::registered(2);
     let other = hub.start(NodeId(0), options()).await;
-    other.broker.create_topic(new_topic("a", 1)).await.unwrap();
+    other.create(new_topic("a", 1)).await;
     let read = async |name: &str| {
-        let store = open_store(Engine::Log, &dir);
-        let broker = hub.open(NodeId(1), &dir, store, options()).await.unwrap();
-        let found = texts(&read_all(&broker, name).await);
+        let broker = hub.open_on_log(NodeId(1), &dir).await;
+        let found = texts(&broker.read_all(&topic(name)).await);
         broker.close().await;
         hub.forget(NodeId(1));
         found
     };
     assert_eq!(read("a").await, [] as [String; 0], "the cluster's");
     assert_eq!(read("b").await, ["b"]);
-    other.broker.delete_topic(&topic("a")).await.unwrap();
+    other.delete_topic(&topic("a")).await.unwrap();
     assert_eq!(
         read("a").await,
         ["a"],
@@ -103,10 +98,9 @@ async fn topics_of_another_cluster_are_not_imported() {
     for (cluster, expected) in [(1, 1), (2, 0), (1, 0)] {
         let hub = Hub::new(cluster);
         hub.register(NodeId(0));
-        let store = open_store(Engine::Log, &dir);
-        let broker = hub.open(NodeId(0), &dir, store, options()).await.unwrap();
+        let broker = hub.open_on_log(NodeId(0), &dir).await;
         if expected > 0 {
-            broker.create_topic(new_topic("t", 1)).await.unwrap();
+            broker.create(new_topic("t", 1)).await;
         }
         assert_eq!(broker.topics().len(), expected);
         broker.close().await;
@@ -120,7 +114,7 @@ async fn a_lost_standalone_catalog_is_rebuilt() {
     let dir = standalone_dir(&["a"]).await;
     std::fs::remove_file(dir.path().join("alone.catalog")).unwrap();
     let broker = Node::open(Engine::Log, &dir).await.unwrap();
-    assert_eq!(texts(&read_all(&broker, "a").await), ["a"]);
+    assert_eq!(texts(&broker.read_all(&topic("a")).await), ["a"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -13,14 +13,14 @@ fn address(text: &str) -> Option<String> {
 
 fn advertise(node: &ClusterNode, addresses: &[&str]) {
     let addresses = addresses.iter().map(|it| address(it));
-    node.broker.advertise_listeners(addresses.collect());
+    node.advertise_listeners(addresses.collect());
 }
 
 async fn until_known(node: &ClusterNode, index: usize, addresses: &[&str]) {
     let addresses = addresses.iter().map(|it| address(it));
     let expected = BTreeMap::from_iter((0..).map(NodeId).zip(addresses));
     eventually(&format!("node {} knows {expected:?}", node.id), || {
-        node.broker.listener_addresses(index) == expected
+        node.listener_addresses(index) == expected
     })
     .await;
 }

@@ -1,15 +1,12 @@
 //! Pages of topics and groups in a cluster.
 
-use broker::{
-    Client, Commit, GroupFilter, LoginOptions, NameFilter, NewTopic, Start, TopicFilter,
-    TopicHealth,
-};
+use broker::{Client, GroupFilter, LoginOptions, NameFilter, Start, TopicFilter, TopicHealth};
 use model::NodeId;
 use test_broker::eventually;
 
+use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::gossip::{numbered_texts, send};
-use crate::node::{poll, topic};
+use crate::fixtures::{numbered_texts, topic};
 
 /// More than are measured with a request per topic.
 const COUNT: usize = 24;
@@ -20,26 +17,17 @@ async fn populate(nodes: &[ClusterNode]) -> Client {
     let names = Vec::from_iter((0..COUNT).map(|n| topic(&format!("t{n:02}"))));
     // The topics precede `__groups`, whose partitions would skew their placement and make the balancer move them.
     for name in &names {
-        let new = NewTopic {
-            partitions: Some(1),
-            ..NewTopic::named(name.clone())
-        };
-        broker.create_topic(new).await.unwrap();
+        broker.add_topic(name.as_str(), 1).await;
     }
     until_applied(nodes).await;
     broker.group_coordinators(&["g00"]).await.remove(0).unwrap();
     until_applied(nodes).await;
     for (n, name) in names.iter().enumerate() {
-        send(broker, name, &numbered_texts(0, 0..1)).await;
-        let polled = broker.poll(poll(name, Start::Earliest)).await.unwrap();
-        let commit = Commit {
-            group: format!("g{n:02}"),
-            consumer: None,
-            cursor: polled.cursor,
-        };
-        broker.commit(commit).await.unwrap();
+        broker.send_texts(name, &numbered_texts(0, 0..1)).await;
+        let polled = broker.poll_from(name, Start::Earliest).await;
+        broker.commit_for(&format!("g{n:02}"), polled.cursor).await;
         if n > 0 {
-            send(broker, name, &numbered_texts(1, 0..n)).await;
+            broker.send_texts(name, &numbered_texts(1, 0..n)).await;
         }
     }
     broker.client(LoginOptions::default())
@@ -118,7 +106,7 @@ async fn pages_flag_the_topics_and_groups_of_an_unreachable_node() {
     assert!(lags.contains(&None) && lags.iter().any(Option::is_some));
 
     hub.fence(DOWN, true);
-    let unavailable = || nodes[0].broker.monitor().status().partitions.unavailable;
+    let unavailable = || nodes[0].monitor().status().partitions.unavailable;
     eventually("the node is down", || unavailable() > 1).await;
     let mut lost = client.topics_detailed().await;
     lost.retain(|topic| topic.partitions[0].held.is_none());

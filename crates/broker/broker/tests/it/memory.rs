@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::{Arc, mpsc};
 
 use model::{Offset, PartitionId, Timestamp};
-use parking_lot::Mutex;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use seglog::{
     AppendDone, AppendError, Appender, Bounds, Health, PartitionSettings, ReadError, Reader,
     RetentionCutoff, Store, StoreError,
@@ -13,7 +13,7 @@ use seglog::{
 use test_broker::FaultyStore;
 use wire::Batch;
 
-use crate::node::offset;
+use crate::fixtures::offset;
 
 pub(crate) type MemoryStore = FaultyStore<MemoryEngine>;
 
@@ -68,8 +68,11 @@ impl Default for MemoryEngine {
 
 impl MemoryEngine {
     pub(crate) fn damage(&self, id: PartitionId, base: u64) {
-        let mut partitions = self.partitions.lock();
-        partitions.get_mut(&id).unwrap().damaged.insert(base);
+        self.partition(id).unwrap().damaged.insert(base);
+    }
+
+    fn partition(&self, id: PartitionId) -> Option<MappedMutexGuard<'_, Partition>> {
+        MutexGuard::try_map(self.partitions.lock(), |it| it.get_mut(&id)).ok()
     }
 }
 
@@ -78,8 +81,7 @@ impl Appender for MemoryEngine {
         let Some(appends) = &*self.appends.lock() else {
             return Err(AppendError::Stopped("closed".to_owned()));
         };
-        let mut partitions = self.partitions.lock();
-        let partition = partitions.get_mut(&id).ok_or(AppendError::NoPartition)?;
+        let mut partition = self.partition(id).ok_or(AppendError::NoPartition)?;
         let expected = offset(partition.queued_end);
         let given = batch.header().base_offset;
         if given != expected && !(given > expected && given.begins_epoch()) {
@@ -93,8 +95,7 @@ impl Appender for MemoryEngine {
 
 impl Reader for MemoryEngine {
     fn read(&self, id: PartitionId, from: Offset, max: usize) -> Result<Vec<Batch>, ReadError> {
-        let partitions = self.partitions.lock();
-        let partition = partitions.get(&id).ok_or(ReadError::NoPartition)?;
+        let partition = self.partition(id).ok_or(ReadError::NoPartition)?;
         let bounds = partition.bounds();
         if from < bounds.start || from > bounds.end {
             return Err(ReadError::OutOfRange {
@@ -154,23 +155,20 @@ impl Store for MemoryEngine {
     }
 
     fn bounds(&self, id: PartitionId) -> Result<Bounds, ReadError> {
-        let partitions = self.partitions.lock();
-        let partition = partitions.get(&id).ok_or(ReadError::NoPartition)?;
+        let partition = self.partition(id).ok_or(ReadError::NoPartition)?;
         Ok(partition.bounds())
     }
 
     fn find_time(&self, id: PartitionId, time: Timestamp) -> Result<Option<Offset>, ReadError> {
-        let partitions = self.partitions.lock();
-        let partition = partitions.get(&id).ok_or(ReadError::NoPartition)?;
+        let partition = self.partition(id).ok_or(ReadError::NoPartition)?;
         let mut batches = partition.batches.iter();
         let found = batches.find(|batch| batch.header().max_timestamp >= time);
         Ok(found.map(|batch| batch.header().base_offset))
     }
 
     fn set_end(&self, id: PartitionId, end: Offset) -> Result<Bounds, StoreError> {
-        let mut partitions = self.partitions.lock();
         let unknown = || StoreError::Invalid("no such partition".to_owned());
-        let partition = partitions.get_mut(&id).ok_or_else(unknown)?;
+        let mut partition = self.partition(id).ok_or_else(unknown)?;
         let is_within = (partition.start..=partition.end()).contains(&end.get());
         partition
             .batches
@@ -183,16 +181,14 @@ impl Store for MemoryEngine {
     }
 
     fn damage_around(&self, id: PartitionId, at: Offset) -> Result<Range<Offset>, ReadError> {
-        let partitions = self.partitions.lock();
-        let partition = partitions.get(&id).ok_or(ReadError::NoPartition)?;
+        let partition = self.partition(id).ok_or(ReadError::NoPartition)?;
         let mut batches = partition.batches.iter().map(|batch| batch.header());
         let batch = batches.find(|header| header.last_offset >= at).unwrap();
         Ok(batch.base_offset..batch.last_offset.saturating_add(1))
     }
 
     fn restore(&self, id: PartitionId, batches: Vec<Batch>) -> Result<(), StoreError> {
-        let mut partitions = self.partitions.lock();
-        let partition = partitions.get_mut(&id).unwrap();
+        let mut partition = self.partition(id).unwrap();
         for batch in batches {
             assert!(partition.batches.contains(&batch), "{batch:?}");
             partition.damaged.remove(&batch.header().base_offset.get());
@@ -201,9 +197,8 @@ impl Store for MemoryEngine {
     }
 
     fn delete_before(&self, id: PartitionId, before: Offset) -> Result<Bounds, StoreError> {
-        let mut partitions = self.partitions.lock();
         let unknown = || StoreError::Invalid("no such partition".to_owned());
-        let partition = partitions.get_mut(&id).ok_or_else(unknown)?;
+        let mut partition = self.partition(id).ok_or_else(unknown)?;
         partition.start = partition.start.max(before.get());
         Ok(partition.bounds())
     }
@@ -213,13 +208,9 @@ impl Store for MemoryEngine {
     }
 
     fn size(&self, id: PartitionId) -> Result<u64, ReadError> {
-        let partitions = self.partitions.lock();
-        let partition = partitions.get(&id).ok_or(ReadError::NoPartition)?;
-        Ok(partition
-            .batches
-            .iter()
-            .map(|b| b.bytes().len() as u64)
-            .sum())
+        let partition = self.partition(id).ok_or(ReadError::NoPartition)?;
+        let sizes = partition.batches.iter().map(|b| b.bytes().len() as u64);
+        Ok(sizes.sum())
     }
 
     fn health(&self) -> Health {

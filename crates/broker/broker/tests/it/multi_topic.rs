@@ -5,16 +5,18 @@ mod groups;
 use std::time::Duration;
 
 use broker::{
-    Broker, Client, MultiCursor, MultiPoll, MultiPolled, MultiStart, Order, ReadAllowance, Start,
-    TopicSet,
+    Acks, Broker, Client, MultiCursor, MultiPoll, MultiPolled, MultiStart, Order, ReadAllowance,
+    Start, TopicSet,
 };
 use model::{ErrorCode, Mode, NodeId};
 use tokio::time::timeout;
 
 use crate::access::{ann, rule};
-use crate::any_node::{led_by, send, spread};
+use crate::any_node::{led_by, spread};
+use crate::calls::Calls as _;
 use crate::cluster::{Hub, until_applied};
-use crate::node::{Engine, Node, texts, topic, until_waiting};
+use crate::fixtures::{publish_of, texts, topic};
+use crate::node::{Engine, Node};
 
 /// Shorter than the wait of a poll, so that a missed wake-up fails the test.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -84,8 +86,8 @@ async fn read(
 }
 
 async fn put(broker: &Broker, name: &str, text: &str) {
-    let publish = broker::Publish::new(&topic(name), vec![crate::node::record(text)]);
-    broker.publish(publish, broker::Acks::Usual).await.unwrap();
+    let publish = publish_of(&topic(name), &[text]);
+    broker.publish(publish, Acks::Usual).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -94,12 +96,12 @@ async fn existing_topics_start_at_the_given_position_and_new_ones_at_their_first
     let (broker, topics) = (&nodes[0].broker, "orders.*,audit");
     let old = spread(&nodes, "orders.eu", 3).await;
     for partition in 0..3 {
-        send(broker, &old, partition, "old").await;
+        broker.send_one(&old, partition, "old").await;
     }
     let mut cursor = latest(broker, topics).await;
     let waiting = read(broker, topics, &mut cursor, 1);
     let (first, ()) = tokio::join!(waiting, async {
-        until_waiting(broker, 1).await;
+        broker.until_waiting(1).await;
         put(&nodes[1].broker, "orders", "no match").await;
         put(&nodes[1].broker, "orders.us", "first").await;
     });
@@ -109,8 +111,8 @@ async fn existing_topics_start_at_the_given_position_and_new_ones_at_their_first
     let remote = led_by(broker, &old, NodeId(2))[0];
     let waiting = read(&nodes[1].broker, topics, &mut cursor, 1);
     let (second, _) = tokio::join!(waiting, async {
-        until_waiting(&nodes[2].broker, 1).await;
-        send(broker, &old, remote, "new").await
+        nodes[2].until_waiting(1).await;
+        broker.send_one(&old, remote, "new").await
     });
     assert_eq!(second, ["orders.eu:new"]);
     put(broker, "audit", "named").await;
@@ -130,7 +132,7 @@ async fn topics_are_followed_when_recreated_repartitioned_and_switched() {
     put(broker, "t.a", "1").await;
     broker.repartition(&name, 2).await.unwrap();
     put(broker, "t.a", "2").await;
-    broker.switch_mode(&name, Mode::Gossip, None).await.unwrap();
+    broker.switch(&name, Mode::Gossip, None).await;
     hub.until_switched(&nodes).await;
     put(&nodes[1].broker, "t.a", "3").await;
     broker.delete_topic(&topic("t.b")).await.unwrap();
@@ -168,7 +170,7 @@ async fn a_stale_node_does_not_add_a_deleted_topic_to_the_cursor() {
         wait: Duration::ZERO,
         ..after("t.*", &cursor)
     };
-    match nodes[1].broker.poll_topics(brief).await {
+    match nodes[1].poll_topics(brief).await {
         Ok(polled) => assert_eq!(polled.cursor.entries(), 0),
         Err(error) => assert_eq!(error.code(), ErrorCode::ClusterUnavailable),
     }
@@ -192,7 +194,7 @@ async fn a_pattern_matches_only_the_topics_that_the_caller_may_read() {
     // A topic that existed at the start begins there once it may be read.
     put(owner, "t.hidden", "since").await;
     let (granted, ()) = tokio::join!(read(client, "t.*", &mut cursor, 1), async {
-        until_waiting(owner, 1).await;
+        owner.until_waiting(1).await;
         owner
             .add_rule(&rule("allow ann read topic t.hidden"))
             .await
@@ -202,7 +204,7 @@ async fn a_pattern_matches_only_the_topics_that_the_caller_may_read() {
 
     let deny = rule("deny ann read topic t.hidden");
     let (revoked, ()) = tokio::join!(read(client, "t.*", &mut cursor, 1), async {
-        until_waiting(owner, 1).await;
+        owner.until_waiting(1).await;
         owner.add_rule(&deny).await.unwrap();
         put(owner, "t.hidden", "meanwhile").await;
         put(owner, "t.open", "new").await;
@@ -218,7 +220,7 @@ async fn a_pattern_matches_only_the_topics_that_the_caller_may_read() {
 #[tokio::test(start_paused = true)]
 async fn limits_apply_to_the_whole_response_and_no_topic_starves() {
     let node = Node::new(Engine::Log).await;
-    let (busy, quiet) = (node.topic("a", 1).await, node.topic("b", 1).await);
+    let (busy, quiet) = (node.add_topic("a", 1).await, node.add_topic("b", 1).await);
     node.send(&busy, &["0123456789"; 1_000]).await;
     node.send(&quiet, &["0123456789"; 20]).await;
     let ten = MultiPoll {
@@ -237,14 +239,11 @@ async fn limits_apply_to_the_whole_response_and_no_topic_starves() {
 
     let (mut cursor, mut seen) = (polled.cursor, std::collections::BTreeSet::new());
     for _ in 0..15 {
-        let polled = poll(
-            &node.broker,
-            MultiPoll {
-                max_records: 1,
-                ..after("*", &cursor)
-            },
-        )
-        .await;
+        let request = MultiPoll {
+            max_records: 1,
+            ..after("*", &cursor)
+        };
+        let polled = poll(&node.broker, request).await;
         seen.extend(lines(&polled));
         cursor = polled.cursor;
     }
@@ -256,25 +255,20 @@ async fn an_unavailable_leader_blocks_no_other_partition() {
     let (hub, nodes) = Hub::without_balancer(3).await;
     let (broker, gone) = (&nodes[0].broker, NodeId(2));
     let name = spread(&nodes, "t.a", 3).await;
-    let (away, there) = (
-        led_by(broker, &name, gone)[0],
-        led_by(broker, &name, NodeId(1))[0],
-    );
+    let away = led_by(broker, &name, gone)[0];
+    let there = led_by(broker, &name, NodeId(1))[0];
     let mut cursor = latest(broker, "t.*").await;
-    send(broker, &name, away, "late").await;
-    send(broker, &name, there, "now").await;
+    broker.send_one(&name, away, "late").await;
+    broker.send_one(&name, there, "now").await;
     hub.cut(gone, true);
     let polled = poll(broker, after("t.*", &cursor)).await;
     assert_eq!(lines(&polled), ["t.a:now"]);
     cursor = polled.cursor;
-    let polled = poll(
-        broker,
-        MultiPoll {
-            wait: Duration::ZERO,
-            ..after("t.*", &cursor)
-        },
-    )
-    .await;
+    let request = MultiPoll {
+        wait: Duration::ZERO,
+        ..after("t.*", &cursor)
+    };
+    let polled = poll(broker, request).await;
     let unavailable = polled
         .unavailable
         .iter()
@@ -290,17 +284,13 @@ async fn a_thousand_topics_share_a_cursor_that_fits_into_a_request_head() {
     let node = &nodes[0];
     let names = Vec::from_iter((0..1_000).map(|number| format!("t.{number}")));
     for name in names {
-        let new = broker::NewTopic {
-            partitions: Some(1),
-            ..broker::NewTopic::named(topic(&name))
-        };
-        node.broker.create_topic(new).await.unwrap();
+        node.add_topic(&name, 1).await;
     }
     let mut cursor = latest(&node.broker, "t.*").await;
     assert_eq!(cursor.entries(), 2_000);
     assert!(cursor.encode().len() <= model::limits::CURSOR_IN_HEAD_BYTES_MAX);
     let (one, ()) = tokio::join!(read(&node.broker, "t.*", &mut cursor, 1), async {
-        until_waiting(&node.broker, 1).await;
+        node.until_waiting(1).await;
         put(&node.broker, "t.777", "x").await;
     });
     assert_eq!(one, ["t.777:x"]);
@@ -317,7 +307,7 @@ async fn polls_of_one_record_starve_no_topic() {
         for name in ["t.a", "t.b"] {
             let name = spread(&nodes, name, 3).await;
             for partition in 0..3 {
-                send(broker, &name, partition, "x").await;
+                broker.send_one(&name, partition, "x").await;
             }
         }
         let mut of_first = 0;

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use broker::NodeSyntax::{Lenient, Strict};
 use broker::{BrokerOptions, NodeSyntax};
 use model::NodeId;
-use test_broker::{data_dir, eventually, options};
+use test_broker::{eventually, options};
 
 use crate::cluster::{ClusterNode, Hub};
-use crate::memory::MemoryStore;
-use crate::node::topic;
+use crate::fixtures::topic;
 
 fn named(name: &str) -> BrokerOptions {
     BrokerOptions {
@@ -33,7 +32,7 @@ async fn cluster(names: &[&str]) -> (Arc<Hub>, Vec<ClusterNode>) {
 
 async fn until_known(node: &ClusterNode, names: &[&str]) {
     eventually(&format!("node {} knows {names:?}", node.id), || {
-        let known = node.broker.node_names();
+        let known = node.node_names();
         let mut expected = (0..).map(NodeId).zip(names);
         expected.all(|(id, name)| known.of(id).unwrap_or_default() == *name)
     })
@@ -44,7 +43,7 @@ async fn until_known(node: &ClusterNode, names: &[&str]) {
 async fn ids_and_names_resolve_to_one_node_or_fail() {
     let (_hub, nodes) =
         cluster(&["A", "twin", "twin", "011", "100", "0", "42", "a", "Web", ""]).await;
-    let names = nodes[9].broker.node_names();
+    let names = nodes[9].node_names();
     let cases: [(&str, NodeSyntax, Result<u16, &str>); 17] = [
         ("A", Strict, Ok(0)),
         ("a", Strict, Ok(7)),
@@ -82,14 +81,10 @@ async fn ids_and_names_resolve_to_one_node_or_fail() {
 async fn names_of_nodes_that_are_down_are_stored_and_relayed() {
     let (hub, mut nodes) = cluster(&["A", "B", "C"]).await;
     hub.forget(NodeId(2));
-    hub.forget(NodeId(1));
     nodes.pop();
-    let (dir, store) = nodes.pop().unwrap().crash();
+    let crashed = hub.crash(nodes.remove(1));
     hub.part([NodeId(1)]);
-    let renamed = hub
-        .start_on(NodeId(1), dir, store, named("Z"))
-        .await
-        .unwrap();
+    let renamed = hub.restart(crashed, named("Z")).await;
     until_known(&renamed, &["A", "Z", "C"]).await;
 
     hub.part([]);
@@ -98,7 +93,7 @@ async fn names_of_nodes_that_are_down_are_stored_and_relayed() {
     for node in [&nodes[0], &new] {
         until_known(node, &["A", "Z", "C", ""]).await;
     }
-    assert!(new.broker.resolve_node("B", Lenient).is_err());
+    assert!(new.resolve_node("B", Lenient).is_err());
 }
 
 #[tokio::test(start_paused = true)]
@@ -106,24 +101,15 @@ async fn a_node_with_a_new_disk_recovers_its_subscriptions_under_its_new_name() 
     let (hub, mut nodes) = cluster(&["A", "B"]).await;
     let topics = [topic("news")];
     nodes[0]
-        .broker
         .subscribe_node(&topics, Some(NodeId(1)), true)
         .await
         .unwrap();
     // Restarting the other node too resets the exchange, as a new incarnation does in a real cluster.
     hub.forget(NodeId(1));
-    hub.forget(NodeId(0));
     nodes.pop();
-    let (dir, store) = nodes.pop().unwrap().crash();
-    let empty = data_dir();
-    let replaced = hub
-        .start_on(NodeId(1), empty, MemoryStore::new(), named("C"))
-        .await
-        .unwrap();
-    let first = hub
-        .start_on(NodeId(0), dir, store, named("A"))
-        .await
-        .unwrap();
+    let crashed = hub.crash(nodes.remove(0));
+    let replaced = hub.start(NodeId(1), named("C")).await;
+    let first = hub.restart(crashed, named("A")).await;
     until_known(&first, &["A", "C"]).await;
-    assert_eq!(replaced.broker.monitor().status().subscriptions, topics);
+    assert_eq!(replaced.monitor().status().subscriptions, topics);
 }

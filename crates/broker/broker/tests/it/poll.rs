@@ -4,20 +4,19 @@ mod gaps;
 mod large_batches;
 mod waits;
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, FetchError, Poll, Start};
+use broker::{FetchError, Poll, Publish, Start};
 use bytes::Bytes;
-use model::{PartitionIndex, Record};
+use model::PartitionIndex;
 use test_broker::options;
-use wire::{BatchBuilder, Compression};
+use wire::Compression;
 
-use crate::memory::MemoryStore;
-use crate::node::{
-    AppendAcked, Engine, Node, after, at, error_code, offset, on_both_engines, poll, record, texts,
-    time, until_waiting,
+use crate::calls::Calls as _;
+use crate::fixtures::{
+    after, assert_code, at, batch_builder, keyed, offset, poll, texts, time, timed, topic,
 };
+use crate::node::{Engine, Node, on_both_engines};
 
 on_both_engines!(
     a_cursor_continues_after_the_last_response,
@@ -30,37 +29,32 @@ on_both_engines!(
 );
 
 async fn a_cursor_continues_after_the_last_response(engine: Engine) {
-    let node = Node::new(engine).await;
-    let name = node.topic("t", 2).await;
+    let (node, name) = Node::with_topic(engine, 2).await;
     node.send(&name, &["a", "b", "c", "d"]).await;
-    node.send_to(&name, 1, &["A"]).await.unwrap();
-    let mut poll = Poll {
+    node.send_one(&name, 1, "A").await;
+    let mut next = Poll {
         max_records: 2,
         ..poll(&name, Start::Earliest)
     };
     let mut seen = Vec::new();
     while seen.len() < 5 {
-        let polled = node.broker.poll(poll.clone()).await.unwrap();
+        let polled = node.poll(next.clone()).await.unwrap();
         assert!((1..=2).contains(&polled.records.len()));
         seen.extend(texts(&polled.records));
-        poll.start = after(&polled);
+        next.start = after(&polled);
     }
     let lower: Vec<&String> = seen.iter().filter(|text| *text != "A").collect();
     assert_eq!(lower, ["a", "b", "c", "d"]);
-    let idle = Poll {
-        wait: Duration::ZERO,
-        ..poll
-    };
-    assert!(node.broker.poll(idle).await.unwrap().records.is_empty());
+    assert_eq!(node.peek(&name, next.start).await.unwrap().records, []);
 
     // Poll one partition: the cursor keeps its position in the other.
-    node.send_to(&name, 1, &["B"]).await.unwrap();
-    let both = node.poll(&name, Start::Earliest).await.unwrap();
+    node.send_one(&name, 1, "B").await;
+    let both = node.poll_from(&name, Start::Earliest).await;
     let one = Poll {
         partitions: Some(vec![PartitionIndex(1), PartitionIndex(1)]),
-        ..crate::node::poll(&name, Start::Earliest)
+        ..poll(&name, Start::Earliest)
     };
-    let alone = node.broker.poll(one.clone()).await.unwrap();
+    let alone = node.poll(one.clone()).await.unwrap();
     assert_eq!(texts(&alone.records), ["A", "B"]);
     assert_eq!(
         (at(&alone.cursor, 0), at(&alone.cursor, 1)),
@@ -71,7 +65,7 @@ async fn a_cursor_continues_after_the_last_response(engine: Engine) {
         wait: Duration::ZERO,
         ..one
     };
-    let kept = node.broker.poll(kept).await.unwrap();
+    let kept = node.poll(kept).await.unwrap();
     assert_eq!(
         (at(&kept.cursor, 0), at(&kept.cursor, 1)),
         (Some(4), Some(2))
@@ -82,17 +76,11 @@ async fn a_cursor_continues_after_the_last_response(engine: Engine) {
 }
 
 async fn each_start_position_selects_the_expected_records(engine: Engine) {
-    let node = Node::new(engine).await;
-    let name = node.topic("t", 1).await;
-    let records = [100, 200, 150, 300].map(|at| Record {
-        timestamp: Some(time(at)),
-        ..record(&at.to_string())
-    });
+    let (node, name) = Node::with_topic(engine, 1).await;
+    let records = [100, 200, 150, 300].map(|at| timed(at, &at.to_string()));
     // The first three share a batch.
     for part in [&records[..3], &records[3..]] {
-        let (topic, records) = (name.clone(), part.to_vec());
-        let publish = broker::Publish::new(&topic, records);
-        node.broker.publish(publish, Acks::Usual).await.unwrap();
+        node.submit(Publish::new(&name, part.to_vec())).await;
     }
     let rows: &[(Start, &[&str])] = &[
         (Start::Earliest, &["100", "200", "150", "300"]),
@@ -107,7 +95,7 @@ async fn each_start_position_selects_the_expected_records(engine: Engine) {
     for (start, expected) in rows {
         let polled = node.peek(&name, start.clone()).await.unwrap();
         assert_eq!(texts(&polled.records), *expected, "{start:?}");
-        let resolved = node.broker.resolve(&name, start).await.unwrap();
+        let resolved = node.resolve(&name, start).await.unwrap();
         assert_eq!(
             at(&resolved, 0),
             Some(4 - expected.len() as u64),
@@ -125,47 +113,37 @@ async fn each_start_position_selects_the_expected_records(engine: Engine) {
         end: offset(4),
     };
     assert_eq!(beyond, expected);
-    let to_come = crate::node::topic("u");
+    let to_come = topic("u");
     let polled = node.peek(&to_come, Start::Latest).await.unwrap();
     assert!(polled.records.is_empty() && polled.cursor.awaits_topic());
-    let internal = crate::node::topic("__groups");
-    assert_eq!(
-        error_code!(node.peek(&internal, Start::Latest)),
-        "unknown_topic"
-    );
+    let internal = topic("__groups");
+    assert_code!(node.peek(&internal, Start::Latest).await, "unknown_topic");
     let partition = Poll {
         partitions: Some(vec![PartitionIndex(1)]),
         ..poll(&name, Start::Latest)
     };
-    assert_eq!(
-        error_code!(node.broker.poll(partition)),
-        "unknown_partition"
-    );
+    assert_code!(node.poll(partition).await, "unknown_partition");
 }
 
 async fn a_reader_continues_in_a_recreated_topic(engine: Engine) {
-    let node = Arc::new(Node::new(engine).await);
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(engine, 1).await;
     node.send(&name, &["a"]).await;
-    let polled = node.poll(&name, Start::Earliest).await.unwrap();
-    let waiting = {
-        let (node, name, start) = (Arc::clone(&node), name.clone(), after(&polled));
-        tokio::spawn(async move { node.poll(&name, start).await })
-    };
-    until_waiting(&node.broker, 1).await;
-    node.broker.delete_topic(&name).await.unwrap();
+    let polled = node.poll_from(&name, Start::Earliest).await;
+    let waiting = node.spawn_poll(poll(&name, after(&polled)));
+    node.until_waiting(1).await;
+    node.delete_topic(&name).await.unwrap();
     let gone = node.peek(&name, after(&polled)).await.unwrap();
     assert!(gone.cursor.awaits_topic());
-    node.topic("t", 1).await;
+    node.add_topic("t", 1).await;
     node.send(&name, &["b"]).await;
     assert_eq!(texts(&waiting.await.unwrap().unwrap().records), ["b"]);
     for cursor in [&polled, &gone] {
-        let next = node.poll(&name, after(cursor)).await.unwrap();
+        let next = node.poll_from(&name, after(cursor)).await;
         assert_eq!(texts(&next.records), ["b"]);
     }
-    let other = node.topic("other", 1).await;
+    let other = node.add_topic("other", 1).await;
     let foreign = node.peek(&other, Start::Latest).await.unwrap();
-    let foreign = node.poll(&name, after(&foreign)).await.unwrap_err();
+    let foreign = node.poll(poll(&name, after(&foreign))).await.unwrap_err();
     assert_eq!(foreign, FetchError::ForeignCursor);
 }
 
@@ -174,25 +152,21 @@ async fn an_unknown_topic_is_refused_without_auto_creation(engine: Engine) {
         auto_create_topics: false,
         ..options()
     };
-    let node = Arc::new(Node::with(engine, options).await);
-    let name = node.topic("t", 1).await;
+    let node = Node::with(engine, options).await;
+    let name = node.add_topic("t", 1).await;
     node.send(&name, &["a"]).await;
     let unknown = FetchError::UnknownTopic("u".into());
-    let refused = node.poll(&crate::node::topic("u"), Start::Latest).await;
+    let refused = node.poll(poll(&topic("u"), Start::Latest)).await;
     assert_eq!(refused.unwrap_err(), unknown);
-    let waiting = {
-        let (node, name) = (Arc::clone(&node), name.clone());
-        tokio::spawn(async move { node.poll(&name, Start::Latest).await })
-    };
-    until_waiting(&node.broker, 1).await;
-    node.broker.delete_topic(&name).await.unwrap();
+    let waiting = node.spawn_poll(poll(&name, Start::Latest));
+    node.until_waiting(1).await;
+    node.delete_topic(&name).await.unwrap();
     let error = waiting.await.unwrap().unwrap_err();
     assert_eq!(error, FetchError::UnknownTopic("t".into()));
 }
 
 async fn partitions_share_a_response_fairly(engine: Engine) {
-    let node = Node::new(engine).await;
-    let name = node.topic("t", 4).await;
+    let (node, name) = Node::with_topic(engine, 4).await;
     for partition in 0..4 {
         node.send_to(&name, partition, &["x"; 100]).await.unwrap();
     }
@@ -200,7 +174,7 @@ async fn partitions_share_a_response_fairly(engine: Engine) {
         max_records: 40,
         ..poll(&name, Start::Earliest)
     };
-    let polled = node.broker.poll(few).await.unwrap();
+    let polled = node.poll(few).await.unwrap();
     for partition in 0..4 {
         assert_eq!(at(&polled.cursor, partition), Some(10));
     }
@@ -211,65 +185,47 @@ async fn partitions_share_a_response_fairly(engine: Engine) {
             max_records: 1,
             ..poll(&name, Start::Earliest)
         };
-        seen.insert(node.broker.poll(one).await.unwrap().records[0].partition);
+        seen.insert(node.poll(one).await.unwrap().records[0].partition);
     }
     assert_eq!(seen.len(), 4);
 }
 
 async fn last_returns_the_newest_record_of_all_partitions(engine: Engine) {
-    let node = Node::new(engine).await;
-    let name = node.topic("t", 3).await;
-    assert_eq!(node.broker.last(&name).await.unwrap(), None);
+    let (node, name) = Node::with_topic(engine, 3).await;
+    assert_eq!(node.last(&name).await.unwrap(), None);
     for (partition, at) in [(0, 50), (1, 90), (2, 70)] {
-        let older = Record {
-            timestamp: Some(time(1)),
-            ..record("older")
-        };
-        let last = Record {
-            timestamp: Some(time(at)),
-            ..record(&at.to_string())
-        };
-        let publish = broker::Publish::new(&name, vec![older, last]).to(PartitionIndex(partition));
-        node.broker.publish(publish, Acks::Usual).await.unwrap();
+        let records = vec![timed(1, "older"), timed(at, &at.to_string())];
+        let publish = Publish::new(&name, records).to(PartitionIndex(partition));
+        node.submit(publish).await;
     }
-    let last = node.broker.last(&name).await.unwrap().unwrap();
+    let last = node.last(&name).await.unwrap().unwrap();
     assert_eq!(
         (last.partition, last.offset),
         (PartitionIndex(1), offset(1))
     );
     assert_eq!(last.record.value, Some(Bytes::from("90")));
-    node.broker
-        .delete_records(&name, PartitionIndex(1), offset(2))
-        .await
-        .unwrap();
-    let last = node.broker.last(&name).await.unwrap().unwrap();
+    node.delete_before(&name, PartitionIndex(1), offset(2))
+        .await;
+    let last = node.last(&name).await.unwrap().unwrap();
     assert_eq!(last.partition, PartitionIndex(2));
 }
 
 async fn last_of_key_returns_the_newest_retained_record_of_a_key(engine: Engine) {
-    let node = Node::new(engine).await;
-    let name = node.topic("t", 3).await;
+    let (node, name) = Node::with_topic(engine, 3).await;
     let send = async |partition: Option<u32>, keys: Vec<String>| {
-        let records = keys.into_iter().enumerate().map(|(number, key)| Record {
-            key: Some(key.into()),
-            ..record(&number.to_string())
-        });
-        let publish = broker::Publish {
+        let records = keys.iter().zip(0..);
+        let records = records.map(|(key, number)| keyed(key, &number.to_string()));
+        let publish = Publish {
             topic: name.clone(),
             partition: partition.map(PartitionIndex),
             records: records.collect(),
         };
-        node.broker.publish(publish, Acks::Usual).await.unwrap();
+        node.submit(publish).await;
     };
     let last = async |key: &'static str| {
         let key = Bytes::from_static(key.as_bytes());
-        let last = node.broker.last_of_key(&name, &key).await.unwrap();
-        last.map(|last| {
-            (
-                last.partition.0,
-                String::from_utf8(last.record.value.unwrap().into()).unwrap(),
-            )
-        })
+        let last = node.last_of_key(&name, &key).await.unwrap();
+        last.map(|last| (last.partition.0, texts(&[last]).remove(0)))
     };
     assert_eq!(last("a").await, None);
     let hashed = wire::partition_for_key(b"a", 3).0;
@@ -290,44 +246,26 @@ async fn last_of_key_returns_the_newest_retained_record_of_a_key(engine: Engine)
     // A deleted record is not found, although its batch is still stored.
     let before = offset(2);
     let partition = PartitionIndex(hashed);
-    node.broker
-        .delete_records(&name, partition, before)
-        .await
-        .unwrap();
+    node.delete_before(&name, partition, before).await;
     assert_eq!(last("a").await, Some((hashed, "2".to_owned())));
-    node.broker
-        .delete_records(&name, partition, offset(3))
-        .await
-        .unwrap();
+    node.delete_before(&name, partition, offset(3)).await;
     assert_eq!(last("a").await, None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn compressed_batches_are_read_like_others() {
-    let node = Arc::new(Node::new(Engine::Log).await);
-    let name = node.topic("t", 1).await;
-    let readers: Vec<_> = (0..10)
-        .map(|_| {
-            let (node, name) = (Arc::clone(&node), name.clone());
-            tokio::spawn(async move { node.poll(&name, Start::Latest).await.unwrap() })
-        })
-        .collect();
-    until_waiting(&node.broker, 10).await;
-    let mut builder = BatchBuilder::new(time(1));
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
+    let readers = [(); 10].map(|()| node.spawn_poll(poll(&name, Start::Latest)));
+    node.until_waiting(10).await;
     let long = "y".repeat(1_000);
-    for text in ["x", &long] {
-        builder.push(&record(text)).unwrap();
-    }
+    let builder = batch_builder(&["x", &long]);
     let batch = compress::build(builder, Compression::Zstd).unwrap();
     assert_eq!(batch.header().compression, Compression::Zstd);
-    node.broker
-        .append_acked(&name, PartitionIndex(0), batch)
-        .await
-        .unwrap();
+    node.send_batch(&name, batch).await;
     for reader in readers {
-        assert_eq!(texts(&reader.await.unwrap().records), ["x", &long]);
+        assert_eq!(texts(&reader.await.unwrap().unwrap().records), ["x", &long]);
     }
-    let late = node.poll(&name, Start::Offset(offset(1))).await.unwrap();
+    let late = node.poll_from(&name, Start::Offset(offset(1))).await;
     assert_eq!(texts(&late.records), [long]);
 }
 
@@ -335,32 +273,23 @@ async fn compressed_batches_are_read_like_others() {
 #[tokio::test(start_paused = true)]
 async fn a_small_response_does_not_pin_a_large_batch() {
     // This store shares its buffers with readers, which makes pinning observable.
-    let store = MemoryStore::new();
-    let node = Node::on_memory(&store).await;
+    let (node, _) = Node::in_memory().await;
     let large = "x".repeat(1_000);
     for (topic, compression) in [("plain", Compression::None), ("zstd", Compression::Zstd)] {
-        let name = node.topic(topic, 1).await;
-        let mut builder = BatchBuilder::new(time(1));
-        (0..100).for_each(|_| builder.push(&record(&large)).unwrap());
+        let name = node.add_topic(topic, 1).await;
+        let builder = batch_builder(&[&large; 100]);
         let batch = compress::build(builder, compression).unwrap();
-        node.broker
-            .append_acked(&name, PartitionIndex(0), batch)
-            .await
-            .unwrap();
+        node.send_batch(&name, batch).await;
         for (max_records, is_detached) in [(2, true), (100, false)] {
             let few = Poll {
                 max_records,
                 ..poll(&name, Start::Earliest)
             };
-            let polled = node.broker.poll(few).await.unwrap();
+            let polled = node.poll(few).await.unwrap();
             assert_eq!(polled.records.len(), max_records);
             let value = polled.records[0].record.value.as_ref().unwrap();
             assert_eq!(value, large.as_bytes());
             assert_eq!(value.is_unique(), is_detached, "{max_records} of {topic}");
         }
     }
-}
-
-fn strings(texts: &[&str]) -> Vec<String> {
-    texts.iter().map(|text| (*text).to_owned()).collect()
 }

@@ -1,13 +1,15 @@
 //! The progress of a topic's replicas, and of a change of its mode.
 
-use broker::{Acks, Broker, Commit, NewTopic, Publish, ReplicaRole, SwitchState, TopicProgress};
+use broker::{Acks, Broker, GroupPoll, ReplicaRole, SwitchState, TopicProgress};
 use model::{Mode, NodeId, TopicName};
 use test_broker::until;
 
+use crate::calls::Calls as _;
 use crate::cluster::Hub;
-use crate::gossip::{Reader, cluster_with, numbered_texts, send};
-use crate::groups::group_poll;
-use crate::node::{record, topic};
+use crate::fixtures::{
+    group_poll, numbered_texts, publish_of, replicated_topic, topic, topic_in_mode,
+};
+use crate::gossip::Reader;
 
 async fn progress_until(
     broker: &Broker,
@@ -36,8 +38,8 @@ fn records(progress: &TopicProgress) -> Vec<u64> {
 
 #[tokio::test(start_paused = true)]
 async fn the_far_side_of_a_partition_falls_behind_and_converges() {
-    let (hub, nodes, name) = cluster_with(3, 3).await;
-    send(&nodes[0].broker, &name, &numbered_texts(0, 0..2)).await;
+    let (hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
+    nodes[0].send_texts(&name, &numbered_texts(0, 0..2)).await;
     progress_until(&nodes[0].broker, &name, TopicProgress::is_converged).await;
     let before = progress_until(&nodes[2].broker, &name, TopicProgress::is_converged).await;
     assert_eq!(records(&before), [2]);
@@ -47,12 +49,12 @@ async fn the_far_side_of_a_partition_falls_behind_and_converges() {
     tokio::time::sleep(std::time::Duration::from_millis(1)).await;
     for round in 1..=2 {
         for (id, node) in nodes.iter().enumerate() {
-            send(&node.broker, &name, &numbered_texts(id, 0..3)).await;
+            node.send_texts(&name, &numbered_texts(id, 0..3)).await;
         }
         let expected = [(true, Some(0)), (true, Some(0)), (false, Some(6 * round))];
         let near = progress_until(&nodes[0].broker, &name, |it| lacking(it) == expected).await;
         assert!(!near.is_converged() && near.nodes[2].heard.is_some());
-        let far = nodes[2].broker.topic_progress(&name).await.unwrap();
+        let far = nodes[2].topic_progress(&name).await.unwrap();
         let behind = (false, Some(3 * round));
         assert_eq!(lacking(&far), [behind, behind, (true, Some(0))]);
         assert!(far.nodes[0].heard < far.nodes[2].heard);
@@ -68,15 +70,15 @@ async fn the_far_side_of_a_partition_falls_behind_and_converges() {
 
 #[tokio::test(start_paused = true)]
 async fn progress_of_an_unreachable_node_falls_back_to_gossiped_offsets() {
-    let (hub, nodes, name) = cluster_with(2, 2).await;
+    let (hub, nodes, name) = Hub::with_gossip_topic(2, 2).await;
     // The second push is sent only after the first was acknowledged.
     for _ in 0..2 {
-        let publish = Publish::new(&name, vec![record("m")]);
-        nodes[0].broker.publish(publish, Acks::All).await.unwrap();
+        let publish = publish_of(&name, &["m"]);
+        nodes[0].publish(publish, Acks::All).await.unwrap();
     }
     hub.part([NodeId(1)]);
-    send(&nodes[0].broker, &name, &numbered_texts(0, 0..5)).await;
-    let progress = nodes[0].broker.topic_progress(&name).await.unwrap();
+    nodes[0].send_texts(&name, &numbered_texts(0, 0..5)).await;
+    let progress = nodes[0].topic_progress(&name).await.unwrap();
     assert!(
         matches!(lacking(&progress)[1], (false, Some(5..=6))),
         "{progress:?}"
@@ -85,14 +87,14 @@ async fn progress_of_an_unreachable_node_falls_back_to_gossiped_offsets() {
 
 #[tokio::test(start_paused = true)]
 async fn roles_are_reported_without_subscribing() {
-    let (_hub, nodes, name) = cluster_with(4, 1).await;
-    let assigned = nodes[0].broker.topic_progress(&name).await.unwrap().nodes[0].node;
+    let (_hub, nodes, name) = Hub::with_gossip_topic(4, 1).await;
+    let assigned = nodes[0].topic_progress(&name).await.unwrap().nodes[0].node;
     let others = Vec::from_iter(nodes.iter().filter(|node| node.id != assigned));
     let [writer, reader, observer] = others[..] else {
         panic!("three nodes are not assigned")
     };
-    send(&writer.broker, &name, &numbered_texts(0, 0..3)).await;
-    Reader::default().read_all(&reader.broker, &name, 3).await;
+    writer.send_texts(&name, &numbered_texts(0, 0..3)).await;
+    Reader::of(&reader.broker, &name, 3).await;
     let is_complete = |it: &TopicProgress| it.is_converged() && it.nodes.len() == 3;
     let progress = progress_until(&observer.broker, &name, is_complete).await;
     let mut expected = [
@@ -109,29 +111,19 @@ async fn roles_are_reported_without_subscribing() {
         (progress.logs[0].writer, records(&progress)),
         (Some(writer.id), vec![3])
     );
-    assert!(
-        !observer.broker.subscribers()[0]
-            .nodes
-            .contains(&observer.id)
-    );
+    assert!(!observer.subscribers()[0].nodes.contains(&observer.id));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_remembers_a_follower_that_has_left_the_isr() {
     let (hub, nodes) = Hub::of(3).await;
     let name = topic("t");
-    let new = NewTopic {
-        replication_factor: Some(3),
-        partitions: Some(1),
-        ..NewTopic::named(name.clone())
-    };
-    let created = nodes[0].broker.create_topic(new).await.unwrap();
+    let created = nodes[0].create(replicated_topic("t", 1, 3)).await;
     let leader = usize::from(created.partitions[0].leader.unwrap().0);
     let (lost, other) = ((leader + 1) % 3, &nodes[(leader + 2) % 3].broker);
-    send(other, &name, &numbered_texts(0, 0..2)).await;
-    hub.cut(nodes[lost].id, true);
-    hub.fence(nodes[lost].id, true);
-    send(other, &name, &numbered_texts(0, 2..7)).await;
+    other.send_texts(&name, &numbered_texts(0, 0..2)).await;
+    hub.set_down(nodes[lost].id, true);
+    other.send_texts(&name, &numbered_texts(0, 2..7)).await;
     let mut expected = [(true, Some(0)); 3];
     expected[lost] = (false, Some(5));
     let progress = other.topic_progress(&name).await.unwrap();
@@ -140,8 +132,7 @@ async fn a_leader_remembers_a_follower_that_has_left_the_isr() {
         (expected.to_vec(), vec![7])
     );
     assert!(progress.nodes[lost].heard.is_some() && progress.switch.is_none());
-    hub.cut(nodes[lost].id, false);
-    hub.fence(nodes[lost].id, false);
+    hub.set_down(nodes[lost].id, false);
     progress_until(other, &name, TopicProgress::is_converged).await;
 }
 
@@ -150,37 +141,25 @@ async fn a_switch_is_done_when_its_groups_have_committed_the_earlier_records() {
     for (from, to) in [(Mode::Leader, Mode::Gossip), (Mode::Gossip, Mode::Leader)] {
         let (_hub, nodes) = Hub::of(3).await;
         let (name, broker) = (topic("t"), &nodes[0].broker);
-        let new = NewTopic {
-            mode: from,
-            ..NewTopic::named(name.clone())
-        };
-        broker.create_topic(new).await.unwrap();
-        send(broker, &name, &numbered_texts(0, 0..5)).await;
+        broker.create(topic_in_mode("t", from, None)).await;
+        broker.send_texts(&name, &numbered_texts(0, 0..5)).await;
         let consume = async |max_records| {
-            let poll = broker::GroupPoll {
+            let poll = GroupPoll {
                 max_records,
                 ..group_poll(&name, "c")
             };
-            let read = async || broker.group_poll(poll.clone(), None).await.unwrap().polled;
+            let read = async || broker.poll_group(poll.clone()).await.polled;
             let cursor = until(read, |it| !it.records.is_empty()).await.cursor;
-            let (group, consumer) = ("g".to_owned(), Some("c".to_owned()));
-            broker
-                .commit(Commit {
-                    group,
-                    consumer,
-                    cursor,
-                })
-                .await
-                .unwrap();
+            broker.commit_as("c", cursor).await;
         };
         consume(2).await;
         let partitions = (to == Mode::Leader).then_some(3);
-        let switched = broker.switch_mode(&name, to, partitions).await.unwrap();
+        let switched = broker.switch(&name, to, partitions).await;
         assert!(
             switched.partitions.iter().all(|it| it.held.is_some()),
             "{switched:?}"
         );
-        send(broker, &name, &numbered_texts(0, 5..9)).await;
+        broker.send_texts(&name, &numbered_texts(0, 5..9)).await;
 
         let has_groups =
             |it: &TopicProgress| it.switch.as_ref().is_some_and(|it| it.has_all_groups);
@@ -202,24 +181,16 @@ async fn a_switch_is_done_when_its_groups_have_committed_the_earlier_records() {
 
 #[tokio::test(start_paused = true)]
 async fn a_switch_waits_for_an_unreachable_origin() {
-    let (hub, nodes, name) = cluster_with(3, 2).await;
+    let (hub, nodes, name) = Hub::with_gossip_topic(3, 2).await;
     let broker = &nodes[0].broker;
-    send(&nodes[2].broker, &name, &numbered_texts(2, 0..2)).await;
-    hub.cut(NodeId(2), true);
-    hub.fence(NodeId(2), true);
-    broker.switch_mode(&name, Mode::Leader, None).await.unwrap();
+    nodes[2].send_texts(&name, &numbered_texts(2, 0..2)).await;
+    hub.set_down(NodeId(2), true);
+    broker.switch(&name, Mode::Leader, None).await;
     let switch = broker.topic_progress(&name).await.unwrap().switch.unwrap();
     let states = Vec::from_iter(switch.nodes.iter().map(|(_, state)| *state));
-    assert_eq!(
-        states,
-        [
-            SwitchState::Switched,
-            SwitchState::Switched,
-            SwitchState::Unreachable
-        ]
-    );
+    let (switched, unreachable) = (SwitchState::Switched, SwitchState::Unreachable);
+    assert_eq!(states, [switched, switched, unreachable]);
     assert!(!switch.is_done);
-    hub.cut(NodeId(2), false);
-    hub.fence(NodeId(2), false);
+    hub.set_down(NodeId(2), false);
     progress_until(broker, &name, |it| it.switch.as_ref().unwrap().is_done).await;
 }

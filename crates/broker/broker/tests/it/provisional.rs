@@ -3,19 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, Broker, BrokerOptions, GroupPoll, NewTopic, Publish, Start, TopicSettings};
+use broker::{Acks, Broker, BrokerOptions, GroupPoll, NewTopic, Start, TopicSettings};
 use catalog::Command;
-use model::{Mode, NodeId, PartitionIndex, Sequence, TopicId, TopicName};
+use model::{Mode, NodeId, PartitionIndex, TopicId, TopicName};
 use seglog::Store as _;
 use test_broker::{eventually, options};
 use tokio::time::Instant;
-use wire::BatchBuilder;
-use wire::batch::Producer;
 use wire::cursor::Cursor;
 
+use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub};
-use crate::groups::group_poll;
-use crate::node::{poll, record, texts, time, topic};
+use crate::fixtures::{group_poll, message_limit, poll, producer_batch, texts, topic};
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
@@ -41,8 +39,7 @@ fn fence_minority(hub: &Hub, fenced: bool) {
 
 impl Split {
     async fn new() -> Self {
-        let hub = Hub::new(1);
-        (0..5).for_each(|id| hub.register(NodeId(id)));
+        let hub = Hub::registered(5);
         let version = catalog::NEWEST_VERSION;
         hub.agree(&Command::RaiseVersion { version }).unwrap();
         let mut nodes = Vec::new();
@@ -71,9 +68,7 @@ impl Split {
     }
 
     async fn send(&self, node: usize, text: &str) {
-        let publish = Publish::new(&self.name, vec![record(text)]);
-        let published = self.broker(node).publish(publish, Acks::Usual);
-        published.await.unwrap();
+        self.broker(node).send_texts(&self.name, &[text]).await;
     }
 
     async fn create(&self, mode: Mode, settings: TopicSettings) {
@@ -82,7 +77,7 @@ impl Split {
             settings,
             ..NewTopic::named(self.name.clone())
         };
-        self.broker(0).create_topic(new).await.unwrap();
+        self.broker(0).create(new).await;
     }
 
     async fn read(&self, node: usize, mut start: Start, count: usize) -> (Vec<String>, Cursor) {
@@ -131,11 +126,10 @@ async fn a_provisional_topic_survives_a_crash_and_is_adopted() {
     let mut split = Split::new().await;
     split.hub.cut(NodeId(4), true);
     split.send(4, "a").await;
-    split.hub.forget(NodeId(4));
-    let (dir, store) = split.nodes.remove(4).crash();
+    let crashed = split.hub.crash(split.nodes.remove(4));
     split.hub.set_unregistered(NodeId(4), true);
-    let restarted = split.hub.start_on(NodeId(4), dir, store, gossiping());
-    split.nodes.push(restarted.await.unwrap());
+    let restarted = split.hub.restart(crashed, gossiping()).await;
+    split.nodes.push(restarted);
     split.send(4, "b").await;
     assert_eq!(split.read(4, Start::Earliest, 2).await.0, ["a", "b"]);
     split.heal();
@@ -169,15 +163,9 @@ async fn messages_are_merged_into_the_topic_that_took_the_name() {
 async fn a_producer_and_a_group_continue_in_order_across_the_merge() {
     let split = Split::new().await;
     let producer = split.broker(3).new_producer_for(&split.name).await.unwrap();
-    let send = async |number: u32| {
-        let mut batch = BatchBuilder::new(time(1)).producer(Producer {
-            id: producer.grant.id,
-            epoch: producer.grant.epoch,
-            base_sequence: Sequence::ZERO.wrapping_add(number),
-        });
-        batch.push(&record(&number.to_string())).unwrap();
-        let (id, batch) = (Some(producer.topic.id), batch.build().unwrap());
-        let broker = split.broker(3);
+    let send = async |number: i32| {
+        let batch = producer_batch(producer.grant, number, &[&number.to_string()]);
+        let (broker, id) = (split.broker(3), Some(producer.topic.id));
         let appended = broker.append(&split.name, id, PartitionIndex(0), batch, Acks::Usual);
         appended.await.unwrap();
     };
@@ -191,7 +179,7 @@ async fn a_producer_and_a_group_continue_in_order_across_the_merge() {
                 wait: Duration::from_millis(200),
                 ..group_poll(&split.name, "c")
             };
-            let polled = split.broker(3).group_poll(poll, None).await.unwrap().polled;
+            let polled = split.broker(3).poll_group(poll).await.polled;
             read.extend(texts(&polled.records));
             done = Some(polled.cursor);
         }
@@ -228,8 +216,7 @@ async fn a_replica_is_merged_when_its_origin_was_removed() {
     let mut split = Split::new().await;
     split.send(4, "a").await;
     let (_, cursor) = split.read(3, Start::Earliest, 1).await;
-    split.hub.forget(NodeId(4));
-    drop(split.nodes.remove(4).crash());
+    drop(split.hub.crash(split.nodes.remove(4)));
     split.create(Mode::Gossip, TopicSettings::default()).await;
     let remove = Command::RemoveNode {
         id: NodeId(4),
@@ -248,10 +235,7 @@ async fn merged_batches_fit_the_size_limit_of_the_target() {
     for text in &expected {
         split.send(3, text).await;
     }
-    let settings = TopicSettings {
-        max_message_bytes: Some(1024),
-        ..TopicSettings::default()
-    };
+    let settings = message_limit(1024);
     split.create(Mode::Leader, settings).await;
     split.heal();
     assert_eq!(split.read(0, Start::Earliest, 100).await.0, expected);

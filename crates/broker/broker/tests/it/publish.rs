@@ -3,19 +3,19 @@
 mod in_flight;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use broker::{Acks, BrokerOptions, Publish, PublishError, TopicSettings};
+use broker::{Acks, BrokerOptions, Publish, PublishError};
 use bytes::Bytes;
 use model::limits::BATCH_BYTES_MAX;
 use model::{PartitionIndex, Record};
 use test_broker::options;
-use wire::{Batch, BatchBuilder};
+use wire::Batch;
 
-use crate::fetch::{ReadOne as _, fetch};
-use crate::node::{
-    AppendAcked, Engine, Node, error_code, on_both_engines, record, texts, time, topic,
+use crate::calls::Calls as _;
+use crate::fixtures::{
+    assert_code, error_code, fetch, keyed, message_limit, plain_batch, record, texts, time, topic,
 };
+use crate::node::{Engine, Node, on_both_engines};
 
 on_both_engines!(
     receipts_come_in_the_order_of_records,
@@ -28,8 +28,7 @@ on_both_engines!(
 );
 
 async fn receipts_come_in_the_order_of_records(engine: Engine) {
-    let node = Node::new(engine).await;
-    let name = node.topic("t", 4).await;
+    let (node, name) = Node::with_topic(engine, 4).await;
     node.clock.set(5_000);
     let keys = ["a", "b", "c", "d", "e", "a", "b"];
     let records = keys.iter().enumerate().map(|(number, key)| Record {
@@ -39,7 +38,7 @@ async fn receipts_come_in_the_order_of_records(engine: Engine) {
     });
     let records: Vec<_> = records.collect();
     let publish = Publish::new(&name, records);
-    let receipts = node.broker.publish(publish, Acks::Usual).await.unwrap();
+    let receipts = node.submit(publish).await;
 
     let read = node.read_all(&name).await;
     assert_eq!(read.len(), keys.len());
@@ -57,31 +56,25 @@ async fn receipts_come_in_the_order_of_records(engine: Engine) {
         assert_eq!(found.record.timestamp, Some(time(expected)));
         assert_eq!((receipt.copies, receipt.duplicate), (1, false));
     }
-    assert_eq!(node.broker.monitor().counters().published.records, 7);
+    assert_eq!(node.monitor().counters().published.records, 7);
 }
 
 async fn a_key_is_hashed_to_its_partition(engine: Engine) {
-    let node = Node::new(engine).await;
-    let name = node.topic("t", 8).await;
+    let (node, name) = Node::with_topic(engine, 8).await;
     for key in ["", "21", "foobar", "a-little-bit-long-string"] {
-        let keyed = Record {
-            key: Some(Bytes::from(key)),
-            ..record("x")
-        };
-        let publish = Publish::new(&name, vec![keyed]);
-        let receipts = node.broker.publish(publish, Acks::Usual).await.unwrap();
+        let publish = Publish::new(&name, vec![keyed(key, "x")]);
+        let receipts = node.submit(publish).await;
         let expected = wire::partition_for_key(key.as_bytes(), 8);
         assert_eq!(receipts[0].partition, expected, "key {key:?}");
     }
 }
 
 async fn records_without_a_key_are_spread(engine: Engine) {
-    let node = Node::new(engine).await;
-    let name = node.topic("t", 3).await;
+    let (node, name) = Node::with_topic(engine, 3).await;
     let mut partitions = Vec::new();
     for count in [1, 1, 1, 1, 5] {
         let publish = Publish::new(&name, vec![record("job"); count]);
-        let receipts = node.broker.publish(publish, Acks::Usual).await.unwrap();
+        let receipts = node.submit(publish).await;
         partitions.extend(receipts.iter().map(|receipt| receipt.partition.0));
     }
     assert_eq!(partitions, [0, 1, 2, 0, 1, 2, 0, 1, 2]);
@@ -89,18 +82,14 @@ async fn records_without_a_key_are_spread(engine: Engine) {
 
 async fn a_large_publish_is_split_into_batches(engine: Engine) {
     let node = Node::new(engine).await;
-    let settings = TopicSettings {
-        max_message_bytes: Some(1_000),
-        ..TopicSettings::default()
-    };
-    let name = node.topic_with("t", 1, settings).await;
+    let name = node.add_topic_with("t", 1, message_limit(1_000)).await;
     let text = "x".repeat(100);
     let all: Vec<&str> = vec![&text; 100];
     let receipts = node.send(&name, &all).await;
     let offsets: Vec<u64> = receipts.iter().map(|r| r.offset.get()).collect();
     assert_eq!(offsets, (0..100).collect::<Vec<_>>());
     let fetch = fetch(&name, &[(0, 0)]);
-    let fetched = node.broker.fetch(fetch).await.unwrap();
+    let fetched = node.fetch(fetch).await;
     let batches = fetched[0].batches.as_ref().unwrap();
     assert!(batches.len() > 10);
     assert!(batches.iter().all(|batch| batch.bytes().len() <= 1_000));
@@ -114,14 +103,7 @@ async fn a_large_publish_is_split_into_batches(engine: Engine) {
         matches!(refused, PublishError::TooLarge { max: 1_000, .. }),
         "{refused}"
     );
-    assert_eq!(
-        node.broker.topic(&name).unwrap().partitions[0]
-            .held
-            .unwrap()
-            .end
-            .get(),
-        100
-    );
+    assert_eq!(node.extent(&name, 0).end.get(), 100);
 }
 
 async fn invalid_publishes_are_refused(engine: Engine) {
@@ -130,7 +112,7 @@ async fn invalid_publishes_are_refused(engine: Engine) {
         ..options()
     };
     let node = Node::with(engine, off).await;
-    let name = node.topic("t", 2).await;
+    let name = node.add_topic("t", 2).await;
     let code = |topic: &str, partition: u32, records: Vec<Record>| {
         let publish = Publish::new(&topic.parse().unwrap(), records).to(PartitionIndex(partition));
         let broker = node.broker.clone();
@@ -150,32 +132,27 @@ async fn invalid_publishes_are_refused(engine: Engine) {
 
     // Only a broker may set the transactional and control bits.
     for bit in [4, 5] {
-        let mut bytes = batch(&["x"]).bytes().to_vec();
+        let mut bytes = plain_batch(&["x"]).bytes().to_vec();
         bytes[22] |= 1 << bit;
         let crc = crc32c::crc32c(&bytes[21..]);
         bytes[17..21].copy_from_slice(&crc.to_be_bytes());
         let batch = Batch::parse(bytes.into()).unwrap();
-        let refused = node
-            .broker
-            .append_acked(&name, PartitionIndex(0), batch)
-            .await;
-        assert_eq!(refused.unwrap_err().code().as_str(), "invalid_batch");
+        assert_code!(node.append_to(&name, 0, batch).await, "invalid_batch");
     }
 }
 
 /// Exactly the acknowledged records are read, in each publisher's order.
 async fn concurrent_publishers_keep_their_order(engine: Engine) {
-    let node = Arc::new(Node::new(engine).await);
-    let name = node.topic("t", 3).await;
+    let (node, name) = Node::with_topic(engine, 3).await;
     let publishers = (0..8).map(|who| {
-        let (node, name) = (Arc::clone(&node), name.clone());
+        let (node, name) = (node.broker.clone(), name.clone());
         tokio::spawn(async move {
             let mut receipts = Vec::new();
             for number in 0..40 {
                 let text = format!("{who}:{number}");
                 let partition = who % 3;
-                let got = node.send_to(&name, partition, &[&text]).await.unwrap();
-                receipts.push((got[0].partition, got[0].offset, text));
+                let got = node.send_one(&name, partition, &text).await;
+                receipts.push((got.partition, got.offset, text));
             }
             receipts
         })
@@ -202,28 +179,17 @@ async fn concurrent_publishers_keep_their_order(engine: Engine) {
 }
 
 async fn concurrent_publishes_create_one_topic(engine: Engine) {
-    let node = Arc::new(Node::new(engine).await);
+    let node = Node::new(engine).await;
     let name = topic("auto");
-    let publishers = (0..30).map(|number| {
-        let (node, name) = (Arc::clone(&node), name.clone());
-        tokio::spawn(async move { node.send_to(&name, 0, &[&number.to_string()]).await })
-    });
+    let publishers = (0..30).map(|number| node.spawn_send(&name, 0, &[&number.to_string()]));
     for publisher in publishers.collect::<Vec<_>>() {
         publisher.await.unwrap().unwrap();
     }
-    assert_eq!(node.broker.topics().len(), 1);
+    assert_eq!(node.topics().len(), 1);
     let mut read = texts(&node.read_all(&name).await);
     read.sort_by_key(|text| text.parse::<u32>().unwrap());
     assert!(
         read.into_iter()
             .eq((0..30).map(|number| number.to_string()))
     );
-}
-
-fn batch(texts: &[&str]) -> Batch {
-    let mut builder = BatchBuilder::new(time(1));
-    for text in texts {
-        builder.push(&record(text)).unwrap();
-    }
-    builder.build().unwrap()
 }

@@ -1,21 +1,22 @@
 //! Publishing through a node that does not lead the partition.
 
-use std::future::poll_fn;
-use std::task::Poll;
 use std::time::Duration;
 
-use broker::{Acks, Broker, Publish, PublishError, Receipt, Start};
+use broker::{Acks, Broker, Poll, Publish, PublishError, Receipt, Start};
 use futures_util::future::join_all;
 use model::limits::{APPEND_BYTES_IN_FLIGHT_MAX, PEER_APPEND_BYTES_PER_NODE_MAX};
 use model::{LeaderEpoch, Mode, NodeId, PartitionIndex, Record, TopicName};
 use test_broker::{eventually, options};
 use tokio::time::{Instant, sleep, timeout};
-use wire::BatchBuilder;
+use wire::Batch;
 
+use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub};
-use crate::idempotence::batch;
-use crate::node::{AppendAcked, poll, record, texts, time, topic};
-use crate::reconcile::new_topic;
+use crate::fixtures::{
+    assert_code, assert_mentions, new_topic, offset, peek, plain_batch, poll_once, producer_batch,
+    publish_of, record, texts,
+};
+use crate::reconcile::first_led_by;
 
 /// Two nodes and a topic, with a partition that node 1 leads.
 struct Pair {
@@ -36,17 +37,12 @@ impl Pair {
             hub.start(NodeId(0), options()).await,
             hub.start(NodeId(1), options()).await,
         ];
-        let name = topic("t");
-        let new = new_topic(name.as_str(), 4);
-        let created = nodes[0].broker.create_topic(new).await.unwrap();
-        let mut partitions = created.partitions.iter();
-        let theirs = partitions.find(|p| p.leader == Some(NodeId(1))).unwrap();
-        let theirs = theirs.index;
+        let created = nodes[0].create(new_topic("t", 4)).await;
         Self {
+            theirs: first_led_by(&created, NodeId(1)),
+            name: created.name,
             hub,
             nodes,
-            name,
-            theirs,
         }
     }
 
@@ -59,18 +55,21 @@ impl Pair {
     }
 
     async fn send(&self, texts: &[&str]) -> Result<Vec<Receipt>, PublishError> {
-        let publish = Publish::new(&self.name, texts.iter().map(|text| record(text)).collect())
-            .to(self.theirs);
+        let publish = publish_of(&self.name, texts).to(self.theirs);
         self.local().publish(publish, Acks::Usual).await
     }
 
+    async fn append(&self, batch: Batch) -> Result<Receipt, PublishError> {
+        let (name, partition) = (&self.name, self.theirs.0);
+        self.local().append_to(name, partition, batch).await
+    }
+
     async fn written(&self) -> Vec<String> {
-        let poll = broker::Poll {
+        let poll = Poll {
             partitions: Some(vec![self.theirs]),
-            wait: Duration::ZERO,
-            ..poll(&self.name, Start::Earliest)
+            ..peek(&self.name, Start::Earliest)
         };
-        texts(&self.there().broker.poll(poll).await.unwrap().records)
+        texts(&self.there().poll(poll).await.unwrap().records)
     }
 }
 
@@ -79,10 +78,10 @@ async fn forwarded_publishes_get_the_leaders_receipts() {
     let pair = Pair::new().await;
     pair.send(&["a"]).await.unwrap();
     let receipts = pair.send(&["b", "c"]).await.unwrap();
-    let expected = |offset| Receipt {
+    let expected = |at| Receipt {
         mode: Mode::Leader,
         partition: pair.theirs,
-        offset: crate::node::offset(offset),
+        offset: offset(at),
         leader_epoch: LeaderEpoch(0),
         copies: 1,
         nodes: broker::NodeSet::of(NodeId(1)),
@@ -92,8 +91,7 @@ async fn forwarded_publishes_get_the_leaders_receipts() {
     assert_eq!(receipts, [expected(1), expected(2)]);
     assert_eq!(pair.written().await, ["a", "b", "c"]);
     let too_large = "x".repeat(2 << 20);
-    let refused = pair.send(&[&too_large]).await.unwrap_err();
-    assert_eq!(refused.code().as_str(), "message_too_large");
+    assert_code!(pair.send(&[&too_large]).await, "message_too_large");
 }
 
 #[tokio::test(start_paused = true)]
@@ -103,12 +101,9 @@ async fn forwarded_batches_keep_their_order_behind_a_slow_disk() {
     let calls = pair.hub.calls();
     let mut appends = Vec::new();
     for number in 0..200 {
-        let mut builder = BatchBuilder::new(time(1));
-        builder.push(&record(&number.to_string())).unwrap();
-        let built = builder.build().unwrap();
-        let mut append = Box::pin(pair.local().append_acked(&pair.name, pair.theirs, built));
-        let first = poll_fn(|cx| Poll::Ready(append.as_mut().poll(cx).is_pending()));
-        assert!(first.await, "held");
+        let built = plain_batch(&[&number.to_string()]);
+        let mut append = Box::pin(pair.append(built));
+        assert!(poll_once(&mut append).await.is_pending(), "held");
         tokio::task::yield_now().await;
         appends.push(append);
     }
@@ -126,7 +121,7 @@ async fn forwarded_batches_keep_their_order_behind_a_slow_disk() {
     assert!(pair.hub.calls() - calls < 10, "few calls carry many");
     let in_flight = || {
         pair.local().monitor().counters().bytes_in_flight
-            + pair.there().broker.monitor().counters().bytes_in_flight
+            + pair.there().monitor().counters().bytes_in_flight
     };
     eventually("all memory is released", || in_flight() == 0).await;
 }
@@ -135,8 +130,7 @@ async fn forwarded_batches_keep_their_order_behind_a_slow_disk() {
 async fn an_unreachable_leader_is_a_retriable_error() {
     let pair = Pair::new().await;
     pair.hub.cut(NodeId(1), true);
-    let refused = pair.send(&["a"]).await.unwrap_err();
-    assert_eq!(refused.code().as_str(), "leader_unavailable");
+    assert_code!(pair.send(&["a"]).await, "leader_unavailable");
     assert_eq!(pair.local().monitor().counters().publishes_failed, 1);
     pair.hub.cut(NodeId(1), false);
     pair.send(&["b"]).await.unwrap();
@@ -185,7 +179,7 @@ async fn a_fenced_leader_is_not_called() {
     let calls = pair.hub.calls();
     let refused = pair.send(&["a"]).await.unwrap_err();
     assert_eq!(refused.code().as_str(), "leader_unavailable");
-    assert!(refused.to_string().contains("node 1 is down"), "{refused}");
+    assert_mentions(refused, "node 1 is down");
     assert_eq!(pair.hub.calls(), calls);
     pair.hub.fence(NodeId(1), false);
     pair.send(&["b"]).await.unwrap();
@@ -198,8 +192,7 @@ async fn a_lost_response_means_an_unknown_outcome() {
     hub.withhold_producer_ids();
     let pair = Pair::on(hub).await;
     pair.hub.lose_answers(NodeId(1), 1);
-    let unknown = pair.send(&["a"]).await.unwrap_err();
-    assert_eq!(unknown.code().as_str(), "outcome_unknown");
+    assert_code!(pair.send(&["a"]).await, "outcome_unknown");
     assert_eq!(pair.written().await, ["a"], "it was not tried again");
 }
 
@@ -212,8 +205,7 @@ async fn a_lost_response_is_retried_with_a_producer_id() {
     let receipt = pair.send(&["a"]).await.unwrap().remove(0);
     assert!(receipt.offset.get() == 0 && !receipt.duplicate);
     pair.hub.lose_answers(NodeId(1), 2);
-    let unknown = pair.send(&["b"]).await.unwrap_err();
-    assert_eq!(unknown.code().as_str(), "outcome_unknown");
+    assert_code!(pair.send(&["b"]).await, "outcome_unknown");
     pair.send(&["c"]).await.unwrap();
     assert_eq!(pair.written().await, ["a", "b", "c"]);
 }
@@ -222,24 +214,17 @@ async fn a_lost_response_is_retried_with_a_producer_id() {
 async fn an_idempotent_batch_is_sent_again_and_written_once() {
     let pair = Pair::new().await;
     let grant = pair.local().new_producer().await.unwrap();
-    let append = async |base, text| {
-        let batch = batch(grant, 0, base, &[text]);
-        pair.local()
-            .append_acked(&pair.name, pair.theirs, batch)
-            .await
-    };
+    let append = |base, text| pair.append(producer_batch(grant, base, &[text]));
     pair.hub.lose_answers(NodeId(1), 1);
     let receipt = append(0, "a").await.unwrap();
     assert_eq!(receipt.offset.get(), 0);
     append(1, "b").await.unwrap();
     pair.hub.lose_answers(NodeId(1), 2);
-    let unknown = append(2, "c").await.unwrap_err();
-    assert_eq!(unknown.code().as_str(), "outcome_unknown");
+    assert_code!(append(2, "c").await, "outcome_unknown");
     let receipt = append(2, "c").await.unwrap();
     assert!(receipt.duplicate, "the caller's own retry");
     assert_eq!(pair.written().await, ["a", "b", "c"]);
-    let gap = append(9, "x").await.unwrap_err();
-    assert_eq!(gap.code().as_str(), "out_of_order_sequence");
+    assert_code!(append(9, "x").await, "out_of_order_sequence");
 }
 
 /// More batches may be in flight than the leader remembers per producer.
@@ -247,23 +232,18 @@ async fn an_idempotent_batch_is_sent_again_and_written_once() {
 async fn batches_with_a_lost_response_are_never_reported_as_refused() {
     let pair = Pair::new().await;
     let grant = pair.local().new_producer().await.unwrap();
-    let numbered = |number: i32| batch(grant, 0, number, &[&number.to_string()]);
+    let numbered = |number: i32| producer_batch(grant, number, &[&number.to_string()]);
     // After this first append, the producer's batches are queued as soon as their futures are polled.
-    let first = pair
-        .local()
-        .append_acked(&pair.name, pair.theirs, numbered(0));
-    first.await.unwrap();
+    pair.append(numbered(0)).await.unwrap();
     pair.hub.lose_answers(NodeId(1), 1);
     let calls = pair.hub.calls();
     let mut appends = Vec::new();
     for number in 1..10 {
-        let mut append = Box::pin(pair.local().append_acked(
-            &pair.name,
-            pair.theirs,
-            numbered(number),
-        ));
-        let first = poll_fn(|cx| Poll::Ready(append.as_mut().poll(cx).is_pending()));
-        assert!(first.await, "it waits for its call");
+        let mut append = Box::pin(pair.append(numbered(number)));
+        assert!(
+            poll_once(&mut append).await.is_pending(),
+            "it waits for its call"
+        );
         appends.push((number, append));
     }
     let mut unknown = 0;
@@ -299,20 +279,14 @@ async fn a_hung_leader_leaves_memory_for_local_partitions() {
         let publish = Publish::new(&pair.name, vec![large.clone()]).to(pair.theirs);
         let broker = pair.local().clone();
         let mut publish = Box::pin(async move { broker.publish(publish, Acks::Usual).await });
-        let first = poll_fn(|cx| Poll::Ready(publish.as_mut().poll(cx).is_pending()));
-        assert!(first.await);
+        assert!(poll_once(&mut publish).await.is_pending());
         waiting.push(publish);
     }
     let in_flight = pair.local().monitor().counters().bytes_in_flight;
     assert!(in_flight > 0 && in_flight <= PEER_APPEND_BYTES_PER_NODE_MAX as u64);
-    let mine = pair.local().topic(&pair.name).unwrap();
-    let mine = mine.partitions.iter().find(|p| p.leader == Some(NodeId(0)));
-    let publish = Publish::new(&pair.name, vec![record("mine")]).to(mine.unwrap().index);
-    let published = timeout(
-        Duration::from_secs(5),
-        pair.local().publish(publish, Acks::Usual),
-    )
-    .await;
+    let mine = first_led_by(&pair.local().topic(&pair.name).unwrap(), NodeId(0));
+    let published = pair.local().send_to(&pair.name, mine.0, &["mine"]);
+    let published = timeout(Duration::from_secs(5), published).await;
     published.unwrap().unwrap();
 }
 
@@ -325,11 +299,7 @@ async fn a_publish_to_one_unreachable_leader_reports_the_acknowledged_count() {
         ..record("x")
     });
     let publish = Publish::new(&pair.name, keyed.collect());
-    let receipts = pair
-        .local()
-        .publish(publish.clone(), Acks::Usual)
-        .await
-        .unwrap();
+    let receipts = pair.local().submit(publish.clone()).await;
     let mine = pair.local().topic(&pair.name).unwrap();
     let is_mine = |p: PartitionIndex| mine.partitions[p.0 as usize].leader == Some(NodeId(0));
     let local = receipts.iter().filter(|r| is_mine(r.partition)).count();
@@ -352,7 +322,6 @@ async fn a_publish_to_one_unreachable_leader_reports_the_acknowledged_count() {
 async fn a_topic_deleted_through_another_node_rejects_publishes() {
     let pair = Pair::new().await;
     pair.hub.set_stale(NodeId(0), true);
-    pair.there().broker.delete_topic(&pair.name).await.unwrap();
-    let refused = pair.send(&["a"]).await.unwrap_err();
-    assert_eq!(refused.code().as_str(), "unknown_topic");
+    pair.there().delete_topic(&pair.name).await.unwrap();
+    assert_code!(pair.send(&["a"]).await, "unknown_topic");
 }

@@ -8,16 +8,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, GapReason, LeaseAnswer, LeaseError, LeaseResult, LeasedRecord, NewQueue, Publish,
+    Broker, GapReason, LeaseAnswer, LeaseError, LeaseResult, LeasedRecord, NewQueue, Publish,
     QueueDescription, QueueSettingsChange, Start, Take, Verdict,
 };
 use model::limits::GROUPS_PARTITIONS;
-use model::{Mode, PartitionId, PartitionIndex, Record, TopicId};
+use model::{Mode, PartitionId, PartitionIndex, TopicId};
 use seglog::{AppendError, Store as _};
 use test_broker::{options, until};
 
+use crate::calls::Calls as _;
+use crate::fixtures::{assert_code, gap, keyed, offset, texts, topic};
 use crate::memory::MemoryStore;
-use crate::node::{Engine, Node, error_code, gap, offset, on_both_engines, record, texts, topic};
+use crate::node::{Engine, Node, on_both_engines};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const NACK: Verdict = Verdict::Nack {
@@ -57,12 +59,9 @@ fn text(job: &LeasedRecord) -> String {
 
 /// Publishes to "t". The first letter of each text is its key.
 async fn send(broker: &Broker, texts: &[&str]) {
-    let keyed = |text: &&str| Record {
-        key: text.get(..1).map(|key| key.to_owned().into()),
-        ..record(text)
-    };
-    let publish = Publish::new(&topic("t"), texts.iter().map(keyed).collect());
-    broker.publish(publish, Acks::Usual).await.unwrap();
+    let record = |text: &&str| keyed(&text[..1], text);
+    let publish = Publish::new(&topic("t"), texts.iter().map(record).collect());
+    broker.submit(publish).await;
 }
 
 /// Takes exactly these messages, in any order, and checks that no other is ready. Retries while a failover lasts.
@@ -75,11 +74,8 @@ async fn take<const N: usize>(broker: &Broker, expected: [&str; N]) -> [LeasedRe
         });
         jobs.extend(taken.await.unwrap().records);
     }
-    let more = until(
-        async || broker.take(request(100, Duration::ZERO)).await,
-        Result::is_ok,
-    );
-    jobs.extend(more.await.unwrap().records);
+    let more = async || broker.take(request(100, Duration::ZERO)).await;
+    jobs.extend(until(more, Result::is_ok).await.unwrap().records);
     jobs.sort_by_key(text);
     assert_eq!(Vec::from_iter(jobs.iter().map(text)), expected);
     jobs.try_into().unwrap()
@@ -100,12 +96,8 @@ async fn create(broker: &Broker, settings: QueueSettingsChange) {
         topic: Some((topic("t"), Start::Earliest)),
         settings,
     };
-    until(
-        async || broker.create_queue(new.clone()).await,
-        Result::is_ok,
-    )
-    .await
-    .unwrap();
+    let created = async || broker.create_queue(new.clone()).await;
+    until(created, Result::is_ok).await.unwrap();
 }
 
 async fn until_queue(broker: &Broker, holds: impl Fn(&QueueDescription) -> bool) {
@@ -134,10 +126,8 @@ async fn leases_attempts_and_acks_survive_a_restart(engine: Engine) {
     let node = node.reopen(engine).await;
     let [again] = take(&node.broker, ["c1"]).await;
     assert_eq!(again.attempt, 3);
-    assert_eq!(
-        answer(&node.broker, &c1, Verdict::Ack).await,
-        Err(LeaseError::Ended)
-    );
+    let answered = answer(&node.broker, &c1, Verdict::Ack).await;
+    assert_eq!(answered, Err(LeaseError::Ended));
     ack(&node.broker, &a1).await;
     take(&node.broker, ["a2"]).await;
 }
@@ -145,13 +135,10 @@ async fn leases_attempts_and_acks_survive_a_restart(engine: Engine) {
 #[tokio::test(start_paused = true)]
 async fn keys_stay_in_order_across_changes_of_partitions_and_mode() {
     let node = Node::new(Engine::Log).await;
-    let (broker, name) = (&node.broker, node.topic("t", 1).await);
+    let (broker, name) = (&node.broker, node.add_topic("t", 1).await);
     send(broker, &["a1"]).await;
     let [a1] = take(broker, ["a1"]).await;
-    broker
-        .switch_mode(&name, Mode::Leader, Some(5))
-        .await
-        .unwrap();
+    broker.switch(&name, Mode::Leader, Some(5)).await;
     send(broker, &["a2", "b1"]).await;
     let [b1] = take(broker, ["b1"]).await;
     let switched = async || broker.switch_mode(&name, Mode::Gossip, None).await;
@@ -172,23 +159,20 @@ async fn keys_stay_in_order_across_changes_of_partitions_and_mode() {
 
 #[tokio::test(start_paused = true)]
 async fn deleted_records_are_reported_once_and_free_their_keys() {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
     send(&node.broker, &["a1", "a2", "a3"]).await;
     let [a1] = take(&node.broker, ["a1"]).await;
     answer(&node.broker, &a1, NACK).await.unwrap();
-    let deleted = node
-        .broker
-        .delete_records(&name, PartitionIndex(0), offset(2));
-    deleted.await.unwrap();
+    node.delete_before(&name, PartitionIndex(0), offset(2))
+        .await;
 
-    let taken = node.broker.take(request(10, HOUR)).await.unwrap();
+    let taken = node.take(request(10, HOUR)).await.unwrap();
     assert_eq!(Vec::from_iter(taken.records.iter().map(text)), ["a3"]);
     assert_eq!(
         taken.gaps,
         [gap(PartitionIndex(0), 0..2, GapReason::Deleted)]
     );
-    let next = node.broker.take(request(10, Duration::ZERO)).await;
+    let next = node.take(request(10, Duration::ZERO)).await;
     assert_eq!(next.unwrap().gaps, []);
     until_queue(&node.broker, |it| it.totals.lost == 2).await;
 }
@@ -198,7 +182,7 @@ async fn a_recreated_topic_is_read_from_its_start() {
     let node = Node::new(Engine::Log).await;
     send(&node.broker, &["a1", "a2"]).await;
     let [old] = take(&node.broker, ["a1"]).await;
-    node.broker.delete_topic(&topic("t")).await.unwrap();
+    node.delete_topic(&topic("t")).await.unwrap();
     send(&node.broker, &["b1"]).await;
     take(&node.broker, ["b1"]).await;
     ack(&node.broker, &old).await;
@@ -211,43 +195,35 @@ async fn a_purged_or_deleted_queue_refuses_its_old_leases() {
     let (broker, name) = (&node.broker, topic("t"));
     send(broker, &["a1", "a2"]).await;
     let [first] = take(broker, ["a1"]).await;
-    assert_eq!(error_code!(broker.delete_group("q")), "group_not_empty");
+    assert_code!(broker.delete_group("q").await, "group_not_empty");
     answer(broker, &first, NACK).await.unwrap();
     broker
         .reset_group("q", &name, &Start::Latest)
         .await
         .unwrap();
     take(broker, []).await;
-    assert_eq!(
-        answer(broker, &first, Verdict::Ack).await,
-        Err(LeaseError::Ended)
-    );
+    let answered = answer(broker, &first, Verdict::Ack).await;
+    assert_eq!(answered, Err(LeaseError::Ended));
 
     broker.delete_group("q").await.unwrap();
     let node = node.reopen(Engine::Log).await;
-    assert_eq!(error_code!(node.broker.group("q")), "unknown_group");
+    assert_code!(node.group("q").await, "unknown_group");
     take(&node.broker, ["a1"]).await;
-    assert_eq!(
-        answer(&node.broker, &first, Verdict::Ack).await,
-        Err(LeaseError::Foreign)
-    );
+    let answered = answer(&node.broker, &first, Verdict::Ack).await;
+    assert_eq!(answered, Err(LeaseError::Foreign));
 }
 
 #[tokio::test(start_paused = true)]
 async fn takes_and_acks_fail_on_a_full_disk_without_using_an_attempt() {
-    let store = MemoryStore::new();
-    let node = Node::on_memory(&store).await;
+    let (node, store) = Node::in_memory().await;
     send(&node.broker, &["a1"]).await;
     let [a1] = take(&node.broker, ["a1"]).await;
     send(&node.broker, &["b1"]).await;
     store.fail_with(Some(AppendError::Full));
-    assert_eq!(
-        error_code!(node.broker.take(request(1, HOUR))),
-        "commit_failed"
-    );
+    assert_code!(node.take(request(1, HOUR)).await, "commit_failed");
     for _ in 0..2 {
-        let acked = node.broker.answer(answer_to(&a1, Verdict::Ack));
-        assert_eq!(error_code!(acked), "commit_failed");
+        let acked = node.answer(answer_to(&a1, Verdict::Ack));
+        assert_code!(acked.await, "commit_failed");
     }
     store.fail_with(None);
     ack(&node.broker, &a1).await;
@@ -258,15 +234,14 @@ async fn takes_and_acks_fail_on_a_full_disk_without_using_an_attempt() {
 
 #[tokio::test(start_paused = true)]
 async fn a_rewrite_of_the_groups_log_keeps_the_queue() {
-    let store = MemoryStore::new();
-    let node = Node::on_memory(&store).await;
+    let (node, store) = Node::in_memory().await;
     send(&node.broker, &["a1", "a2"]).await;
     let [a1] = take(&node.broker, ["a1"]).await;
     let settings = QueueSettingsChange {
         max_attempts: Some(Some(10_000)),
         ..QueueSettingsChange::default()
     };
-    node.broker.configure_queue("q", settings).await.unwrap();
+    node.configure_queue("q", settings).await.unwrap();
     node.send(&topic("t"), &["x"; 1_000]).await;
     // Long reasons fill the log quickly.
     let verdict = Verdict::Nack {
@@ -275,17 +250,12 @@ async fn a_rewrite_of_the_groups_log_keeps_the_queue() {
         reason: Some(Arc::from("x".repeat(500))),
     };
     let churn = async || {
-        let jobs = node
-            .broker
-            .take(request(1_000, HOUR))
-            .await
-            .unwrap()
-            .records;
+        let jobs = node.take(request(1_000, HOUR)).await.unwrap().records;
         let all = LeaseAnswer {
             leases: jobs.iter().map(|it| it.lease.to_string()).collect(),
             ..answer_to(&a1, verdict.clone())
         };
-        node.broker.answer(all).await.unwrap();
+        node.answer(all).await.unwrap();
         store.bounds(groups_log()).unwrap().start.get()
     };
     until(churn, |start| *start > 0).await;

@@ -2,21 +2,15 @@
 
 use std::time::Duration;
 
-use broker::{Acks, Broker, NewTopic, Start, TopicChanges, TopicError};
+use broker::{Start, TopicChanges, TopicError};
 use model::{NodeId, PartitionId, PartitionIndex, TopicId, TopicName};
 use seglog::{Health, Store};
 use test_broker::{eventually, until};
 use tokio::time::{Instant, timeout};
 
+use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub};
-use crate::node::{record, texts, topic};
-
-pub(crate) fn new_topic(name: &str, partitions: u32) -> NewTopic {
-    NewTopic {
-        partitions: Some(partitions),
-        ..NewTopic::named(topic(name))
-    }
-}
+use crate::fixtures::{assert_code, assert_mentions, new_topic, texts, topic};
 
 pub(crate) fn first_led_by(topic: &broker::TopicDescription, node: NodeId) -> PartitionIndex {
     let led = topic.partitions.iter().find(|it| it.leader == Some(node));
@@ -32,19 +26,18 @@ pub(crate) fn held(node: &ClusterNode, id: TopicId) -> Vec<u32> {
 }
 
 pub(crate) async fn knows(node: &ClusterNode, name: &TopicName) {
-    eventually("the node follows", || node.broker.topic(name).is_ok()).await;
+    eventually("the node follows", || node.topic(name).is_ok()).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn each_node_creates_its_partitions() {
     let (_hub, nodes) = Hub::of(3).await;
     let name = topic("t");
-    let created = nodes[0].broker.create_topic(new_topic("t", 6)).await;
-    let id = created.unwrap().id;
+    let id = nodes[0].create(new_topic("t", 6)).await.id;
     let mut all = Vec::new();
     for node in &nodes {
         knows(node, &name).await;
-        let described = node.broker.topic(&name).unwrap();
+        let described = node.topic(&name).unwrap();
         assert_eq!(described.partitions.len(), 6);
         let mine = described.partitions.iter().filter(|p| p.held.is_some());
         let mine: Vec<u32> = mine.map(|p| p.index.0).collect();
@@ -54,14 +47,9 @@ async fn each_node_creates_its_partitions() {
             assert_eq!(partition.isr, partition.replicas);
         }
         assert_eq!(held(node, id), mine);
-        assert_eq!(node.broker.monitor().status().partitions.led, mine.len());
-        assert_eq!(
-            (
-                node.broker.monitor().status().topics,
-                node.broker.monitor().status().partitions.all
-            ),
-            (1, 6)
-        );
+        assert_eq!(node.monitor().status().partitions.led, mine.len());
+        let status = node.monitor().status();
+        assert_eq!((status.topics, status.partitions.all), (1, 6));
         all.extend(mine);
     }
     all.sort_unstable();
@@ -76,30 +64,18 @@ async fn each_node_creates_its_partitions() {
 async fn topic_changes_reach_every_node() {
     let (_hub, nodes) = Hub::of(2).await;
     let name = topic("t");
-    let created = nodes[0].broker.create_topic(new_topic("t", 4)).await;
-    let id = created.unwrap().id;
+    let id = nodes[0].create(new_topic("t", 4)).await.id;
     knows(&nodes[1], &name).await;
     let changes = TopicChanges {
         max_message_bytes: Some(Some(200)),
         ..TopicChanges::default()
     };
-    nodes[1]
-        .broker
-        .configure_topic(&name, changes)
-        .await
-        .unwrap();
-    let limit = || {
-        nodes[0]
-            .broker
-            .topic(&name)
-            .unwrap()
-            .effective
-            .max_message_bytes
-    };
+    nodes[1].configure_topic(&name, changes).await.unwrap();
+    let limit = || nodes[0].topic(&name).unwrap().effective.max_message_bytes;
     eventually("the setting holds everywhere", || limit() == 200).await;
-    nodes[1].broker.delete_topic(&name).await.unwrap();
+    nodes[1].delete_topic(&name).await.unwrap();
     for node in &nodes {
-        eventually("the topic is gone", || node.broker.topic(&name).is_err()).await;
+        eventually("the topic is gone", || node.topic(&name).is_err()).await;
         eventually("its records are gone", || held(node, id).is_empty()).await;
     }
 }
@@ -109,45 +85,36 @@ async fn a_topic_created_through_another_node_is_found_at_once() {
     let (hub, nodes) = Hub::of(2).await;
     let name = topic("t");
     hub.set_stale(NodeId(1), true);
-    nodes[0]
-        .broker
-        .create_topic(new_topic("t", 2))
-        .await
-        .unwrap();
-    let local = nodes[1].broker.topic(&name).unwrap_err();
+    nodes[0].create(new_topic("t", 2)).await;
+    let local = nodes[1].topic(&name).unwrap_err();
     assert_eq!(
         local.code().as_str(),
         "unknown_topic",
         "it has not heard of it"
     );
-    let found = nodes[1].broker.topic_detailed(&name).await.unwrap();
+    let found = nodes[1].topic_detailed(&name).await.unwrap();
     assert!(
         found
             .partitions
             .iter()
             .all(|partition| partition.held.is_some())
     );
-    let unknown = nodes[1].broker.topic_detailed(&topic("u")).await;
-    assert_eq!(unknown.unwrap_err().code().as_str(), "unknown_topic");
+    assert_code!(nodes[1].topic_detailed(&topic("u")).await, "unknown_topic");
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_isolated_node_reports_unknown_topics_as_unavailable() {
     let (hub, nodes) = Hub::of(2).await;
-    nodes[0]
-        .broker
-        .create_topic(new_topic("t", 2))
-        .await
-        .unwrap();
+    nodes[0].create(new_topic("t", 2)).await;
     knows(&nodes[1], &topic("t")).await;
     hub.cut(NodeId(1), true);
     let broker = &nodes[1].broker;
-    let unsure = broker.topic_detailed(&topic("u")).await.unwrap_err();
-    assert_eq!(unsure.code().as_str(), "cluster_unavailable");
+    let unsure = broker.topic_detailed(&topic("u")).await;
+    assert_code!(unsure, "cluster_unavailable");
     let unsure = broker.resolve(&topic("u"), &Start::Earliest).await;
-    assert_eq!(unsure.unwrap_err().code().as_str(), "cluster_unavailable");
-    let refused = broker.create_topic(new_topic("u", 1)).await.unwrap_err();
-    assert_eq!(refused.code().as_str(), "cluster_unavailable");
+    assert_code!(unsure, "cluster_unavailable");
+    let refused = broker.create_topic(new_topic("u", 1)).await;
+    assert_code!(refused, "cluster_unavailable");
     let described = broker.topic_detailed(&topic("t")).await.unwrap();
     for partition in described.partitions {
         let is_mine = partition.leader == Some(NodeId(1));
@@ -186,7 +153,7 @@ async fn producer_ids_are_unique_across_nodes() {
     let mut ids = Vec::new();
     for _ in 0..3 {
         for node in &nodes {
-            ids.push(node.broker.new_producer().await.unwrap().id);
+            ids.push(node.new_producer().await.unwrap().id);
         }
     }
     ids.sort_unstable();
@@ -199,7 +166,7 @@ async fn a_node_allocates_producer_ids_without_a_majority() {
     let (hub, nodes) = Hub::of(2).await;
     hub.until_ids_allocated(&nodes).await;
     hub.move_to_minority(nodes[0].id);
-    let granted = timeout(Duration::from_secs(10), nodes[0].broker.new_producer()).await;
+    let granted = timeout(Duration::from_secs(10), nodes[0].new_producer()).await;
     granted.unwrap().unwrap();
 }
 
@@ -207,44 +174,37 @@ async fn a_node_allocates_producer_ids_without_a_majority() {
 async fn a_full_disk_prevents_topic_creation() {
     let (hub, nodes) = Hub::of(1).await;
     nodes[0].store.set_health(Health::Full);
-    let refused = nodes[0].broker.create_topic(new_topic("t", 1)).await;
+    let refused = nodes[0].create_topic(new_topic("t", 1)).await;
     assert_eq!(refused.unwrap_err(), TopicError::Full);
     assert_eq!(hub.catalog().topics().count(), 0);
     nodes[0].store.set_health(Health::Ok);
-    nodes[0]
-        .broker
-        .create_topic(new_topic("t", 1))
-        .await
-        .unwrap();
+    nodes[0].create(new_topic("t", 1)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_with_a_full_disk_creates_its_partitions_once_it_has_space() {
     let (_hub, nodes) = Hub::of(2).await;
     nodes[1].store.set_health(Health::Full);
-    let created = nodes[0]
-        .broker
-        .create_topic(new_topic("t", 4))
-        .await
-        .unwrap();
+    let created = nodes[0].create(new_topic("t", 4)).await;
     knows(&nodes[1], &topic("t")).await;
     let theirs = first_led_by(&created, NodeId(1));
-    let publish = || send(&nodes[1].broker, "t", theirs, "x");
-    assert_eq!(publish().await.unwrap_err().code().as_str(), "disk_full");
+    let publish = async || nodes[1].send_to(&topic("t"), theirs.0, &["x"]).await;
+    assert_code!(publish().await, "disk_full");
     // A publish through another node fails at once, with the leader's reason.
     let begun = Instant::now();
-    let refused = send(&nodes[0].broker, "t", theirs, "x").await.unwrap_err();
+    let refused = nodes[0]
+        .send_to(&topic("t"), theirs.0, &["x"])
+        .await
+        .unwrap_err();
     assert_eq!(refused.code().as_str(), "leader_unavailable");
-    assert!(refused.to_string().contains("disk is full"), "{refused}");
+    assert_mentions(refused, "disk is full");
     assert!(begun.elapsed() < Duration::from_secs(1));
     nodes[1].store.set_health(Health::Ok);
     eventually("the partition is created", || {
         !held(&nodes[1], created.id).is_empty()
     })
     .await;
-    until(async || publish().await, Result::is_ok)
-        .await
-        .unwrap();
+    until(publish, Result::is_ok).await.unwrap();
 }
 
 /// A node keeps serving its partitions while creating new ones is slow.
@@ -252,29 +212,19 @@ async fn a_node_with_a_full_disk_creates_its_partitions_once_it_has_space() {
 async fn a_slow_topic_creation_delays_no_other_topic() {
     let (_hub, nodes) = Hub::of(2).await;
     let [old, new] = ["old", "new"].map(|name| new_topic(name, 4));
-    let created = nodes[0].broker.create_topic(old).await.unwrap();
+    let created = nodes[0].create(old).await;
     knows(&nodes[1], &topic("old")).await;
     let theirs = first_led_by(&created, NodeId(1));
     let (broker, gate) = (nodes[0].broker.clone(), &nodes[1].store.creation_gate);
     gate.close();
     let creating = tokio::spawn(async move { broker.create_topic(new).await });
     gate.until_blocked(1).await;
-    send(&nodes[0].broker, "old", theirs, "x").await.unwrap();
-    assert_eq!(texts(&read_all(&nodes[0].broker, "old").await), ["x"]);
+    nodes[0].send_one(&topic("old"), theirs.0, "x").await;
+    assert_eq!(texts(&nodes[0].read_all(&topic("old")).await), ["x"]);
     assert_eq!(gate.blocked(), 1);
     gate.open();
     creating.await.unwrap().unwrap();
     knows(&nodes[1], &topic("new")).await;
-}
-
-pub(crate) async fn send(
-    broker: &Broker,
-    name: &str,
-    partition: PartitionIndex,
-    text: &str,
-) -> Result<Vec<broker::Receipt>, broker::PublishError> {
-    let publish = broker::Publish::new(&topic(name), vec![record(text)]).to(partition);
-    broker.publish(publish, Acks::Usual).await
 }
 
 /// After concurrent creations and deletions through all nodes, each node stores exactly its partitions in the catalog.
@@ -291,7 +241,7 @@ async fn nodes_converge_after_concurrent_changes() {
                     0 => drop(broker.delete_topic(&topic(&name)).await),
                     1 => drop(broker.new_producer_for(&topic(&name)).await),
                     2 => drop(broker.create_topic(new_topic(&name, 5)).await),
-                    _ => drop(send(&broker, &name, PartitionIndex(0), "x").await),
+                    _ => drop(broker.send_to(&topic(&name), 0, &["x"]).await),
                 }
             }
         })
@@ -320,10 +270,10 @@ async fn nodes_converge_after_concurrent_changes() {
         };
         held.retain(|id| held_by_topics(*id) && !has_moved(*id));
         held.sort_unstable();
-        let known = node.broker.topics().into_iter().map(|topic| topic.name);
+        let known = node.topics().into_iter().map(|topic| topic.name);
         held == expected
             && known.eq(catalog.topics().map(|topic| topic.name.clone()))
-            && node.broker.monitor().status().partitions.led == led.count()
+            && node.monitor().status().partitions.led == led.count()
     };
     let all = || nodes.iter().all(has_converged);
     eventually("each node has its topics and partitions", all).await;
@@ -331,12 +281,4 @@ async fn nodes_converge_after_concurrent_changes() {
 
 fn held_by_topics(id: PartitionId) -> bool {
     id.topic != TopicId::from_bytes(*b"hark-__groups-v1")
-}
-
-pub(crate) async fn read_all(broker: &Broker, name: &str) -> Vec<broker::Delivered> {
-    let poll = broker::Poll {
-        wait: Duration::ZERO,
-        ..crate::node::poll(&topic(name), Start::Earliest)
-    };
-    broker.poll(poll).await.unwrap().records
 }

@@ -28,8 +28,11 @@ use test_broker::{eventually, options};
 use tokio::time::timeout;
 use wire::Batch;
 
+use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::node::{poll, record, texts, topic};
+use crate::fixtures::{
+    assert_code, offset, producer_batch, publish_of, record, texts, three_replicas, topic,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -49,7 +52,7 @@ impl Replicas {
             replication_factor,
             ..NewTopic::named(name.clone())
         };
-        let created = started[0].broker.create_topic(new).await.unwrap();
+        let created = started[0].create(new).await;
         until_applied(&started).await;
         let id = PartitionId {
             topic: created.id,
@@ -74,6 +77,23 @@ impl Replicas {
         }
     }
 
+    /// Returns the state of the partition that stores the group "g".
+    fn group_state(&self) -> Arc<PartitionState> {
+        Arc::clone(
+            self.hub
+                .catalog()
+                .partition(self.group_partition())
+                .unwrap(),
+        )
+    }
+
+    /// Waits until the group "g" has three replicas, and returns its coordinator.
+    async fn replicated_coordinator(&self) -> NodeId {
+        let is_replicated = || self.group_state().isr.len() == 3;
+        eventually("the group has three replicas", is_replicated).await;
+        self.group_state().leader.unwrap()
+    }
+
     fn leader(&self) -> NodeId {
         self.state().leader.unwrap()
     }
@@ -92,9 +112,9 @@ impl Replicas {
     }
 
     async fn send(&self, through: NodeId, text: &str) -> Result<Receipt, PublishError> {
-        let publish = Publish::new(&self.name, vec![record(text)]);
+        let publish = publish_of(&self.name, &[text]);
         let node = self.node(through);
-        Ok(node.broker.publish(publish, Acks::Usual).await?.remove(0))
+        Ok(node.publish(publish, Acks::Usual).await?.remove(0))
     }
 
     async fn send_retrying(&self, through: NodeId, text: &str) -> Receipt {
@@ -113,9 +133,8 @@ impl Replicas {
     }
 
     async fn read(&self, through: NodeId) -> Vec<String> {
-        let poll = poll(&self.name, Start::Earliest);
-        let node = self.node(through);
-        texts(&node.broker.poll(poll).await.unwrap().records)
+        let polled = self.node(through).poll_from(&self.name, Start::Earliest);
+        texts(&polled.await.records)
     }
 
     fn start(&self, on: NodeId) -> Offset {
@@ -142,46 +161,20 @@ impl Replicas {
     }
 
     /// Restarts the only node with a default of three replicas, and adds two nodes.
-    async fn add_two_nodes(self) -> Self {
-        let Self {
-            hub,
-            mut nodes,
-            name,
-            id,
-        } = self;
-        let node = nodes.pop().unwrap();
-        hub.forget(NodeId(0));
-        let (dir, store) = node.crash();
-        let three = BrokerOptions {
-            default_copies: 3,
-            ..options()
-        };
-        let again = hub.start_on(NodeId(0), dir, store, three.clone()).await;
-        nodes.push(again.unwrap());
+    async fn add_two_nodes(mut self) -> Self {
+        let crashed = self.hub.crash(self.nodes.remove(0));
+        let restarted = self.hub.restart(crashed, three_replicas()).await;
+        self.nodes.push(restarted);
         for id in [1, 2].map(NodeId) {
-            hub.register(id);
-            nodes.push(hub.start(id, three.clone()).await);
+            self.hub.register(id);
+            self.nodes.push(self.hub.start(id, three_replicas()).await);
         }
-        Self {
-            hub,
-            nodes,
-            name,
-            id,
-        }
+        self
     }
 
     async fn delete_before(&self, through: NodeId, before: u64) {
-        let node = self.node(through);
-        let before = Offset::new(before).unwrap();
-        let deleted = node
-            .broker
-            .delete_records(&self.name, self.id.index, before);
-        deleted.await.unwrap();
-    }
-
-    fn set_down(&self, id: NodeId, is_lost: bool) {
-        self.hub.cut(id, is_lost);
-        self.hub.fence(id, is_lost);
+        let (node, before) = (self.node(through), offset(before));
+        node.delete_before(&self.name, self.id.index, before).await;
     }
 }
 
@@ -205,12 +198,12 @@ async fn another_node_leads_when_the_leader_is_down() {
     let first = cluster.leader();
     let other = cluster.other_than(first);
     cluster.send(other, "a").await.unwrap();
-    cluster.set_down(first, true);
+    cluster.hub.set_down(first, true);
     let receipt = cluster.send_retrying(other, "b").await;
     assert_eq!((receipt.offset.get(), receipt.copies), (1, 2));
     assert!(receipt.leader_epoch.0 > 0);
     assert_eq!(cluster.read(other).await, ["a", "b"]);
-    cluster.set_down(first, false);
+    cluster.hub.set_down(first, false);
     cluster.until_converged().await;
     assert_eq!(cluster.send_retrying(first, "c").await.copies, 3);
 }
@@ -227,7 +220,7 @@ async fn a_stopping_leader_resolves_its_accepted_publishes() {
         join_all(all).await
     };
     let stopping = async {
-        cluster.node(first).broker.close().await;
+        cluster.node(first).close().await;
         cluster.hub.fence(first, true);
     };
     let (written, ()) = timeout(TIMEOUT, join(writing, stopping)).await.unwrap();
@@ -244,7 +237,7 @@ async fn a_stopping_leader_resolves_its_accepted_publishes() {
             cluster.stored(second).len() > before
         })
         .await;
-        cluster.node(second).broker.close().await;
+        cluster.node(second).close().await;
     };
     let (alone, ()) = timeout(TIMEOUT, join(alone, stopping)).await.unwrap();
     assert!(
@@ -266,7 +259,7 @@ async fn an_isolated_leaders_uncommitted_records_are_truncated() {
     assert_eq!(cluster.stored(first).len(), 2);
     cluster.hub.fence(first, true);
     cluster.send_retrying(other, "b").await;
-    cluster.set_down(first, false);
+    cluster.hub.set_down(first, false);
     cluster.until_converged().await;
     assert_eq!(cluster.read(first).await, ["a", "b"]);
 }
@@ -287,11 +280,7 @@ async fn missing_replicas_are_added() {
 async fn a_new_replica_starts_at_the_log_start() {
     let cluster = Replicas::new(1, None, options()).await;
     let together = Publish::new(&cluster.name, ["a", "b", "c"].map(record).to_vec());
-    cluster.nodes[0]
-        .broker
-        .publish(together, Acks::Usual)
-        .await
-        .unwrap();
+    cluster.nodes[0].submit(together).await;
     cluster.send(NodeId(0), "d").await.unwrap();
     // The new start offset is inside a batch.
     cluster.delete_before(NodeId(0), 1).await;
@@ -302,8 +291,8 @@ async fn a_new_replica_starts_at_the_log_start() {
     // Delete everything, so that the next leader has no record by which to compare logs.
     cluster.delete_before(NodeId(1), 4).await;
     cluster.until_converged().await;
-    cluster.set_down(NodeId(0), true);
-    cluster.set_down(NodeId(0), false);
+    cluster.hub.set_down(NodeId(0), true);
+    cluster.hub.set_down(NodeId(0), false);
     cluster.until_converged().await;
     assert_eq!(cluster.send_retrying(NodeId(0), "e").await.copies, 3);
     assert_eq!(cluster.read(NodeId(1)).await, ["e"]);
@@ -316,6 +305,6 @@ async fn more_replicas_than_nodes_are_refused() {
         replication_factor: Some(3),
         ..NewTopic::named(topic("u"))
     };
-    let refused = cluster.nodes[0].broker.create_topic(new).await.unwrap_err();
-    assert_eq!(refused.code().as_str(), "invalid_replication_factor");
+    let refused = cluster.nodes[0].create_topic(new).await;
+    assert_code!(refused, "invalid_replication_factor");
 }

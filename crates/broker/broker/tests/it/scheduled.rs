@@ -12,8 +12,10 @@ use model::{Mode, PartitionIndex, TopicName};
 use seglog::{AppendError, Health, Reader as _, Store as _};
 use test_broker::{eventually, options, until};
 
+use crate::calls::Calls as _;
+use crate::fixtures::{assert_code, poll, record, texts, time, topic};
 use crate::memory::MemoryStore;
-use crate::node::{Engine, Node, error_code, on_both_engines, poll, record, texts, time, topic};
+use crate::node::{Engine, Node, on_both_engines};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -42,6 +44,11 @@ async fn schedule(
 ) -> Result<ScheduleReceipt, ScheduleError> {
     let receipts = broker.schedule(name, vec![message], Acks::Usual).await;
     Ok(receipts?.remove(0))
+}
+
+async fn delay(broker: &Broker, name: &TopicName, text: &str, delay: Duration) -> ScheduleReceipt {
+    let message = delayed(text, delay);
+    schedule(broker, name, message).await.unwrap()
 }
 
 /// Returns the ids of all waiting messages, read in pages of two; `None` if a request fails.
@@ -75,18 +82,18 @@ async fn messages_survive_a_restart_and_arrive_in_order(engine: Engine) {
     let (node, name) = (Node::new(engine).await, topic("t"));
     let hours = [("c", 2), ("b", 1), ("gone", 1), ("a", 1), ("d", 3)];
     let messages = hours.map(|(text, hours)| delayed(text, HOUR * hours));
-    let scheduled = node.broker.schedule(&name, messages.to_vec(), Acks::Usual);
+    let scheduled = node.schedule(&name, messages.to_vec(), Acks::Usual);
     let due = scheduled.await.unwrap()[1].deliver_at;
     assert!((time(4_600_000)..time(5_000_000)).contains(&due));
-    node.broker.cancel_scheduled(&name, "gone").await.unwrap();
+    node.cancel_scheduled(&name, "gone").await.unwrap();
     let node = node.reopen(engine).await;
     expect(&node.broker, &name, &[], &["b", "a", "c", "d"]).await;
-    assert_eq!(node.broker.monitor().scheduled().messages, 4);
+    assert_eq!(node.monitor().scheduled().messages, 4);
     pass(&node, HOUR * 2);
     expect(&node.broker, &name, &["b", "a", "c"], &["d"]).await;
     for id in ["gone", "a"] {
-        let cancelled = node.broker.cancel_scheduled(&name, id);
-        assert_eq!(error_code!(cancelled), "unknown_message");
+        let cancelled = node.cancel_scheduled(&name, id);
+        assert_code!(cancelled.await, "unknown_message");
     }
     let node = node.reopen_at(engine, options(), 100_000_000).await;
     expect(&node.broker, &name, &["b", "a", "c", "d"], &[]).await;
@@ -97,8 +104,8 @@ async fn invalid_messages_are_refused_when_they_are_scheduled() {
     let mut options = options();
     options.memory.limit.bytes = 1_000;
     let node = Node::on(MemoryStore::new(), options).await;
-    let (broker, name) = (&node.broker, &node.topic("t", 1).await);
-    let first = schedule(broker, name, delayed("a", HOUR)).await.unwrap();
+    let (broker, name) = (&node.broker, &node.add_topic("t", 1).await);
+    let first = delay(broker, name, "a", HOUR).await;
     let changed = |change: fn(&mut DelayedMessage)| {
         let mut message = delayed("a", HOUR);
         change(&mut message);
@@ -128,18 +135,12 @@ async fn invalid_messages_are_refused_when_they_are_scheduled() {
         ),
     ];
     for (message, code) in refused {
-        assert_eq!(error_code!(schedule(broker, name, message)), code);
+        assert_code!(schedule(broker, name, message).await, code);
     }
-    schedule(broker, name, delayed("b", HOUR * 24 * 3650))
-        .await
-        .unwrap();
-    assert_eq!(
-        error_code!(schedule(broker, name, delayed("c", HOUR))),
-        "limit_reached"
-    );
-    let again = schedule(broker, name, delayed("a", HOUR * 2))
-        .await
-        .unwrap();
+    delay(broker, name, "b", HOUR * 24 * 3650).await;
+    let refused = schedule(broker, name, delayed("c", HOUR)).await;
+    assert_code!(refused, "limit_reached");
+    let again = delay(broker, name, "a", HOUR * 2).await;
     assert_eq!(
         (again.deliver_at, again.duplicate),
         (first.deliver_at, true)
@@ -151,12 +152,12 @@ async fn invalid_messages_are_refused_when_they_are_scheduled() {
 #[tokio::test(start_paused = true)]
 async fn messages_with_and_without_a_partition_keep_their_order() {
     let node = Node::on_memory(&MemoryStore::new()).await;
-    let name = node.topic("t", 1).await;
+    let name = node.add_topic("t", 1).await;
     let messages = [("a", None), ("b", Some(0)), ("c", None)].map(|(text, index)| DelayedMessage {
         partition: index.map(PartitionIndex),
         ..delayed(text, Duration::ZERO)
     });
-    let scheduled = node.broker.schedule(&name, messages.to_vec(), Acks::Usual);
+    let scheduled = node.schedule(&name, messages.to_vec(), Acks::Usual);
     scheduled.await.unwrap();
     pass(&node, HOUR);
     expect(&node.broker, &name, &["a", "b", "c"], &[]).await;
@@ -164,14 +165,13 @@ async fn messages_with_and_without_a_partition_keep_their_order() {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_refuses_new_messages_and_loses_none() {
-    let store = MemoryStore::new();
-    let (node, name) = (Node::on_memory(&store).await, topic("t"));
+    let ((node, store), name) = (Node::in_memory().await, topic("t"));
     let (broker, name) = (&node.broker, &name);
-    schedule(broker, name, delayed("a", HOUR)).await.unwrap();
+    delay(broker, name, "a", HOUR).await;
     store.set_health(Health::Full);
     let refused = schedule(broker, name, delayed("b", HOUR));
-    assert_eq!(error_code!(refused), "disk_full");
-    assert_eq!(error_code!(broker.cancel_scheduled(name, "a")), "disk_full");
+    assert_code!(refused.await, "disk_full");
+    assert_code!(broker.cancel_scheduled(name, "a").await, "disk_full");
     pass(&node, HOUR);
     expect(broker, name, &[], &["a"]).await;
     store.set_health(Health::Ok);
@@ -181,9 +181,7 @@ async fn a_full_disk_refuses_new_messages_and_loses_none() {
 #[tokio::test(start_paused = true)]
 async fn a_clock_jump_releases_messages_only_once_it_has_lasted() {
     let (node, name) = (Node::on_memory(&MemoryStore::new()).await, topic("t"));
-    schedule(&node.broker, &name, delayed("later", HOUR))
-        .await
-        .unwrap();
+    delay(&node.broker, &name, "later", HOUR).await;
     node.clock.set(100_000_000);
     let past = DelayedMessage {
         due: DeliveryTime::At(time(0)),
@@ -198,16 +196,13 @@ async fn a_clock_jump_releases_messages_only_once_it_has_lasted() {
 
 #[tokio::test(start_paused = true)]
 async fn a_release_interrupted_beyond_the_id_window_delivers_once() {
-    let store = MemoryStore::new();
-    let (node, name) = (Node::on_memory(&store).await, topic("t"));
-    schedule(&node.broker, &name, delayed("a", HOUR))
-        .await
-        .unwrap();
+    let ((node, store), name) = (Node::in_memory().await, topic("t"));
+    delay(&node.broker, &name, "a", HOUR).await;
     store.hold();
     pass(&node, HOUR);
     for step in ["the release is recorded", "the message is published"] {
         eventually(step, || store.queued() == 1).await;
-        let cancelled = node.broker.cancel_scheduled(&name, "a").await;
+        let cancelled = node.cancel_scheduled(&name, "a").await;
         assert_eq!(cancelled, Err(ScheduleError::Delivering));
         store.let_through(1);
     }
@@ -223,28 +218,20 @@ async fn a_release_interrupted_beyond_the_id_window_delivers_once() {
 #[tokio::test(start_paused = true)]
 async fn messages_follow_their_topic_through_changes_but_not_a_deletion() {
     let node = Node::on_memory(&MemoryStore::new()).await;
-    let (broker, name) = (&node.broker, &node.topic("t", 4).await);
-    schedule(broker, name, delayed("old", HOUR)).await.unwrap();
+    let (broker, name) = (&node.broker, &node.add_topic("t", 4).await);
+    delay(broker, name, "old", HOUR).await;
     broker.delete_topic(name).await.unwrap();
-    node.topic("t", 4).await;
+    node.add_topic("t", 4).await;
     let pinned = DelayedMessage {
         partition: Some(PartitionIndex(3)),
         ..delayed("a", HOUR)
     };
     schedule(broker, name, pinned).await.unwrap();
-    broker.switch_mode(name, Mode::Gossip, None).await.unwrap();
-    schedule(broker, name, delayed("b", HOUR * 2))
-        .await
-        .unwrap();
-    broker
-        .switch_mode(name, Mode::Leader, Some(1))
-        .await
-        .unwrap();
-    until(
-        async || waiting(broker, name).await,
-        |it| *it == Some(vec!["a".into(), "b".into()]),
-    )
-    .await;
+    broker.switch(name, Mode::Gossip, None).await;
+    delay(broker, name, "b", HOUR * 2).await;
+    broker.switch(name, Mode::Leader, Some(1)).await;
+    let ids = async || waiting(broker, name).await;
+    until(ids, |it| *it == Some(vec!["a".into(), "b".into()])).await;
     pass(&node, HOUR * 2);
     eventually("no message is left", || {
         broker.monitor().scheduled().messages == 0
@@ -280,18 +267,14 @@ async fn a_message_that_its_topic_refuses_waits_and_blocks_no_other() {
 
 #[tokio::test(start_paused = true)]
 async fn compacting_the_log_keeps_the_waiting_messages() {
-    let store = MemoryStore::new();
-    let (node, name) = (Node::on_memory(&store).await, topic("t"));
+    let ((node, store), name) = (Node::in_memory().await, topic("t"));
     let first = vec![delayed("a", HOUR), delayed("b", HOUR)];
-    node.broker
-        .schedule(&name, first, Acks::Usual)
-        .await
-        .unwrap();
+    node.schedule(&name, first, Acks::Usual).await.unwrap();
     for _ in 0..12 {
         let mut large = delayed("large", HOUR);
         large.record.value = Some(vec![0; 1 << 20].into());
         schedule(&node.broker, &name, large).await.unwrap();
-        node.broker.cancel_scheduled(&name, "large").await.unwrap();
+        node.cancel_scheduled(&name, "large").await.unwrap();
     }
     let size = || -> u64 {
         let partitions = store.partitions().into_iter();
@@ -304,9 +287,7 @@ async fn compacting_the_log_keeps_the_waiting_messages() {
     };
     eventually("the log is compacted", || size() < 4 << 20).await;
     let node = node.reopen_on(store.clone()).await.unwrap();
-    schedule(&node.broker, &name, delayed("c", HOUR))
-        .await
-        .unwrap();
+    delay(&node.broker, &name, "c", HOUR).await;
     pass(&node, HOUR);
     expect(&node.broker, &name, &["a", "b", "c"], &[]).await;
 }

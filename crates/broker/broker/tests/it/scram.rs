@@ -9,6 +9,7 @@ use login::{LoginProof, ScramCredential, ScramExchange, ScramStart};
 use model::NodeId;
 
 use crate::cluster::Hub;
+use crate::fixtures::assert_mentions;
 
 async fn start(node: &Broker, user: &str) -> ScramExchange {
     let first = ScramStart::parse(format!("n,,n={user},r=x").as_bytes()).unwrap();
@@ -52,7 +53,7 @@ async fn a_stale_node_challenges_with_the_newest_salt() {
     add_root(&nodes[0].broker).await;
     hub.set_stale(NodeId(1), true);
     let change = credential("a");
-    nodes[0].broker.change_scram("ann", &change).await.unwrap();
+    nodes[0].change_scram("ann", &change).await.unwrap();
     assert_eq!(
         parameters(&nodes[1].broker, "ann").await,
         "s=c2FsdA==,i=4096"
@@ -89,7 +90,7 @@ async fn importing_credentials_needs_all_nodes_to_be_upgraded() {
     add_root(node).await;
     hub.register_older(NodeId(1));
     let why = node.change_scram("ann", &change).await.unwrap_err();
-    assert!(why.to_string().contains("an older release"), "{why}");
+    assert_mentions(why, "an older release");
     assert_eq!(node.users().len(), 1);
 
     let (hub, nodes) = Hub::of(2).await;

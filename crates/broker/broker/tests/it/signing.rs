@@ -6,35 +6,32 @@ use model::{Mode, NodeId, PartitionId, PartitionIndex, Record};
 use seglog::{Reader as _, Store as _};
 use test_broker::{eventually, options};
 
+use crate::calls::Calls as _;
 use crate::cluster::Hub;
-use crate::gossip::{Reader, numbered_texts, send};
-use crate::node::topic;
+use crate::fixtures::{assert_code, numbered_texts, topic_in_mode};
+use crate::gossip::Reader;
 
 fn new(mode: Mode) -> NewTopic {
     NewTopic {
-        replication_factor: Some(3),
-        mode,
         kind: TopicKind::Signed,
-        ..NewTopic::named(topic("news"))
+        ..topic_in_mode("news", mode, Some(3))
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn signed_batches_reach_every_node_and_readers_see_no_signature() {
     let (hub, mut nodes) = Hub::of(3).await;
-    let created = nodes[0].broker.create_topic(new(Mode::Gossip)).await;
-    let created = created.unwrap();
+    let created = nodes[0].create(new(Mode::Gossip)).await;
     assert!(created.is_signed);
-    let refused = nodes[0].broker.set_compaction(&created.name, true).await;
-    assert_eq!(refused.unwrap_err().code().as_str(), "invalid_setting");
+    let refused = nodes[0].set_compaction(&created.name, true).await;
+    assert_code!(refused, "invalid_setting");
     let mut expected = vec![Vec::new(); nodes.len()];
     for (id, node) in nodes.iter().enumerate() {
         expected[id] = numbered_texts(id, 0..5);
-        send(&node.broker, &created.name, &expected[id]).await;
+        node.send_texts(&created.name, &expected[id]).await;
     }
     for node in &nodes {
-        let mut reader = Reader::default();
-        reader.read_all(&node.broker, &created.name, 15).await;
+        let reader = Reader::of(&node.broker, &created.name, 15).await;
         reader.check(&expected);
     }
     let catalog = hub.catalog();
@@ -48,14 +45,11 @@ async fn signed_batches_reach_every_node_and_readers_see_no_signature() {
         assert!(batches.len() >= 2 && batches.iter().all(|it| it.header().is_signed));
     }
 
-    let (dir, store) = nodes.remove(2).crash();
-    hub.forget(NodeId(2));
-    let again = hub.start_on(NodeId(2), dir, store, options()).await;
-    nodes.push(again.unwrap());
+    let crashed = hub.crash(nodes.remove(2));
+    nodes.push(hub.restart(crashed, options()).await);
     expected[2].extend(numbered_texts(2, 5..8));
-    send(&nodes[2].broker, &created.name, &expected[2][5..]).await;
-    let mut reader = Reader::default();
-    reader.read_all(&nodes[0].broker, &created.name, 18).await;
+    nodes[2].send_texts(&created.name, &expected[2][5..]).await;
+    let reader = Reader::of(&nodes[0].broker, &created.name, 18).await;
     reader.check(&expected);
     eventually("one key each", || {
         let catalog = hub.catalog();
@@ -73,21 +67,18 @@ async fn the_largest_batches_can_be_read_with_their_signatures() {
     let mut new = new(Mode::Gossip);
     new.replication_factor = None;
     new.settings.max_message_bytes = Some(BATCH_BYTES_MAX);
-    let created = nodes[0].broker.create_topic(new).await.unwrap();
+    let created = nodes[0].create(new).await;
     let publish = |bytes: usize| {
         let record = Record {
             value: Some(vec![b'x'; bytes].into()),
             ..Record::default()
         };
-        nodes[0]
-            .broker
-            .publish(Publish::new(&created.name, vec![record]), Acks::Usual)
+        nodes[0].publish(Publish::new(&created.name, vec![record]), Acks::Usual)
     };
     // The batch fits the limit, but not with its signature.
-    let refused = publish(BATCH_BYTES_MAX - 100).await;
-    assert_eq!(refused.unwrap_err().code().as_str(), "message_too_large");
+    assert_code!(publish(BATCH_BYTES_MAX - 100).await, "message_too_large");
     publish(BATCH_BYTES_MAX - 200).await.unwrap();
-    let index = nodes[0].broker.topic(&created.name).unwrap().partitions[0].index;
+    let index = nodes[0].topic(&created.name).unwrap().partitions[0].index;
     let log = PartitionId {
         topic: created.id,
         index,
@@ -105,7 +96,7 @@ async fn the_largest_batches_can_be_read_with_their_signatures() {
 #[tokio::test(start_paused = true)]
 async fn only_gossip_topics_are_signed() {
     let (hub, nodes) = Hub::of(3).await;
-    let refused = nodes[0].broker.create_topic(new(Mode::Leader)).await;
-    assert_eq!(refused.unwrap_err().code().as_str(), "invalid_setting");
+    let refused = nodes[0].create_topic(new(Mode::Leader)).await;
+    assert_code!(refused, "invalid_setting");
     assert!(!hub.catalog().has_signed());
 }

@@ -4,14 +4,15 @@ use std::path::{Path, PathBuf};
 
 use broker::{OpenError, bind};
 use catalog::{Addresses, Command, PeerIdentity, Registration};
-use model::{BootId, Incarnation, NodeId, PartitionIndex, Site, StorageId, Timestamp};
+use model::{BootId, Incarnation, NodeId, Site, StorageId, Timestamp};
 use tempfile::TempDir;
 use test_broker::{data_dir, options};
 
+use crate::calls::Calls as _;
 use crate::cluster::Hub;
+use crate::fixtures::{assert_mentions, new_topic, texts, topic};
 use crate::memory::MemoryStore;
-use crate::node::{Engine, open_store, texts};
-use crate::reconcile::{new_topic, read_all, send};
+use crate::node::{Engine, open_store};
 
 fn boot(n: u8) -> BootId {
     BootId::from_bytes([n; 16])
@@ -62,16 +63,14 @@ fn put(from: &Path, to: &Path) {
     std::fs::copy(from, to).unwrap();
 }
 
-async fn run(hub: &std::sync::Arc<Hub>, dir: &TempDir, claim: &PeerIdentity, topic: &str) {
+async fn run(hub: &std::sync::Arc<Hub>, dir: &TempDir, claim: &PeerIdentity, name: &str) {
     bind(dir.path(), claim).unwrap();
     hub.agree(&registration(claim)).unwrap();
     let store = open_store(Engine::Log, dir);
     let opened = hub.open_bound(NodeId(0), dir, store, options());
     let broker = opened.await.unwrap();
-    broker.create_topic(new_topic(topic, 1)).await.unwrap();
-    send(&broker, topic, PartitionIndex(0), topic)
-        .await
-        .unwrap();
+    broker.create(new_topic(name, 1)).await;
+    broker.send_one(&topic(name), 0, name).await;
     broker.close().await;
     hub.forget(NodeId(0));
 }
@@ -106,8 +105,8 @@ async fn a_lost_or_older_hark_db_prevents_startup() {
     let store = open_store(Engine::Log, &dir);
     let opened = hub.open_bound(NodeId(0), &dir, store, options());
     let broker = opened.await.unwrap();
-    for topic in ["first", "second", "third"] {
-        assert_eq!(texts(&read_all(&broker, topic).await), [topic]);
+    for name in ["first", "second", "third"] {
+        assert_eq!(texts(&broker.read_all(&topic(name)).await), [name]);
     }
     broker.close().await;
 }
@@ -162,5 +161,5 @@ async fn a_boot_that_the_catalog_lacks_cannot_open_the_broker() {
     let Err(OpenError::Foreign(why)) = opened.await else {
         panic!("it was opened");
     };
-    assert!(why.to_string().contains("registered"), "{why}");
+    assert_mentions(why, "registered");
 }

@@ -7,9 +7,9 @@ use model::limits::TOPICS_AWAITED_MAX;
 use model::{Mode, NodeId, TopicName};
 use test_broker::{eventually, options};
 
+use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::gossip::{cluster_with, numbered_texts, send};
-use crate::node::topic;
+use crate::fixtures::{assert_code, assert_mentions, numbered_texts, topic};
 
 fn listed(broker: &Broker, name: &TopicName) -> Option<Vec<u16>> {
     let entry = broker
@@ -28,17 +28,12 @@ async fn until_listed(nodes: &[ClusterNode], name: &TopicName, expected: Option<
 
 async fn set(through: &ClusterNode, name: &TopicName, node: u16, is_on: bool) {
     let topics = std::slice::from_ref(name);
-    let changed = through
-        .broker
-        .subscribe_node(topics, Some(NodeId(node)), is_on);
+    let changed = through.subscribe_node(topics, Some(NodeId(node)), is_on);
     changed.await.unwrap();
 }
 
 async fn restart(hub: &Arc<Hub>, node: ClusterNode) -> ClusterNode {
-    let id = node.id;
-    hub.forget(id);
-    let (dir, store) = node.crash();
-    hub.start_on(id, dir, store, options()).await.unwrap()
+    hub.restart(hub.crash(node), options()).await
 }
 
 #[tokio::test(start_paused = true)]
@@ -50,20 +45,14 @@ async fn a_subscription_lasts_from_before_the_topic_until_its_deletion() {
     until_listed(&nodes, &name, Some(&[2])).await;
 
     let admin = nodes[0].broker.clone();
-    admin
-        .create_topic(NewTopic::named(name.clone()))
-        .await
-        .unwrap();
+    admin.create(NewTopic::named(name.clone())).await;
     admin.repartition(&name, 3).await.unwrap();
-    admin.switch_mode(&name, Mode::Gossip, None).await.unwrap();
+    admin.switch(&name, Mode::Gossip, None).await;
     until_listed(&nodes, &name, Some(&[2])).await;
-    admin.switch_mode(&name, Mode::Leader, None).await.unwrap();
+    admin.switch(&name, Mode::Leader, None).await;
     let last = nodes.pop().unwrap();
     nodes.push(restart(&hub, last).await);
-    assert_eq!(
-        nodes[2].broker.monitor().status().subscriptions,
-        [topic("news")]
-    );
+    assert_eq!(nodes[2].monitor().status().subscriptions, [topic("news")]);
     until_listed(&nodes, &name, Some(&[2])).await;
 
     set(&nodes[1], &name, 1, true).await;
@@ -74,10 +63,7 @@ async fn a_subscription_lasts_from_before_the_topic_until_its_deletion() {
 
     admin.delete_topic(&name).await.unwrap();
     until_listed(&nodes, &name, None).await;
-    admin
-        .create_topic(NewTopic::named(name.clone()))
-        .await
-        .unwrap();
+    admin.create(NewTopic::named(name.clone())).await;
     until_listed(&nodes, &name, Some(&[])).await;
 }
 
@@ -85,26 +71,23 @@ async fn a_subscription_lasts_from_before_the_topic_until_its_deletion() {
 async fn a_subscribed_node_gets_the_messages_once_the_topic_is_gossiped() {
     let (_hub, nodes) = Hub::of(3).await;
     let (name, admin) = (topic("news"), &nodes[0].broker);
-    admin
-        .create_topic(NewTopic::named(name.clone()))
-        .await
-        .unwrap();
+    admin.create(NewTopic::named(name.clone())).await;
     for node in 0..3 {
         set(&nodes[0], &name, node, true).await;
     }
-    let switched = admin.switch_mode(&name, Mode::Gossip, None).await.unwrap();
+    let switched = admin.switch(&name, Mode::Gossip, None).await;
     assert_eq!(switched.homes, 1);
     until_applied(&nodes).await;
-    send(admin, &name, &numbered_texts(0, 0..5)).await;
+    admin.send_texts(&name, &numbered_texts(0, 0..5)).await;
     for node in &nodes {
-        let stored = || node.broker.topic(&name).unwrap().totals().records;
+        let stored = || node.topic(&name).unwrap().totals().records;
         eventually("the messages are stored without a reader", || stored() == 5).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_subscription_waits_for_an_unreachable_node() {
-    let (hub, mut nodes, kept) = cluster_with(3, 3).await;
+    let (hub, mut nodes, kept) = Hub::with_gossip_topic(3, 3).await;
     let cancelled = topic("other");
     hub.part([NodeId(2)]);
     set(&nodes[0], &kept, 2, true).await;
@@ -115,7 +98,7 @@ async fn a_subscription_waits_for_an_unreachable_node() {
     set(&nodes[1], &cancelled, 2, false).await;
 
     hub.part([]);
-    let own = || nodes[2].broker.monitor().status().subscriptions;
+    let own = || nodes[2].monitor().status().subscriptions;
     eventually("the subscription is delivered", || !own().is_empty()).await;
     assert_eq!(own(), std::slice::from_ref(&kept));
     until_listed(&nodes, &cancelled, None).await;
@@ -126,13 +109,8 @@ async fn a_subscription_waits_for_an_unreachable_node() {
     set(&nodes[0], &kept, 2, true).await;
     hub.part([NodeId(2)]);
     let topics = [kept];
-    let ended = nodes[0]
-        .broker
-        .subscribe_node(&topics, Some(NodeId(2)), false);
-    assert_eq!(
-        ended.await.unwrap_err().code().as_str(),
-        "cluster_unavailable"
-    );
+    let ended = nodes[0].subscribe_node(&topics, Some(NodeId(2)), false);
+    assert_code!(ended.await, "cluster_unavailable");
 }
 
 #[tokio::test(start_paused = true)]
@@ -153,7 +131,7 @@ async fn subscribing_to_too_many_topics_changes_nothing() {
         .subscribe_node(&names, other, true)
         .await
         .unwrap_err();
-    assert!(refused.to_string().contains("at most 1000"), "{refused}");
+    assert_mentions(refused, "at most 1000");
     assert_eq!(broker.subscribers(), []);
     // Repeating an accepted request does not count again.
     for _ in 0..2 {
@@ -167,21 +145,16 @@ async fn subscribing_to_too_many_topics_changes_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn subscriptions_stored_by_an_earlier_release_are_kept() {
-    let (hub, mut nodes, gossiped) = cluster_with(1, 1).await;
+    let (hub, mut nodes, gossiped) = Hub::with_gossip_topic(1, 1).await;
     let awaited = topic("later");
     set(&nodes[0], &gossiped, 0, true).await;
     set(&nodes[0], &awaited, 0, true).await;
-    hub.forget(NodeId(0));
-    let (dir, store) = nodes.remove(0).crash();
+    let crashed = hub.crash(nodes.remove(0));
     // Keep only what earlier releases wrote: the log of `__subscriptions` and the table `awaited`.
-    let database = rusqlite::Connection::open(dir.path().join("hark.db")).unwrap();
+    let database = rusqlite::Connection::open(crashed.dir.path().join("hark.db")).unwrap();
     database.execute("DROP TABLE profiles", []).unwrap();
     drop(database);
-    nodes.push(
-        hub.start_on(NodeId(0), dir, store, options())
-            .await
-            .unwrap(),
-    );
+    nodes.push(hub.restart(crashed, options()).await);
     until_listed(&nodes, &gossiped, Some(&[0])).await;
     until_listed(&nodes, &awaited, Some(&[0])).await;
 }

@@ -6,32 +6,25 @@ use std::time::Duration;
 
 use broker::{Acks, Broker, Delivered, NewTopic, Publish, PublishError, Start};
 use bytes::Bytes;
-use model::{Mode, NodeId, Offset, PartitionIndex, Record, TopicName};
+use model::{Mode, NodeId, Offset, PartitionIndex, TopicName};
 use test_broker::{Retry, eventually, until};
 use tokio::time::Instant;
 use wire::cursor::Cursor;
 
-use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::fetch::ReadOne as _;
-use crate::groups::group_poll;
+use crate::calls::Calls as _;
+use crate::cluster::{ClusterNode, Hub};
+use crate::fixtures::{
+    assert_code, group_poll, keyed, poll, producer_batch, texts, timed, topic, topic_in_mode,
+};
 use crate::load::Load;
-use crate::node::{AppendAcked, poll, record, texts, time, topic};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const KEYS: usize = 6;
 
 async fn cluster(mode: Mode) -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
-    let (hub, nodes) = Hub::of(3).await;
-    let name = topic("news");
-    let new = NewTopic {
-        partitions: (mode == Mode::Leader).then_some(4),
-        replication_factor: Some(3),
-        mode,
-        ..NewTopic::named(name.clone())
-    };
-    nodes[0].broker.create_topic(new).await.unwrap();
-    until_applied(&nodes).await;
-    (hub, nodes, name)
+    let mut new = topic_in_mode("news", mode, Some(3));
+    new.partitions = (mode == Mode::Leader).then_some(4);
+    Hub::with_topic(3, new).await
 }
 
 async fn publish(
@@ -40,10 +33,7 @@ async fn publish(
     key: usize,
     number: usize,
 ) -> Result<(), PublishError> {
-    let record = Record {
-        key: Some(Bytes::from(format!("key-{key}"))),
-        ..record(&format!("{key}:{number}"))
-    };
+    let record = keyed(&format!("key-{key}"), &format!("{key}:{number}"));
     let publish = Publish::new(&name, vec![record]);
     broker.publish(publish, Acks::Usual).await.map(drop)
 }
@@ -112,7 +102,7 @@ async fn changed_under_load(first: Mode, changes: &[(Mode, Option<u32>)]) {
     let readers: Vec<_> = readers.collect();
     for (mode, partitions) in changes {
         load.until_more(330).await;
-        let switched = nodes[1].broker.switch_mode(&name, *mode, *partitions);
+        let switched = nodes[1].switch_mode(&name, *mode, *partitions);
         let switched = switched.await.unwrap();
         assert_eq!(switched.mode, *mode);
         let count = switched.partitions.len() as u32;
@@ -157,10 +147,7 @@ async fn a_topic_switches_to_leader_mode_and_back() {
 async fn selected_partitions_are_read_across_a_repartitioning() {
     let (_hub, nodes, name) = cluster(Mode::Leader).await;
     let broker = &nodes[0].broker;
-    let send = async |partition: u32, text: &str| {
-        let publish = Publish::new(&name, vec![record(text)]).to(PartitionIndex(partition));
-        broker.publish(publish, Acks::Usual).await.unwrap();
-    };
+    let send = |partition, text| broker.send_one(&name, partition, text);
     send(1, "one").await;
     send(2, "other").await;
     broker.repartition(&name, 6).await.unwrap();
@@ -189,27 +176,18 @@ async fn selected_partitions_are_read_across_a_repartitioning() {
     }
 }
 
-async fn send(broker: &Broker, name: &TopicName, texts: &[&str]) {
-    let publish = Publish::new(name, texts.iter().map(|text| record(text)).collect());
-    broker.publish(publish, Acks::Usual).await.unwrap();
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_group_finishes_the_predecessor_before_the_successor() {
     let (_hub, nodes, name) = cluster(Mode::Leader).await;
-    send(&nodes[0].broker, &name, &["0:0", "0:1", "0:2"]).await;
-    nodes[0]
-        .broker
-        .switch_mode(&name, Mode::Gossip, None)
-        .await
-        .unwrap();
-    send(&nodes[1].broker, &name, &["0:3", "0:4"]).await;
+    nodes[0].send_texts(&name, &["0:0", "0:1", "0:2"]).await;
+    nodes[0].switch(&name, Mode::Gossip, None).await;
+    nodes[1].send_texts(&name, &["0:3", "0:4"]).await;
     let (mut read, mut done, retry) = (Read::default(), None::<Cursor>, Retry::start());
     while read.1 < 5 {
         retry.pause(&read.0).await;
         let mut poll = group_poll(&name, "one");
         poll.done = done;
-        let polled = nodes[2].broker.group_poll(poll, None).await.unwrap().polled;
+        let polled = nodes[2].poll_group(poll).await.polled;
         read.take(&polled.records);
         done = Some(polled.cursor);
     }
@@ -225,29 +203,19 @@ async fn last_of_key_spans_a_mode_change_on_every_node() {
     let (_hub, nodes, name) = cluster(Mode::Leader).await;
     let key = Bytes::from_static(b"key");
     let send = async |node: usize, text: &str, at: u64| {
-        let publish = Publish::new(
-            &name,
-            vec![Record {
-                key: Some(key.clone()),
-                timestamp: Some(time(at)),
-                ..record(text)
-            }],
-        );
-        nodes[node]
-            .broker
-            .publish(publish, Acks::Usual)
-            .await
-            .unwrap();
+        let mut record = timed(at, text);
+        record.key = Some(key.clone());
+        nodes[node].submit(Publish::new(&name, vec![record])).await;
     };
     let is_last = async |text: &str| {
         for node in &nodes {
-            let last = async || node.broker.last_of_key(&name, &key).await.unwrap();
+            let last = async || node.last_of_key(&name, &key).await.unwrap();
             until(last, |it| texts(&[it.clone().unwrap()]) == [text]).await;
         }
     };
     send(0, "led", 9).await;
     let broker = &nodes[0].broker;
-    broker.switch_mode(&name, Mode::Gossip, None).await.unwrap();
+    broker.switch(&name, Mode::Gossip, None).await;
     is_last("led").await;
     send(2, "second", 2).await;
     send(1, "third", 3).await;
@@ -259,12 +227,12 @@ async fn last_of_key_spans_a_mode_change_on_every_node() {
 async fn start_positions_span_a_mode_change() {
     let (_hub, nodes, name) = cluster(Mode::Leader).await;
     let broker = &nodes[0].broker;
-    send(broker, &name, &["0:0"]).await;
-    broker.switch_mode(&name, Mode::Gossip, None).await.unwrap();
+    broker.send_texts(&name, &["0:0"]).await;
+    broker.switch(&name, Mode::Gossip, None).await;
     let last = broker.last(&name).await.unwrap().unwrap();
     assert_eq!(texts(&[last]), ["0:0"]);
     let latest = broker.resolve(&name, &Start::Latest).await.unwrap();
-    send(broker, &name, &["0:1"]).await;
+    broker.send_texts(&name, &["0:1"]).await;
     for (start, expected) in [
         (Start::Earliest, vec!["0:0", "0:1"]),
         (Start::Offset(Offset::ZERO), vec!["0:0", "0:1"]),
@@ -272,7 +240,7 @@ async fn start_positions_span_a_mode_change() {
     ] {
         let (mut found, mut start) = (Vec::new(), start);
         while found.len() < expected.len() {
-            let polled = broker.poll(poll(&name, start)).await.unwrap();
+            let polled = broker.poll_from(&name, start).await;
             found.extend(texts(&polled.records));
             start = Start::Cursor(polled.cursor);
         }
@@ -281,7 +249,7 @@ async fn start_positions_span_a_mode_change() {
     assert_eq!(broker.topics().len(), 1);
     // The topic is already in gossip mode, and the invalid partition count is not ignored.
     let refused = broker.switch_mode(&name, Mode::Gossip, Some(4)).await;
-    assert_eq!(refused.unwrap_err().code().as_str(), "invalid_setting");
+    assert_code!(refused, "invalid_setting");
     broker.delete_topic(&name).await.unwrap();
     assert_eq!(broker.topics().len(), 0);
     let gone = broker.resolve(&name, &Start::Earliest).await.unwrap();
@@ -292,7 +260,7 @@ async fn all_from(broker: &Broker, name: &TopicName, start: Start, count: usize)
     let (mut all, mut start, begun) = (Vec::new(), start, Instant::now());
     while all.len() < count {
         assert!(begun.elapsed() < TIMEOUT, "{:?}", texts(&all));
-        let polled = broker.poll(poll(name, start)).await.unwrap();
+        let polled = broker.poll_from(name, start).await;
         all.extend(polled.records);
         start = Start::Cursor(polled.cursor);
     }
@@ -306,15 +274,14 @@ async fn offsets_only_grow_however_fast_the_mode_changes() {
     let mut count = 0;
     for mode in [Mode::Gossip, Mode::Leader, Mode::Gossip, Mode::Leader] {
         for _ in 0..5 {
-            send(broker, &name, &[&format!("0:{count}")]).await;
+            broker.send_texts(&name, &[&format!("0:{count}")]).await;
             count += 1;
         }
         broker
-            .switch_mode(&name, mode, Some(1).filter(|_| mode == Mode::Leader))
-            .await
-            .unwrap();
+            .switch(&name, mode, Some(1).filter(|_| mode == Mode::Leader))
+            .await;
     }
-    send(broker, &name, &["0:20"]).await;
+    broker.send_texts(&name, &["0:20"]).await;
     let all = all_from(broker, &name, Start::Earliest, 21).await;
     let offsets = all.iter().map(|record| (record.partition, record.offset));
     let offsets: std::collections::BTreeSet<_> = offsets.collect();
@@ -331,10 +298,7 @@ async fn offsets_only_grow_however_fast_the_mode_changes() {
     let kept = all_from(broker, &name, Start::Earliest, 21).await;
     assert_eq!(kept.len(), 21, "a refused deletion deletes nothing");
     // Deleting records before an offset also covers the predecessors.
-    broker
-        .delete_records(&name, partition, before)
-        .await
-        .unwrap();
+    broker.delete_before(&name, partition, before).await;
     let left = all_from(broker, &name, Start::Earliest, 9).await;
     assert!(texts(&left).contains(&"0:12".to_owned()));
     assert!(
@@ -352,13 +316,13 @@ async fn the_minimum_isr_size_survives_changes_of_partitions_and_mode() {
         in_sync_min: Some(3),
         ..NewTopic::named(name.clone())
     };
-    broker.create_topic(new).await.unwrap();
+    broker.create(new).await;
     for (mode, partitions, expected) in [
         (Mode::Leader, Some(2), Some(3)),
         (Mode::Gossip, None, None),
         (Mode::Leader, None, Some(3)),
     ] {
-        let changed = broker.switch_mode(&name, mode, partitions).await.unwrap();
+        let changed = broker.switch(&name, mode, partitions).await;
         assert_eq!(changed.effective_in_sync_min(), expected);
     }
 }
@@ -368,26 +332,22 @@ async fn the_minimum_isr_size_survives_changes_of_partitions_and_mode() {
 async fn offsets_grow_even_if_an_isolated_node_missed_the_mode_change() {
     let (hub, nodes) = Hub::of(3).await;
     let name = topic("news");
-    let new = NewTopic {
-        mode: Mode::Gossip,
-        ..NewTopic::named(name.clone())
-    };
+    let new = topic_in_mode("news", Mode::Gossip, None);
     let (first, away) = (&nodes[0].broker, NodeId(2));
-    first.create_topic(new).await.unwrap();
-    send(first, &name, &["0:0", "0:1"]).await;
-    hub.cut(away, true);
-    hub.fence(away, true);
+    first.create(new).await;
+    first.send_texts(&name, &["0:0", "0:1"]).await;
+    hub.set_down(away, true);
     let switched = first.switch_mode(&name, Mode::Leader, Some(3)).await;
     let changed = switched.unwrap().created;
     eventually("the change is in the past", || first.now() > changed).await;
     let late = ["2:0", "2:1", "2:2", "2:3"];
     for text in late {
-        send(&nodes[2].broker, &name, &[text]).await;
+        nodes[2].send_texts(&name, &[text]).await;
     }
-    send(first, &name, &["1:0", "1:1", "1:2"]).await;
+    first.send_texts(&name, &["1:0", "1:1", "1:2"]).await;
     hub.fence(away, false);
     hub.cut(away, false);
-    send(first, &name, &["1:3", "1:4"]).await;
+    first.send_texts(&name, &["1:3", "1:4"]).await;
     for node in &nodes {
         let all = all_from(&node.broker, &name, Start::Earliest, 11).await;
         let mut ends = BTreeMap::new();
@@ -407,14 +367,11 @@ async fn a_successor_accepts_out_of_order_batches_from_before_the_change() {
     let broker = &nodes[0].broker;
     let grant = broker.new_producer().await.unwrap();
     let append = async |number| {
-        let batch = crate::idempotence::batch(grant, 0, number, &["x"]);
-        broker.append_acked(&name, PartitionIndex(0), batch).await
+        let batch = producer_batch(grant, number, &["x"]);
+        broker.append_to(&name, 0, batch).await
     };
     append(0).await.unwrap();
-    broker
-        .switch_mode(&name, Mode::Leader, Some(1))
-        .await
-        .unwrap();
+    broker.switch(&name, Mode::Leader, Some(1)).await;
     // Skip some sequence numbers, as if their batches had been in flight to a node that died.
     append(5).await.unwrap();
     for number in [2, 3, 6, 4, 7] {

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use broker::{NewTopic, Start};
 use model::Mode;
 
+use crate::calls::Calls as _;
+use crate::fixtures::{after, texts, topic};
 use crate::memory::MemoryStore;
-use crate::node::{Node, after, texts, topic};
+use crate::node::Node;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_record_is_readable_as_soon_as_it_is_acknowledged() {
@@ -18,7 +20,7 @@ async fn a_record_is_readable_as_soon_as_it_is_acknowledged() {
                 mode,
                 ..NewTopic::named(name.clone())
             };
-            node.broker.create_topic(new).await.unwrap();
+            node.create(new).await;
             let mut start = Start::Earliest;
             for text in (0..300).map(|number| number.to_string()) {
                 node.send(&name, &[&text]).await;

@@ -1,21 +1,17 @@
 //! Descriptions count the records from before changes of mode or partitions.
 
-use broker::{Acks, NewTopic, Publish, Totals};
+use broker::{Acks, NewTopic, Totals};
 use model::Mode;
 
+use crate::calls::Calls as _;
 use crate::cluster::{Hub, until_applied};
-use crate::gossip::{numbered_texts, send};
-use crate::node::{record, topic};
+use crate::fixtures::{numbered_texts, publish_of, topic};
 
 #[tokio::test(start_paused = true)]
 async fn every_node_counts_all_records_after_each_change() {
     let (_hub, nodes) = Hub::of(3).await;
     let (name, admin) = (topic("news"), &nodes[0].broker);
-    let created = admin
-        .create_topic(NewTopic::named(name.clone()))
-        .await
-        .unwrap()
-        .created;
+    let created = admin.create(NewTopic::named(name.clone())).await.created;
     let changes = [
         (Mode::Leader, Some(4)),
         (Mode::Gossip, None),
@@ -25,20 +21,17 @@ async fn every_node_counts_all_records_after_each_change() {
     let mut before = Totals::default();
     for (round, (mode, partitions)) in changes.into_iter().enumerate() {
         for node in &nodes {
-            node.broker.topic_detailed(&name).await.unwrap();
-            let records = numbered_texts(round, 0..10)
-                .into_iter()
-                .map(|text| record(&text));
-            let publish = Publish::new(&name, records.collect());
-            node.broker.publish(publish, Acks::All).await.unwrap();
+            node.topic_detailed(&name).await.unwrap();
+            let publish = publish_of(&name, &numbered_texts(round, 0..10));
+            node.publish(publish, Acks::All).await.unwrap();
         }
-        let changed = admin.switch_mode(&name, mode, partitions).await.unwrap();
+        let changed = admin.switch(&name, mode, partitions).await;
         assert_eq!(changed.created, created);
         until_applied(&nodes).await;
         let mut totals = before;
         for node in &nodes {
-            let listed = node.broker.topics_detailed().await.remove(0);
-            let described = node.broker.topic_detailed(&name).await.unwrap();
+            let listed = node.topics_detailed().await.remove(0);
+            let described = node.topic_detailed(&name).await.unwrap();
             for topic in [listed, described] {
                 totals = topic.totals();
                 assert_eq!(totals.records, before.records + 30, "{topic:?}");
@@ -57,22 +50,14 @@ async fn every_node_counts_all_records_after_each_change() {
 async fn an_unreachable_predecessor_is_reported() {
     let (hub, nodes) = Hub::of(2).await;
     let name = topic("news");
-    let created = nodes[0]
-        .broker
-        .create_topic(NewTopic::named(name.clone()))
-        .await
-        .unwrap();
-    send(&nodes[0].broker, &name, &numbered_texts(0, 0..5)).await;
-    nodes[0]
-        .broker
-        .switch_mode(&name, Mode::Gossip, None)
-        .await
-        .unwrap();
+    let created = nodes[0].create(NewTopic::named(name.clone())).await;
+    nodes[0].send_texts(&name, &numbered_texts(0, 0..5)).await;
+    nodes[0].switch(&name, Mode::Gossip, None).await;
     let leader = created.partitions[0].leader.unwrap();
     let other = nodes.iter().find(|node| node.id != leader).unwrap();
     until_applied(&nodes).await;
     hub.part([leader]);
-    let listed = other.broker.topics_detailed().await.remove(0);
+    let listed = other.topics_detailed().await.remove(0);
     let reasons = Vec::from_iter(listed.all_partitions().filter_map(|it| it.silence.as_ref()));
     assert!(
         matches!(&reasons[..], [why] if why.contains("before a change")),

@@ -6,8 +6,9 @@ use broker::{Broker, NewTopic, TopicKind, UserChanges};
 use model::{Mode, NodeId};
 use test_broker::options;
 
+use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub};
-use crate::node::topic;
+use crate::fixtures::topic;
 
 const DOWN: NodeId = NodeId(2);
 
@@ -66,8 +67,7 @@ async fn try_feature(broker: &Broker, feature: Feature) -> Result<(), String> {
 
 /// Starts nodes 0 and 1, and creates the topic `old`. Node [`DOWN`] is registered but never responds.
 async fn with_a_node_down(register: fn(&Hub, NodeId)) -> (Arc<Hub>, Vec<ClusterNode>) {
-    let hub = Hub::new(1);
-    (0..2).for_each(|id| hub.register(NodeId(id)));
+    let hub = Hub::registered(2);
     register(&hub, DOWN);
     hub.fence(DOWN, true);
     let mut nodes = Vec::new();
@@ -75,7 +75,7 @@ async fn with_a_node_down(register: fn(&Hub, NodeId)) -> (Arc<Hub>, Vec<ClusterN
         nodes.push(hub.start(NodeId(id), options()).await);
     }
     let old = NewTopic::named(topic("old"));
-    nodes[0].broker.create_topic(old).await.unwrap();
+    nodes[0].create(old).await;
     (hub, nodes)
 }
 

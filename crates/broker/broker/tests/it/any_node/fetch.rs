@@ -4,31 +4,30 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Commit, FetchError, GapReason, PartitionBatches, ReadRequest, Start};
+use broker::{FetchError, GapReason, PartitionBatches, ReadRequest, Start};
 use catalog::Command;
 use model::{NodeId, Offset, PartitionIndex, TopicName};
 use test_broker::eventually;
 use tokio::time::{Instant, timeout};
 use wire::cursor::Cursor;
 
-use super::{LONG, led_by, peek, polled, send, spread};
-use crate::cluster::{ClusterNode, Hub};
-use crate::fetch::ReadOne as _;
-use crate::node::{after, at, offset, texts, until_waiting};
+use super::{LONG, led_by, polled, spread};
+use crate::calls::Calls as _;
+use crate::cluster::{ClusterNode, Hub, polls_waiting};
+use crate::fixtures::{after, assert_code, at, offset, peek, texts};
 
 /// Creates three partitions on three nodes with five records each, and deletes the first two through a non-leader.
 async fn trimmed() -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
-    let (hub, nodes) = Hub::of(3).await;
-    let name = spread(&nodes, "t", 3).await;
+    let (hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
     for partition in 0..3 {
         for number in 0..5 {
             let text = format!("{partition} {number}");
-            send(&nodes[0].broker, &name, partition, &text).await;
+            nodes[0].send_one(&name, partition, &text).await;
         }
-        let leader = nodes[0].broker.topic(&name).unwrap().partitions[partition as usize].leader;
+        let leader = nodes[0].topic(&name).unwrap().partitions[partition as usize].leader;
         let other = nodes.iter().find(|node| Some(node.id) != leader).unwrap();
         let index = PartitionIndex(partition);
-        let left = other.broker.delete_records(&name, index, offset(2)).await;
+        let left = other.delete_records(&name, index, offset(2)).await;
         let left = left.unwrap().held.unwrap();
         assert_eq!((left.start.get(), left.end.get()), (2, 5));
     }
@@ -44,27 +43,28 @@ fn fetch(
     ReadRequest {
         min_bytes,
         wait,
-        ..crate::fetch::fetch(name, positions)
+        ..crate::fixtures::fetch(name, positions)
     }
 }
 
-fn batches(part: &PartitionBatches) -> (u32, Result<usize, &'static str>) {
-    let batches = part.batches.as_ref();
-    (
-        part.index.0,
-        batches.map(Vec::len).map_err(|error| error.code().as_str()),
-    )
+/// Returns each partition with its number of batches, or its error code.
+fn batch_counts(parts: &[PartitionBatches]) -> Vec<(u32, Result<usize, &'static str>)> {
+    let counts = parts.iter().map(|part| {
+        let count = part.batches.as_ref().map(Vec::len);
+        (part.index.0, count.map_err(|error| error.code().as_str()))
+    });
+    counts.collect()
 }
 
 #[tokio::test(start_paused = true)]
 async fn records_deleted_through_one_node_are_gone_for_all() {
     let (_hub, nodes, name) = trimmed().await;
     for node in &nodes {
-        let latest = node.broker.resolve(&name, &Start::Latest).await.unwrap();
+        let latest = node.resolve(&name, &Start::Latest).await.unwrap();
         let ends = (0..3).map(|partition| at(&latest, partition));
         assert_eq!(ends.collect::<Vec<_>>(), [Some(5); 3]);
-        let early = node.broker.resolve(&name, &Start::Offset(offset(1))).await;
-        assert_eq!(early.unwrap_err().code().as_str(), "offset_out_of_range");
+        let early = node.resolve(&name, &Start::Offset(offset(1))).await;
+        assert_code!(early, "offset_out_of_range");
 
         let zeros = (0..3).map(|partition| (PartitionIndex(partition), Offset::ZERO));
         let from_zero = Start::Cursor(Cursor::new(latest.topic(), zeros));
@@ -78,7 +78,7 @@ async fn records_deleted_through_one_node_are_gone_for_all() {
         assert!(read.gaps.iter().all(|gap| gap.reason == GapReason::Deleted));
 
         let index = PartitionIndex(0);
-        let beyond = node.broker.delete_records(&name, index, offset(6)).await;
+        let beyond = node.delete_records(&name, index, offset(6)).await;
         let expected = FetchError::OutOfRange {
             partition: index,
             wanted: offset(6),
@@ -94,11 +94,7 @@ async fn batches_are_fetched_through_any_node() {
     let (hub, nodes, name) = trimmed().await;
     let some = [(2, 2), (0, 4), (1, 0), (7, 0)];
     for node in &nodes {
-        let parts = node
-            .broker
-            .fetch(fetch(&name, &some, 1, Duration::ZERO))
-            .await;
-        let parts = parts.unwrap();
+        let parts = node.fetch(fetch(&name, &some, 1, Duration::ZERO)).await;
         let bounds = parts.iter().map(|part| (part.start.get(), part.end.get()));
         assert_eq!(bounds.collect::<Vec<_>>(), [(2, 5), (2, 5), (2, 5), (0, 0)]);
         let expected = [
@@ -107,47 +103,32 @@ async fn batches_are_fetched_through_any_node() {
             (1, Err("offset_out_of_range")),
             (7, Err("unknown_partition")),
         ];
-        assert_eq!(parts.iter().map(batches).collect::<Vec<_>>(), expected);
+        assert_eq!(batch_counts(&parts), expected);
     }
     hub.cut(NodeId(1), true);
     let lost = led_by(&nodes[0].broker, &name, NodeId(1))[0];
     let fetch = fetch(&name, &[(0, 2), (1, 2), (2, 2)], 1 << 20, LONG);
-    let parts = timeout(LONG, nodes[0].broker.fetch(fetch)).await.unwrap();
+    let parts = timeout(LONG, nodes[0].fetch(fetch)).await.unwrap();
     let expected = (0..3).map(|partition| match partition == lost {
         true => (partition, Err("leader_unavailable")),
         false => (partition, Ok(3)),
     });
-    let parts = parts.unwrap();
-    assert_eq!(
-        parts.iter().map(batches).collect::<Vec<_>>(),
-        expected.collect::<Vec<_>>()
-    );
+    assert_eq!(batch_counts(&parts), Vec::from_iter(expected));
     let index = PartitionIndex(lost);
-    let refused = nodes[0]
-        .broker
-        .delete_records(&name, index, offset(3))
-        .await;
-    assert_eq!(refused.unwrap_err().code().as_str(), "leader_unavailable");
+    let refused = nodes[0].delete_records(&name, index, offset(3)).await;
+    assert_code!(refused, "leader_unavailable");
 }
 
 #[tokio::test(start_paused = true)]
 async fn min_bytes_counts_the_batches_of_all_leaders() {
-    let (_hub, nodes) = Hub::of(3).await;
-    let name = spread(&nodes, "t", 3).await;
-    let waiting = {
-        let broker = nodes[0].broker.clone();
-        let fetch = fetch(&name, &[(0, 0), (1, 0), (2, 0)], 1_500, LONG);
-        tokio::spawn(async move { broker.fetch(fetch).await })
-    };
+    let (_hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
+    let waiting = nodes[0].spawn_fetch(fetch(&name, &[(0, 0), (1, 0), (2, 0)], 1_500, LONG));
     let long = "x".repeat(600);
     for partition in 0..3 {
-        eventually("the read waits", || {
-            nodes[0].broker.monitor().counters().polls_waiting > 0
-        })
-        .await;
-        send(&nodes[1].broker, &name, partition, &long).await;
+        eventually("the read waits", || nodes[0].polls_waiting() > 0).await;
+        nodes[1].send_one(&name, partition, &long).await;
     }
-    let parts = waiting.await.unwrap().unwrap();
+    let parts = waiting.await.unwrap();
     let batches = parts
         .iter()
         .map(|part| part.batches.as_ref().unwrap().len());
@@ -158,24 +139,19 @@ async fn min_bytes_counts_the_batches_of_all_leaders() {
 /// log.
 #[tokio::test(start_paused = true)]
 async fn waiting_fetches_fail_when_their_partition_restarts_on_a_new_leader() {
-    let (hub, nodes) = Hub::of(3).await;
-    let name = spread(&nodes, "t", 3).await;
+    let (hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
     let partition = led_by(&nodes[0].broker, &name, NodeId(1))[0];
-    send(&nodes[0].broker, &name, partition, "lost").await;
-    let waiting = [0, 1, 2].map(|node| {
-        let broker = nodes[node].broker.clone();
-        let fetch = fetch(&name, &[(partition, 1)], 1, LONG);
-        tokio::spawn(async move { broker.fetch(fetch).await })
-    });
-    let waits = |node: usize| nodes[node].broker.monitor().counters().polls_waiting;
-    eventually("all wait", || waits(0) + waits(1) + waits(2) >= 5).await;
+    nodes[0].send_one(&name, partition, "lost").await;
+    let waiting =
+        [0, 1, 2].map(|node| nodes[node].spawn_fetch(fetch(&name, &[(partition, 1)], 1, LONG)));
+    eventually("all wait", || polls_waiting(&nodes) >= 5).await;
     hub.agree(&Command::RemoveNode {
         id: NodeId(1),
         lose_partitions: true,
     })
     .unwrap();
     for waiting in waiting {
-        let fetched = timeout(LONG / 2, waiting).await.unwrap().unwrap().unwrap();
+        let fetched = timeout(LONG / 2, waiting).await.unwrap().unwrap();
         let error = fetched[0].batches.as_ref().unwrap_err();
         // Either the new log starts after the requested offset, or the new leader is not ready yet.
         let codes = ["offset_out_of_range", "leader_unavailable"];
@@ -186,30 +162,15 @@ async fn waiting_fetches_fail_when_their_partition_restarts_on_a_new_leader() {
 /// A node whose catalog still has the old topic accepts cursors and commits for the recreated topic.
 #[tokio::test(start_paused = true)]
 async fn a_stale_node_accepts_a_cursor_of_a_recreated_topic() {
-    let (hub, nodes) = Hub::of(2).await;
-    let name = spread(&nodes, "t", 2).await;
-    let commit = |group: usize, cursor: &Cursor| Commit {
-        group: format!("g{group}"),
-        consumer: None,
-        cursor: cursor.clone(),
-    };
-    let old = nodes[1]
-        .broker
-        .resolve(&name, &Start::Latest)
-        .await
-        .unwrap();
-    nodes[0].broker.commit(commit(0, &old)).await.unwrap();
+    let (hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
+    let old = nodes[1].resolve(&name, &Start::Latest).await.unwrap();
+    nodes[0].commit_for("g0", old.clone()).await;
     for again in 0..2 {
         hub.set_stale(NodeId(0), true);
-        nodes[1].broker.delete_topic(&name).await.unwrap();
-        let partitions = spread(&nodes[1..], "t", 2).await;
-        send(
-            &nodes[1].broker,
-            &partitions,
-            led_by(&nodes[1].broker, &name, NodeId(1))[0],
-            "new",
-        )
-        .await;
+        nodes[1].delete_topic(&name).await.unwrap();
+        spread(&nodes[1..], "t", 2).await;
+        let partition = led_by(&nodes[1].broker, &name, NodeId(1))[0];
+        nodes[1].send_one(&name, partition, "new").await;
         let read = polled(&nodes[1], peek(&name, Start::Earliest)).await;
         assert_eq!(texts(&read.records), ["new"]);
         if again == 0 {
@@ -218,11 +179,8 @@ async fn a_stale_node_accepts_a_cursor_of_a_recreated_topic() {
         } else {
             // The node with the stale catalog coordinates some of these groups.
             for group in 0..8 {
-                nodes[0]
-                    .broker
-                    .commit(commit(group, &read.cursor))
-                    .await
-                    .unwrap();
+                let group = format!("g{group}");
+                nodes[0].commit_for(&group, read.cursor.clone()).await;
             }
         }
         // A cursor of the deleted topic continues at the first record of the new one.
@@ -233,71 +191,60 @@ async fn a_stale_node_accepts_a_cursor_of_a_recreated_topic() {
 
 #[tokio::test(start_paused = true)]
 async fn a_hung_leader_does_not_delay_a_fetch() {
-    let (hub, nodes) = Hub::of(3).await;
-    let name = spread(&nodes, "t", 3).await;
+    let (hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
     let [first, second, mute] =
         [0, 1, 2].map(|node| led_by(&nodes[0].broker, &name, NodeId(node))[0]);
-    send(&nodes[0].broker, &name, first, "a").await;
-    send(&nodes[0].broker, &name, second, "b").await;
+    nodes[0].send_one(&name, first, "a").await;
+    nodes[0].send_one(&name, second, "b").await;
     hub.mute(NodeId(2));
     let begun = Instant::now();
     let all = [(first, 0), (second, 0), (mute, 0)];
-    let fetched = nodes[0].broker.fetch(fetch(&name, &all, 1, LONG)).await;
-    let fetched = fetched.unwrap();
-    let reported: Vec<_> = fetched.iter().map(batches).collect();
+    let fetched = nodes[0].fetch(fetch(&name, &all, 1, LONG)).await;
     let expected = [
         (first, Ok(1)),
         (second, Ok(1)),
         (mute, Err("leader_unavailable")),
     ];
-    assert_eq!(reported, expected);
+    assert_eq!(batch_counts(&fetched), expected);
     assert!(begun.elapsed() < Duration::from_secs(2));
 }
 
 /// A fetch waits for a dead leader before failing, so that a retrying client does not spin.
 #[tokio::test(start_paused = true)]
 async fn a_fetch_waits_for_an_unreachable_leader_before_it_fails() {
-    let (hub, nodes) = Hub::of(2).await;
-    let name = spread(&nodes, "t", 2).await;
+    let (hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
     let [local, gone] = [0, 1].map(|node| led_by(&nodes[0].broker, &name, NodeId(node))[0]);
-    send(&nodes[1].broker, &name, gone, "a").await;
+    nodes[1].send_one(&name, gone, "a").await;
     hub.cut(NodeId(1), true);
     let both = [(local, 0), (gone, 0)];
     let reported = [(local, Ok(0)), (gone, Err("leader_unavailable"))];
     for (wait, at_least) in [(Duration::from_millis(60), 60), (LONG, 1_000)] {
         let begun = Instant::now();
-        let fetched = nodes[0].broker.fetch(fetch(&name, &both, 1, wait)).await;
+        let fetched = nodes[0].fetch(fetch(&name, &both, 1, wait)).await;
         let waited = begun.elapsed();
-        let fetched: Vec<_> = fetched.unwrap().iter().map(batches).collect();
-        assert_eq!(fetched, reported);
+        assert_eq!(batch_counts(&fetched), reported);
         assert!(waited >= Duration::from_millis(at_least), "{waited:?}");
         assert!(waited < LONG / 2, "{waited:?}");
     }
-    let waiting = {
-        let (broker, fetch) = (nodes[0].broker.clone(), fetch(&name, &both, 1, LONG));
-        tokio::spawn(async move { broker.fetch(fetch).await })
-    };
-    until_waiting(&nodes[0].broker, 1).await;
+    let waiting = nodes[0].spawn_fetch(fetch(&name, &both, 1, LONG));
+    nodes[0].until_waiting(1).await;
     hub.cut(NodeId(1), false);
-    let fetched = waiting.await.unwrap().unwrap();
-    let fetched: Vec<_> = fetched.iter().map(batches).collect();
+    let fetched = batch_counts(&waiting.await.unwrap());
     assert_eq!(fetched, [(local, Ok(0)), (gone, Ok(1))]);
 }
 
 /// A partition that is listed twice is read from both offsets, whether its leader is local or remote.
 #[tokio::test(start_paused = true)]
 async fn a_partition_may_be_requested_twice() {
-    let (_hub, nodes) = Hub::of(2).await;
-    let name = spread(&nodes, "t", 2).await;
+    let (_hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
     for (node, other) in [(0, 1), (1, 0)] {
         let partition = led_by(&nodes[0].broker, &name, NodeId(node))[0];
         for text in ["a", "b"] {
-            send(&nodes[0].broker, &name, partition, text).await;
+            nodes[0].send_one(&name, partition, text).await;
         }
         for broker in [&nodes[usize::from(node)].broker, &nodes[other].broker] {
             let twice = fetch(&name, &[(partition, 1), (partition, 0)], 1, LONG);
-            let fetched = broker.fetch(twice).await.unwrap();
-            let reported: Vec<_> = fetched.iter().map(batches).collect();
+            let reported = batch_counts(&broker.fetch(twice).await);
             assert_eq!(reported, [(partition, Ok(1)), (partition, Ok(2))]);
         }
     }

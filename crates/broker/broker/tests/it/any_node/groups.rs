@@ -3,40 +3,32 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker::{Commit, GroupDescription, GroupError, GroupPoll, GroupPolled, GroupSubscribe, Start};
+use broker::{GroupDescription, GroupError, GroupPoll, Start};
+use futures_util::future::join_all;
 use model::{NodeId, PartitionIndex, TopicName};
 use test_broker::{Retry, eventually, options};
 use tokio::time::timeout;
 use wire::cursor::Cursor;
 
-use super::{LONG, led_by, send, spread};
-use crate::cluster::{ClusterNode, Hub};
-use crate::groups::mine;
-use crate::node::{Engine, Node, offset, open_store, texts, topic};
+use super::{LONG, led_by, spread};
+use crate::calls::Calls as _;
+use crate::cluster::{ClusterNode, Hub, polls_waiting};
+use crate::fixtures::{
+    assert_code, assigned, group_poll, lags, offset, subscription, texts, topic,
+};
+use crate::node::{Engine, Node};
 
-pub(super) fn group_poll(group: &str, topic: &TopicName, consumer: &str) -> GroupPoll {
+pub(super) fn poll_in(group: &str, topic: &TopicName, consumer: &str) -> GroupPoll {
     GroupPoll {
         group: group.to_owned(),
-        ..crate::groups::group_poll(topic, consumer)
+        ..group_poll(topic, consumer)
     }
-}
-
-pub(super) async fn poll_until(
-    node: &ClusterNode,
-    polling: &GroupPoll,
-    partitions: usize,
-) -> GroupPolled {
-    crate::groups::poll_until(&node.broker, polling.clone(), partitions).await
 }
 
 /// Creates `__groups`, and so assigns the coordinators, with an empty commit that creates no group.
 pub(crate) async fn choose_coordinators(node: &ClusterNode, name: &TopicName) {
-    let nothing = Commit {
-        group: "g".to_owned(),
-        consumer: None,
-        cursor: Cursor::new(node.broker.topic(name).unwrap().id, []),
-    };
-    node.broker.commit(nothing).await.unwrap();
+    let nothing = Cursor::new(node.topic(name).unwrap().id, []);
+    node.commit_for("g", nothing).await;
 }
 
 pub(crate) fn coordinator(hub: &Hub, group: &str) -> NodeId {
@@ -46,31 +38,30 @@ pub(crate) fn coordinator(hub: &Hub, group: &str) -> NodeId {
     topic.partition(index).unwrap().leader.unwrap()
 }
 
+/// Returns a group that `node` coordinates.
+pub(crate) fn group_at(hub: &Hub, node: NodeId) -> String {
+    let mut groups = (0..1_000).map(|number| format!("g{number}"));
+    groups.find(|it| coordinator(hub, it) == node).unwrap()
+}
+
 pub(super) fn one_group_per_node(hub: &Hub, nodes: &[ClusterNode]) -> Vec<String> {
-    let of = |node: &ClusterNode| {
-        let names = (0..).map(|number| format!("g{number}"));
-        names
-            .into_iter()
-            .find(|name| coordinator(hub, name) == node.id)
-    };
-    nodes.iter().filter_map(of).collect()
+    nodes.iter().map(|node| group_at(hub, node.id)).collect()
 }
 
 async fn describe(node: &ClusterNode, group: &str) -> GroupDescription {
-    node.broker.group(group).await.unwrap()
+    node.group(group).await.unwrap()
 }
 
 /// Two clients with one consumer name both get every message, so the group's description flags the name.
 #[tokio::test(start_paused = true)]
 async fn every_node_flags_a_consumer_name_that_two_clients_share() {
-    let (_hub, nodes) = Hub::of(2).await;
-    let name = spread(&nodes, "t", 2).await;
+    let (_hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
     choose_coordinators(&nodes[0], &name).await;
     let names = ["one", "one", "other"];
     let programs = names.iter().zip([0, 1, 1]).map(|(consumer, node)| {
         let poll = GroupPoll {
             wait: LONG,
-            ..group_poll("g", &name, consumer)
+            ..poll_in("g", &name, consumer)
         };
         let broker = nodes[node].broker.clone();
         tokio::spawn(async move {
@@ -83,7 +74,7 @@ async fn every_node_flags_a_consumer_name_that_two_clients_share() {
     for node in &nodes {
         let retry = Retry::start();
         loop {
-            let group = node.broker.group("g").await;
+            let group = node.group("g").await;
             let members = group.map(|group| group.members).unwrap_or_default();
             let shared = members.iter().filter(|member| member.is_shared);
             let shared: Vec<_> = shared.map(|member| member.consumer.as_deref()).collect();
@@ -102,104 +93,65 @@ async fn members_on_all_nodes_share_one_group() {
     let (hub, nodes) = Hub::without_balancer(3).await;
     let name = spread(&nodes, "t", 6).await;
     for partition in 0..6 {
-        send(&nodes[0].broker, &name, partition, &partition.to_string()).await;
+        nodes[0]
+            .send_one(&name, partition, &partition.to_string())
+            .await;
     }
     choose_coordinators(&nodes[1], &name).await;
     for group in one_group_per_node(&hub, &nodes) {
-        let polls = ["a", "b", "c"].map(|consumer| group_poll(&group, &name, consumer));
-        let polled = futures_util::future::join_all(
-            nodes
-                .iter()
-                .zip(&polls)
-                .map(|(node, poll)| poll_until(node, poll, 2)),
-        )
-        .await;
+        let polls = ["a", "b", "c"].map(|consumer| poll_in(&group, &name, consumer));
+        let members = nodes.iter().zip(polls);
+        let polled = join_all(members.map(|(node, poll)| node.poll_until(poll, 2))).await;
         let mut all = Vec::new();
         for (polled, (node, consumer)) in polled.iter().zip(nodes.iter().zip(["a", "b", "c"])) {
-            let expected: Vec<String> = mine(polled).iter().map(u32::to_string).collect();
+            let expected: Vec<String> = assigned(polled).iter().map(u32::to_string).collect();
             let mut read = texts(&polled.polled.records);
             read.sort_unstable();
             assert_eq!(read, expected);
             all.extend(read);
-            let commit = Commit {
-                group: group.clone(),
-                consumer: Some(consumer.to_owned()),
-                cursor: polled.polled.cursor.clone(),
-            };
-            node.broker.commit(commit).await.unwrap();
+            let committed = node.try_commit(&group, Some(consumer), polled.polled.cursor.clone());
+            committed.await.unwrap();
         }
         all.sort_unstable();
         assert_eq!(all, ["0", "1", "2", "3", "4", "5"]);
-        let descriptions = [0, 1, 2].map(|node| describe(&nodes[node], &group));
-        let [one, two, three] = descriptions;
+        let [one, two, three] = [0, 1, 2].map(|node| describe(&nodes[node], &group));
         let one = one.await;
         assert_eq!((&one, &one), (&two.await, &three.await));
         assert_eq!((one.state, one.members.len()), ("stable", 3));
-        let commits: Vec<_> = one
-            .commits
-            .iter()
-            .map(|c| (c.partition.0, c.offset.get(), c.lag))
-            .collect();
-        assert_eq!(commits, [0, 1, 2, 3, 4, 5].map(|p| (p, 1, Some(0))));
+        let expected = [0, 1, 2, 3, 4, 5].map(|p| (p, 1, Some(0)));
+        assert_eq!(lags(&one.commits), expected);
     }
     for node in &nodes {
-        let all = node.broker.groups().await.groups;
+        let all = node.groups().await.groups;
         let names: Vec<_> = all.iter().map(|group| group.name.clone()).collect();
         let mut expected = one_group_per_node(&hub, &nodes);
         expected.sort_unstable();
         assert_eq!(names, expected);
-        assert_eq!(
-            node.broker.monitor().status().groups,
-            1,
-            "each coordinates one"
-        );
-        let topics: Vec<_> = node.broker.topics().into_iter().map(|t| t.name).collect();
-        assert_eq!(
-            topics,
-            std::slice::from_ref(&name),
-            "internal topics are not listed"
-        );
+        assert_eq!(node.monitor().status().groups, 1, "one for each node");
+        let topics = Vec::from_iter(node.topics().into_iter().map(|it| it.name));
+        assert_eq!(topics, [topic("t")], "internal topics are not listed");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_waiting_member_is_woken_from_any_node() {
-    let (hub, nodes) = Hub::without_balancer(3).await;
-    let name = spread(&nodes, "t", 3).await;
-    choose_coordinators(&nodes[0], &name).await;
+    let (hub, nodes, name) = Hub::with_coordinators(3, 3).await;
     for (reader, group) in one_group_per_node(&hub, &nodes).into_iter().enumerate() {
         for owner in 0..3 {
             let node = &nodes[(reader + 1) % 3];
             let poll = GroupPoll {
-                wait: LONG,
                 auto_commit: true,
                 start: Start::Latest,
-                ..group_poll(&group, &name, "one")
+                ..poll_in(&group, &name, "one")
             };
-            poll_until(
-                node,
-                &GroupPoll {
-                    wait: Duration::ZERO,
-                    ..poll.clone()
-                },
-                3,
-            )
-            .await;
-            let waiting = {
-                let broker = node.broker.clone();
-                tokio::spawn(async move { broker.group_poll(poll, None).await })
-            };
-            let waiters = || {
-                nodes
-                    .iter()
-                    .map(|n| n.broker.monitor().counters().polls_waiting)
-                    .sum::<u64>()
-            };
+            node.poll_until(poll.clone(), 3).await;
+            let waiting = node.spawn_group_poll(GroupPoll { wait: LONG, ..poll });
+            let waiters = || polls_waiting(&nodes);
             eventually("the poll waits on all nodes", || waiters() >= 3).await;
             let partition = led_by(&nodes[0].broker, &name, NodeId(owner))[0];
             let text = format!("{group} {owner}");
-            send(&nodes[reader].broker, &name, partition, &text).await;
-            let polled = timeout(LONG, waiting).await.unwrap().unwrap().unwrap();
+            nodes[reader].send_one(&name, partition, &text).await;
+            let polled = timeout(LONG, waiting).await.unwrap().unwrap();
             assert_eq!(texts(&polled.polled.records), [text]);
             eventually("no poll waits", || waiters() == 0).await;
         }
@@ -208,50 +160,32 @@ async fn a_waiting_member_is_woken_from_any_node() {
 
 #[tokio::test(start_paused = true)]
 async fn a_dead_coordinator_affects_only_its_groups() {
-    let (hub, nodes) = Hub::without_balancer(3).await;
-    let name = spread(&nodes, "t", 3).await;
-    choose_coordinators(&nodes[0], &name).await;
+    let (hub, nodes, name) = Hub::with_coordinators(3, 3).await;
     let groups = one_group_per_node(&hub, &nodes);
     for group in &groups {
-        let poll = group_poll(group, &name, "one");
-        let polled = poll_until(&nodes[0], &poll, 3).await;
+        let poll = poll_in(group, &name, "one");
+        let polled = nodes[0].poll_until(poll.clone(), 3).await;
         let done = GroupPoll {
             done: Some(polled.polled.cursor),
             ..poll
         };
-        nodes[0].broker.group_poll(done, None).await.unwrap();
+        nodes[0].poll_group(done).await;
     }
     hub.cut(NodeId(2), true);
     let gone = &groups[2];
-    let refused = nodes[0]
-        .broker
-        .group_poll(group_poll(gone, &name, "one"), None)
-        .await;
-    assert_eq!(
-        refused.unwrap_err().code().as_str(),
-        "coordinator_unavailable"
-    );
-    let refused = nodes[0].broker.group(gone).await;
-    assert_eq!(
-        refused.unwrap_err().code().as_str(),
-        "coordinator_unavailable"
-    );
-    let refused = nodes[0]
-        .broker
-        .reset_group(gone, &name, &Start::Latest)
-        .await;
-    assert_eq!(
-        refused.unwrap_err().code().as_str(),
-        "coordinator_unavailable"
-    );
-    let listed = nodes[0].broker.groups().await.groups;
+    let refused = nodes[0].group_poll(poll_in(gone, &name, "one"), None).await;
+    assert_code!(refused, "coordinator_unavailable");
+    assert_code!(nodes[0].group(gone).await, "coordinator_unavailable");
+    let refused = nodes[0].reset_group(gone, &name, &Start::Latest).await;
+    assert_code!(refused, "coordinator_unavailable");
+    let listed = nodes[0].groups().await.groups;
     let listed: Vec<_> = listed.into_iter().map(|group| group.name).collect();
     assert_eq!(listed, groups[..2]);
     // The remaining groups skip the dead node's partition, and its lag is unknown.
     let partition = led_by(&nodes[0].broker, &name, NodeId(0))[0];
-    send(&nodes[0].broker, &name, partition, "a").await;
+    nodes[0].send_one(&name, partition, "a").await;
     for group in &groups[..2] {
-        let polled = poll_until(&nodes[0], &group_poll(group, &name, "one"), 3).await;
+        let polled = nodes[0].poll_until(poll_in(group, &name, "one"), 3).await;
         assert_eq!(texts(&polled.polled.records), ["a"]);
         let described = describe(&nodes[1], group).await;
         let lost = led_by(&nodes[0].broker, &name, NodeId(2))[0];
@@ -263,7 +197,7 @@ async fn a_dead_coordinator_affects_only_its_groups() {
         assert_eq!((lags[&partition], lags[&lost]), (Some(1), None));
     }
     hub.cut(NodeId(2), false);
-    let polled = poll_until(&nodes[0], &group_poll(gone, &name, "one"), 3).await;
+    let polled = nodes[0].poll_until(poll_in(gone, &name, "one"), 3).await;
     assert_eq!(texts(&polled.polled.records), ["a"]);
 }
 
@@ -274,10 +208,10 @@ async fn refusals(
     name: &TopicName,
 ) -> Vec<(&'static str, String)> {
     let broker = &node.broker;
-    let unknown = group_poll(group, &topic("__unknown"), "one");
+    let unknown = poll_in(group, &topic("__unknown"), "one");
     let short_session = GroupPoll {
         session_timeout: Duration::ZERO,
-        ..group_poll(group, name, "one")
+        ..poll_in(group, name, "one")
     };
     let refusals = [
         broker.delete_group(group).await.err(),
@@ -296,17 +230,12 @@ async fn group_administration_gives_the_same_results_through_any_node() {
     let (hub, nodes) = Hub::without_balancer(3).await;
     let name = spread(&nodes, "t", 3).await;
     for partition in 0..3 {
-        send(&nodes[0].broker, &name, partition, "a").await;
+        nodes[0].send_one(&name, partition, "a").await;
     }
     choose_coordinators(&nodes[0], &name).await;
     for group in one_group_per_node(&hub, &nodes) {
-        let subscribe = GroupSubscribe {
-            group: group.clone(),
-            consumer: "one".to_owned(),
-            topics: vec![name.clone()],
-            session_timeout: Duration::from_secs(10),
-        };
-        let given = nodes[0].broker.group_subscribe(subscribe).await.unwrap();
+        let subscribe = subscription(&group, &[&name]);
+        let given = nodes[0].group_subscribe(subscribe).await.unwrap();
         let all = (0..3).map(PartitionIndex).collect();
         assert_eq!(given.partitions, [(name.clone(), all)]);
         let expected = refusals(&nodes[0], &group, &name).await;
@@ -333,7 +262,7 @@ async fn group_administration_gives_the_same_results_through_any_node() {
         assert!(reset.commits.iter().all(|commit| commit.offset.get() == 1));
         let to_nine = Start::Offset(offset(9));
         let beyond = third.reset_group(&group, &name, &to_nine).await;
-        assert_eq!(beyond.unwrap_err().code().as_str(), "offset_out_of_range");
+        assert_code!(beyond, "offset_out_of_range");
         first.delete_group(&group).await.unwrap();
         let gone = second.group(&group).await.unwrap_err();
         assert_eq!(gone, GroupError::Unknown { group });
@@ -343,24 +272,22 @@ async fn group_administration_gives_the_same_results_through_any_node() {
 /// If a leader is unreachable at the first poll, "latest" is resolved for its partition once it responds.
 #[tokio::test(start_paused = true)]
 async fn latest_is_resolved_once_the_leader_is_reachable() {
-    let (hub, nodes) = Hub::without_balancer(2).await;
-    let name = spread(&nodes, "t", 2).await;
-    choose_coordinators(&nodes[0], &name).await;
+    let (hub, nodes, name) = Hub::with_coordinators(2, 2).await;
     let group = &one_group_per_node(&hub, &nodes)[0];
     let partition = led_by(&nodes[0].broker, &name, NodeId(1))[0];
-    send(&nodes[0].broker, &name, partition, "old").await;
+    nodes[0].send_one(&name, partition, "old").await;
     hub.cut(NodeId(1), true);
     let latest = GroupPoll {
         start: Start::Latest,
-        ..group_poll(group, &name, "one")
+        ..poll_in(group, &name, "one")
     };
-    let polled = poll_until(&nodes[0], &latest, 2).await;
+    let polled = nodes[0].poll_until(latest.clone(), 2).await;
     assert!(polled.polled.records.is_empty());
     hub.cut(NodeId(1), false);
-    let polled = poll_until(&nodes[1], &latest, 2).await;
+    let polled = nodes[1].poll_until(latest.clone(), 2).await;
     assert!(polled.polled.records.is_empty());
-    send(&nodes[0].broker, &name, partition, "new").await;
-    let polled = poll_until(&nodes[1], &latest, 2).await;
+    nodes[0].send_one(&name, partition, "new").await;
+    let polled = nodes[1].poll_until(latest.clone(), 2).await;
     assert_eq!(texts(&polled.polled.records), ["new"]);
 }
 
@@ -368,25 +295,24 @@ async fn latest_is_resolved_once_the_leader_is_reachable() {
 #[tokio::test(start_paused = true)]
 async fn standalone_groups_survive_joining_a_cluster() {
     let alone = Node::new(Engine::Log).await;
-    let name = alone.topic("t", 1).await;
+    let name = alone.add_topic("t", 1).await;
     alone.send(&name, &["a"]).await;
     for group in 0..8 {
         let group = format!("g{group}");
         let poll = GroupPoll {
             auto_commit: true,
-            ..group_poll(&group, &name, "one")
+            ..poll_in(&group, &name, "one")
         };
-        let polled = alone.broker.group_poll(poll, None).await.unwrap();
+        let polled = alone.poll_group(poll).await;
         assert_eq!(texts(&polled.polled.records), ["a"]);
-        alone.broker.group_unsubscribe(&group, "one").await.unwrap();
+        alone.group_unsubscribe(&group, "one").await.unwrap();
     }
-    let dir = alone.close().await;
+    let dir = alone.into_dir().await;
     let hub = Hub::new(2);
     (0..2).for_each(|id| hub.register(NodeId(id)));
-    let store = open_store(Engine::Log, &dir);
-    let first = hub.open(NodeId(0), &dir, store, options()).await.unwrap();
+    let first = hub.open_on_log(NodeId(0), &dir).await;
     let second = hub.start(NodeId(1), options()).await;
-    assert_eq!(second.broker.groups().await.groups.len(), 8);
+    assert_eq!(second.groups().await.groups.len(), 8);
     for group in 0..8 {
         let described = describe(&second, &format!("g{group}")).await;
         assert_eq!(described.commits[0].offset.get(), 1);

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use broker::{Commit, Start};
+use broker::Start;
 use model::limits::GROUP_NAME_BYTES_MAX;
 use model::{NodeId, TopicId};
 use tokio::time::Instant;
 use wire::cursor::Cursor;
 
-use super::groups::group_poll;
-use super::{peek, send, spread};
+use super::groups::poll_in;
+use crate::calls::Calls as _;
 use crate::cluster::Hub;
-use crate::node::{texts, topic};
+use crate::fixtures::{error_code, peek, texts, topic};
 
 macro_rules! reported {
     ($answer:expr) => {{
@@ -23,37 +23,23 @@ macro_rules! reported {
 /// Requests for an unknown group do not create `__groups`, and fail as they would if it existed.
 #[tokio::test(start_paused = true)]
 async fn looking_up_a_group_creates_nothing() {
-    let (hub, nodes) = Hub::of(2).await;
-    let name = spread(&nodes, "t", 2).await;
-    let id = nodes[0].broker.topic(&name).unwrap().id;
+    let (hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
+    let id = nodes[0].topic(&name).unwrap().id;
     for node in &nodes {
         let broker = &node.broker;
-        let member = Commit {
-            group: "g".to_owned(),
-            consumer: Some("one".to_owned()),
-            cursor: Cursor::new(id, []),
-        };
-        let refusals = [
-            broker.group("g").await.unwrap_err(),
-            broker.delete_group("g").await.unwrap_err(),
-            broker
-                .reset_group("g", &name, &Start::Latest)
-                .await
-                .unwrap_err(),
-            broker.group_unsubscribe("g", "one").await.unwrap_err(),
-            broker.commit(member).await.unwrap_err(),
-            broker
-                .group(&"x".repeat(GROUP_NAME_BYTES_MAX + 1))
-                .await
-                .unwrap_err(),
+        let member = broker.try_commit("g", Some("one"), Cursor::new(id, []));
+        let too_long = "x".repeat(GROUP_NAME_BYTES_MAX + 1);
+        let codes = [
+            error_code!(broker.group("g")),
+            error_code!(broker.delete_group("g")),
+            error_code!(broker.reset_group("g", &name, &Start::Latest)),
+            error_code!(broker.group_unsubscribe("g", "one")),
+            error_code!(member),
+            error_code!(broker.group(&too_long)),
         ];
-        let codes = refusals.map(|refusal| refusal.code().as_str());
-        let unknown = ["unknown_group"; 3];
-        assert_eq!(codes[..3], unknown);
-        assert_eq!(
-            codes[3..],
-            ["not_a_member", "not_a_member", "invalid_group_name"]
-        );
+        assert_eq!(codes[..3], ["unknown_group"; 3]);
+        assert_eq!(codes[3..5], ["not_a_member"; 2]);
+        assert_eq!(codes[5], "invalid_group_name");
         assert!(broker.groups().await.groups.is_empty());
     }
     assert!(hub.catalog().topic(&topic("__groups")).is_none());
@@ -61,9 +47,8 @@ async fn looking_up_a_group_creates_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn requests_that_need_a_majority_fail_fast() {
-    let (hub, nodes) = Hub::of(2).await;
-    let name = spread(&nodes, "t", 2).await;
-    send(&nodes[0].broker, &name, 0, "a").await;
+    let (hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
+    nodes[0].send_one(&name, 0, "a").await;
     hub.move_to_minority(NodeId(0));
     let broker = &nodes[0].broker;
     let unknown = topic("unknown");
@@ -75,7 +60,7 @@ async fn requests_that_need_a_majority_fail_fast() {
         reported!(broker.poll(peek(&name, Start::Cursor(foreign))).await),
         reported!(broker.last(&unknown).await),
         reported!(broker.group("g").await),
-        reported!(broker.group_poll(group_poll("g", &name, "one"), None).await),
+        reported!(broker.group_poll(poll_in("g", &name, "one"), None).await),
     ];
     let each = begun.elapsed() / 6;
     assert!(each < Duration::from_millis(1500), "{each:?}");

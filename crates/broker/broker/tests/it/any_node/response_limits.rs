@@ -1,14 +1,15 @@
 //! Limits on the size of responses between nodes, and on the memory of queued responses.
 
-use broker::{Acks, Delivered, GroupPoll, Poll, Publish, Start};
+use broker::{Delivered, GroupPoll, Poll, Start};
 use model::limits::{PEER_ANSWER_BYTES_PER_NODE_MAX, POLL_RECORDS_MAX};
 use model::{NodeId, PartitionIndex, TopicName};
 use test_broker::eventually;
 
-use super::groups::{choose_coordinators, coordinator, group_poll, poll_until};
-use super::{LONG, led_by, peek, polled, send, spread, wait};
+use super::groups::{choose_coordinators, coordinator, poll_in};
+use super::{LONG, led_by, polled, spread, wait};
+use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub};
-use crate::node::{after, record, texts};
+use crate::fixtures::{after, peek, publish_of, texts};
 
 async fn send_large(
     node: &ClusterNode,
@@ -18,40 +19,31 @@ async fn send_large(
     size: usize,
 ) {
     let text = |number: usize| format!("{number:04}{}", "x".repeat(size));
-    let publish = Publish::new(
-        name,
-        (0..count).map(|number| record(&text(number))).collect(),
-    )
-    .to(PartitionIndex(partition));
-    node.broker.publish(publish, Acks::Usual).await.unwrap();
+    let texts = Vec::from_iter((0..count).map(text));
+    let publish = publish_of(name, &texts).to(PartitionIndex(partition));
+    node.submit(publish).await;
 }
 
 /// A congested link delays only the large responses queued on it, and their memory is bounded.
 #[tokio::test(start_paused = true)]
 async fn queued_responses_use_bounded_memory() {
     const POLLS: usize = 10;
-    let (hub, nodes) = Hub::of(2).await;
-    let name = spread(&nodes, "t", 2).await;
+    let (hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
     let partition = led_by(&nodes[0].broker, &name, NodeId(1))[0];
     for _ in 0..9 {
         send_large(&nodes[1], &name, partition, 1, 900_000).await;
     }
     hub.congest(NodeId(1));
-    let polls: Vec<_> = (0..POLLS)
-        .map(|_| {
-            let poll = Poll {
-                partitions: Some(vec![PartitionIndex(partition)]),
-                max_records: POLL_RECORDS_MAX,
-                ..wait(&name, Start::Earliest)
-            };
-            let broker = nodes[0].broker.clone();
-            tokio::spawn(async move { broker.poll(poll).await })
-        })
-        .collect();
+    let poll = Poll {
+        partitions: Some(vec![PartitionIndex(partition)]),
+        max_records: POLL_RECORDS_MAX,
+        ..wait(&name, Start::Earliest)
+    };
+    let polls = [(); POLLS].map(|()| nodes[0].spawn_poll(poll.clone()));
     let is_full = || hub.queued_bytes_max() > PEER_ANSWER_BYTES_PER_NODE_MAX * 3 / 4;
     eventually("responses are queued", is_full).await;
     // Small responses bypass the queue.
-    send(&nodes[0].broker, &name, partition, "small").await;
+    nodes[0].send_one(&name, partition, "small").await;
     let mut moved = 0;
     let is_over = || {
         moved += hub.release_queued();
@@ -78,29 +70,29 @@ async fn remote_group_polls_reserve_memory_before_reading() {
     let groups = groups.filter(|group| coordinator(&hub, group) == NodeId(1));
     let groups: Vec<String> = groups.take(POLLS).collect();
     for group in &groups {
-        poll_until(&nodes[0], &group_poll(group, &name, "one"), 2).await;
+        nodes[0].poll_until(poll_in(group, &name, "one"), 2).await;
     }
     for _ in 0..9 {
         send_large(&nodes[1], &name, partition, 1, 900_000).await;
     }
     hub.congest(NodeId(1));
     let polls = groups.iter().map(|group| {
-        let poll = GroupPoll {
+        nodes[0].spawn_group_poll(GroupPoll {
             wait: LONG,
             max_records: POLL_RECORDS_MAX,
-            ..group_poll(group, &name, "one")
-        };
-        let broker = nodes[0].broker.clone();
-        tokio::spawn(async move { broker.group_poll(poll, None).await })
+            ..poll_in(group, &name, "one")
+        })
     });
     let polls: Vec<_> = polls.collect();
     let is_full = || hub.queued_bytes_max() > PEER_ANSWER_BYTES_PER_NODE_MAX * 3 / 4;
     eventually("responses are queued", is_full).await;
     // Give the remaining polls time to read their records, which they must not do.
     for number in 0..POLLS {
-        send(&nodes[0].broker, &name, partition, &number.to_string()).await;
+        nodes[0]
+            .send_one(&name, partition, &number.to_string())
+            .await;
     }
-    let read = nodes[1].broker.monitor().counters().delivered.bytes;
+    let read = nodes[1].monitor().counters().delivered.bytes;
     assert!(read <= PEER_ANSWER_BYTES_PER_NODE_MAX as u64, "{read}");
     let is_over = || {
         hub.release_queued();
@@ -108,7 +100,7 @@ async fn remote_group_polls_reserve_memory_before_reading() {
     };
     eventually("all are answered", is_over).await;
     for poll in polls {
-        let polled = poll.await.unwrap().unwrap().polled;
+        let polled = poll.await.unwrap().polled;
         assert!(polled.records.len() >= 8, "{}", polled.records.len());
     }
 }
@@ -132,13 +124,12 @@ async fn read_in_pieces(node: &ClusterNode, name: &TopicName) -> Vec<Delivered> 
 
 #[tokio::test(start_paused = true)]
 async fn a_small_poll_transfers_only_part_of_a_large_batch() {
-    let (hub, nodes) = Hub::of(2).await;
-    let name = spread(&nodes, "t", 2).await;
+    let (hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
     let partition = led_by(&nodes[0].broker, &name, NodeId(1))[0];
     for _ in 0..2 {
         send_large(&nodes[1], &name, partition, 500, 1000).await;
     }
-    send(&nodes[1].broker, &name, partition, "last").await;
+    nodes[1].send_one(&name, partition, "last").await;
     let direct = read_in_pieces(&nodes[1], &name).await;
     let before = hub.answer_bytes();
     let through = read_in_pieces(&nodes[0], &name).await;

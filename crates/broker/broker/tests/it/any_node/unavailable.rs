@@ -1,14 +1,14 @@
 //! Responses name the partitions and groups that are missing because their node is down.
 
-use broker::{FetchError, Poll, Start, Unavailable};
+use broker::{FetchError, GroupError, Poll, Start, Unavailable};
 use model::{NodeId, PartitionIndex};
 use tokio::time::Instant;
 
-use super::groups::{choose_coordinators, group_poll, one_group_per_node, poll_until};
-use super::{led_by, peek, polled, send, sorted, spread};
+use super::groups::{one_group_per_node, poll_in};
+use super::{led_by, polled, sorted};
+use crate::calls::Calls as _;
 use crate::cluster::Hub;
-use crate::fetch::{ReadOne as _, by_time};
-use crate::node::after;
+use crate::fixtures::{after, by_time, peek};
 
 /// Returns the unavailable partitions, and asserts that each blames `node`.
 fn named(unavailable: &[Unavailable], node: NodeId) -> Vec<u32> {
@@ -21,10 +21,11 @@ fn named(unavailable: &[Unavailable], node: NodeId) -> Vec<u32> {
 
 #[tokio::test(start_paused = true)]
 async fn a_read_from_the_start_reports_unavailable_partitions() {
-    let (hub, nodes) = Hub::of(3).await;
-    let name = spread(&nodes, "t", 6).await;
+    let (hub, nodes, name) = Hub::with_spread_topic(3, 6).await;
     for partition in 0..6 {
-        send(&nodes[0].broker, &name, partition, &partition.to_string()).await;
+        nodes[0]
+            .send_one(&name, partition, &partition.to_string())
+            .await;
     }
     let (broker, gone) = (&nodes[0].broker, NodeId(2));
     let away = led_by(broker, &name, gone);
@@ -71,8 +72,7 @@ async fn a_read_from_the_start_reports_unavailable_partitions() {
 /// A hung node is reported too, so that an empty response is not mistaken for the end of the topic.
 #[tokio::test(start_paused = true)]
 async fn an_empty_response_names_a_hung_node() {
-    let (hub, nodes) = Hub::of(3).await;
-    let name = spread(&nodes, "t", 3).await;
+    let (hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
     let away = led_by(&nodes[0].broker, &name, NodeId(2));
     hub.mute(NodeId(2));
     let read = polled(&nodes[0], peek(&name, Start::Earliest)).await;
@@ -82,40 +82,36 @@ async fn an_empty_response_names_a_hung_node() {
 
 #[tokio::test(start_paused = true)]
 async fn group_polls_and_listings_report_unavailable_nodes() {
-    let (hub, nodes) = Hub::without_balancer(3).await;
-    let name = spread(&nodes, "t", 3).await;
-    choose_coordinators(&nodes[0], &name).await;
+    let (hub, nodes, name) = Hub::with_coordinators(3, 3).await;
     let groups = one_group_per_node(&hub, &nodes);
     for group in &groups {
-        poll_until(&nodes[0], &group_poll(group, &name, "one"), 3).await;
+        nodes[0].poll_until(poll_in(group, &name, "one"), 3).await;
     }
-    assert_eq!(nodes[0].broker.groups().await.silent, []);
+    assert_eq!(nodes[0].groups().await.silent, []);
     let (broker, gone) = (&nodes[0].broker, NodeId(2));
-    hub.cut(gone, true);
-    hub.fence(gone, true);
+    hub.set_down(gone, true);
     let away = led_by(broker, &name, gone);
     let listed = broker.groups().await;
     let names: Vec<_> = listed.groups.iter().map(|group| &group.name).collect();
     assert_eq!(names, [&groups[0], &groups[1]]);
     assert_eq!(listed.silent.len(), 1, "{:?}", listed.silent);
     assert_eq!(listed.silent[0].node, Some(gone));
-    let read = poll_until(&nodes[0], &group_poll(&groups[0], &name, "one"), 3).await;
+    let read = nodes[0]
+        .poll_until(poll_in(&groups[0], &name, "one"), 3)
+        .await;
     assert_eq!(named(&read.polled.unavailable, gone), away);
     assert_eq!(broker.monitor().status().partitions.unavailable, away.len());
 
     // The group has no other replica, so changes fail at once.
     let begun = Instant::now();
+    let reset = broker.reset_group(&groups[2], &name, &Start::Latest).await;
     let refusals = [
         broker.delete_group(&groups[2]).await.unwrap_err(),
-        broker
-            .reset_group(&groups[2], &name, &Start::Latest)
-            .await
-            .unwrap_err(),
+        reset.unwrap_err(),
     ];
     for refusal in refusals {
         assert!(refusal.to_string().contains("node 2"), "{refusal}");
-        let unavailable =
-            broker::GroupError::Fetch(FetchError::Unavailable(broker::Outage::NoMajority));
+        let unavailable = GroupError::Fetch(FetchError::Unavailable(broker::Outage::NoMajority));
         assert_eq!(refusal.code().as_str(), unavailable.code().as_str());
     }
     assert!(begun.elapsed() < std::time::Duration::from_secs(1));

@@ -7,28 +7,26 @@ use model::{NodeId, TopicName};
 use test_broker::eventually;
 use tokio::time::{Instant, timeout};
 
-use super::{LONG, led_by, send, spawn_poll, spread, wait};
-use crate::cluster::Hub;
-use crate::node::{after, texts, until_waiting};
+use super::{LONG, led_by, spread, wait};
+use crate::calls::Calls as _;
+use crate::cluster::{Hub, polls_waiting};
+use crate::fixtures::{after, texts};
 
 #[tokio::test(start_paused = true)]
 async fn a_record_on_any_node_wakes_a_long_poll() {
-    let (hub, nodes) = Hub::of(3).await;
-    let name = spread(&nodes, "t", 3).await;
+    let (hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
     let mut start = Start::Earliest;
     for round in 0..12_usize {
         let (reader, writer, owner) = (round % 3, (round / 3) % 3, (round + 1) % 3);
-        let waiting = spawn_poll(&nodes[reader], wait(&name, start));
-        let is_waiting = || {
-            nodes
-                .iter()
-                .all(|node| node.broker.monitor().counters().polls_waiting > 0)
-        };
+        let waiting = nodes[reader].spawn_poll(wait(&name, start));
+        let is_waiting = || nodes.iter().all(|node| node.polls_waiting() > 0);
         eventually("the poll waits on all nodes", is_waiting).await;
         let calls = hub.calls();
         let partition = led_by(&nodes[0].broker, &name, NodeId(owner as u16))[0];
         let begun = Instant::now();
-        send(&nodes[writer].broker, &name, partition, &round.to_string()).await;
+        nodes[writer]
+            .send_one(&name, partition, &round.to_string())
+            .await;
         let polled = waiting.await.unwrap().unwrap();
         assert_eq!(begun.elapsed(), Duration::ZERO);
         assert_eq!(texts(&polled.records), [round.to_string()]);
@@ -40,15 +38,9 @@ async fn a_record_on_any_node_wakes_a_long_poll() {
 
 #[tokio::test(start_paused = true)]
 async fn a_dropped_poll_is_cancelled_on_all_nodes() {
-    let (_hub, nodes) = Hub::of(3).await;
-    let name = spread(&nodes, "t", 3).await;
-    let waiting = spawn_poll(&nodes[0], wait(&name, Start::Latest));
-    let waiters = || {
-        nodes
-            .iter()
-            .map(|node| node.broker.monitor().counters().polls_waiting)
-            .sum::<u64>()
-    };
+    let (_hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
+    let waiting = nodes[0].spawn_poll(wait(&name, Start::Latest));
+    let waiters = || polls_waiting(&nodes);
     eventually("the poll waits on all nodes", || waiters() == 3).await;
     waiting.abort();
     eventually("no poll waits", || waiters() == 0).await;
@@ -56,17 +48,16 @@ async fn a_dropped_poll_is_cancelled_on_all_nodes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_thousand_idle_readers_are_woken_by_one_record() {
-    let (hub, nodes) = Hub::of(2).await;
-    let name = spread(&nodes, "t", 2).await;
-    let readers = (0..1_000).map(|_| spawn_poll(&nodes[0], wait(&name, Start::Latest)));
+    let (hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
+    let readers = (0..1_000).map(|_| nodes[0].spawn_poll(wait(&name, Start::Latest)));
     let readers: Vec<_> = readers.collect();
-    let waiting = || nodes[1].broker.monitor().counters().polls_waiting == 1_000;
+    let waiting = || nodes[1].polls_waiting() == 1_000;
     eventually("all wait at the other node", waiting).await;
     let calls = hub.calls();
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert_eq!(hub.calls(), calls, "waiting polls send no calls");
     let partition = led_by(&nodes[0].broker, &name, NodeId(1))[0];
-    send(&nodes[0].broker, &name, partition, "news").await;
+    nodes[0].send_one(&name, partition, "news").await;
     for reader in readers {
         assert_eq!(texts(&reader.await.unwrap().unwrap().records), ["news"]);
     }
@@ -74,38 +65,27 @@ async fn a_thousand_idle_readers_are_woken_by_one_record() {
 
 #[tokio::test(start_paused = true)]
 async fn a_waiting_poll_survives_topic_deletion_and_node_shutdown() {
-    let (_hub, nodes) = Hub::of(3).await;
-    let name = spread(&nodes, "t", 3).await;
-    let begin = |name: &TopicName| spawn_poll(&nodes[0], wait(name, Start::Latest));
+    let (_hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
+    let begin = |name: &TopicName| nodes[0].spawn_poll(wait(name, Start::Latest));
     let waiting = begin(&name);
-    let waiters = || {
-        nodes
-            .iter()
-            .map(|node| node.broker.monitor().counters().polls_waiting)
-            .sum::<u64>()
-    };
+    let waiters = || polls_waiting(&nodes);
     eventually("the read waits", || waiters() == 3).await;
-    nodes[1].broker.delete_topic(&name).await.unwrap();
+    nodes[1].delete_topic(&name).await.unwrap();
     eventually("the poll waits for a new topic", || waiters() == 1).await;
-    send(&nodes[2].broker, &name, 0, "first").await;
+    nodes[2].send_one(&name, 0, "first").await;
     let first = timeout(LONG, waiting).await.unwrap().unwrap().unwrap();
     assert_eq!(texts(&first.records), ["first"]);
     let name = spread(&nodes, "u", 3).await;
     let waiting = begin(&name);
     eventually("the read waits", || waiters() == 3).await;
     // The poll keeps waiting when another node stops.
-    nodes[2].broker.close().await;
-    send(
-        &nodes[1].broker,
-        &name,
-        led_by(&nodes[0].broker, &name, NodeId(1))[0],
-        "a",
-    )
-    .await;
+    nodes[2].close().await;
+    let partition = led_by(&nodes[0].broker, &name, NodeId(1))[0];
+    nodes[1].send_one(&name, partition, "a").await;
     assert_eq!(texts(&waiting.await.unwrap().unwrap().records), ["a"]);
     let waiting = begin(&name);
-    until_waiting(&nodes[1].broker, 1).await;
-    nodes[0].broker.close().await;
+    nodes[1].until_waiting(1).await;
+    nodes[0].close().await;
     let polled = timeout(LONG, waiting).await.unwrap().unwrap().unwrap();
     assert!(polled.records.is_empty());
 }

@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
-use broker::{Acks, Broker, Browse, Browsed, Publish};
+use broker::{Broker, Browse, Browsed};
 use model::{Mode, NodeId};
 use wire::cursor::BrowseKind;
 
 use super::{at, first_page, shown};
-use crate::any_node::{led_by, send, spread};
+use crate::any_node::{led_by, spread};
+use crate::calls::Calls as _;
 use crate::cluster::Hub;
-use crate::gossip::{self, cluster_with};
-use crate::node::{record, until_waiting};
 
 /// Returns a request that waits for the records after the current end of the topic.
 async fn from_now(broker: &Broker, request: Browse) -> Browse {
@@ -32,11 +31,11 @@ async fn a_record_on_another_node_wakes_a_waiting_browse() {
     let (_hub, nodes) = Hub::of(2).await;
     let (name, broker) = (spread(&nodes, "t", 2).await, nodes[0].broker.clone());
     let remote = led_by(&broker, &name, NodeId(1))[0];
-    send(&broker, &name, remote, "old").await;
+    broker.send_one(&name, remote, "old").await;
     let request = from_now(&broker, first_page(&name, BrowseKind::Newest, 9)).await;
     let waiting = tokio::spawn(async move { broker.browse(request).await.unwrap() });
-    until_waiting(&nodes[0].broker, 1).await;
-    send(&nodes[1].broker, &name, remote, "new").await;
+    nodes[0].until_waiting(1).await;
+    nodes[1].send_one(&name, remote, "new").await;
     assert_eq!(shown(&waiting.await.unwrap()), ["new"]);
 }
 
@@ -45,11 +44,7 @@ async fn following_returns_the_newest_records_across_mode_changes_and_recreation
     // A successor's offsets derive from the time, so this test needs a hub's running clock.
     let (_hub, nodes) = Hub::of(1).await;
     let (name, broker) = (spread(&nodes, "t", 1).await, &nodes[0].broker);
-    let publish = async |texts: &[&str]| {
-        let records = texts.iter().map(|text| record(text)).collect();
-        let published = broker.publish(Publish::new(&name, records), Acks::Usual);
-        published.await.unwrap();
-    };
+    let publish = async |texts: &[&str]| broker.send_texts(&name, texts).await;
     publish(&["old"]).await;
     let mut request = from_now(broker, first_page(&name, BrowseKind::Newest, 2)).await;
     let mut check = async |expected: &[&str], skipped| {
@@ -61,15 +56,12 @@ async fn following_returns_the_newest_records_across_mode_changes_and_recreation
     check(&["5", "4"], 3).await;
 
     publish(&["6", "7"]).await;
-    broker.switch_mode(&name, Mode::Gossip, None).await.unwrap();
+    broker.switch(&name, Mode::Gossip, None).await;
     publish(&["8"]).await;
     check(&["8", "7"], 1).await;
 
     publish(&["9", "10", "11"]).await;
-    broker
-        .switch_mode(&name, Mode::Leader, Some(1))
-        .await
-        .unwrap();
+    broker.switch(&name, Mode::Leader, Some(1)).await;
     publish(&["12"]).await;
     check(&["12", "11"], 2).await;
 
@@ -81,12 +73,11 @@ async fn following_returns_the_newest_records_across_mode_changes_and_recreation
 
 #[tokio::test(start_paused = true)]
 async fn following_returns_the_records_of_an_origin_log_that_arrives_late() {
-    let (hub, nodes, name) = cluster_with(3, 3).await;
+    let (hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
     let broker = &nodes[0].broker;
     hub.part([NodeId(2)]);
-    let publish = Publish::new(&name, vec![record("late")]);
-    nodes[2].broker.publish(publish, Acks::Usual).await.unwrap();
-    gossip::send(broker, &name, &["here".into()]).await;
+    nodes[2].send_texts(&name, &["late"]).await;
+    broker.send_texts(&name, &["here"]).await;
     let mut request = from_now(broker, first_page(&name, BrowseKind::Newest, 9)).await;
     hub.part([]);
     let page = next(broker, &mut request).await;

@@ -3,16 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::{Acks, Browse, Delivered, ReadAllowance, Search, SearchFields};
-use model::{Mode, NodeId, PartitionIndex, Record, StartAt, TopicName};
+use model::{Mode, PartitionIndex, Record, StartAt, TopicName};
 use proptest::prelude::*;
 use test_broker::{options, until};
 use wire::cursor::{BrowseCursor, BrowseKind};
 use wire::{BatchBuilder, Compression};
 
 use super::{at, first_page, pages, records};
-use crate::any_node::spread;
+use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::node::{paused_runtime, record, time};
+use crate::fixtures::{time, timed};
+use crate::node::paused_runtime;
 
 const NODES: usize = 2;
 
@@ -65,14 +66,13 @@ fn case() -> impl Strategy<Value = Case> {
 
 /// Runs the steps, and returns the nodes and the published records in order.
 async fn build(case: &Case) -> (Vec<ClusterNode>, TopicName, Vec<Delivered>) {
-    let (hub, mut nodes) = Hub::of(NODES as u16).await;
-    let name = spread(&nodes, "t", 3).await;
+    let (hub, mut nodes, name) = Hub::with_spread_topic(NODES as u16, 3).await;
     let (mut published, mut partitions) = (Vec::new(), Some(3));
     // One restart per topic. More within a second would move the epoch past the start of a successor, and the next
     // switch would republish its records at other offsets.
     let mut restarted = BTreeSet::new();
     for step in &case.steps {
-        let id = nodes[0].broker.topic(&name).unwrap().id;
+        let id = nodes[0].topic(&name).unwrap().id;
         match step {
             Step::Batch {
                 node,
@@ -81,13 +81,13 @@ async fn build(case: &Case) -> (Vec<ClusterNode>, TopicName, Vec<Delivered>) {
                 is_compressed,
             } => {
                 let numbers = (published.len() as u64..).zip(times);
-                let batch = numbers.map(|(number, random)| Record {
-                    timestamp: Some(time(if case.is_in_order {
+                let batch = numbers.map(|(number, random)| {
+                    let millis = if case.is_in_order {
                         number + 1
                     } else {
                         *random
-                    })),
-                    ..record(&format!("Record number {number}"))
+                    };
+                    timed(millis, &format!("Record number {number}"))
                 });
                 let index = PartitionIndex(partition % partitions.unwrap_or(1));
                 let batch = batch.collect();
@@ -95,17 +95,13 @@ async fn build(case: &Case) -> (Vec<ClusterNode>, TopicName, Vec<Delivered>) {
             }
             Step::Switch(count) => {
                 let mode = count.map_or(Mode::Gossip, |_| Mode::Leader);
-                let switched = nodes[0].broker.switch_mode(&name, mode, *count);
-                switched.await.unwrap();
+                nodes[0].switch(&name, mode, *count).await;
                 until_applied(&nodes).await;
                 partitions = *count;
             }
             Step::Restart if partitions.is_none() && restarted.insert(id) => {
-                let node = nodes.pop().unwrap();
-                hub.forget(node.id);
-                let (dir, store) = node.crash();
-                let again = hub.start_on(NodeId(1), dir, store, options()).await;
-                nodes.push(again.unwrap());
+                let crashed = hub.crash(nodes.remove(1));
+                nodes.push(hub.restart(crashed, options()).await);
             }
             Step::Restart => {}
         }
@@ -130,7 +126,7 @@ async fn append(
         Compression::None
     };
     let batch = compress::build(builder, codec).unwrap();
-    let receipt = node.broker.append(name, None, index, batch, Acks::All);
+    let receipt = node.append(name, None, index, batch, Acks::All);
     let receipt = receipt.await.unwrap().unwrap();
     let placed = (0..).zip(records).map(|(number, record)| Delivered {
         partition: receipt.partition,
@@ -201,7 +197,7 @@ async fn check(case: Case) {
             partitions: Some(vec![record.partition]),
             ..at(&cursor, &first_page(&name, kind, 1))
         };
-        let page = nodes[0].broker.browse(request).await.unwrap();
+        let page = nodes[0].browse(request).await.unwrap();
         assert_eq!(records(&[page]), std::slice::from_ref(record), "{kind:?}");
     }
 }

@@ -4,13 +4,11 @@ use futures_util::future::join;
 use test_broker::until;
 
 use super::*;
-use crate::gossip::cluster_with;
-use crate::idempotence::batch;
 
 #[tokio::test(start_paused = true)]
 async fn reading_its_own_log_does_not_subscribe_a_node() {
-    let (_hub, nodes, name) = cluster_with(3, 1).await;
-    let home = nodes[0].broker.subscribers().remove(0).homes[0];
+    let (_hub, nodes, name) = Hub::with_gossip_topic(3, 1).await;
+    let home = nodes[0].subscribers().remove(0).homes[0];
     let node = nodes.iter().find(|node| node.id != home).unwrap();
     let (broker, own) = (&node.broker, u32::from(node.id.0));
     let at = append(broker, own, "own", 1).await;
@@ -24,7 +22,7 @@ async fn reading_its_own_log_does_not_subscribe_a_node() {
 
 #[tokio::test(start_paused = true)]
 async fn a_partitioned_node_serves_what_it_has_and_waits_for_the_rest() {
-    let (hub, nodes, _) = cluster_with(3, 3).await;
+    let (hub, nodes, _) = Hub::with_gossip_topic(3, 3).await;
     let (origin, cut) = (&nodes[0].broker, &nodes[2].broker);
     append(origin, 0, "a", 1).await;
     drain(cut, 0, Offset::ZERO, 1).await;
@@ -42,15 +40,15 @@ async fn a_partitioned_node_serves_what_it_has_and_waits_for_the_rest() {
 
 #[tokio::test(start_paused = true)]
 async fn a_batch_in_two_origin_logs_is_read_once_and_blocks_neither() {
-    let (hub, nodes, name) = cluster_with(4, 4).await;
-    let grant = nodes[0].broker.new_producer_for(&name).await.unwrap().grant;
+    let (hub, nodes, name) = Hub::with_gossip_topic(4, 4).await;
+    let grant = nodes[0].new_producer_for(&name).await.unwrap().grant;
     for node in &nodes {
         drain(&node.broker, 0, Offset::ZERO, 0).await;
     }
     hub.part([NodeId(0), NodeId(1)]);
     let give = |node: usize| {
-        let (broker, batch) = (&nodes[node].broker, batch(grant, 0, 0, &["a"]));
-        broker.append(&name, None, PartitionIndex(0), batch, broker::Acks::Leader)
+        let (broker, batch) = (&nodes[node].broker, producer_batch(grant, 0, &["a"]));
+        broker.append(&name, None, PartitionIndex(0), batch, Acks::Leader)
     };
     let (first, second) = join(give(0), give(2)).await;
     first.unwrap();

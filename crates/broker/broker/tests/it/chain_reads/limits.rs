@@ -35,8 +35,8 @@ async fn a_full_response_has_the_bounds_of_partitions_on_other_nodes() {
     let positions = request.topics.remove(0).1;
     for number in 0..24 {
         let name = topic(&format!("t{number}"));
-        let publish = broker::Publish::new(&name, vec![record("a")]);
-        other.publish(publish, broker::Acks::Usual).await.unwrap();
+        let publish = publish_of(&name, &["a"]);
+        other.publish(publish, Acks::Usual).await.unwrap();
         request
             .topics
             .push((TopicKey::Name(name), positions.clone()));

@@ -12,7 +12,7 @@ use model::NodeId;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::Hub;
+use super::{Hub, take_fault};
 
 /// The request kinds that nodes send periodically to compare clocks.
 const CLOCK_REQUESTS: [u8; 2] = [14, 30];
@@ -96,15 +96,11 @@ impl Cluster for Member {
     ) -> BoxFuture<'_, Result<Bytes, CallError>> {
         Box::pin(async move {
             // The request kind is byte 9, after the version and the revision.
-            if !request
-                .get(9)
-                .is_some_and(|kind| CLOCK_REQUESTS.contains(kind))
-            {
+            let is_among = |kinds: &[u8]| request.get(9).is_some_and(|it| kinds.contains(it));
+            if !is_among(&CLOCK_REQUESTS) {
                 self.hub.state.lock().calls += 1;
             }
-            let is_for_client = request
-                .get(9)
-                .is_some_and(|kind| CLIENT_REQUESTS.contains(kind));
+            let is_for_client = is_among(&CLIENT_REQUESTS);
             let broker = self.hub.state.lock().reached(self.me, to)?;
             if self.hub.state.lock().mute.contains(&to) {
                 sleep(deadline).await;
@@ -121,10 +117,10 @@ impl Cluster for Member {
             if self.hub.state.lock().reached(self.me, to).is_err() {
                 return Err(CallError::Broken("cut off during the call".to_owned()));
             }
-            if is_for_client && self.hub.state.lock().loses_answer(to) {
+            if is_for_client && take_fault(&mut self.hub.state.lock().lost_answers, to) {
                 return Err(CallError::Broken("the answer is lost".to_owned()));
             }
-            if is_for_client && self.hub.state.lock().reroutes_answer(to) {
+            if is_for_client && take_fault(&mut self.hub.state.lock().rerouted_answers, to) {
                 return Err(CallError::Rerouted);
             }
             answer.map_err(|_| CallError::TimedOut)

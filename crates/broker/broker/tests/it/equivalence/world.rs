@@ -4,8 +4,8 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, Commit, Delivered, GroupPoll, GroupPolled, PartitionBatches, Poll, Polled,
-    ProducerGrant, Publish, ReadRequest, Receipt, Start,
+    Acks, Broker, GroupPoll, GroupPolled, PartitionBatches, Poll, Polled, ProducerGrant, Publish,
+    ReadRequest, Receipt, Start,
 };
 use model::{PartitionIndex, Record, TopicName};
 use proptest::sample::Index;
@@ -13,11 +13,9 @@ use test_broker::eventually;
 use wire::cursor::Cursor;
 
 use super::{GROUPS, PARTITIONS, Request, StartAt};
+use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub};
-use crate::fetch::{ReadOne as _, fetch};
-use crate::idempotence::batch;
-use crate::node::{AppendAcked, offset, record, time, topic};
-use crate::reconcile::new_topic;
+use crate::fixtures::{fetch, new_topic, offset, producer_batch, record, time, topic};
 
 /// Formats a result, with an error reduced to its code and message.
 macro_rules! render {
@@ -40,12 +38,12 @@ impl World {
         let (_hub, nodes) = Hub::of(count).await;
         let name = topic("t");
         let new = new_topic(name.as_str(), PARTITIONS);
-        let id = nodes[0].broker.create_topic(new).await.unwrap().id;
+        let id = nodes[0].create(new).await.id;
         for node in &nodes {
-            eventually("all know the topic", || node.broker.topic(&name).is_ok()).await;
+            eventually("all know the topic", || node.topic(&name).is_ok()).await;
         }
         Self {
-            grant: nodes[0].broker.new_producer().await.unwrap(),
+            grant: nodes[0].new_producer().await.unwrap(),
             nodes,
             name,
             cursor: Cursor::new(id, []),
@@ -62,10 +60,8 @@ impl World {
                 partition,
                 sequence,
             } => {
-                let batch = batch(self.grant, 0, *sequence, &["x", "y"]);
-                let appended = broker
-                    .append_acked(&self.name, PartitionIndex(*partition), batch)
-                    .await;
+                let batch = producer_batch(self.grant, *sequence, &["x", "y"]);
+                let appended = broker.append_to(&self.name, *partition, batch).await;
                 render!(appended.map(receipt))
             }
             Request::Poll { .. }
@@ -139,8 +135,8 @@ impl World {
                     wait: Duration::ZERO,
                     ..fetch(&self.name, positions)
                 };
-                let fetched = broker.fetch(fetch).await;
-                let fetched = fetched.map(|all| all.into_iter().map(part).collect::<Vec<_>>());
+                let fetched = broker.batches(fetch).await;
+                let fetched = fetched.map(|all| Vec::from_iter(all.parts.into_iter().map(part)));
                 render!(fetched)
             }
             Request::Resolve { from } => {
@@ -184,12 +180,8 @@ impl World {
                 render!(polled)
             }
             Request::Commit { group } => {
-                let commit = Commit {
-                    group: name_of(*group),
-                    consumer: Some("one".to_owned()),
-                    cursor: self.cursor.clone(),
-                };
-                render!(broker.commit(commit).await)
+                let (group, cursor) = (name_of(*group), self.cursor.clone());
+                render!(broker.try_commit(&group, Some("one"), cursor).await)
             }
             Request::Reset { group, from } => {
                 let from = self.start(from);
@@ -244,17 +236,8 @@ fn receipt(receipt: Receipt) -> (u32, u64, u64, bool) {
 
 /// Sorts a poll response by partition, because the order of partitions is unspecified.
 fn found(polled: Polled) -> impl Debug {
-    let Polled {
-        mut records,
-        mut gaps,
-        cursor,
-        unavailable: _,
-    } = polled;
-    records.sort_by_key(
-        |Delivered {
-             partition, offset, ..
-         }| (*partition, *offset),
-    );
+    let (mut records, mut gaps, cursor) = (polled.records, polled.gaps, polled.cursor);
+    records.sort_by_key(|it| (it.partition, it.offset));
     gaps.sort_by_key(|gap| (gap.partition, gap.from));
     (records, gaps, cursor.positions().to_vec())
 }

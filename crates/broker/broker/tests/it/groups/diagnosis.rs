@@ -6,11 +6,12 @@ use broker::{GroupPoll, GroupReport, LoginOptions};
 use model::Mode;
 use test_broker::until;
 
-use super::{commit, group_poll, poll};
-use crate::node::{Engine, Node, time, until_waiting};
+use crate::calls::Calls as _;
+use crate::fixtures::{group_poll, time};
+use crate::node::{Engine, Node};
 
 async fn report(node: &Node) -> GroupReport {
-    let client = node.broker.client(LoginOptions::default());
+    let client = node.client(LoginOptions::default());
     client.group_report("g").await.unwrap()
 }
 
@@ -20,20 +21,19 @@ fn reasons(report: &GroupReport) -> Vec<&str> {
 
 #[tokio::test(start_paused = true)]
 async fn a_consumer_is_diagnosed_as_not_committing_until_it_commits() {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
     node.send(&name, &["a"]).await;
     let polling = GroupPoll {
         session_timeout: Duration::from_secs(600),
         ..group_poll(&name, "one")
     };
-    poll(&node, polling.clone()).await;
+    node.poll_group(polling.clone()).await;
     assert_eq!(report(&node).await.diagnosis, []);
 
     node.clock.pass(Duration::from_secs(45));
     let silent = report(&node).await;
     assert_eq!(reasons(&silent), ["member_silent", "not_committing"]);
-    let again = poll(&node, polling).await;
+    let again = node.poll_group(polling).await;
     node.send(&name, &["b"]).await;
     let failing = report(&node).await;
     assert_eq!(reasons(&failing), ["not_committing"]);
@@ -43,7 +43,7 @@ async fn a_consumer_is_diagnosed_as_not_committing_until_it_commits() {
     assert_eq!(failing.oldest_unread(), Some(time(1_000_000)));
 
     let cursor = again.polled.cursor;
-    commit(&node, Some("one"), cursor).await.unwrap();
+    node.commit_as("one", cursor).await;
     let healthy = report(&node).await;
     assert_eq!(healthy.diagnosis, []);
     assert_eq!(healthy.oldest_unread(), Some(time(1_045_000)));
@@ -55,17 +55,16 @@ async fn the_backlog_age_includes_records_from_before_a_mode_change() {
     const START: u64 = 1_800_000_000_000;
     let node = Node::new(Engine::Log).await;
     node.clock.set(START);
-    let name = node.topic("t", 1).await;
+    let name = node.add_topic("t", 1).await;
     node.send(&name, &["a"]).await;
-    let polled = poll(&node, group_poll(&name, "one")).await;
+    let polled = node.poll_group(group_poll(&name, "one")).await;
     let cursor = polled.polled.cursor;
-    commit(&node, Some("one"), cursor).await.unwrap();
+    node.commit_as("one", cursor).await;
     assert_eq!(report(&node).await.oldest_unread(), None);
 
     node.clock.set(START + 1000);
     node.send(&name, &["b"]).await;
-    let switched = node.broker.switch_mode(&name, Mode::Gossip, None);
-    switched.await.unwrap();
+    node.switch(&name, Mode::Gossip, None).await;
     node.clock.set(START + 2000);
     node.send(&name, &["c"]).await;
     let report = until(async || report(&node).await, |it| it.group.lag() == Some(2)).await;
@@ -78,19 +77,18 @@ async fn the_backlog_age_includes_records_from_before_a_mode_change() {
 
 #[tokio::test(start_paused = true)]
 async fn leaving_during_a_poll_keeps_the_time_of_its_commit() {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
     node.send(&name, &["a"]).await;
-    let polled = poll(&node, group_poll(&name, "one")).await;
+    let polled = node.poll_group(group_poll(&name, "one")).await;
     let polling = GroupPoll {
         done: Some(polled.polled.cursor),
         wait: Duration::from_secs(30),
         ..group_poll(&name, "one")
     };
     let leave = async {
-        until_waiting(&node.broker, 1).await;
-        node.broker.group_unsubscribe("g", "one").await.unwrap();
+        node.until_waiting(1).await;
+        node.group_unsubscribe("g", "one").await.unwrap();
     };
-    let _ = tokio::join!(node.broker.group_poll(polling, None), leave);
+    let _ = tokio::join!(node.group_poll(polling, None), leave);
     assert_eq!(report(&node).await.group.committed, Some(time(1_000_000)));
 }

@@ -1,20 +1,18 @@
 //! Group failures: invalid requests, cancelled polls, a full disk and shutdown.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{GroupError, GroupPoll};
 use seglog::AppendError;
 use wire::cursor::Cursor;
 
-use super::{commit, group_poll, poll};
-use crate::memory::MemoryStore;
-use crate::node::{Engine, Node, at, error_code, texts};
+use crate::calls::Calls as _;
+use crate::fixtures::{assert_code, at, group_poll, texts, topic};
+use crate::node::{Engine, Node};
 
 #[tokio::test(start_paused = true)]
 async fn invalid_names_timeouts_and_cursors_are_rejected() {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
     let long = "x".repeat(250);
     for bad in ["", &long, "a\nb", "a\0"] {
         for (group, consumer) in [(bad, "one"), ("g", bad)] {
@@ -24,10 +22,8 @@ async fn invalid_names_timeouts_and_cursors_are_rejected() {
                 consumer,
                 ..group_poll(&name, "")
             };
-            assert_eq!(
-                node.broker.group_poll(poll, None).await.unwrap_err(),
-                GroupError::InvalidName
-            );
+            let refused = node.group_poll(poll, None).await;
+            assert_eq!(refused.unwrap_err(), GroupError::InvalidName);
         }
     }
     for seconds in [0, 1801] {
@@ -36,94 +32,78 @@ async fn invalid_names_timeouts_and_cursors_are_rejected() {
             session_timeout,
             ..group_poll(&name, "one")
         };
-        assert_eq!(
-            node.broker.group_poll(poll, None).await.unwrap_err(),
-            GroupError::SessionTimeout
-        );
+        let refused = node.group_poll(poll, None).await;
+        assert_eq!(refused.unwrap_err(), GroupError::SessionTimeout);
     }
-    let unknown = group_poll(&crate::node::topic("__u"), "one");
-    assert_eq!(
-        error_code!(node.broker.group_poll(unknown, None)),
-        "unknown_topic"
-    );
+    let unknown = group_poll(&topic("__u"), "one");
+    assert_code!(node.group_poll(unknown, None).await, "unknown_topic");
     let foreign = Cursor::new(model::TopicId::from_bytes([1; 16]), []);
-    assert_eq!(error_code!(commit(&node, None, foreign)), "foreign_cursor");
-    assert_eq!(node.broker.groups().await.groups, []);
+    assert_code!(node.try_commit("g", None, foreign).await, "foreign_cursor");
+    assert_eq!(node.groups().await.groups, []);
 }
 
 /// A poll that is cancelled during its join leaves a valid member for the next poll.
 #[tokio::test(start_paused = true)]
 async fn a_dropped_poll_leaves_a_valid_member() {
-    let node = Arc::new(Node::new(Engine::Log).await);
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
     node.send(&name, &["a"]).await;
     for yields in 0..12 {
-        let (polling, poll_of) = (Arc::clone(&node), group_poll(&name, "one"));
-        let poll =
-            tokio::spawn(async move { polling.broker.group_poll(poll_of, None).await.map(|_| ()) });
+        let poll = node.spawn_group_poll(group_poll(&name, "one"));
         for _ in 0..yields {
             tokio::task::yield_now().await;
         }
         poll.abort();
         let _ = poll.await;
     }
-    let polled = poll(&node, group_poll(&name, "one")).await;
+    let polled = node.poll_group(group_poll(&name, "one")).await;
     assert_eq!(texts(&polled.polled.records), ["a"]);
     assert_eq!(at(&polled.polled.cursor, 0), Some(1));
-    assert_eq!(node.broker.group("g").await.unwrap().members.len(), 1);
+    assert_eq!(node.group("g").await.unwrap().members.len(), 1);
 }
 
 /// A commit that cannot be persisted fails, and leaves the committed offsets unchanged.
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_refuses_commits_and_recovers() {
-    let store = MemoryStore::new();
-    let node = Node::on_memory(&store).await;
-    let name = node.topic("t", 1).await;
+    let (node, store) = Node::in_memory().await;
+    let name = node.add_topic("t", 1).await;
     node.send(&name, &["a", "b"]).await;
-    let polled = poll(&node, group_poll(&name, "one")).await;
+    let polled = node.poll_group(group_poll(&name, "one")).await;
     store.fail_with(Some(AppendError::Full));
-    let refused = commit(&node, Some("one"), polled.polled.cursor.clone())
-        .await
-        .unwrap_err();
-    assert_eq!(refused.code().as_str(), "commit_failed");
-    let again = poll(&node, group_poll(&name, "one")).await;
+    let refused = node
+        .try_commit("g", Some("one"), polled.polled.cursor.clone())
+        .await;
+    assert_code!(refused, "commit_failed");
+    let again = node.poll_group(group_poll(&name, "one")).await;
     assert_eq!(
         again.polled.records, polled.polled.records,
         "reads still work"
     );
     store.fail_with(None);
-    commit(&node, Some("one"), polled.polled.cursor)
-        .await
-        .unwrap();
+    node.commit_as("one", polled.polled.cursor).await;
     assert_eq!(
-        poll(&node, group_poll(&name, "one")).await.polled.records,
+        node.poll_group(group_poll(&name, "one"))
+            .await
+            .polled
+            .records,
         []
     );
 }
 
 #[tokio::test(start_paused = true)]
 async fn group_requests_fail_after_shutdown() {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 1).await;
-    let polled = poll(&node, group_poll(&name, "one")).await;
-    node.broker.close().await;
-    let late = commit(&node, Some("one"), polled.polled.cursor)
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
+    let polled = node.poll_group(group_poll(&name, "one")).await;
+    node.close().await;
+    let late = node
+        .try_commit("g", Some("one"), polled.polled.cursor)
         .await
         .unwrap_err();
     assert!(
         matches!(late, GroupError::CoordinatorUnavailable(_)),
         "{late}"
     );
-    assert!(
-        node.broker
-            .group_poll(group_poll(&name, "one"), None)
-            .await
-            .is_err()
-    );
-    assert!(
-        node.broker
-            .group_poll(group_poll(&name, "two"), None)
-            .await
-            .is_err()
-    );
+    for consumer in ["one", "two"] {
+        let polled = node.group_poll(group_poll(&name, consumer), None);
+        polled.await.unwrap_err();
+    }
 }

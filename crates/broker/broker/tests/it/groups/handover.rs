@@ -4,39 +4,39 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use broker::{Acks, Broker, Commit, GroupPoll, MemberOptions, Polled, Publish};
-use model::{Mode, Record, TopicName};
+use broker::{Broker, GroupPoll, MemberOptions, Polled, Publish};
+use model::{Mode, TopicName};
 use test_broker::{eventually, until};
 use tokio::time::{sleep, timeout};
 
-use super::{commit, group_poll, mine, poll, poll_until};
+use crate::calls::Calls as _;
 use crate::cluster::Hub;
-use crate::node::{Engine, Node, record, texts, topic};
+use crate::fixtures::{assigned, group_poll, keyed, texts, topic};
+use crate::node::{Engine, Node};
 
 const KEYS: usize = 7;
 const ROUND: usize = 70;
 
 #[tokio::test(start_paused = true)]
 async fn a_reassigned_partition_is_withheld_until_its_old_owner_commits() {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 2).await;
+    let (node, name) = Node::with_topic(Engine::Log, 2).await;
     let send = async |text| {
         for partition in 0..2 {
-            node.send_to(&name, partition, &[text]).await.unwrap();
+            node.send_one(&name, partition, text).await;
         }
     };
     send("old").await;
     let one = group_poll(&name, "one");
-    let mut after = poll(&node, one.clone()).await.polled.cursor;
+    let mut after = node.poll_group(one.clone()).await.polled.cursor;
     let read_ahead = async || {
-        let answer = node.broker.group_poll(one.clone(), Some(after.clone()));
+        let answer = node.group_poll(one.clone(), Some(after.clone()));
         let answer = answer.await.unwrap();
         after = answer.polled.cursor.clone();
-        mine(&answer).len()
+        assigned(&answer).len()
     };
     let (_, two) = tokio::join!(
         until(read_ahead, |partitions| *partitions == 1),
-        poll_until(&node.broker, group_poll(&name, "two"), 1)
+        node.poll_until(group_poll(&name, "two"), 1)
     );
     assert_eq!(two.polled.records, []);
     assert_eq!(after.positions().len(), 2, "the cursor keeps what is held");
@@ -47,23 +47,21 @@ async fn a_reassigned_partition_is_withheld_until_its_old_owner_commits() {
         ..group_poll(&name, "two")
     };
     let finish = async {
-        let is_waiting = || node.broker.monitor().counters().polls_waiting == 1;
-        eventually("the new owner waits", is_waiting).await;
-        commit(&node, Some("one"), after.clone()).await.unwrap();
+        node.until_waiting(1).await;
+        node.commit_as("one", after.clone()).await;
     };
-    let (two, ()) = tokio::join!(poll(&node, waiting), finish);
+    let (two, ()) = tokio::join!(node.poll_group(waiting), finish);
     assert_eq!(texts(&two.polled.records), ["new"]);
     // A stream may still commit buffered cursors from before the handover.
-    commit(&node, Some("two"), two.polled.cursor).await.unwrap();
-    commit(&node, Some("one"), after).await.unwrap();
-    let commits = node.broker.group("g").await.unwrap().commits;
+    node.commit_as("two", two.polled.cursor).await;
+    node.commit_as("one", after).await;
+    let commits = node.group("g").await.unwrap().commits;
     assert_eq!(commits.iter().map(|it| it.offset.get()).sum::<u64>(), 3);
 }
 
 #[tokio::test(start_paused = true)]
 async fn max_uncommitted_pauses_a_member_until_it_commits() {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
     node.send(&name, &["a", "b", "c"]).await;
     let read = async |after, wait| {
         let options = MemberOptions {
@@ -75,14 +73,14 @@ async fn max_uncommitted_pauses_a_member_until_it_commits() {
             wait,
             ..group_poll(&name, "one")
         };
-        node.broker.group_poll(poll, options).await.unwrap().polled
+        node.group_poll(poll, options).await.unwrap().polled
     };
     let first = read(None, Duration::from_secs(30)).await;
     assert_eq!(texts(&first.records), ["a", "b"]);
     let paused = read(Some(first.cursor.clone()), Duration::ZERO).await;
     assert_eq!((paused.records.len(), &paused.cursor), (0, &first.cursor));
     let next = read(Some(paused.cursor), Duration::from_secs(30));
-    let (next, committed) = tokio::join!(next, commit(&node, Some("one"), first.cursor));
+    let (next, committed) = tokio::join!(next, node.try_commit("g", Some("one"), first.cursor));
     committed.unwrap();
     assert_eq!(texts(&next.records), ["c"]);
 }
@@ -126,7 +124,7 @@ impl Worker<'_> {
             }
         }
         if let Some(cursor) = poll.done {
-            self.commit(consumer, cursor).await;
+            self.broker.commit_as(consumer, cursor).await;
         }
         for polled in buffer {
             self.finish(consumer, polled).await;
@@ -136,33 +134,20 @@ impl Worker<'_> {
 
     async fn finish(&self, consumer: &str, polled: Polled) {
         self.process(&polled).await;
-        self.commit(consumer, polled.cursor).await;
+        self.broker.commit_as(consumer, polled.cursor).await;
     }
 
     async fn process(&self, polled: &Polled) {
         for text in texts(&polled.records) {
             let number: usize = text.parse().unwrap();
             let step = || {
-                self.steps
-                    .borrow_mut()
-                    .entry(number % KEYS)
-                    .or_default()
-                    .push(number);
+                let mut steps = self.steps.borrow_mut();
+                steps.entry(number % KEYS).or_default().push(number);
             };
             step();
             sleep(Duration::from_millis(3)).await;
             step();
         }
-    }
-
-    async fn commit(&self, consumer: &str, cursor: wire::cursor::Cursor) {
-        let (group, consumer) = ("g".to_owned(), Some(consumer.to_owned()));
-        let commit = Commit {
-            group,
-            consumer,
-            cursor,
-        };
-        self.broker.commit(commit).await.unwrap();
     }
 }
 
@@ -175,13 +160,9 @@ async fn keys_keep_their_order_while_the_group_and_the_topic_change() {
     let (_hub, nodes) = Hub::of(2).await;
     let (broker, name, steps) = (&nodes[0].broker, topic("t"), Steps::default());
     let publish = async |round: usize| {
-        let keyed = |number: usize| Record {
-            key: Some((number % KEYS).to_string().into()),
-            ..record(&number.to_string())
-        };
-        let records = (round * ROUND..(round + 1) * ROUND).map(keyed).collect();
-        let published = broker.publish(Publish::new(&name, records), Acks::Usual);
-        published.await.unwrap();
+        let record = |it: usize| keyed(&(it % KEYS).to_string(), &it.to_string());
+        let records = (round * ROUND..(round + 1) * ROUND).map(record).collect();
+        broker.submit(Publish::new(&name, records)).await;
         let is_begun = || done(&steps) > round * ROUND + 10;
         eventually("the round is being processed", is_begun).await;
     };
@@ -189,12 +170,9 @@ async fn keys_keep_their_order_while_the_group_and_the_topic_change() {
         publish(0).await;
         broker.repartition(&name, 4).await.unwrap();
         publish(1).await;
-        broker.switch_mode(&name, Mode::Gossip, None).await.unwrap();
+        broker.switch(&name, Mode::Gossip, None).await;
         publish(2).await;
-        broker
-            .switch_mode(&name, Mode::Leader, Some(3))
-            .await
-            .unwrap();
+        broker.switch(&name, Mode::Leader, Some(3)).await;
         publish(3).await;
     };
     let all = 4 * ROUND;

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use broker::{GroupError, GroupPoll, Polled};
+use broker::{GroupError, GroupPoll, Polled, Start};
 use model::TopicName;
 
-use super::{commit, group_poll, poll, poll_until};
-use crate::node::{Engine, Node, at};
+use crate::calls::Calls as _;
+use crate::fixtures::{at, group_poll, group_poll_after};
+use crate::node::{Engine, Node};
 
 fn short_session(name: &TopicName, consumer: &str) -> GroupPoll {
     GroupPoll {
@@ -17,44 +18,34 @@ fn short_session(name: &TopicName, consumer: &str) -> GroupPoll {
 
 /// Lets `one` time out holding 100 of 200 records, and `two` take over. Returns both responses.
 async fn take_over() -> (Node, TopicName, Polled, Polled) {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
     node.send(&name, &["m"; 200]).await;
-    let one = poll(&node, short_session(&name, "one")).await.polled;
-    let two = poll_until(&node.broker, group_poll(&name, "two"), 1)
-        .await
-        .polled;
+    let one = node.poll_group(short_session(&name, "one")).await.polled;
+    let two = node.poll_until(group_poll(&name, "two"), 1).await.polled;
     assert_eq!((one.records.len(), two.records.len()), (100, 16));
     (node, name, one, two)
 }
 
 async fn committed(node: &Node) -> u64 {
-    node.broker.group("g").await.unwrap().commits[0]
-        .offset
-        .get()
+    node.group("g").await.unwrap().commits[0].offset.get()
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_late_poll_commits_and_the_new_owner_skips_ahead() {
     let (node, name, one, two) = take_over().await;
-    let finished = |consumer, batch: Polled| GroupPoll {
-        done: Some(batch.cursor),
-        ..group_poll(&name, consumer)
-    };
-    poll(&node, finished("one", one)).await;
+    let finished = |consumer, batch: Polled| group_poll_after(&name, consumer, batch.cursor);
+    node.poll_group(finished("one", one)).await;
     assert_eq!(committed(&node).await, 100);
-    let next = poll_until(&node.broker, finished("two", two), 1)
-        .await
-        .polled;
+    let next = node.poll_until(finished("two", two), 1).await.polled;
     assert_eq!(next.records[0].offset.get(), 100);
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_new_owner_does_not_move_a_late_commit_back() {
     let (node, _, one, two) = take_over().await;
-    commit(&node, Some("one"), one.cursor).await.unwrap();
+    node.commit_as("one", one.cursor).await;
     assert_eq!(at(&two.cursor, 0), Some(16));
-    commit(&node, Some("two"), two.cursor).await.unwrap();
+    node.commit_as("two", two.cursor).await;
     assert_eq!(committed(&node).await, 100);
 }
 
@@ -62,20 +53,20 @@ async fn the_new_owner_does_not_move_a_late_commit_back() {
 async fn a_late_commit_needs_a_known_consumer_and_no_reset() {
     let (node, name, one, _) = take_over().await;
     let is_refused = async |consumer| {
-        let result = commit(&node, Some(consumer), one.cursor.clone()).await;
+        let result = node
+            .try_commit("g", Some(consumer), one.cursor.clone())
+            .await;
         matches!(
             result,
             Err(GroupError::NotMember { .. } | GroupError::Rebalanced)
         )
     };
     assert!(is_refused("unknown").await);
-    node.broker.group_unsubscribe("g", "two").await.unwrap();
+    node.group_unsubscribe("g", "two").await.unwrap();
     assert!(is_refused("two").await);
-    let reset = node
-        .broker
-        .reset_group("g", &name, &broker::Start::Earliest);
+    let reset = node.reset_group("g", &name, &Start::Earliest);
     reset.await.unwrap();
-    poll(&node, group_poll(&name, "two")).await;
+    node.poll_group(group_poll(&name, "two")).await;
     assert!(is_refused("one").await);
     assert_eq!(committed(&node).await, 0);
 }
@@ -83,8 +74,7 @@ async fn a_late_commit_needs_a_known_consumer_and_no_reset() {
 /// Each message takes longer than the session timeout, yet no poll may fail.
 #[tokio::test(start_paused = true)]
 async fn workers_that_are_slower_than_their_session_finish() {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 2).await;
+    let (node, name) = Node::with_topic(Engine::Log, 2).await;
     for partition in 0..2 {
         node.send_to(&name, partition, &["a", "b"]).await.unwrap();
     }
@@ -95,12 +85,12 @@ async fn workers_that_are_slower_than_their_session_finish() {
             ..short_session(&name, consumer)
         };
         loop {
-            let batch = poll(&node, polling.clone()).await.polled;
+            let batch = node.poll_group(polling.clone()).await.polled;
             if !batch.records.is_empty() {
                 tokio::time::sleep(Duration::from_millis(1300)).await;
             }
             polling.done = Some(batch.cursor);
-            let commits = node.broker.group("g").await.unwrap().commits;
+            let commits = node.group("g").await.unwrap().commits;
             if commits.iter().map(|it| it.offset.get()).sum::<u64>() == 4 {
                 return;
             }

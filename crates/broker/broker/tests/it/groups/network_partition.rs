@@ -8,7 +8,7 @@ use test_broker::{Retry, eventually};
 
 use super::*;
 use crate::cluster::ClusterNode;
-use crate::gossip::{cluster_with, numbered_texts, send};
+use crate::fixtures::numbered_texts;
 
 /// A consumer that commits each response with its next poll.
 struct Member<'a> {
@@ -28,12 +28,7 @@ impl<'a> Member<'a> {
 
     /// Polls once, tolerating rebalances and an unavailable coordinator.
     async fn read(&mut self, seen: &mut BTreeMap<String, u32>) {
-        match self
-            .node
-            .broker
-            .group_poll(self.polling.clone(), None)
-            .await
-        {
+        match self.node.group_poll(self.polling.clone(), None).await {
             Ok(polled) => {
                 for text in texts(&polled.polled.records) {
                     *seen.entry(text).or_default() += 1;
@@ -88,7 +83,7 @@ fn known_progress(node: &ClusterNode) -> Option<BTreeMap<PartitionIndex, Offset>
 
 #[tokio::test(start_paused = true)]
 async fn both_sides_of_a_partition_keep_consuming() {
-    let (hub, nodes, name) = cluster_with(5, 5).await;
+    let (hub, nodes, name) = Hub::with_gossip_topic(5, 5).await;
     let mut members = [(0, "one"), (4, "two")].map(|(at, consumer)| {
         let node: &ClusterNode = &nodes[at];
         Member::new(node, &name, consumer)
@@ -96,12 +91,8 @@ async fn both_sides_of_a_partition_keep_consuming() {
     let mut seen = BTreeMap::new();
     let send_everywhere = async |round: usize| {
         for (id, node) in nodes.iter().enumerate() {
-            send(
-                &node.broker,
-                &name,
-                &numbered_texts(id, 10 * round..10 * round + 10),
-            )
-            .await;
+            node.send_texts(&name, &numbered_texts(id, 10 * round..10 * round + 10))
+                .await;
         }
     };
     send_everywhere(0).await;

@@ -6,8 +6,9 @@ use broker::{GroupPoll, MemberOptions, Start};
 use test_broker::Retry;
 use wire::cursor::Cursor;
 
-use super::{commit, group_poll, poll};
-use crate::node::{Engine, Node, texts};
+use crate::calls::Calls as _;
+use crate::fixtures::{group_poll, texts};
+use crate::node::{Engine, Node};
 
 async fn look(
     node: &Node,
@@ -22,7 +23,7 @@ async fn look(
             never_commits: true,
             ..MemberOptions::default()
         };
-        let answer = node.broker.group_poll(poll.clone(), options).await.unwrap();
+        let answer = node.group_poll(poll.clone(), options).await.unwrap();
         seen.extend(texts(&answer.polled.records));
         *after = Some(answer.polled.cursor);
         if seen.len() >= count && answer.assignment.generation > 0 {
@@ -34,28 +35,26 @@ async fn look(
 
 #[tokio::test(start_paused = true)]
 async fn a_member_that_never_commits_follows_a_repartitioning() {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
     node.send(&name, &["a", "b", "c"]).await;
     let polling = GroupPoll {
         max_records: 1,
         wait: Duration::from_millis(50),
         ..group_poll(&name, "one")
     };
-    let first = poll(&node, polling.clone()).await.polled;
-    commit(&node, Some("one"), first.cursor).await.unwrap();
-    node.broker.repartition(&name, 2).await.unwrap();
+    let first = node.poll_group(polling.clone()).await.polled;
+    node.commit_as("one", first.cursor).await;
+    node.repartition(&name, 2).await.unwrap();
     node.send(&name, &["d"]).await;
     for _ in 0..2 {
         assert_eq!(look(&node, &polling, &mut None, 3).await, ["b", "c", "d"]);
     }
-    assert_eq!(texts(&poll(&node, polling).await.polled.records), ["b"]);
+    assert_eq!(texts(&node.poll_group(polling).await.polled.records), ["b"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_member_that_never_commits_stores_no_initial_offsets() {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 2).await;
+    let (node, name) = Node::with_topic(Engine::Log, 2).await;
     node.send(&name, &["before"]).await;
     let latest = GroupPoll {
         start: Start::Latest,
@@ -65,5 +64,5 @@ async fn a_member_that_never_commits_stores_no_initial_offsets() {
     assert_eq!(look(&node, &latest, &mut after, 0).await, [""; 0]);
     node.send(&name, &["between"]).await;
     assert_eq!(look(&node, &latest, &mut after, 1).await, ["between"]);
-    assert_eq!(node.broker.group("g").await.unwrap().commits, []);
+    assert_eq!(node.group("g").await.unwrap().commits, []);
 }

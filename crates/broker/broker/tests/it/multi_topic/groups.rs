@@ -3,20 +3,20 @@
 use std::time::Duration;
 
 use broker::{
-    Assignment, Client, GroupPoll, GroupSubscribe, MultiCommit, MultiGroupPoll, MultiPolled, Start,
+    Assignment, Client, GroupPoll, MultiCommit, MultiGroupPoll, MultiPoll, MultiPolled, Start,
 };
 use futures_util::future::join;
 use model::{ErrorCode, Mode, NodeId};
-use test_broker::{Retry, options};
+use test_broker::Retry;
 use tokio::time::timeout;
 
 use super::{LONG, TIMEOUT, lines, put, set};
 use crate::access::{ann, rule};
-use crate::any_node::groups::{choose_coordinators, coordinator};
-use crate::any_node::{led_by, send, spread};
+use crate::any_node::groups::{choose_coordinators, group_at};
+use crate::any_node::{led_by, spread};
+use crate::calls::Calls as _;
 use crate::cluster::{Hub, until_applied};
-use crate::groups::group_poll;
-use crate::node::{topic, until_waiting};
+use crate::fixtures::{assert_mentions, group_poll, subscription, topic};
 
 /// A member that commits each response with its next poll.
 pub(super) struct Member<'a> {
@@ -140,11 +140,8 @@ async fn only_delivered_records_are_committed() {
     // Without a commit the records come again. With `auto_commit`, each comes once.
     let mut member = Member::new(broker, "one", "t.*");
     assert!(!member.read(1).await.is_empty());
-    (
-        member.poll.done,
-        member.poll.auto_commit,
-        member.poll.max_records,
-    ) = (None, true, 1);
+    member.poll.done = None;
+    (member.poll.auto_commit, member.poll.max_records) = (true, 1);
     let mut seen = Vec::new();
     for node in nodes.iter().cycle().take(all.len()) {
         member.client = &node.broker;
@@ -161,17 +158,11 @@ async fn a_handover_waits_for_a_member_that_reads_ahead() {
     let (_hub, nodes) = Hub::without_balancer(1).await;
     let broker = &nodes[0].broker;
     for name in ["t.a", "t.b"] {
-        let new = broker::NewTopic {
-            partitions: Some(1),
-            ..broker::NewTopic::named(topic(name))
-        };
-        broker.create_topic(new).await.unwrap();
+        broker.add_topic(name, 1).await;
         put(broker, name, "1").await;
     }
-    let (mut one, mut two) = (
-        Member::new(broker, "one", "t.*"),
-        Member::new(broker, "two", "t.*"),
-    );
+    let mut one = Member::new(broker, "one", "t.*");
+    let mut two = Member::new(broker, "two", "t.*");
     let mut received = 0;
     while received < 2 {
         let polled = one.peek(LONG).await;
@@ -207,7 +198,7 @@ async fn a_member_follows_topics_that_appear_switch_and_are_deleted() {
     put(broker, "t.a", "1").await;
     assert_eq!(member.read(1).await, ["t.a:1"]);
     put(broker, "t.a", "2").await;
-    broker.switch_mode(&name, Mode::Gossip, None).await.unwrap();
+    broker.switch(&name, Mode::Gossip, None).await;
     hub.until_switched(&nodes).await;
     put(broker, "t.a", "3").await;
     assert_eq!(member.read(1).await, ["t.a:2"]);
@@ -241,7 +232,7 @@ async fn a_member_gives_up_a_topic_that_it_may_no_longer_read() {
     assert_eq!(member.read(2).await, ["t.a:1", "t.b:1"]);
     let cursor = member.poll.done.clone().unwrap();
     let (rest, ()) = tokio::join!(member.read(1), async {
-        until_waiting(owner, 1).await;
+        owner.until_waiting(1).await;
         owner
             .add_rule(&rule("deny ann read topic t.b"))
             .await
@@ -303,17 +294,13 @@ async fn a_waiting_poll_does_not_restore_the_topics_that_its_consumer_gave_up() 
                     wait: LONG,
                     ..group_poll(&topic(old), "one")
                 };
-                broker.group_poll(poll, None).await.unwrap();
+                broker.poll_group(poll).await;
             }
         };
         let restart = async {
-            until_waiting(broker, 1).await;
-            let subscribe = GroupSubscribe {
-                group: "g".to_owned(),
-                consumer: "one".to_owned(),
-                topics: vec![new.clone()],
-                session_timeout: Duration::from_secs(300),
-            };
+            broker.until_waiting(1).await;
+            let mut subscribe = subscription("g", &[&new]);
+            subscribe.session_timeout = Duration::from_secs(300);
             broker.group_subscribe(subscribe).await.unwrap()
         };
         let ((), subscribed) = timeout(TIMEOUT, join(orphan, restart)).await.unwrap();
@@ -330,7 +317,7 @@ async fn a_waiting_poll_does_not_rejoin_after_its_consumer_has_left() {
     let mut member = Member::new(broker, "one", "t.*");
     member.join().await;
     let leave = async {
-        until_waiting(broker, 1).await;
+        broker.until_waiting(1).await;
         spread(&nodes, "unrelated", 1).await;
         broker.group_unsubscribe("g", "one").await.unwrap();
     };
@@ -375,26 +362,17 @@ async fn the_assignment_omits_a_topic_while_its_predecessor_is_read() {
     }
 }
 
-fn group_at(hub: &Hub, node: NodeId) -> String {
-    let mut groups = (0..1_000).map(|number| format!("g{number}"));
-    groups.find(|it| coordinator(hub, it) == node).unwrap()
-}
-
 /// A leader of an earlier release is polled, and a coordinator of one is sent nothing that it cannot decode.
 #[tokio::test(start_paused = true)]
 async fn nodes_of_an_earlier_release_get_no_new_requests() {
-    let (hub, older) = (Hub::new(1), NodeId(1));
-    hub.register(NodeId(0));
-    hub.register_older(older);
-    let nodes = [
-        hub.start(NodeId(0), options()).await,
-        hub.start(older, options()).await,
-    ];
+    let ((hub, nodes), older) = (Hub::with_older_node().await, NodeId(1));
     let (broker, name) = (&nodes[0].broker, spread(&nodes, "t.a", 2).await);
     choose_coordinators(&nodes[0], &name).await;
     until_applied(&nodes).await;
-    send(broker, &name, led_by(broker, &name, older)[0], "1").await;
-    let alone = broker::MultiPoll {
+    broker
+        .send_one(&name, led_by(broker, &name, older)[0], "1")
+        .await;
+    let alone = MultiPoll {
         wait: LONG,
         ..super::from("t.*", Start::Earliest)
     };
@@ -406,16 +384,13 @@ async fn nodes_of_an_earlier_release_get_no_new_requests() {
     let refused = broker.group_poll_topics(member).await.unwrap_err();
     assert_eq!(refused.code(), ErrorCode::CoordinatorUnavailable);
     // `hark sub` of 0.2.0 looks for these words, and then polls each topic separately.
-    assert!(
-        refused.to_string().contains("does not know version"),
-        "{refused}"
-    );
+    assert_mentions(refused, "does not know version");
 
     // Such a leader always looks ready, so only the read finds that it is unavailable.
     hub.cut(older, true);
     let mut member = Member::new(broker, "one", "t.*");
     member.poll.group = group_at(&hub, NodeId(0));
-    let alone = broker::MultiPoll {
+    let alone = MultiPoll {
         wait: Duration::ZERO,
         ..super::from("t.*", Start::Earliest)
     };

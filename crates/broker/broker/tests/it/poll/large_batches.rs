@@ -3,28 +3,22 @@
 use std::collections::BTreeSet;
 
 use broker::{Poll, Start};
-use model::PartitionIndex;
-use wire::{BatchBuilder, Compression};
+use wire::Compression;
 
+use crate::calls::Calls as _;
+use crate::fixtures::{after, batch_builder, offset, poll, texts, topic};
 use crate::memory::MemoryStore;
-use crate::node::{AppendAcked, Node, after, offset, poll, record, texts, time};
+use crate::node::Node;
 
 const RECORDS: usize = 1_000;
 
 async fn node_with(store: &std::sync::Arc<MemoryStore>, compression: Compression) -> Node {
     let node = Node::on_memory(store).await;
-    let name = node.topic("t", 1).await;
+    let name = node.add_topic("t", 1).await;
     for first in [0, RECORDS] {
-        let mut builder = BatchBuilder::new(time(1));
-        for number in first..first + RECORDS {
-            builder.push(&record(&number.to_string())).unwrap();
-        }
-        let batch = compress::build(builder, compression).unwrap();
-        let appended = node
-            .broker
-            .append_acked(&name, PartitionIndex(0), batch)
-            .await;
-        appended.unwrap();
+        let texts = Vec::from_iter((first..first + RECORDS).map(|it| it.to_string()));
+        let batch = compress::build(batch_builder(&texts), compression).unwrap();
+        node.send_batch(&name, batch).await;
     }
     node
 }
@@ -37,11 +31,11 @@ async fn small_polls_read_a_large_batch_once() {
         let before = store.reads();
         let mut next = Poll {
             max_records: 7,
-            ..poll(&crate::node::topic("t"), Start::Earliest)
+            ..poll(&topic("t"), Start::Earliest)
         };
         let mut seen = Vec::new();
         while seen.len() < 2 * RECORDS {
-            let polled = node.broker.poll(next.clone()).await.unwrap();
+            let polled = node.poll(next.clone()).await.unwrap();
             seen.extend(texts(&polled.records));
             next.start = after(&polled);
         }
@@ -60,13 +54,13 @@ async fn several_readers_share_a_large_batch() {
     let starts = [900, 10, 500];
     let mut readers = starts.map(|at| Poll {
         max_records: 3,
-        ..poll(&crate::node::topic("t"), Start::Offset(offset(at)))
+        ..poll(&topic("t"), Start::Offset(offset(at)))
     });
     let before = store.reads();
     let mut seen = BTreeSet::new();
     for _ in 0..20 {
         for reader in &mut readers {
-            let polled = node.broker.poll(reader.clone()).await.unwrap();
+            let polled = node.poll(reader.clone()).await.unwrap();
             seen.extend(polled.records.iter().map(|found| found.offset.get()));
             reader.start = after(&polled);
         }

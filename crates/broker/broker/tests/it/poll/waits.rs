@@ -5,13 +5,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-use broker::{Poll, Polled, Start};
+use broker::{FetchError, Poll, Polled, Start};
 use model::{PartitionIndex, TopicName};
 use test_broker::eventually;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::node::{Engine, Node, at, on_both_engines, poll, texts, until_waiting};
+use crate::calls::Calls as _;
+use crate::fixtures::{at, poll, texts};
+use crate::node::{Engine, Node, on_both_engines};
 
 on_both_engines!(
     a_record_wakes_a_long_poll,
@@ -21,28 +23,26 @@ on_both_engines!(
     batches_between_two_cached_ones_are_not_skipped,
 );
 
-async fn start_waiting(node: &Arc<Node>, name: &TopicName) -> JoinHandle<Polled> {
-    let (reader, name) = (Arc::clone(node), name.clone());
-    let waiting = tokio::spawn(async move { reader.poll(&name, Start::Latest).await.unwrap() });
-    until_waiting(&node.broker, 1).await;
+async fn start_waiting(node: &Node, name: &TopicName) -> JoinHandle<Result<Polled, FetchError>> {
+    let waiting = node.spawn_poll(poll(name, Start::Latest));
+    node.until_waiting(1).await;
     waiting
 }
 
 async fn a_record_wakes_a_long_poll(engine: Engine) {
-    let node = Arc::new(Node::new(engine).await);
-    let name = node.topic("t", 3).await;
+    let (node, name) = Node::with_topic(engine, 3).await;
     let waiting = start_waiting(&node, &name).await;
-    node.send_to(&name, 2, &["x"]).await.unwrap();
-    assert_eq!(texts(&waiting.await.unwrap().records), ["x"]);
-    assert_eq!(node.broker.monitor().counters().polls_waiting, 0);
-    assert_eq!(node.broker.monitor().counters().delivered.records, 1);
+    node.send_one(&name, 2, "x").await;
+    assert_eq!(texts(&waiting.await.unwrap().unwrap().records), ["x"]);
+    assert_eq!(node.polls_waiting(), 0);
+    assert_eq!(node.monitor().counters().delivered.records, 1);
 }
 
 async fn a_long_poll_ends_at_the_callers_deadline(engine: Engine) {
     let node = Node::new(engine).await;
-    let mut long = poll(&node.topic("t", 1).await, Start::Latest);
+    let mut long = poll(&node.add_topic("t", 1).await, Start::Latest);
     long.wait = Duration::from_secs(300);
-    let client = node.broker.for_caller(broker::Caller {
+    let client = node.for_caller(broker::Caller {
         deadline: Some(Instant::now() + Duration::from_millis(60)),
         ..Default::default()
     });
@@ -51,14 +51,13 @@ async fn a_long_poll_ends_at_the_callers_deadline(engine: Engine) {
 }
 
 async fn a_long_poll_times_out_with_a_cursor(engine: Engine) {
-    let node = Node::new(engine).await;
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(engine, 1).await;
     let started = Instant::now();
     let short = Poll {
         wait: Duration::from_millis(60),
         ..poll(&name, Start::Latest)
     };
-    let polled = node.broker.poll(short).await.unwrap();
+    let polled = node.poll(short).await.unwrap();
     assert!(polled.records.is_empty());
     assert!(started.elapsed() >= Duration::from_millis(60));
     assert_eq!(
@@ -69,30 +68,23 @@ async fn a_long_poll_times_out_with_a_cursor(engine: Engine) {
 }
 
 async fn one_record_wakes_thousands_of_long_polls(engine: Engine) {
-    let node = Arc::new(Node::new(engine).await);
-    let name = node.topic("t", 2).await;
-    let readers: Vec<_> = (0..2_000)
-        .map(|_| {
-            let (broker, poll) = (node.broker.clone(), poll(&name, Start::Latest));
-            tokio::spawn(async move { broker.poll(poll).await.unwrap() })
-        })
-        .collect();
-    until_waiting(&node.broker, 2_000).await;
-    node.send_to(&name, 1, &["x"]).await.unwrap();
+    let (node, name) = Node::with_topic(engine, 2).await;
+    let readers = Vec::from_iter((0..2_000).map(|_| node.spawn_poll(poll(&name, Start::Latest))));
+    node.until_waiting(2_000).await;
+    node.send_one(&name, 1, "x").await;
     for reader in readers {
-        assert_eq!(texts(&reader.await.unwrap().records), ["x"]);
+        assert_eq!(texts(&reader.await.unwrap().unwrap().records), ["x"]);
     }
 }
 
 /// The tail cache stores batches only while a poll is waiting. A consumer must not skip the uncached batches between
 /// two cached ones.
 async fn batches_between_two_cached_ones_are_not_skipped(engine: Engine) {
-    let node = Arc::new(Node::new(engine).await);
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(engine, 1).await;
     for texts in [["a", "b"], ["c", "d"]] {
         let waiting = start_waiting(&node, &name).await;
         node.send(&name, &texts[..1]).await;
-        assert_eq!(waiting.await.unwrap().records.len(), 1);
+        assert_eq!(waiting.await.unwrap().unwrap().records.len(), 1);
         node.send(&name, &texts[1..]).await;
     }
     assert_eq!(texts(&node.read_all(&name).await), ["a", "b", "c", "d"]);
@@ -100,30 +92,27 @@ async fn batches_between_two_cached_ones_are_not_skipped(engine: Engine) {
 
 #[tokio::test(start_paused = true)]
 async fn shutdown_ends_waiting_polls() {
-    let node = Arc::new(Node::new(Engine::Log).await);
-    let name = node.topic("t", 1).await;
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
     let waiting = start_waiting(&node, &name).await;
     let started = Instant::now();
-    node.broker.close().await;
-    assert!(waiting.await.unwrap().records.is_empty());
+    node.close().await;
+    assert!(waiting.await.unwrap().unwrap().records.is_empty());
     assert!(started.elapsed() < Duration::from_secs(1));
 }
 
 /// Ten thousand polls may wait at once, so their futures must be small.
 #[tokio::test(start_paused = true)]
 async fn the_future_of_a_waiting_poll_is_small() {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 1).await;
-    let waiting = node.broker.poll(poll(&name, Start::Latest));
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
+    let waiting = node.poll(poll(&name, Start::Latest));
     let size = size_of_val(&*waiting);
     assert!(size < 2048, "{size} bytes");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_reader_is_woken_only_for_its_partitions() {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 2).await;
-    let mut read = Box::pin(node.broker.poll(Poll {
+    let (node, name) = Node::with_topic(Engine::Log, 2).await;
+    let mut read = Box::pin(node.poll(Poll {
         partitions: Some(vec![PartitionIndex(1)]),
         wait: Duration::from_secs(60),
         ..poll(&name, Start::Earliest)
@@ -136,10 +125,10 @@ async fn a_reader_is_woken_only_for_its_partitions() {
             .is_pending()
     );
     for _ in 0..3 {
-        node.send_to(&name, 0, &["other"]).await.unwrap();
+        node.send_one(&name, 0, "other").await;
     }
     assert!(!woken.0.load(Ordering::SeqCst));
-    node.send_to(&name, 1, &["mine"]).await.unwrap();
+    node.send_one(&name, 1, "mine").await;
     eventually("it is woken", || woken.0.load(Ordering::SeqCst)).await;
     assert_eq!(texts(&read.await.unwrap().records), ["mine"]);
 }

@@ -1,22 +1,18 @@
 //! Appends in flight to a store that is slow, full or closed.
 
-use std::sync::Arc;
-
-use broker::{PublishError, Start, TopicSettings};
-use model::PartitionIndex;
+use broker::{PublishError, Start};
 use model::limits::APPEND_BYTES_IN_FLIGHT_MAX;
 use seglog::AppendError;
 use test_broker::eventually;
 
-use super::batch;
-use crate::memory::MemoryStore;
-use crate::node::{AppendAcked, Engine, Node, texts};
+use crate::calls::Calls as _;
+use crate::fixtures::{assert_code, message_limit, plain_batch, poll_once, texts};
+use crate::node::{Engine, Node};
 
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_refuses_and_recovers() {
-    let store = MemoryStore::new();
-    let node = Node::on_memory(&store).await;
-    let name = node.topic("t", 1).await;
+    let (node, store) = Node::in_memory().await;
+    let name = node.add_topic("t", 1).await;
     node.send(&name, &["a"]).await;
     store.fail_with(Some(AppendError::Full));
     for _ in 0..3 {
@@ -31,26 +27,20 @@ async fn a_full_disk_refuses_and_recovers() {
         "rejected publishes use no offsets"
     );
     assert_eq!(texts(&node.read_all(&name).await), ["a", "c"]);
-    assert_eq!(node.broker.monitor().counters().publishes_failed, 3);
-    let in_flight = || node.broker.monitor().counters().bytes_in_flight;
+    assert_eq!(node.monitor().counters().publishes_failed, 3);
+    let in_flight = || node.monitor().counters().bytes_in_flight;
     eventually("all memory is released", || in_flight() == 0).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn offsets_of_failed_appends_are_reused() {
-    let store = MemoryStore::new();
-    let node = Arc::new(Node::on_memory(&store).await);
-    let name = node.topic("t", 2).await;
+    let (node, store) = Node::in_memory().await;
+    let name = node.add_topic("t", 2).await;
     for round in 0..10 {
         store.hold();
-        let publishes = (0..20).map(|number| {
-            let (node, name) = (Arc::clone(&node), name.clone());
-            tokio::spawn(async move {
-                node.send_to(&name, number % 2, &[&format!("{round}.{number}")])
-                    .await
-            })
-        });
-        let publishes: Vec<_> = publishes.collect();
+        let send =
+            |number: u32| node.spawn_send(&name, number % 2, &[&format!("{round}.{number}")]);
+        let publishes = Vec::from_iter((0..20).map(send));
         eventually("all are queued", || store.queued() == 20).await;
         store.fail_with(Some(AppendError::Full));
         for publish in publishes {
@@ -66,53 +56,33 @@ async fn offsets_of_failed_appends_are_reused() {
 
 #[tokio::test(start_paused = true)]
 async fn a_partly_written_publish_reports_the_acknowledged_count() {
-    let store = MemoryStore::new();
-    let node = Arc::new(Node::on_memory(&store).await);
-    let settings = TopicSettings {
-        max_message_bytes: Some(200),
-        ..TopicSettings::default()
-    };
-    let name = node.topic_with("t", 1, settings).await;
+    let (node, store) = Node::in_memory().await;
+    let name = node.add_topic_with("t", 1, message_limit(200)).await;
     store.hold();
     let text = "x".repeat(100);
-    let publish = {
-        let (node, name, text) = (Arc::clone(&node), name.clone(), text.clone());
-        tokio::spawn(async move { node.send_to(&name, 0, &[&text, &text, &text]).await })
-    };
+    let publish = node.spawn_send(&name, 0, &[&text, &text, &text]);
     eventually("three batches are queued", || store.queued() == 3).await;
     store.let_through(1);
     store.fail_with(Some(AppendError::Full));
     let refused = publish.await.unwrap().unwrap_err();
-    let cause = PublishError::Full.to_string();
-    assert_eq!(
-        refused,
-        PublishError::Partial {
-            acknowledged: 1,
-            of: 3,
-            cause
-        }
-    );
+    let expected = PublishError::Partial {
+        acknowledged: 1,
+        of: 3,
+        cause: PublishError::Full.to_string(),
+    };
+    assert_eq!(refused, expected);
     assert_eq!(node.read_all(&name).await.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn bytes_in_flight_are_bounded_and_released() {
-    let store = MemoryStore::new();
-    let node = Arc::new(Node::on_memory(&store).await);
-    let settings = TopicSettings {
-        max_message_bytes: Some(16 << 20),
-        ..TopicSettings::default()
-    };
-    let name = node.topic_with("t", 8, settings).await;
+    let (node, store) = Node::in_memory().await;
+    let name = node.add_topic_with("t", 8, message_limit(16 << 20)).await;
     store.hold();
-    let publishes = (0..8).map(|number| {
-        let (node, name) = (Arc::clone(&node), name.clone());
-        let text = "x".repeat(12 << 20);
-        tokio::spawn(async move { node.send_to(&name, number, &[&text]).await })
-    });
-    let publishes: Vec<_> = publishes.collect();
+    let text = "x".repeat(12 << 20);
+    let publishes = Vec::from_iter((0..8).map(|number| node.spawn_send(&name, number, &[&text])));
     eventually("as many as fit are queued", || store.queued() == 5).await;
-    assert!(node.broker.monitor().counters().bytes_in_flight <= APPEND_BYTES_IN_FLIGHT_MAX as u64);
+    assert!(node.monitor().counters().bytes_in_flight <= APPEND_BYTES_IN_FLIGHT_MAX as u64);
     // A cancelled caller leaves the queue for memory, but accepted batches are still written.
     publishes
         .iter()
@@ -124,7 +94,7 @@ async fn bytes_in_flight_are_bounded_and_released() {
         assert!(number < 7 || result.unwrap().is_ok());
     }
     eventually("all memory is released", || {
-        node.broker.monitor().counters().bytes_in_flight == 0
+        node.monitor().counters().bytes_in_flight == 0
     })
     .await;
     assert!(node.read_all(&name).await.len() >= 5);
@@ -132,33 +102,18 @@ async fn bytes_in_flight_are_bounded_and_released() {
 
 #[tokio::test(start_paused = true)]
 async fn appends_of_one_caller_keep_their_order_behind_a_full_budget() {
-    let store = MemoryStore::new();
-    let node = Node::on_memory(&store).await;
-    let settings = TopicSettings {
-        max_message_bytes: Some(16 << 20),
-        ..TopicSettings::default()
-    };
-    let name = node.topic_with("t", 1, settings).await;
+    let (node, store) = Node::in_memory().await;
+    let name = node.add_topic_with("t", 1, message_limit(16 << 20)).await;
     store.hold();
     let large = "x".repeat(12 << 20);
-    let texts: Vec<String> = (0..40)
-        .map(|number| {
-            if number < 6 {
-                format!("{number} {large}")
-            } else {
-                number.to_string()
-            }
-        })
-        .collect();
+    let text = |number| format!("{number} {}", if number < 6 { &large } else { "" });
+    let texts = Vec::from_iter((0..40).map(text));
     let mut appends = tokio::task::JoinSet::new();
     for (number, text) in texts.iter().enumerate() {
-        let (broker, name, batch) = (node.broker.clone(), name.clone(), batch(&[text]));
+        let (broker, name, batch) = (node.broker.clone(), name.clone(), plain_batch(&[text]));
         // Poll each append once before creating the next, which fixes their order.
-        let mut append =
-            Box::pin(async move { broker.append_acked(&name, PartitionIndex(0), batch).await });
-        let polled =
-            std::future::poll_fn(|cx| std::task::Poll::Ready(append.as_mut().poll(cx).is_ready()));
-        assert!(!polled.await);
+        let mut append = Box::pin(async move { broker.append_to(&name, 0, batch).await });
+        assert!(poll_once(&mut append).await.is_pending());
         appends.spawn(async move { (number as u64, append.await.unwrap().offset.get()) });
     }
     store.release();
@@ -170,11 +125,9 @@ async fn appends_of_one_caller_keep_their_order_behind_a_full_budget() {
 
 #[tokio::test(start_paused = true)]
 async fn publishes_fail_after_shutdown() {
-    let node = Node::new(Engine::Log).await;
-    let name = node.topic("t", 1).await;
-    node.broker.close().await;
-    let refused = node.send_to(&name, 0, &["x"]).await.unwrap_err();
-    assert_eq!(refused.code().as_str(), "store_stopped");
-    let polled = node.poll(&name, Start::Earliest).await.unwrap();
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
+    node.close().await;
+    assert_code!(node.send_to(&name, 0, &["x"]).await, "store_stopped");
+    let polled = node.poll_from(&name, Start::Earliest).await;
     assert!(polled.records.is_empty());
 }

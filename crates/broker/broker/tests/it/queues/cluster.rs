@@ -4,16 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Broker, BrokerOptions, LeaseError, NewTopic, QueueSettingsChange, Verdict};
+use broker::{Broker, LeaseError, QueueSettingsChange, Verdict};
 use model::{Mode, NodeId};
 use parking_lot::Mutex;
-use test_broker::{eventually, options, until};
+use test_broker::{eventually, until};
 
 use super::{
     HOUR, NACK, ack, answer, answer_to, create, groups_log, request, send, take, text, until_queue,
 };
+use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::node::topic;
+use crate::fixtures::{three_replicas, topic_in_mode};
 
 /// Three nodes with the queue "q". The first node is its coordinator.
 struct Cluster {
@@ -23,17 +24,8 @@ struct Cluster {
 
 impl Cluster {
     async fn new(mode: Mode) -> Self {
-        let options = BrokerOptions {
-            default_copies: 3,
-            ..options()
-        };
-        let (hub, mut nodes) = Hub::with_options(3, options).await;
-        let new = NewTopic {
-            mode,
-            replication_factor: Some(3),
-            ..NewTopic::named(topic("t"))
-        };
-        nodes[0].broker.create_topic(new).await.unwrap();
+        let (hub, mut nodes) = Hub::with_options(3, three_replicas()).await;
+        nodes[0].create(topic_in_mode("t", mode, Some(3))).await;
         create(&nodes[0].broker, QueueSettingsChange::default()).await;
         let state = || Arc::clone(hub.catalog().partition(groups_log()).unwrap());
         eventually("the queue has three replicas", || state().isr.len() == 3).await;
@@ -56,14 +48,11 @@ async fn leases_attempts_and_acks_survive_a_failover() {
     ack(other, &b1).await;
     answer(other, &c1, NACK).await.unwrap();
 
-    cluster.hub.cut(old, true);
-    cluster.hub.fence(old, true);
+    cluster.hub.set_down(old, true);
     let [again] = take(other, ["c1"]).await;
     assert_eq!(again.attempt, 2);
-    assert_eq!(
-        answer(other, &c1, Verdict::Ack).await,
-        Err(LeaseError::Ended)
-    );
+    let answered = answer(other, &c1, Verdict::Ack).await;
+    assert_eq!(answered, Err(LeaseError::Ended));
     ack(other, &b1).await;
     ack(other, &a1).await;
     take(other, ["a2"]).await;
@@ -74,8 +63,7 @@ async fn a_deposed_coordinator_does_not_refuse_the_leases_of_its_successor() {
     let cluster = Cluster::new(Mode::Leader).await;
     let ((old, deposed), (_, other)) = (cluster.node(0), cluster.node(1));
     send(other, &["a1"]).await;
-    cluster.hub.cut(old, true);
-    cluster.hub.fence(old, true);
+    cluster.hub.set_down(old, true);
     let [job] = take(other, ["a1"]).await;
     let stale = deposed.answer(answer_to(&job, Verdict::Ack));
     let stale = tokio::time::timeout(Duration::from_millis(300), stale).await;

@@ -1,13 +1,14 @@
 //! Failed messages, and the failed topic.
 
 use broker::{
-    Broker, LeaseError, MessageQuery, MessageState, QueueMessage, QueueSettingsChange,
-    TopicSettings, Verdict,
+    Broker, LeaseError, MessageQuery, MessageState, QueueMessage, QueueSettingsChange, Verdict,
 };
 use model::PartitionIndex;
 
 use super::{HOUR, ack, answer, create, send, take, until_queue};
-use crate::node::{Engine, Node, error_code, offset, texts, topic};
+use crate::calls::Calls as _;
+use crate::fixtures::{assert_code, message_limit, offset, texts, topic};
+use crate::node::{Engine, Node};
 
 const REJECT: Verdict = Verdict::Reject { reason: None };
 
@@ -65,7 +66,7 @@ async fn a_message_whose_leases_keep_expiring_fails_and_releases_its_key() {
 #[tokio::test(start_paused = true)]
 async fn a_redrive_delivers_deleted_messages_without_republishing_them() {
     let node = Node::new(Engine::Log).await;
-    let (broker, name) = (&node.broker, node.topic("t", 1).await);
+    let (broker, name) = (&node.broker, node.add_topic("t", 1).await);
     node.send(&topic("dead"), &["from another publisher"]).await;
     create(broker, with_failed_topic()).await;
     send(broker, &["a1", "b1"]).await;
@@ -75,19 +76,16 @@ async fn a_redrive_delivers_deleted_messages_without_republishing_them() {
     }
     until_queue(broker, |it| it.totals.in_failed_topic == 2).await;
     broker
-        .delete_records(&name, PartitionIndex(0), offset(2))
-        .await
-        .unwrap();
+        .delete_before(&name, PartitionIndex(0), offset(2))
+        .await;
     send(broker, &["a2"]).await;
     let [a2] = take(broker, ["a2"]).await;
 
     assert_eq!(broker.redrive("q", None).await.unwrap().count, 2);
     let [b1] = take(broker, ["b1"]).await;
     assert_eq!((&b1.delivered, b1.attempt), (&originals[1].delivered, 1));
-    assert_eq!(
-        answer(broker, &originals[1], Verdict::Ack).await,
-        Err(LeaseError::Ended)
-    );
+    let answered = answer(broker, &originals[1], Verdict::Ack).await;
+    assert_eq!(answered, Err(LeaseError::Ended));
     ack(broker, &a2).await;
     take(broker, ["a1"]).await;
     assert_eq!(failed(broker).await, []);
@@ -98,11 +96,7 @@ async fn a_redrive_delivers_deleted_messages_without_republishing_them() {
 async fn a_message_that_is_too_large_to_copy_stays_and_holds_back_no_other() {
     let node = Node::new(Engine::Log).await;
     let (broker, large) = (&node.broker, "a".repeat(1_000));
-    let small = TopicSettings {
-        max_message_bytes: Some(500),
-        ..TopicSettings::default()
-    };
-    node.topic_with("dead", 1, small).await;
+    node.add_topic_with("dead", 1, message_limit(500)).await;
     send(broker, &[&large]).await;
     send(broker, &["b"]).await;
     create(broker, with_failed_topic()).await;
@@ -141,12 +135,12 @@ async fn the_failed_topic_changes_only_when_no_message_would_be_stranded() {
             failed_topic: Some(name.map(topic)),
             ..QueueSettingsChange::default()
         };
-        node.broker.configure_queue("q", change)
+        node.configure_queue("q", change)
     };
-    assert_eq!(error_code!(change_to(None)), "invalid_setting");
-    assert_eq!(error_code!(change_to(Some("other"))), "invalid_setting");
+    assert_code!(change_to(None).await, "invalid_setting");
+    assert_code!(change_to(Some("other")).await, "invalid_setting");
     change_to(Some("dead")).await.unwrap();
-    assert_eq!(node.broker.redrive("q", None).await.unwrap().count, 1);
+    assert_eq!(node.redrive("q", None).await.unwrap().count, 1);
     change_to(None).await.unwrap();
     take(&node.broker, ["a"]).await;
 }
@@ -162,5 +156,5 @@ async fn a_backlog_leaves_room_for_a_redrive() {
     take(&node.broker, []).await;
     send(&node.broker, &["b", "c", "d", "e", "f", "g"]).await;
     until_queue(&node.broker, |it| it.open.ready > 0).await;
-    assert_eq!(node.broker.redrive("q", None).await.unwrap().count, 1);
+    assert_eq!(node.redrive("q", None).await.unwrap().count, 1);
 }

@@ -9,7 +9,9 @@ use model::{Header, Record};
 
 use super::{create, take};
 use crate::access::ann;
-use crate::node::{Engine, Node, error_code, record, topic};
+use crate::calls::Calls as _;
+use crate::fixtures::{assert_code, error_code, record, topic};
+use crate::node::{Engine, Node};
 
 const SUPPORT: [&str; 4] = [
     "allow ann alter group q",
@@ -75,46 +77,35 @@ async fn a_queue_without_a_topic_gets_a_failed_topic_only_from_a_reader_of_every
 #[tokio::test(start_paused = true)]
 async fn a_writer_of_the_failed_topic_cannot_add_a_message_to_the_queue() {
     let node = Node::new(Engine::Log).await;
-    node.topic("t", 1).await;
+    node.add_topic("t", 1).await;
     create(&node.broker, with_failed_topic()).await;
     let ann = support(&node, &[]).await;
     let publish =
         |to: &str, queue| Publish::new(&topic(to), vec![record("other"), copy_for(queue)]);
 
-    assert_eq!(
-        error_code!(ann.publish(publish("dead", "q"), Acks::Usual)),
-        "not_authorized"
-    );
-    assert_eq!(
-        error_code!(ann.publish_each(publish("dead", "q"), Acks::None)),
-        "not_authorized"
-    );
+    let refused = ann.publish(publish("dead", "q"), Acks::Usual).await;
+    assert_code!(refused, "not_authorized");
+    let refused = ann.publish_each(publish("dead", "q"), Acks::None).await;
+    assert_code!(refused, "not_authorized");
     for target in ["dead", "archive"].map(topic) {
         let delayed = DelayedMessage {
             due: DeliveryTime::After(Duration::from_millis(1)),
             partition: None,
             record: copy_for("q"),
         };
-        assert_eq!(
-            error_code!(ann.schedule(&target, vec![delayed], Acks::Usual)),
-            "not_authorized"
-        );
+        let refused = ann.schedule(&target, vec![delayed], Acks::Usual).await;
+        assert_code!(refused, "not_authorized");
     }
     // The queue is hidden behind more sources than are checked.
     let decoys = (0..300).map(|n| copy_for(&format!("decoy-{n}")));
     let hidden = Publish::new(&topic("dead"), decoys.chain([copy_for("q")]).collect());
-    assert_eq!(
-        error_code!(ann.publish(hidden, Acks::Usual)),
-        "not_authorized"
-    );
+    assert_code!(ann.publish(hidden, Acks::Usual).await, "not_authorized");
 
     // This queue may be created while the publish is in flight.
     let early = ann.publish(publish("archive", "later"), Acks::Usual);
-    assert_eq!(error_code!(early), "not_authorized");
+    assert_code!(early.await, "not_authorized");
 
-    ann.publish(publish("archive", "q"), Acks::Usual)
-        .await
-        .unwrap();
+    ann.submit(publish("archive", "q")).await;
     assert_eq!(ann.redrive("q", None).await.unwrap().count, 0);
     take(&node.broker, []).await;
 }
@@ -122,7 +113,7 @@ async fn a_writer_of_the_failed_topic_cannot_add_a_message_to_the_queue() {
 #[tokio::test(start_paused = true)]
 async fn a_writer_of_both_topics_may_publish_a_corrected_copy() {
     let node = Node::new(Engine::Log).await;
-    node.topic("t", 1).await;
+    node.add_topic("t", 1).await;
     let ann = support(
         &node,
         &["allow ann read topic t", "allow ann write topic t"],
@@ -135,7 +126,7 @@ async fn a_writer_of_both_topics_may_publish_a_corrected_copy() {
     };
     ann.create_queue(new).await.unwrap();
     let copy = Publish::new(&topic("dead"), vec![copy_for("q")]);
-    ann.publish(copy, Acks::Usual).await.unwrap();
+    ann.submit(copy).await;
     assert_eq!(ann.redrive("q", None).await.unwrap().count, 1);
     take(&node.broker, ["copy"]).await;
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker::{BrokerOptions, Commit};
+use broker::BrokerOptions;
 use model::{NodeId, PartitionIndex, TopicName};
 use test_broker::{eventually, options, until};
 use wire::cursor::Cursor;
 
 use super::Replicas;
-use crate::node::{offset, topic};
-use crate::reconcile::new_topic;
+use crate::calls::Calls as _;
+use crate::fixtures::{new_topic, offset, topic};
 
 fn eager_balancing() -> BrokerOptions {
     BrokerOptions {
@@ -42,15 +42,11 @@ impl Replicas {
 async fn leadership_is_balanced_per_topic() {
     let mut cluster = Replicas::new(1, None, eager_balancing()).await;
     let broker = &cluster.nodes[0].broker;
-    let busy = broker.create_topic(new_topic("busy", 12)).await.unwrap();
-    broker.create_topic(new_topic("other", 6)).await.unwrap();
+    let busy = broker.create(new_topic("busy", 12)).await;
+    broker.create(new_topic("other", 6)).await;
     // Create the 32 partitions of `__groups`, which must not disturb the balance.
-    let committed = broker.commit(Commit {
-        group: "g".to_owned(),
-        consumer: None,
-        cursor: Cursor::new(busy.id, [(PartitionIndex(0), offset(0))]),
-    });
-    committed.await.unwrap();
+    let cursor = Cursor::new(busy.id, [(PartitionIndex(0), offset(0))]);
+    broker.commit_for("g", cursor).await;
 
     for id in [1, 2].map(NodeId) {
         cluster.hub.register(id);
@@ -59,9 +55,8 @@ async fn leadership_is_balanced_per_topic() {
             .push(cluster.hub.start(id, eager_balancing()).await);
     }
     let (busy, other) = (topic("busy"), topic("other"));
-    cluster
-        .until_balanced(&busy, &[(0, 4), (1, 4), (2, 4)])
-        .await;
+    let even = [(0, 4), (1, 4), (2, 4)];
+    cluster.until_balanced(&busy, &even).await;
     cluster
         .until_balanced(&other, &[(0, 2), (1, 2), (2, 2)])
         .await;
@@ -73,16 +68,12 @@ async fn leadership_is_balanced_per_topic() {
         partitions.all(|partition| partition.isr.len() == 3)
     })
     .await;
-    cluster
-        .until_balanced(&busy, &[(0, 4), (1, 4), (2, 4)])
-        .await;
+    cluster.until_balanced(&busy, &even).await;
 
     // A failed node's leaderships are spread evenly over the other nodes.
-    cluster.set_down(NodeId(1), true);
+    cluster.hub.set_down(NodeId(1), true);
     cluster.until_balanced(&busy, &[(0, 6), (2, 6)]).await;
     cluster.until_balanced(&other, &[(0, 3), (2, 3)]).await;
-    cluster.set_down(NodeId(1), false);
-    cluster
-        .until_balanced(&busy, &[(0, 4), (1, 4), (2, 4)])
-        .await;
+    cluster.hub.set_down(NodeId(1), false);
+    cluster.until_balanced(&busy, &even).await;
 }

@@ -2,21 +2,18 @@
 
 use std::time::Duration;
 
-use broker::{
-    BrokerOptions, ClassicError, Client, CommittedOffset, GroupError, OffsetError, PartitionMap,
-};
+use broker::{ClassicError, Client, CommittedOffset, GroupError, OffsetError, PartitionMap};
 use groups::consumer_protocol::{
     decode_assignment, decode_subscription, encode_assignment, encode_subscription,
 };
 use groups::{Assignment, GroupName, Join, MemberFence, MemberSubscription};
 use model::{ErrorCode, NodeId, PartitionIndex};
-use test_broker::{eventually, options};
 
 use super::Replicas;
 use crate::access::ann;
 use crate::any_node::spread;
 use crate::cluster::{Hub, until_applied};
-use crate::node::{offset, topic};
+use crate::fixtures::{offset, three_replicas, topic};
 
 const FIRST: PartitionIndex = PartitionIndex(0);
 
@@ -113,11 +110,7 @@ async fn any_node_serves_a_member_and_only_the_coordinator_lists_its_group() {
 
 #[tokio::test(start_paused = true)]
 async fn a_member_and_its_commits_outlive_the_coordinator() {
-    let three = BrokerOptions {
-        default_copies: 3,
-        ..options()
-    };
-    let cluster = Replicas::new(3, Some(3), three).await;
+    let cluster = Replicas::new(3, Some(3), three_replicas()).await;
     let (client, group) = (&cluster.nodes[0].broker, "g".parse().unwrap());
     let name = client.topic_names().remove(0);
     client.group_coordinators(&["g"]).await.remove(0).unwrap();
@@ -126,11 +119,8 @@ async fn a_member_and_its_commits_outlive_the_coordinator() {
     let offsets = first_partitions(&[name.as_str()], &Some(seven()));
     let committed = client.commit_offsets(group.clone(), Some(fence.clone()), offsets);
     committed.await.unwrap();
-    let partition = cluster.group_partition();
-    let state = || cluster.hub.catalog().partition(partition).unwrap().clone();
-    eventually("the group has three replicas", || state().isr.len() == 3).await;
-    let first = state().leader.unwrap();
-    cluster.set_down(first, true);
+    let first = cluster.replicated_coordinator().await;
+    cluster.hub.set_down(first, true);
     let other = &cluster.node(cluster.other_than(first)).broker;
     assert_eq!(other.classic_heartbeat(group.clone(), fence).await, Ok(()));
     let found = other.committed_offsets(group, None).await.unwrap();
@@ -139,21 +129,18 @@ async fn a_member_and_its_commits_outlive_the_coordinator() {
 
 #[tokio::test(start_paused = true)]
 async fn a_coordinator_of_an_older_release_gets_no_request() {
-    let (hub, older) = (Hub::new(1), NodeId(1));
-    hub.register(NodeId(0));
-    hub.register_older(older);
-    let new = hub.start(NodeId(0), options()).await;
-    let old = hub.start(older, options()).await;
-    let group = group_of(&old.broker, older).await;
-    until_applied(std::slice::from_ref(&old)).await;
-    let found = new.broker.group_coordinators(&[group.as_str()]).await;
+    let (_hub, nodes) = Hub::with_older_node().await;
+    let (new, old) = (&nodes[0], &nodes[1]);
+    let group = group_of(old, old.id).await;
+    until_applied(&nodes[1..]).await;
+    let found = new.group_coordinators(&[group.as_str()]).await;
     assert!(matches!(
         found[0],
         Err(GroupError::CoordinatorUnavailable(_))
     ));
     let refused = join(&new.broker, &group, &["t"]).await;
     assert_eq!(code(refused), Some(ErrorCode::CoordinatorUnavailable));
-    assert_eq!(old.broker.local_groups().await.unwrap(), []);
+    assert_eq!(old.local_groups().await.unwrap(), []);
 }
 
 #[tokio::test(start_paused = true)]

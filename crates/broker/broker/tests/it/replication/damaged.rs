@@ -4,7 +4,7 @@ use model::limits::TAIL_CACHE_BYTES_PER_PARTITION_MAX;
 use test_broker::options;
 
 use super::*;
-use crate::fetch::{ReadOne as _, fetch};
+use crate::fixtures::fetch;
 
 const SHORT_TEXTS: [&str; 4] = ["a", "b", "c", "d"];
 
@@ -52,7 +52,7 @@ async fn a_read_repairs_damage_from_another_replica() {
     let mut fetch = fetch(&cluster.name, &[(cluster.id.index.0, 0)]);
     (fetch.max_bytes, fetch.wait) = (broker::ReadAllowance::new(1000), Duration::ZERO);
     let broker = &cluster.node(leader).broker;
-    let fetched = broker.fetch(fetch).await.unwrap();
+    let fetched = broker.fetch(fetch).await;
     assert_eq!(
         fetched[0].batches.as_ref().unwrap().len(),
         SHORT_TEXTS.len()
@@ -73,10 +73,10 @@ async fn a_follower_catches_up_despite_damage_on_the_leader() {
     let cluster = Replicas::new(3, Some(3), options()).await;
     let leader = cluster.leader();
     let late = cluster.other_than(leader);
-    cluster.set_down(late, true);
+    cluster.hub.set_down(late, true);
     send_all(&cluster, leader).await;
     cluster.damage(leader, 2);
-    cluster.set_down(late, false);
+    cluster.hub.set_down(late, false);
     cluster.until_converged().await;
     assert_eq!(cluster.stored(late).len(), 8);
 }

@@ -1,12 +1,11 @@
 //! A deposed leader that does not know it yet, and lacks its successor's records.
 
 use broker::Start;
-use model::PartitionIndex;
 use test_broker::options;
 
 use super::Replicas;
-use crate::idempotence::batch;
-use crate::node::{AppendAcked, poll};
+use crate::calls::Calls as _;
+use crate::fixtures::{assert_code, poll, producer_batch};
 
 #[tokio::test(start_paused = true)]
 async fn a_deposed_leader_returns_retriable_errors() {
@@ -15,29 +14,16 @@ async fn a_deposed_leader_returns_retriable_errors() {
     let other = cluster.other_than(first);
     let [old, new] = [first, other].map(|id| &cluster.node(id).broker);
     let grant = new.new_producer().await.unwrap();
-    let append = |base| (PartitionIndex(0), batch(grant, 0, base, &["a"]));
-    let (partition, one) = append(0);
-    new.append_acked(&cluster.name, partition, one)
-        .await
-        .unwrap();
-    cluster.set_down(first, true);
+    let batch = |base| producer_batch(grant, base, &["a"]);
+    new.send_batch(&cluster.name, batch(0)).await;
+    cluster.hub.set_down(first, true);
     cluster.send_retrying(other, "b").await;
-    let (partition, two) = append(1);
-    new.append_acked(&cluster.name, partition, two)
-        .await
-        .unwrap();
-    let read = new
-        .poll(poll(&cluster.name, Start::Earliest))
-        .await
-        .unwrap();
+    new.send_batch(&cluster.name, batch(1)).await;
+    let read = new.poll_from(&cluster.name, Start::Earliest).await;
     assert_eq!(read.records.len(), 3);
 
-    let (partition, three) = append(2);
-    let refused = old.append_acked(&cluster.name, partition, three).await;
-    assert_eq!(refused.unwrap_err().code().as_str(), "leader_unavailable");
+    let refused = old.append_to(&cluster.name, 0, batch(2)).await;
+    assert_code!(refused, "leader_unavailable");
     let refused = old.poll(poll(&cluster.name, Start::Cursor(read.cursor)));
-    assert_eq!(
-        refused.await.unwrap_err().code().as_str(),
-        "leader_unavailable"
-    );
+    assert_code!(refused.await, "leader_unavailable");
 }

@@ -26,7 +26,7 @@ async fn every_node_reports_a_full_disk() {
         eventually("all nodes know the health report", || {
             nodes
                 .clone()
-                .all(|node| node.broker.monitor().health_of(about) == expected)
+                .all(|node| node.monitor().health_of(about) == expected)
         })
         .await;
         assert!(nodes.next().is_some());

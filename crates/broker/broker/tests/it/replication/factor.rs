@@ -6,6 +6,7 @@ use test_broker::{eventually, options};
 
 use super::Replicas;
 use crate::cluster::ClusterNode;
+use crate::fixtures::assert_mentions;
 
 impl Replicas {
     async fn set(&self, copies: Option<u16>, in_sync_min: Option<u16>) -> Result<(), &'static str> {
@@ -18,7 +19,7 @@ impl Replicas {
 
     async fn change(&self, changes: ReplicationChanges) -> Result<(), &'static str> {
         let leader = self.node(self.leader());
-        let changed = leader.broker.configure_copies(&self.name, changes);
+        let changed = leader.configure_copies(&self.name, changes);
         changed
             .await
             .map(drop)
@@ -67,16 +68,13 @@ async fn a_publish_is_refused_below_the_in_sync_minimum() {
     cluster.send(NodeId(0), "a").await.unwrap();
     let leader = cluster.leader();
     let other = cluster.other_than(leader);
-    cluster.set_down(other, true);
+    cluster.hub.set_down(other, true);
     eventually("the leader knows that one is missing", || {
         cluster.known_in_sync(leader) == 2
     })
     .await;
     let refused = cluster.send(leader, "b").await.unwrap_err().to_string();
-    assert!(
-        refused.contains("only 2 copies are in sync, and 3 are needed"),
-        "{refused}"
-    );
+    assert_mentions(refused, "only 2 copies are in sync, and 3 are needed");
     let changes = ReplicationChanges {
         copies: None,
         in_sync_min: Some(None),

@@ -2,27 +2,19 @@
 
 use std::time::Duration;
 
-use broker::{BrokerOptions, GroupPoll, Poll, Start};
+use broker::{GroupPoll, Poll, Start};
 use catalog::{Command, TopicSettings};
 use futures_util::future::join;
 use model::{Mode, NodeId, Timestamp, TopicId};
-use test_broker::{eventually, options};
+use test_broker::eventually;
 use tokio::time::timeout;
 
 use super::{Replicas, TIMEOUT};
-use crate::groups::group_poll;
-use crate::node::{poll, texts, topic};
+use crate::calls::Calls as _;
+use crate::fixtures::{group_poll, poll, texts, three_replicas, topic};
 
 /// Longer than a test may take, so a call that waits for its own timeout fails the test.
 const LONG_POLL: Duration = Duration::from_secs(120);
-
-async fn three_nodes() -> Replicas {
-    let options = BrokerOptions {
-        default_copies: 3,
-        ..options()
-    };
-    Replicas::new(3, Some(3), options).await
-}
 
 /// Returns the node that is neither `node` nor its successor as leader.
 fn bystander(node: NodeId) -> NodeId {
@@ -31,7 +23,7 @@ fn bystander(node: NodeId) -> NodeId {
 
 #[tokio::test(start_paused = true)]
 async fn requests_on_a_cut_link_are_repeated_and_nothing_is_stored_twice() {
-    let cluster = three_nodes().await;
+    let cluster = Replicas::new(3, Some(3), three_replicas()).await;
     let (leader, through) = (cluster.leader(), bystander(cluster.leader()));
     let broker = &cluster.node(through).broker;
     // Allocate producer ids, so that this node can forward publishes idempotently.
@@ -47,7 +39,7 @@ async fn requests_on_a_cut_link_are_repeated_and_nothing_is_stored_twice() {
 
 #[tokio::test(start_paused = true)]
 async fn a_waiting_reader_moves_from_a_paused_leader_to_the_next() {
-    let cluster = three_nodes().await;
+    let cluster = Replicas::new(3, Some(3), three_replicas()).await;
     let (leader, through) = (cluster.leader(), bystander(cluster.leader()));
     let waiting = Poll {
         wait: LONG_POLL,
@@ -68,17 +60,10 @@ async fn a_waiting_reader_moves_from_a_paused_leader_to_the_next() {
 
 #[tokio::test(start_paused = true)]
 async fn a_waiting_member_moves_from_a_paused_coordinator_to_the_next() {
-    let cluster = three_nodes().await;
+    let cluster = Replicas::new(3, Some(3), three_replicas()).await;
     let first = group_poll(&cluster.name, "one");
-    cluster.nodes[0]
-        .broker
-        .group_poll(first.clone(), None)
-        .await
-        .unwrap();
-    let partition = cluster.group_partition();
-    let state = || cluster.hub.catalog().partition(partition).unwrap().clone();
-    eventually("the group has three replicas", || state().isr.len() == 3).await;
-    let coordinator = state().leader.unwrap();
+    cluster.nodes[0].poll_group(first.clone()).await;
+    let coordinator = cluster.replicated_coordinator().await;
     let through = bystander(coordinator);
     let broker = &cluster.node(through).broker;
     let member = async {
@@ -87,12 +72,7 @@ async fn a_waiting_member_moves_from_a_paused_coordinator_to_the_next() {
                 wait: LONG_POLL,
                 ..first.clone()
             };
-            let records = broker
-                .group_poll(waiting, None)
-                .await
-                .unwrap()
-                .polled
-                .records;
+            let records = broker.poll_group(waiting).await.polled.records;
             if !records.is_empty() {
                 return texts(&records);
             }
@@ -110,8 +90,8 @@ async fn a_waiting_member_moves_from_a_paused_coordinator_to_the_next() {
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_that_was_placed_on_a_node_just_before_its_fence_fails_over() {
-    let cluster = three_nodes().await;
-    cluster.set_down(NodeId(2), true);
+    let cluster = Replicas::new(3, Some(3), three_replicas()).await;
+    cluster.hub.set_down(NodeId(2), true);
     let id = TopicId::from_bytes([7; 16]);
     let places = [[2, 0, 1], [0, 2, 1]].map(|nodes| nodes.map(NodeId).to_vec());
     let create = Command::PlaceTopic {

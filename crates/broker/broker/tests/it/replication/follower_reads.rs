@@ -7,9 +7,7 @@ use model::NodeId;
 use test_broker::{options, until};
 
 use super::Replicas;
-use crate::fetch::from_replica;
-use crate::groups::group_poll;
-use crate::node::{poll, texts};
+use crate::fixtures::{from_replica, group_poll, poll, texts};
 
 #[tokio::test(start_paused = true)]
 async fn a_reader_that_prefers_a_node_reads_its_replicas() {
@@ -44,7 +42,7 @@ async fn a_member_that_prefers_a_node_reads_its_replicas() {
     let cluster = Replicas::new(3, Some(3), options()).await;
     let delivered = || {
         let nodes = cluster.nodes.iter();
-        Vec::from_iter(nodes.map(|node| node.broker.monitor().counters().delivered.records))
+        Vec::from_iter(nodes.map(|node| node.monitor().counters().delivered.records))
     };
     let mut poll = GroupPoll {
         wait: Duration::from_secs(20),
@@ -57,7 +55,7 @@ async fn a_member_that_prefers_a_node_reads_its_replicas() {
             prefer: Some(NodeId(node)),
             ..MemberOptions::default()
         };
-        let answer = cluster.nodes[0].broker.group_poll(poll.clone(), options);
+        let answer = cluster.nodes[0].group_poll(poll.clone(), options);
         let polled = answer.await.unwrap().polled;
         assert_eq!(texts(&polled.records), [text]);
         poll.done = Some(polled.cursor);

@@ -15,7 +15,7 @@ async fn every_message_is_written_once(texts: &[&str], is_through_the_next_leade
     let through = others().find(|node| (node.id == next) == is_through_the_next_leader);
     let through = through.unwrap();
     // Allocate producer ids, so that this node can forward publishes idempotently.
-    through.broker.new_producer().await.unwrap();
+    through.new_producer().await.unwrap();
     let through = through.id;
     others().for_each(|node| node.store.hold());
     let dying = async {
@@ -24,7 +24,7 @@ async fn every_message_is_written_once(texts: &[&str], is_through_the_next_leade
             others().all(|node| node.store.queued() > 0)
         })
         .await;
-        cluster.set_down(first, true);
+        cluster.hub.set_down(first, true);
         others().for_each(|node| node.store.release());
     };
     let sending = join_all(texts.iter().map(|text| cluster.send(through, text)));

@@ -2,63 +2,45 @@
 
 use std::time::Duration;
 
-use broker::{BrokerOptions, Commit};
+use broker::BrokerOptions;
 use catalog::{Command, PartitionChange};
 use groups::StateRecord;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, Record, Timestamp, TopicId};
 use seglog::{Appender as _, PartitionSettings, Store};
-use test_broker::{eventually, options};
+use test_broker::options;
 use tokio::time::Instant;
 use wire::BatchBuilder;
 use wire::cursor::Cursor;
 
 use super::Replicas;
-use crate::groups::group_poll;
+use crate::calls::Calls as _;
+use crate::fixtures::{group_poll, offset, three_replicas};
 use crate::memory::MemoryStore;
-use crate::node::{Node, offset};
+use crate::node::Node;
 
-fn commit(group: &str, topic: TopicId, at: u64) -> Commit {
-    Commit {
-        group: group.to_owned(),
-        consumer: None,
-        cursor: Cursor::new(topic, [(PartitionIndex(0), offset(at))]),
-    }
+fn cursor(topic: TopicId, at: u64) -> Cursor {
+    Cursor::new(topic, [(PartitionIndex(0), offset(at))])
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_group_outlives_its_coordinator() {
-    let three = BrokerOptions {
-        default_copies: 3,
-        ..options()
-    };
-    let cluster = Replicas::new(3, Some(3), three).await;
+    let cluster = Replicas::new(3, Some(3), three_replicas()).await;
     for text in ["a", "b", "c"] {
         cluster.send(NodeId(0), text).await.unwrap();
     }
-    let committed = cluster.nodes[0]
-        .broker
-        .commit(commit("g", cluster.id.topic, 1));
-    committed.await.unwrap();
-    let partition = cluster.group_partition();
-    let state = || cluster.hub.catalog().partition(partition).unwrap().clone();
-    eventually("the group has three replicas", || state().isr.len() == 3).await;
-    let first = state().leader.unwrap();
-    cluster.set_down(first, true);
+    cluster.nodes[0]
+        .commit_for("g", cursor(cluster.id.topic, 1))
+        .await;
+    let first = cluster.replicated_coordinator().await;
+    cluster.hub.set_down(first, true);
     let other = cluster.node(cluster.other_than(first));
-    let known = other.broker.group("g").await.unwrap().commits;
-    assert_eq!(
-        known.iter().map(|it| it.offset.get()).collect::<Vec<_>>(),
-        [1]
-    );
-    let committed = other.broker.commit(commit("g", cluster.id.topic, 2));
-    committed.await.unwrap();
-    cluster.set_down(first, false);
+    let known = other.group("g").await.unwrap().commits;
+    assert_eq!(Vec::from_iter(known.iter().map(|it| it.offset.get())), [1]);
+    other.commit_for("g", cursor(cluster.id.topic, 2)).await;
+    cluster.hub.set_down(first, false);
     let back = &cluster.node(first).broker;
     let known = back.group("g").await.unwrap().commits;
-    assert_eq!(
-        known.iter().map(|it| it.offset.get()).collect::<Vec<_>>(),
-        [2]
-    );
+    assert_eq!(Vec::from_iter(known.iter().map(|it| it.offset.get())), [2]);
 }
 
 /// Polls neither fail nor stall when the coordinator moves back to the preferred leader.
@@ -74,17 +56,15 @@ async fn polls_continue_while_a_coordinator_moves() {
     let broker = cluster.node(other).broker.clone();
     let mut polling = group_poll(&cluster.name, "one");
     polling.wait = Duration::from_millis(50);
-    broker.group_poll(polling.clone(), None).await.unwrap();
-    let partition = cluster.group_partition();
-    let state = || cluster.hub.catalog().partition(partition).unwrap().clone();
-    eventually("the group has three replicas", || state().isr.len() == 3).await;
-    let preferred = state().leader.unwrap();
+    broker.poll_group(polling.clone()).await;
+    let preferred = cluster.replicated_coordinator().await;
     let next = cluster.other_than(preferred);
+    let state = cluster.group_state();
     let moved = PartitionChange {
-        partition,
-        expected_epoch: state().epoch,
-        replicas: state().replicas.clone(),
-        isr: state().isr.clone(),
+        partition: cluster.group_partition(),
+        expected_epoch: state.epoch,
+        replicas: state.replicas.clone(),
+        isr: state.isr.clone(),
         leader: Some(next),
     };
     let changes = vec![moved];
@@ -95,9 +75,9 @@ async fn polls_continue_while_a_coordinator_moves() {
     let (mut slowest, mut after) = (Duration::ZERO, 0);
     while after < 5 {
         let begun = Instant::now();
-        broker.group_poll(polling.clone(), None).await.unwrap();
+        broker.poll_group(polling.clone()).await;
         slowest = slowest.max(begun.elapsed());
-        after += usize::from(state().leader == Some(preferred));
+        after += usize::from(cluster.group_state().leader == Some(preferred));
     }
     assert!(slowest < Duration::from_secs(3), "{slowest:?}");
 }
@@ -142,26 +122,24 @@ fn write_legacy_log(store: &MemoryStore, of: TopicId, groups: &[(&str, u64)]) {
 
 #[tokio::test(start_paused = true)]
 async fn groups_of_an_earlier_release_are_migrated() {
-    let store = MemoryStore::new();
-    let node = Node::on_memory(&store).await;
-    let name = node.topic("t", 1).await;
-    let id = node.broker.topic(&name).unwrap().id;
+    let (node, store) = Node::in_memory().await;
+    let name = node.add_topic("t", 1).await;
+    let id = node.topic(&name).unwrap().id;
     let groups = [("a", 1), ("b", 2), ("c", 3), ("a", 4)];
     write_legacy_log(&store, id, &groups);
     // The clock advances only after the append.
     tokio::time::sleep(Duration::from_millis(1)).await;
     assert_eq!(store.partitions().len(), 2);
     // The first commit creates `__groups`, which migrates the legacy groups.
-    node.broker.commit(commit("new", id, 0)).await.unwrap();
+    node.commit_for("new", cursor(id, 0)).await;
     let mut known = Vec::new();
-    for group in node.broker.groups().await.groups {
+    for group in node.groups().await.groups {
         known.push((group.name, group.commits[0].offset.get()));
     }
     let expected = [("a", 4), ("b", 2), ("c", 3), ("new", 0)];
     assert_eq!(known, expected.map(|(name, at)| (name.to_owned(), at)));
-    node.broker.commit(commit("a", id, 5)).await.unwrap();
-    let store: std::sync::Arc<dyn Store> = store;
+    node.commit_for("a", cursor(id, 5)).await;
     let node = node.reopen_on(store).await.unwrap();
-    let commits = node.broker.group("a").await.unwrap().commits;
+    let commits = node.group("a").await.unwrap().commits;
     assert_eq!(commits[0].offset.get(), 5, "the migration runs only once");
 }

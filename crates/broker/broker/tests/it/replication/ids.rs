@@ -29,12 +29,12 @@ async fn a_new_leader_deduplicates_ids_that_it_replicated_while_catching_up() {
     let cluster = Replicas::new(2, Some(2), options()).await;
     let (old, next) = (cluster.leader(), cluster.other_than(cluster.leader()));
     assert_eq!(place(cluster.send_id(next, "live", "0").await).0, 0);
-    cluster.set_down(next, true);
+    cluster.hub.set_down(next, true);
     assert_eq!(place(cluster.send_id(old, "missed", "1").await).0, 1);
-    cluster.set_down(next, false);
+    cluster.hub.set_down(next, false);
     cluster.until_converged().await;
 
-    cluster.set_down(old, true);
+    cluster.hub.set_down(old, true);
     assert_eq!(place(cluster.send_id(next, "live", "0").await), (0, true));
     assert_eq!(place(cluster.send_id(next, "missed", "1").await), (1, true));
     let other = cluster.send_id(next, "live", "other").await;
@@ -56,10 +56,10 @@ async fn truncating_a_record_frees_its_id() {
     }
     cluster.hub.fence(old, true);
     assert_eq!(place(cluster.send_id(next, "instead", "1").await).0, 1);
-    cluster.set_down(old, false);
+    cluster.hub.set_down(old, false);
     cluster.until_converged().await;
 
-    cluster.set_down(next, true);
+    cluster.hub.set_down(next, true);
     assert_eq!(place(cluster.send_id(old, "lost", "2").await).0, 2);
     assert_eq!(place(cluster.send_id(old, "instead", "1").await), (1, true));
     assert_eq!(cluster.read(old).await, ["0", "1", "2"]);

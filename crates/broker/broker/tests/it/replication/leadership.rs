@@ -54,7 +54,7 @@ async fn a_stopping_node_transfers_leadership_without_errors() {
             false => cluster.other_than(first),
         };
         let leaves = async {
-            cluster.node(first).broker.leave().await;
+            cluster.node(first).leave().await;
             eventually("another node leads", || cluster.leader() != first).await;
         };
         publish_during(Arc::clone(&cluster), through, leaves).await;
@@ -71,17 +71,14 @@ async fn the_preferred_leader_leads_again_after_catching_up() {
     let preferred = cluster.leader();
     let other = cluster.other_than(preferred);
     cluster.send(other, "a").await.unwrap();
-    cluster.set_down(preferred, true);
+    cluster.hub.set_down(preferred, true);
     cluster.send_retrying(other, "b").await;
     assert_ne!(cluster.leader(), preferred);
-    let returns = async {
-        cluster.set_down(preferred, false);
-        eventually("the preferred leader leads", || {
-            cluster.leader() == preferred
-        })
-        .await;
-    };
-    returns.await;
+    cluster.hub.set_down(preferred, false);
+    eventually("the preferred leader leads", || {
+        cluster.leader() == preferred
+    })
+    .await;
     cluster.until_converged().await;
     assert_eq!(cluster.send_retrying(other, "c").await.offset.get(), 2);
 }

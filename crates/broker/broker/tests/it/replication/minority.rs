@@ -7,6 +7,7 @@ use test_broker::{eventually, options};
 use tokio::time::Instant;
 
 use super::Replicas;
+use crate::fixtures::assert_mentions;
 
 #[tokio::test(start_paused = true)]
 async fn a_publish_that_cannot_commit_fails_fast() {
@@ -23,7 +24,7 @@ async fn a_publish_that_cannot_commit_fails_fast() {
         matches!(error, PublishError::LeaderUnavailable(_)),
         "{error}"
     );
-    assert!(error.to_string().contains("majority"), "{error}");
+    assert_mentions(error, "majority");
     assert!(begun.elapsed() < Duration::from_secs(2));
     assert_eq!(cluster.read(leader).await, ["a"]);
     cluster.hub.cut(other, false);

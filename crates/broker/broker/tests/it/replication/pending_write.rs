@@ -1,10 +1,10 @@
 //! A leader that is deposed while its last write has not reached the disk.
 
-use broker::{Acks, Publish};
 use test_broker::{eventually, options};
 
 use super::Replicas;
-use crate::node::record;
+use crate::calls::Calls as _;
+use crate::fixtures::assert_code;
 
 #[tokio::test(start_paused = true)]
 async fn a_deposed_leaders_pending_write_is_truncated() {
@@ -15,14 +15,12 @@ async fn a_deposed_leaders_pending_write_is_truncated() {
     cluster.hub.cut(first, true);
     let node = cluster.node(first);
     node.store.hold();
-    let lost = Publish::new(&cluster.name, vec![record("lost")]);
-    let broker = node.broker.clone();
-    let alone = tokio::spawn(async move { broker.publish(lost, Acks::Usual).await });
+    let alone = node.spawn_send(&cluster.name, 0, &["lost"]);
     eventually("it waits for the disk", || node.store.queued() == 1).await;
 
     cluster.hub.fence(first, true);
     cluster.send_retrying(other, "b").await;
-    cluster.set_down(first, false);
+    cluster.hub.set_down(first, false);
     // The old leader is now a follower, and cannot append these until its pending write completes.
     for text in ["c", "d", "e"] {
         cluster.send_retrying(other, text).await;
@@ -30,6 +28,5 @@ async fn a_deposed_leaders_pending_write_is_truncated() {
     node.store.release();
     cluster.until_converged().await;
     assert_eq!(cluster.read(first).await, ["a", "b", "c", "d", "e"]);
-    let refused = alone.await.unwrap().unwrap_err();
-    assert_eq!(refused.code().as_str(), "outcome_unknown");
+    assert_code!(alone.await.unwrap(), "outcome_unknown");
 }

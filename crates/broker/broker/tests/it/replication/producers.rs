@@ -4,8 +4,6 @@ use model::NodeId;
 use test_broker::{eventually, options};
 
 use super::*;
-use crate::idempotence::batch;
-use crate::node::AppendAcked;
 
 /// Deletes a producer's two batches from the only replica, adds two replicas, and fails over to one of them.
 async fn lead_without_records(is_restarted: bool) {
@@ -13,11 +11,8 @@ async fn lead_without_records(is_restarted: bool) {
     let first = &cluster.nodes[0].broker;
     let grant = first.new_producer().await.unwrap();
     for base in 0..2 {
-        let batch = batch(grant, 0, base, &["a"]);
-        first
-            .append_acked(&cluster.name, cluster.id.index, batch)
-            .await
-            .unwrap();
+        let batch = producer_batch(grant, base, &["a"]);
+        first.send_batch(&cluster.name, batch).await;
     }
     cluster.delete_before(NodeId(0), 2).await;
     let mut cluster = cluster.add_two_nodes().await;
@@ -25,27 +20,22 @@ async fn lead_without_records(is_restarted: bool) {
     if is_restarted {
         for place in [1, 2] {
             let node = cluster.nodes.remove(place);
-            let id = node.id;
-            let (dir, store) = node.crash();
-            let node = cluster.hub.start_on(id, dir, store, options());
-            cluster.nodes.insert(place, node.await.unwrap());
+            let node = cluster
+                .hub
+                .restart(cluster.hub.crash(node), options())
+                .await;
+            cluster.nodes.insert(place, node);
         }
         eventually("all are in sync", || cluster.in_sync().len() == 3).await;
     }
-    cluster.set_down(NodeId(0), true);
+    cluster.hub.set_down(NodeId(0), true);
 
-    let again = batch(grant, 0, 1, &["a"]);
-    let next = batch(grant, 0, 2, &["b"]);
+    let again = producer_batch(grant, 1, &["a"]);
+    let next = producer_batch(grant, 2, &["b"]);
     let broker = &cluster.nodes[1].broker;
-    let again = broker
-        .append_acked(&cluster.name, cluster.id.index, again)
-        .await
-        .unwrap();
+    let again = broker.send_batch(&cluster.name, again).await;
     assert_eq!((again.offset.get(), again.duplicate), (1, true));
-    let next = broker
-        .append_acked(&cluster.name, cluster.id.index, next)
-        .await
-        .unwrap();
+    let next = broker.send_batch(&cluster.name, next).await;
     assert_eq!((next.offset.get(), next.duplicate), (2, false));
 }
 

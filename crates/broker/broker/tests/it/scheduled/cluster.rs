@@ -3,28 +3,25 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, BrokerOptions, NewTopic, NodeChange, NodeState, ScheduleError};
+use broker::{Acks, NodeChange, NodeState, ScheduleError};
 use model::{NodeId, TopicName};
 use test_broker::{eventually, options, until};
 
-use super::{HOUR, delayed, expect, schedule, waiting};
+use super::{HOUR, delay, delayed, expect, schedule, waiting};
+use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::gossip::cluster_with;
-use crate::node::{error_code, topic};
+use crate::fixtures::{assert_code, replicated_topic, three_replicas, topic};
+use crate::reconcile::first_led_by;
 
 const SOON: Duration = Duration::from_millis(500);
 
 /// Starts three nodes, and schedules "later" for an hour from now. Also returns the node that holds it.
 async fn replicated() -> (Arc<Hub>, Vec<ClusterNode>, TopicName, usize) {
-    let options = BrokerOptions {
-        default_copies: 3,
-        ..options()
-    };
-    let ((hub, nodes), name) = (Hub::with_options(3, options).await, topic("t"));
+    let ((hub, nodes), name) = (Hub::with_options(3, three_replicas()).await, topic("t"));
     let scheduled = async || schedule(&nodes[0].broker, &name, delayed("later", HOUR)).await;
     assert_eq!(until(scheduled, Result::is_ok).await.unwrap().copies, 3);
     until_applied(&nodes).await;
-    let holds = |node: &ClusterNode| node.broker.monitor().scheduled().messages == 1;
+    let holds = |node: &ClusterNode| node.monitor().scheduled().messages == 1;
     let holder = nodes.iter().position(holds).unwrap();
     (hub, nodes, name, holder)
 }
@@ -40,15 +37,14 @@ async fn a_new_leader_delivers_what_was_not_cancelled() {
     ];
     other.schedule(&name, messages, Acks::Usual).await.unwrap();
     other.cancel_scheduled(&name, "gone").await.unwrap();
-    hub.cut(nodes[holder].id, true);
-    hub.fence(nodes[holder].id, true);
+    hub.set_down(nodes[holder].id, true);
     expect(other, &name, &["a", "b"], &["later"]).await;
     let again = async || schedule(other, &name, delayed("later", HOUR)).await;
     let again = until(again, Result::is_ok).await.unwrap();
     assert_eq!((again.duplicate, again.copies), (true, 2));
-    schedule(other, &name, delayed("new", HOUR)).await.unwrap();
+    delay(other, &name, "new", HOUR).await;
     // The old leader has a stale index, and must not deny that the message exists.
-    let stale = nodes[holder].broker.cancel_scheduled(&name, "new");
+    let stale = nodes[holder].cancel_scheduled(&name, "new");
     let stale = tokio::time::timeout(SOON, stale).await;
     assert_ne!(stale, Ok(Err(ScheduleError::Unknown)));
 }
@@ -71,25 +67,15 @@ async fn one_skewed_clock_does_not_change_delivery_times() {
 async fn an_unavailable_topic_delays_no_other() {
     let (hub, nodes, name, holder) = replicated().await;
     let (broker, victim) = (&nodes[holder].broker, nodes[(holder + 1) % 3].id);
-    let new = NewTopic {
-        partitions: Some(3),
-        replication_factor: Some(1),
-        ..NewTopic::named(topic("fragile"))
-    };
-    let fragile = broker.create_topic(new).await.unwrap();
-    let lost = fragile
-        .partitions
-        .iter()
-        .find(|it| it.leader == Some(victim));
+    let fragile = broker.create(replicated_topic("fragile", 3, 1)).await;
     let mut stuck = delayed("stuck", Duration::ZERO);
-    stuck.partition = Some(lost.unwrap().index);
-    hub.cut(victim, true);
-    hub.fence(victim, true);
+    stuck.partition = Some(first_led_by(&fragile, victim));
+    hub.set_down(victim, true);
     let scheduled = async || schedule(broker, &fragile.name, stuck.clone()).await;
     until(scheduled, Result::is_ok).await.unwrap();
-    schedule(broker, &name, delayed("a", SOON)).await.unwrap();
+    delay(broker, &name, "a", SOON).await;
     expect(broker, &name, &["a"], &["later"]).await;
-    let is_overdue = |node: &ClusterNode| !node.broker.monitor().scheduled().overdue.is_zero();
+    let is_overdue = |node: &ClusterNode| !node.monitor().scheduled().overdue.is_zero();
     assert!(nodes.iter().any(is_overdue));
     hub.fence(victim, false);
     hub.cut(victim, false);
@@ -98,7 +84,7 @@ async fn an_unavailable_topic_delays_no_other() {
 
 #[tokio::test(start_paused = true)]
 async fn a_partitioned_gossip_node_holds_and_delivers_its_messages() {
-    let (hub, mut nodes, name) = cluster_with(3, 3).await;
+    let (hub, mut nodes, name) = Hub::with_gossip_topic(3, 3).await;
     let (alone, name) = (nodes.remove(2), &name);
     let (first, second) = (delayed("first", HOUR), delayed("second", HOUR * 2));
     let broker = &nodes[1].broker;
@@ -113,60 +99,46 @@ async fn a_partitioned_gossip_node_holds_and_delivers_its_messages() {
     assert_eq!(receipt.unwrap().copies, 1);
     expect(&alone.broker, name, &["soon"], &["second"]).await;
     for code in ["outcome_unknown", "leader_unavailable"] {
-        assert_eq!(error_code!(broker.cancel_scheduled(name, "second")), code);
+        assert_code!(broker.cancel_scheduled(name, "second").await, code);
     }
     let page = broker.scheduled(name, None, 10).await.unwrap();
     assert_eq!((page.total, page.is_incomplete), (1, true));
 
     // It restarts with a wrong clock, which it cannot compare with any other.
-    hub.forget(alone.id);
     hub.set_clock(alone.id, HOUR * 3);
-    let (dir, store) = alone.crash();
-    let alone = hub.start_on(NodeId(2), dir, store, options()).await;
-    let alone = alone.unwrap();
+    let alone = hub.restart(hub.crash(alone), options()).await;
     let refused = schedule(&alone.broker, name, delayed("third", HOUR));
-    assert_eq!(error_code!(refused), "cluster_unavailable");
+    assert_code!(refused.await, "cluster_unavailable");
     expect(&alone.broker, name, &["soon"], &["second"]).await;
 
     hub.return_to_majority(alone.id);
     hub.cut(alone.id, false);
     expect(broker, name, &["soon"], &["first", "second"]).await;
     broker.cancel_scheduled(name, "second").await.unwrap();
-    assert_eq!(alone.broker.monitor().scheduled().messages, 0);
+    assert_eq!(alone.monitor().scheduled().messages, 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_drained_gossip_node_hands_its_messages_over() {
-    let (hub, nodes, name) = cluster_with(3, 3).await;
+    let (hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
     let (leaving, broker) = (NodeId(2), &nodes[0].broker);
-    schedule(&nodes[2].broker, &name, delayed("a", HOUR))
-        .await
-        .unwrap();
+    delay(&nodes[2].broker, &name, "a", HOUR).await;
     let drain = NodeChange::State(NodeState::Draining);
     broker.change_node(leaving, drain).await.unwrap();
-    let remove = async || {
-        let lose_partitions = false;
-        broker
-            .change_node(leaving, NodeChange::Remove { lose_partitions })
-            .await
-            .is_ok()
+    let remove = NodeChange::Remove {
+        lose_partitions: false,
     };
-    until(remove, |is_removed| *is_removed).await;
+    let removed = async || broker.change_node(leaving, remove).await;
+    until(removed, Result::is_ok).await.unwrap();
     hub.cut(leaving, true);
-    until(
-        async || waiting(broker, &name).await,
-        |it| *it == Some(vec!["a".into()]),
-    )
-    .await;
+    let ids = async || waiting(broker, &name).await;
+    until(ids, |it| *it == Some(vec!["a".into()])).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_with_a_skewed_clock_schedules_only_after_comparing_with_a_majority() {
-    let (hub, name) = (Hub::new(1), topic("t"));
+    let (hub, name) = (Hub::registered(3), topic("t"));
     let [wrong, prompt, late] = [0, 1, 2].map(NodeId);
-    [wrong, prompt, late]
-        .into_iter()
-        .for_each(|id| hub.register(id));
     hub.set_clock(wrong, HOUR);
     hub.part([late]);
     let mut nodes = Vec::new();
@@ -179,5 +151,5 @@ async fn a_node_with_a_skewed_clock_schedules_only_after_comparing_with_a_majori
     };
     let scheduled = async || schedule(&nodes[2].broker, &name, delayed("a", SOON)).await;
     let (receipt, ()) = tokio::join!(until(scheduled, Result::is_ok), heal);
-    assert!(receipt.unwrap().deliver_at < nodes[0].broker.now().after(HOUR / 2));
+    assert!(receipt.unwrap().deliver_at < nodes[0].now().after(HOUR / 2));
 }
