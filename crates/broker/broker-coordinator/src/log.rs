@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_api::Acks;
 use broker_api::error::{Outage, PublishError, StoreFailure};
 use broker_partitions::blocking::unblock;
-use broker_partitions::log_reader::{LogReader, Visibility};
+use broker_partitions::log_reader::{LogReader, Visibility, unreadable};
 use broker_partitions::node::Node;
 use broker_partitions::replica::{AppendOutcome, Replica};
 use broker_replication::Replication;
@@ -245,8 +245,4 @@ impl PendingAppend {
             }
         }
     }
-}
-
-fn unreadable(error: impl ToString) -> ReadError {
-    ReadError::Io(error.to_string())
 }

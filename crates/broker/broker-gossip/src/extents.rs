@@ -27,7 +27,7 @@ impl Gossip {
                         None => logs.push(own),
                     }
                 }
-                logs.sort_by_key(|log| log.index);
+                logs.sort_unstable_by_key(|log| log.index);
                 return logs;
             }
         }

@@ -23,42 +23,10 @@ use super::slot::{ConsumerSlot, Membership};
 pub(super) type Positions = Vec<(PartitionId, Offset)>;
 
 impl Coordinator {
-    /// Commits offsets if `fence` names a member of the current generation. Without a fence, the group must be empty.
+    /// Submits a commit, a late commit or initial offsets. Without a fence, a plain commit needs an empty group.
     pub(super) async fn commit(
         &self,
-        group: &GroupName,
-        fence: Option<MemberFence>,
-        positions: Positions,
-    ) -> Result<(), Error> {
-        self.commit_by(Request::Commit, group, fence, positions)
-            .await
-    }
-
-    /// Commits initial offsets in partitions without a commit, including partitions of other members.
-    pub(super) async fn begin_at(
-        &self,
-        slot: &ConsumerSlot,
-        membership: &Membership,
-        positions: Positions,
-    ) -> Result<(), GroupError> {
-        let fence = Some(slot.fence(membership));
-        let begun = self.commit_by(Request::Begin, &slot.group, fence, positions);
-        Self::outcome_for(slot, membership, begun.await)
-    }
-
-    /// Commits for a consumer that no longer owns the partitions, without checking its generation.
-    pub(super) async fn commit_late(
-        &self,
-        group: &GroupName,
-        positions: Positions,
-    ) -> Result<(), Error> {
-        self.commit_by(Request::LateCommit, group, None, positions)
-            .await
-    }
-
-    async fn commit_by(
-        &self,
-        request: impl FnOnce(CommitRequest) -> Request,
+        request: fn(CommitRequest) -> Request,
         group: &GroupName,
         fence: Option<MemberFence>,
         positions: Positions,
@@ -67,14 +35,7 @@ impl Coordinator {
             return Ok(());
         }
         let count = positions.len();
-        let offsets = positions.into_iter().map(|(partition, offset)| {
-            let commit = GroupsCommit {
-                offset,
-                leader_epoch: None,
-                metadata: Arc::from(""),
-            };
-            (partition, commit)
-        });
+        let offsets = positions.into_iter().map(|(id, at)| (id, commit_at(at)));
         let request = request(CommitRequest {
             group: group.clone(),
             fence,
@@ -93,20 +54,13 @@ impl Coordinator {
     /// Commits offsets for a consumer, fenced by its cached membership.
     pub(super) async fn commit_as(
         &self,
+        request: fn(CommitRequest) -> Request,
         slot: &ConsumerSlot,
         membership: &Membership,
         positions: Positions,
     ) -> Result<(), GroupError> {
         let fence = Some(slot.fence(membership));
-        let committed = self.commit(&slot.group, fence, positions).await;
-        Self::outcome_for(slot, membership, committed)
-    }
-
-    fn outcome_for(
-        slot: &ConsumerSlot,
-        membership: &Membership,
-        committed: Result<(), Error>,
-    ) -> Result<(), GroupError> {
+        let committed = self.commit(request, &slot.group, fence, positions).await;
         committed.map_err(|error| {
             // The cached membership is stale.
             if matches!(error, Error::UnknownMember | Error::FencedInstance) {
@@ -214,7 +168,9 @@ impl Groups {
         let gossiped = self.in_gossip_topics(&positions);
         let ledger = coordinator.ledgers.of(group);
         let exclusive = ledger.commits.write().await;
-        let committed = coordinator.commit(group, None, positions).await;
+        let committed = coordinator
+            .commit(Request::Commit, group, None, positions)
+            .await;
         committed.map_err(|error| refused(&error, group.as_str(), ""))?;
         ledger.clear();
         drop(exclusive);
@@ -248,7 +204,8 @@ impl Groups {
             return Ok(());
         }
         let gossiped = self.in_gossip_topics(&positions);
-        coordinator.commit_as(slot, membership, positions).await?;
+        let committed = coordinator.commit_as(Request::Commit, slot, membership, positions);
+        committed.await?;
         self.progress.advance(&slot.group, &gossiped);
         self.node.counts.commits.add(1);
         Ok(())
@@ -265,4 +222,12 @@ pub(super) fn positions_of(topic: &Topic, cursor: &Cursor) -> Positions {
     positions
         .map(|(index, offset)| (id(*index), *offset))
         .collect()
+}
+
+pub(super) fn commit_at(offset: Offset) -> GroupsCommit {
+    GroupsCommit {
+        offset,
+        leader_epoch: None,
+        metadata: Arc::default(),
+    }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use broker_api::error::{FetchError, GroupError};
 use broker_api::{Start, is_unresolved};
 use broker_partitions::topic::Topic;
+use groups::Request;
 use model::{Offset, PartitionId, PartitionIndex};
 
 use super::Groups;
@@ -45,7 +46,8 @@ impl Groups {
         if !partitions.is_empty() {
             let positions = self.initial_offsets(topic, &partitions, start).await?;
             let gossiped = self.in_gossip_topics(&positions);
-            coordinator.begin_at(slot, membership, positions).await?;
+            let begun = coordinator.commit_as(Request::Begin, slot, membership, positions);
+            begun.await?;
             self.progress.advance(&slot.group, &gossiped);
         }
         Ok(coordinator.commits(&slot.group, Some(mine.to_vec())))

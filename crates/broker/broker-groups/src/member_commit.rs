@@ -141,8 +141,8 @@ impl Groups {
         }
         coordinator.with_deliveries(slot, |it, _| it.overtake(&slot.consumer, &positions));
         let gossiped = self.in_gossip_topics(&positions);
-        let committed = coordinator.commit_late(&slot.group, positions).await;
-        committed.map_err(|error| slot.refused(&error))?;
+        let committed = coordinator.commit(Request::LateCommit, &slot.group, None, positions);
+        committed.await.map_err(|error| slot.refused(&error))?;
         self.progress.advance(&slot.group, &gossiped);
         self.node.counts.commits.add(1);
         Ok(Some(true))

@@ -147,6 +147,11 @@ pub fn batch_at(
     Ok(store.read(log, offset, 1)?.into_iter().next())
 }
 
+/// Reports a failure to read or decode stored records.
+pub fn unreadable(error: impl ToString) -> ReadError {
+    ReadError::Io(error.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use model::{LeaderEpoch, PartitionIndex, Record, Timestamp, TopicId};

@@ -8,14 +8,12 @@ use std::time::Duration;
 use broker_api::Publisher;
 use futures_util::future::join_all;
 use model::limits::{PUBLISHERS_PER_TOPIC_MAX, PUBLISHERS_REMEMBERED_MAX};
-use model::{Instant, ProducerId, TopicId, TopicName};
+use model::{Instant, NodeId, ProducerId, TopicId, TopicName};
 use parking_lot::Mutex;
-use tokio::time::timeout;
 
 use super::PublishService;
 use crate::rpc;
 
-const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const AGENT_CHARS_MAX: usize = 64;
 /// At the node-wide limit, the least recently active 1/N of the publishers is evicted.
@@ -152,12 +150,8 @@ impl PublishService {
     /// Returns a topic's publishers on all nodes that respond, most recent first.
     pub async fn publishers_of(&self, topic: TopicId) -> Vec<Publisher> {
         let others = self.node.others();
-        // Slow nodes are skipped, because a client is waiting.
-        let limit = QUERY_TIMEOUT + self.node.cluster.failure_grace();
-        let asked = others
-            .iter()
-            .map(|id| timeout(limit, rpc::publishers(&self.remote, *id, topic)));
-        let elsewhere = join_all(asked).await.into_iter().flatten().flatten();
+        let ask = |id: &NodeId| rpc::publishers(&self.remote, *id, topic);
+        let elsewhere = join_all(others.iter().map(ask)).await.into_iter().flatten();
         merged(self.local_publishers(topic).into_iter().chain(elsewhere))
     }
 

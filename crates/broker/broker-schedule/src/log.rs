@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_api::error::PublishError;
 use broker_api::{Acks, ScheduledMessage};
 use broker_coordinator::StateLog;
-use broker_partitions::log_reader::batch_at;
+use broker_partitions::log_reader::{batch_at, unreadable};
 use broker_partitions::node::Node;
 use broker_partitions::replica::deposed;
 use broker_publish::PublishService;
@@ -147,8 +147,4 @@ fn values(batch: &Batch) -> Result<Vec<(Offset, Bytes)>, ReadError> {
     let records = compress::records(batch).map_err(unreadable)?;
     let values = records.map(|it| it.map(|(at, record)| (at, record.value.unwrap_or_default())));
     values.collect::<Result<_, _>>().map_err(unreadable)
-}
-
-fn unreadable(error: impl ToString) -> ReadError {
-    ReadError::Io(error.to_string())
 }

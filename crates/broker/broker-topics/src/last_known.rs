@@ -66,7 +66,7 @@ impl LastKnown {
 impl ReplicaView {
     /// Creates a view from a node's full report.
     pub fn reported(mut logs: Vec<LogExtent>, heard: Timestamp) -> Self {
-        logs.sort_by_key(|log| log.index);
+        logs.sort_unstable_by_key(|log| log.index);
         Self {
             heard,
             ends: logs.iter().map(|log| (log.index, log.extent.end)).collect(),

@@ -9,6 +9,8 @@ use broker_topics::chain::Chain;
 use groups::Commit;
 use model::{Offset, OriginEpoch, PartitionId, PartitionIndex};
 
+use crate::commit::commit_at;
+
 pub(super) type Commits = BTreeMap<PartitionId, Commit>;
 
 /// A group's commits, seen through one chain.
@@ -114,14 +116,6 @@ pub(super) fn links_with(
 ) -> impl DoubleEndedIterator<Item = (usize, &Arc<Topic>)> {
     let links = chain.links().iter().enumerate();
     links.filter(move |(_, link)| index.0 < chain.partitions_in(link))
-}
-
-pub(super) fn commit_at(offset: Offset) -> Commit {
-    Commit {
-        offset,
-        leader_epoch: None,
-        metadata: Arc::default(),
-    }
 }
 
 fn end_of(chain: &Chain, link: &Topic, index: PartitionIndex) -> Option<Offset> {

@@ -11,9 +11,10 @@ use groups::{
 };
 use model::{PartitionId, PartitionIndex, TopicName};
 
-use super::links::{ChainCommits, Commits, commit_at, links_with, partition_for};
+use super::links::{ChainCommits, Commits, links_with, partition_for};
 use super::unexpected_answer;
 use crate::Groups;
+use crate::commit::commit_at;
 use crate::coordinator::Coordinator;
 use crate::error::stopping;
 use crate::member::new_name;

@@ -8,11 +8,12 @@ use broker_partitions::replica::AppendOutcome;
 use broker_remote::version::{VERSION_OF_MONITORING, VERSION_OF_PUBLISHERS};
 use broker_remote::{PartitionEpoch, Remote, RpcError, unexpected_response};
 use model::{Mode, NodeId, TopicId};
+use tokio::time::timeout;
 use wire::Batch;
 
 use super::{Request, Response};
 
-/// A node that takes longer is skipped.
+/// A node that takes longer is skipped, because a client is waiting.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Appends batches to a partition of `leader`, and returns one outcome per batch.
@@ -90,13 +91,13 @@ pub(crate) async fn append_for_drained(
 pub(crate) async fn publishers(remote: &Remote, node: NodeId, topic: TopicId) -> Vec<Publisher> {
     let request = Request::Publishers { topic };
     let limit = QUERY_TIMEOUT + remote.cluster.failure_grace();
-    if remote
-        .understands(node, VERSION_OF_PUBLISHERS)
-        .await
-        .is_ok()
-        && let Ok(Response::Publishers(publishers)) = remote.request(node, 0, request, limit).await
-    {
-        return publishers;
+    // The limit also covers the version probe.
+    let response = timeout(limit, async {
+        remote.understands(node, VERSION_OF_PUBLISHERS).await.ok()?;
+        remote.request(node, 0, request, limit).await.ok()
+    });
+    match response.await {
+        Ok(Some(Response::Publishers(publishers))) => publishers,
+        _ => Vec::new(),
     }
-    Vec::new()
 }

@@ -99,7 +99,7 @@ impl ReadService {
             entries.extend(gaps.map(|gap| Entry::gap(gap, end)));
             entries.extend(examine(request, topic.id, polled.records).await?);
         }
-        entries.sort_by_key(|it| it.offsets.start);
+        entries.sort_unstable_by_key(|it| it.offsets.start);
         Ok(Window {
             offsets: offsets.start..next.min(end),
             entries,

@@ -29,7 +29,7 @@ impl Admin {
                 Err(why) => stats.unavailable.push((node, why.to_string())),
             }
         }
-        stats.nodes.sort_by_key(|node| node.id);
+        stats.nodes.sort_unstable_by_key(|node| node.id);
         stats
     }
 

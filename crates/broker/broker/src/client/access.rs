@@ -19,21 +19,14 @@ const MANAGE: Right<'static> = Right::To(Alter, Cluster);
 impl<'a> Client {
     /// Adds a user. Once a user exists, clients without a login have only the rights of `anonymous`.
     pub fn add_user(&'a self, name: &'a str, settings: UserChanges) -> Change<'a, UserDescription> {
-        call(
-            self.authorize_change(MANAGE),
-            |(services, permit)| async move {
-                let user = services
-                    .access
-                    .set_user(name, settings, true, permit)
-                    .await?;
-                self.log(
-                    "added a user",
-                    name,
-                    format_args!("admin: {}", user.is_admin),
-                );
-                Ok(user)
-            },
-        )
+        let granted = self.authorize_change(MANAGE);
+        call(granted, |(services, permit)| async move {
+            let user = services.access.set_user(name, settings, true, permit);
+            let user = user.await?;
+            let what = format_args!("admin: {}", user.is_admin);
+            self.log("added a user", name, what);
+            Ok(user)
+        })
     }
 
     /// Changes a user. Users may change their own password, if they are logged in with it.
@@ -46,22 +39,18 @@ impl<'a> Client {
             Some(_) => MANAGE,
             None => self.right_to_manage(name),
         };
-        call(
-            self.authorize_change(right),
-            |(services, permit)| async move {
-                let has_password = changes.password.is_some();
-                if has_password && self.is_user(name) {
-                    self.caller().principal.check_own_password()?;
-                }
-                let user = services
-                    .access
-                    .set_user(name, changes, false, permit)
-                    .await?;
-                let what = format_args!("admin: {}, new password: {has_password}", user.is_admin);
-                self.log("changed a user", name, what);
-                Ok(user)
-            },
-        )
+        let granted = self.authorize_change(right);
+        call(granted, |(services, permit)| async move {
+            let has_password = changes.password.is_some();
+            if has_password && self.is_user(name) {
+                self.caller().principal.check_own_password()?;
+            }
+            let user = services.access.set_user(name, changes, false, permit);
+            let user = user.await?;
+            let what = format_args!("admin: {}, new password: {has_password}", user.is_admin);
+            self.log("changed a user", name, what);
+            Ok(user)
+        })
     }
 
     /// Sets or deletes a user's keys for one SCRAM mechanism. Refuses to add the first user.
@@ -83,17 +72,15 @@ impl<'a> Client {
 
     /// Removes a user with its tokens and rules. Removing the last user turns logins off again.
     pub fn delete_user(&'a self, name: &'a str, may_be_last: bool) -> Change<'a, ()> {
-        call(
-            self.authorize_change(MANAGE),
-            |(services, permit)| async move {
-                services
-                    .access
-                    .delete_user(name, may_be_last, permit)
-                    .await?;
-                self.log("deleted a user", name, "with its tokens and rules");
-                Ok(())
-            },
-        )
+        let granted = self.authorize_change(MANAGE);
+        call(granted, |(services, permit)| async move {
+            services
+                .access
+                .delete_user(name, may_be_last, permit)
+                .await?;
+            self.log("deleted a user", name, "with its tokens and rules");
+            Ok(())
+        })
     }
 
     /// Creates a token, which has the rights of its user. Users may create their own with a password, or with a certificate
@@ -131,25 +118,21 @@ impl<'a> Client {
 
     /// Adds a rule. Idempotent. Returns warnings if the rule will not have its obvious effect.
     pub fn add_rule(&'a self, rule: &'a AclEntry) -> Change<'a, Vec<&'static str>> {
-        call(
-            self.authorize_change(MANAGE),
-            |(services, permit)| async move {
-                services.access.add_rule(rule.clone(), permit).await?;
-                self.log_rule("added a rule", rule);
-                Ok(self.rule_warnings(rule))
-            },
-        )
+        let granted = self.authorize_change(MANAGE);
+        call(granted, |(services, permit)| async move {
+            services.access.add_rule(rule.clone(), permit).await?;
+            self.log_rule("added a rule", rule);
+            Ok(self.rule_warnings(rule))
+        })
     }
 
     pub fn remove_rule(&'a self, rule: &'a AclEntry) -> Change<'a, ()> {
-        call(
-            self.authorize_change(MANAGE),
-            |(services, permit)| async move {
-                services.access.remove_rule(rule.clone(), permit).await?;
-                self.log_rule("removed a rule", rule);
-                Ok(())
-            },
-        )
+        let granted = self.authorize_change(MANAGE);
+        call(granted, |(services, permit)| async move {
+            services.access.remove_rule(rule.clone(), permit).await?;
+            self.log_rule("removed a rule", rule);
+            Ok(())
+        })
     }
 
     fn right_to_manage(&self, user: &str) -> Right<'static> {

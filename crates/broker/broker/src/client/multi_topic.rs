@@ -41,16 +41,14 @@ impl Client {
 
     /// Commits a group's offsets in several topics durably, with one write.
     pub fn commit_topics(&self, commit: MultiCommit) -> Call<'_, (), GroupError> {
-        call(
-            self.authorize(Read, Group(&commit.group)),
-            |services| async move {
-                let may_read = self.may_read();
-                services
-                    .groups
-                    .commit_topics_for_client(commit, &may_read)
-                    .await
-            },
-        )
+        let granted = self.authorize(Read, Group(&commit.group));
+        call(granted, |services| async move {
+            let may_read = self.may_read();
+            services
+                .groups
+                .commit_topics_for_client(commit, &may_read)
+                .await
+        })
     }
 
     /// Returns the named topics and those that match now, for [`group_subscribe`](Self::group_subscribe).

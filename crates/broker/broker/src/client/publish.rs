@@ -25,19 +25,17 @@ impl<'a> Client {
     /// Publishes records. Returns one receipt per record in order, or none with [`Acks::None`].
     pub fn publish(&'a self, publish: Publish, acks: Acks) -> Call<'a, Vec<Receipt>, PublishError> {
         let (topic, count) = (publish.topic.clone(), publish.records.len());
-        call(
-            self.authorize(Write, Topic(&topic)),
-            |services| async move {
-                let copies = FailedCopies::among(&publish.records);
-                self.check_failed_copies(&topic, &copies).await?;
-                let receipts = services
-                    .publish
-                    .publish(publish, acks, self.creation_permit(&topic))
-                    .await?;
-                self.record_publish(services, &topic, None, count as u64);
-                Ok(receipts)
-            },
-        )
+        let granted = self.authorize(Write, Topic(&topic));
+        call(granted, |services| async move {
+            let copies = FailedCopies::among(&publish.records);
+            self.check_failed_copies(&topic, &copies).await?;
+            let receipts = services
+                .publish
+                .publish(publish, acks, self.creation_permit(&topic))
+                .await?;
+            self.record_publish(services, &topic, None, count as u64);
+            Ok(receipts)
+        })
     }
 
     /// Publishes records like [`publish`](Self::publish), but reports partial success record by record.
@@ -47,20 +45,18 @@ impl<'a> Client {
         acks: Acks,
     ) -> Call<'a, Published, PublishError> {
         let topic = publish.topic.clone();
-        call(
-            self.authorize(Write, Topic(&topic)),
-            |services| async move {
-                let copies = FailedCopies::among(&publish.records);
-                self.check_failed_copies(&topic, &copies).await?;
-                let published = services
-                    .publish
-                    .publish_each(publish, acks, self.creation_permit(&topic))
-                    .await?;
-                let count = published.receipts.iter().flatten().count();
-                self.record_publish(services, &topic, None, count as u64);
-                Ok(published)
-            },
-        )
+        let granted = self.authorize(Write, Topic(&topic));
+        call(granted, |services| async move {
+            let copies = FailedCopies::among(&publish.records);
+            self.check_failed_copies(&topic, &copies).await?;
+            let published = services
+                .publish
+                .publish_each(publish, acks, self.creation_permit(&topic))
+                .await?;
+            let count = published.receipts.iter().flatten().count();
+            self.record_publish(services, &topic, None, count as u64);
+            Ok(published)
+        })
     }
 
     /// Appends one batch; there is no receipt with [`Acks::None`]. Once the topic exists, batches keep the order in

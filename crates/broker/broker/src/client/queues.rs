@@ -72,14 +72,12 @@ impl Client {
 
     /// Lists open and failed messages with their contents, which needs the right to read the queue's topic.
     pub fn queue_messages(&self, query: MessageQuery) -> QueueCall<'_, MessagePage> {
-        call(
-            self.authorize(Describe, Group(&query.group)),
-            |services| async move {
-                let page = services.queues.messages(query).await?;
-                self.check_queue_topic(page.topic.as_ref())?;
-                Ok(page)
-            },
-        )
+        let granted = self.authorize(Describe, Group(&query.group));
+        call(granted, |services| async move {
+            let page = services.queues.messages(query).await?;
+            self.check_queue_topic(page.topic.as_ref())?;
+            Ok(page)
+        })
     }
 
     /// Delivers up to `max` failed messages again, to this queue only.

@@ -7,7 +7,7 @@ use broker_api::error::{FetchError, GroupError, Outage};
 use broker_api::{GroupPoll, MemberOptions, Start, is_unresolved};
 use broker_partitions::topic::Topic;
 use broker_read::multi_topic::{Lane, UnavailablePartitions, in_topic};
-use groups::{DeliveryAllowance, DeliveryRequest};
+use groups::{DeliveryAllowance, DeliveryRequest, Request};
 use model::{Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
 use tokio::time::{Instant, timeout_at};
 use wire::cursor::Cursor;
@@ -313,7 +313,7 @@ impl Groups {
         sources.retain(|source| !unknown.contains(&source.topic.id));
         let gossiped = self.in_gossip_topics(&positions);
         poll.coordinator
-            .begin_at(&poll.slot, membership, positions)
+            .commit_as(Request::Begin, &poll.slot, membership, positions)
             .await?;
         self.progress.advance(&poll.slot.group, &gossiped);
         Ok(outages)

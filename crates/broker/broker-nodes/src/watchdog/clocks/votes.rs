@@ -101,8 +101,8 @@ impl ClockVotes {
         let mut earliest: Vec<_> = earliest.chain([own.map(|own| own.0)]).collect();
         let mut latest: Vec<_> = latest.chain([own.map(|own| own.1)]).collect();
         // Assume the worst case for a missing reading: earliest for the lower bound, latest for the upper.
-        earliest.sort_by_key(|time| time.unwrap_or(i64::MIN));
-        latest.sort_by_key(|time| time.unwrap_or(i64::MAX));
+        earliest.sort_unstable_by_key(|time| time.unwrap_or(i64::MIN));
+        latest.sort_unstable_by_key(|time| time.unwrap_or(i64::MAX));
         let count = others.len() + 1;
         let of = |times: &[Option<i64>], place: usize| times.get(place).copied().flatten();
         (of(&earliest, (count - 1) / 2), of(&latest, count / 2))
