@@ -13,7 +13,7 @@ use model::{Offset, PartitionIndex, Record, Timestamp};
 use wire::Compression;
 use wire::cursor::Cursor;
 
-use super::output::{BatchSource, Output};
+use super::output::{BatchSource, Output, Policy};
 use super::scan::{Scan, Span};
 use super::{Read, by_time};
 use crate::FetchSize;
@@ -62,7 +62,7 @@ impl Read<Decoder> {
 }
 
 impl Output for Decoder {
-    const DECODES: bool = true;
+    const POLICY: Policy = Policy::RECORDS;
 
     fn begin(&mut self, left: usize, max_bytes: usize) {
         let records = self.max_records.saturating_sub(self.found.records.len());

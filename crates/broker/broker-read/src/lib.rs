@@ -175,8 +175,7 @@ impl ReadService {
                     successor = Some(
                         Box::pin(self.enter_successor(request, &read.scan.topic, next)).await?,
                     );
-                    if O::DECODES {
-                        // A stream needs the new cursor at once, even if the successor has no records yet.
+                    if O::POLICY.ends_at_successor {
                         until = Instant::now();
                     }
                 }
@@ -248,7 +247,7 @@ impl ReadService {
     /// Returns the latest time for the next scan, or `None` if the read is complete.
     fn next_scan<O: Output>(&self, read: &Read<O>) -> Result<Option<Instant>, FetchError> {
         let Read { scan, deadline, .. } = read;
-        if scan.output.is_enough() || !O::DECODES && scan.positions.is_empty() {
+        if scan.output.is_enough() || O::POLICY.reports_positions && scan.positions.is_empty() {
             return Ok(None);
         }
         if scan.topic.is_deleted() {
@@ -256,7 +255,7 @@ impl ReadService {
         }
         let now = Instant::now();
         let until = match &read.fetches {
-            Some(fetches) if !O::DECODES => fetches.deadline_for_all(*deadline),
+            Some(fetches) if O::POLICY.reports_positions => fetches.deadline_for_all(*deadline),
             Some(fetches) if fetches.partitions().len() == scan.positions.len() => {
                 fetches.deadline_for_any(*deadline)?
             }

@@ -15,9 +15,37 @@ use model::{Offset, PartitionIndex, Timestamp};
 use super::scan::{Scan, Span};
 use crate::FetchSize;
 
+/// The ways in which the read loop treats its outputs differently.
+#[derive(Debug)]
+pub struct Policy {
+    /// A cached batch that is still compressed must be read on the blocking pool.
+    pub(super) decompresses: bool,
+    /// The response accounts for each position as it was given, so the read needs all leaders, and not just any one.
+    pub(super) reports_positions: bool,
+    /// The first partition may fill the response. Otherwise each gets a share.
+    pub(super) fills_in_order: bool,
+    /// The read ends on entering a successor, because a stream needs the new cursor even without records.
+    pub(super) ends_at_successor: bool,
+}
+
+impl Policy {
+    pub(super) const RECORDS: Self = Self {
+        decompresses: true,
+        reports_positions: false,
+        fills_in_order: false,
+        ends_at_successor: true,
+    };
+    pub(super) const BATCHES: Self = Self {
+        decompresses: false,
+        reports_positions: true,
+        fills_in_order: true,
+        ends_at_successor: false,
+    };
+}
+
 /// The step after the scan, which either collects stored batches or decodes them.
 pub trait Output: Sized + Send + 'static {
-    const DECODES: bool;
+    const POLICY: Policy;
 
     /// Starts the next of `left` remaining partitions. `max_bytes` is the soft limit of the whole response.
     fn begin(&mut self, left: usize, max_bytes: usize);

@@ -94,7 +94,7 @@ impl<O: Output> Read<O> {
         let limit = Instant::now() + self.first_response_wait;
         let mut until = limit;
         while fetches.is_in_flight() {
-            if O::DECODES && until == limit && self.scan.has_updates() {
+            if !O::POLICY.reports_positions && until == limit && self.scan.has_updates() {
                 until = limit.min(Instant::now() + slow_leader_wait);
             }
             match timeout_at(until, fetches.next()).await {

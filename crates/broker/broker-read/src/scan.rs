@@ -227,9 +227,11 @@ impl<O: Output> Scan<O> {
             let first = self.topic.first_to_read(ready.len());
             ready.rotate_left(first);
         }
-        if !O::DECODES {
+        if O::POLICY.fills_in_order && !self.fetched.is_empty() {
             // Serve fetched partitions first: a local one could fill the response and waste the fetched data.
-            ready.sort_by_key(|(_, (index, _))| !self.fetched.contains_key(index));
+            let local = ready.extract_if(.., |(_, (index, _))| !self.fetched.contains_key(index));
+            let local = Vec::from_iter(local);
+            ready.extend(local);
         }
         ready
     }
@@ -331,7 +333,7 @@ impl Span<'_> {
             && let Some(bytes) = output.wanted(self)
         {
             let (before, tail) = (self.next, replica.cache.tail.from(self.next));
-            if O::DECODES && store.is_none() && !tail.iter().all(|it| it.is_ready()) {
+            if O::POLICY.decompresses && store.is_none() && !tail.iter().all(|it| it.is_ready()) {
                 return Err(Stop::NeedsStore);
             }
             if !tail.is_empty() {

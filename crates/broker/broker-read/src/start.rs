@@ -40,9 +40,9 @@ impl ReadService {
                     }
                 };
                 let partitions = partitions_asked(&topic, partitions.as_deref())?;
-                let mut positions = match O::DECODES {
-                    true => self.positions(&topic, &partitions, start).await?,
-                    false => self.located(&topic, &partitions, start).await?,
+                let mut positions = match O::POLICY.reports_positions {
+                    true => self.located(&topic, &partitions, start).await?,
+                    false => self.positions(&topic, &partitions, start).await?,
                 };
                 if positions.len() < partitions.len() {
                     positions.extend(partitions.iter().map(|index| (*index, UNRESOLVED_START)));
@@ -57,9 +57,9 @@ impl ReadService {
                         output.fail(slot, error)?;
                     }
                 }
-                match O::DECODES {
-                    true => (topic, each_once(positions.clone()), ReadPurpose::Cursor),
-                    false => (topic, positions.clone(), ReadPurpose::Exact),
+                match O::POLICY.reports_positions {
+                    true => (topic, positions.clone(), ReadPurpose::Exact),
+                    false => (topic, each_once(positions.clone()), ReadPurpose::Cursor),
                 }
             }
         };

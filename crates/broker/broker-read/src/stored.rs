@@ -15,7 +15,7 @@ use wire::Batch;
 use wire::cursor::Cursor;
 
 use super::Read;
-use super::output::{BatchSource, Output};
+use super::output::{BatchSource, Output, Policy};
 use super::scan::Span;
 use crate::FetchSize;
 
@@ -74,7 +74,7 @@ impl BatchCollector {
 }
 
 impl Output for BatchCollector {
-    const DECODES: bool = false;
+    const POLICY: Policy = Policy::BATCHES;
 
     fn begin(&mut self, _left: usize, max_bytes: usize) {
         self.max_bytes = max_bytes;

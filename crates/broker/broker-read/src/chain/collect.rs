@@ -14,7 +14,7 @@ use model::{Offset, PartitionIndex};
 use wire::Batch;
 
 use crate::FetchSize;
-use crate::output::{BatchSource, Output};
+use crate::output::{BatchSource, Output, Policy};
 use crate::scan::Span;
 
 #[derive(Debug, Clone, Copy)]
@@ -136,7 +136,7 @@ impl Collector {
 }
 
 impl Output for Collector {
-    const DECODES: bool = false;
+    const POLICY: Policy = Policy::BATCHES;
 
     fn begin(&mut self, _left: usize, max_bytes: usize) {
         self.max_bytes = max_bytes.min(self.size.limits.max_bytes);
