@@ -2,6 +2,7 @@
 
 use broker_partitions::topic::GossipTopic;
 use broker_topics::log_extent::LogExtent;
+use futures_util::future::BoxFuture;
 
 use super::Gossip;
 use crate::rpc;
@@ -12,25 +13,27 @@ impl Gossip {
     }
 
     /// Returns the offset ranges of all the topic's logs, sorted by index.
-    pub async fn logs_anywhere(&self, topic: &GossipTopic) -> Vec<LogExtent> {
-        let local = self.local_logs(topic);
-        if self.storing_nodes(topic).contains(&self.node.id()) {
-            return local;
-        }
-        for node in self.others_nearest_first(topic) {
-            if let Some(mut logs) = rpc::logs(&self.remote, node, topic.id).await {
-                // This node may be ahead in its own origin log.
-                for own in local {
-                    match logs.iter_mut().find(|log| log.index == own.index) {
-                        Some(log) if log.extent.end < own.extent.end => *log = own,
-                        Some(_) => {}
-                        None => logs.push(own),
-                    }
-                }
-                logs.sort_unstable_by_key(|log| log.index);
-                return logs;
+    pub fn logs_anywhere<'a>(&'a self, topic: &'a GossipTopic) -> BoxFuture<'a, Vec<LogExtent>> {
+        Box::pin(async move {
+            let local = self.local_logs(topic);
+            if self.storing_nodes(topic).contains(&self.node.id()) {
+                return local;
             }
-        }
-        local
+            for node in self.others_nearest_first(topic) {
+                if let Some(mut logs) = rpc::logs(&self.remote, node, topic.id).await {
+                    // This node may be ahead in its own origin log.
+                    for own in local {
+                        match logs.iter_mut().find(|log| log.index == own.index) {
+                            Some(log) if log.extent.end < own.extent.end => *log = own,
+                            Some(_) => {}
+                            None => logs.push(own),
+                        }
+                    }
+                    logs.sort_unstable_by_key(|log| log.index);
+                    return logs;
+                }
+            }
+            local
+        })
     }
 }

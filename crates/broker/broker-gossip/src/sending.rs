@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use broker_partitions::replica::{Replica, bytes_of};
 use broker_partitions::topic::GossipTopic;
+use futures_util::future::BoxFuture;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use overlay::Peer;
 use overlay::spread::{Input, OriginEnds, Output, PushReply, PushedRange, RecordSource};
@@ -196,33 +197,35 @@ impl Gossip {
     }
 
     /// Pulls a log from another node up to `end`. Returns false if records are still missing.
-    pub async fn pull_up_to(
-        &self,
-        topic: &GossipTopic,
+    pub fn pull_up_to<'a>(
+        &'a self,
+        topic: &'a GossipTopic,
         index: PartitionIndex,
         end: Offset,
         from: NodeId,
-    ) -> bool {
-        let Ok(log) = self.open_log(topic, index).await else {
-            return false;
-        };
-        while log.synced_end() < end {
-            let before = log.synced_end();
-            let pulled = self.pull(from, &log).await;
-            // A concurrent push or pull may have queued the same batches.
-            while log.synced_end() == before && !log.is_written() {
-                sleep(WRITE_POLL_INTERVAL).await;
+    ) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let Ok(log) = self.open_log(topic, index).await else {
+                return false;
+            };
+            while log.synced_end() < end {
+                let before = log.synced_end();
+                let pulled = self.pull(from, &log).await;
+                // A concurrent push or pull may have queued the same batches.
+                while log.synced_end() == before && !log.is_written() {
+                    sleep(WRITE_POLL_INTERVAL).await;
+                }
+                if pulled.is_err() || log.synced_end() == before {
+                    return log.synced_end() >= end;
+                }
+                self.feed_machine(Input::Stored {
+                    log: log.id,
+                    end: log.synced_end(),
+                    arrival: RecordSource::Found,
+                });
             }
-            if pulled.is_err() || log.synced_end() == before {
-                return log.synced_end() >= end;
-            }
-            self.feed_machine(Input::Stored {
-                log: log.id,
-                end: log.synced_end(),
-                arrival: RecordSource::Found,
-            });
-        }
-        true
+            true
+        })
     }
 }
 

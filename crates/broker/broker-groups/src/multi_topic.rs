@@ -44,7 +44,7 @@ impl Groups {
             let call = self.call_group(GroupRequest::PollTopics(Box::new(request.clone())));
             let answer = tokio::select! {
                 biased;
-                answer = Box::pin(call) => answer?.topics_polled()?,
+                answer = call => answer?.topics_polled()?,
                 () = matches.changed() => match self.node.is_closed() {
                     true => return Err(stopping()),
                     false => continue,
@@ -72,7 +72,7 @@ impl Groups {
                 cursors: read.cursors.iter().map(|(_, it)| it.clone()).collect(),
             };
             let call = self.call_group(GroupRequest::CommitTopics(commit));
-            Box::pin(call).await?.done()?;
+            call.await?.done()?;
         }
         self.note_topics_poll(client, &poll, begun, !read.topics.is_empty());
         Ok(response(read, &matched, poll.after))

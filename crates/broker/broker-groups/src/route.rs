@@ -15,6 +15,7 @@ use broker_coordinator::Location;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::version::{VERSION_OF_KAFKA, VERSION_OF_QUEUES};
 use broker_remote::{PartitionEpoch, RpcError, no_leader, unexpected_response};
+use futures_util::future::BoxFuture;
 use model::{LeaderEpoch, NodeId, PartitionIndex};
 use tokio::time::{Instant, timeout};
 
@@ -33,42 +34,47 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 impl Groups {
     /// Sends a request to the group's coordinator, which may be this node. If the coordinator fails and can be
     /// replaced, retries with the next one; group requests are idempotent.
-    pub async fn call_group(&self, mut request: GroupRequest) -> Result<GroupResponse, GroupError> {
-        self.check_not_blocked(&request)?;
-        // The deadline for retries counts from the first failure, which may come late in a long poll.
-        let mut retry_until = None;
-        loop {
-            let started = Instant::now();
-            let answer = tokio::select! {
-                biased;
-                answer = Box::pin(self.call_group_once(&request)) => answer,
-                // Switch to the fallback coordinator: the regular one may never get its writes committed.
-                () = self.until_fallback_needed(&request) => continue,
-            };
-            let until = retry_until.unwrap_or_else(|| Instant::now() + FAILOVER_TIMEOUT);
-            match answer {
-                Err(
-                    GroupError::CoordinatorUnavailable(_)
-                    | GroupError::NotDurable(_)
-                    | GroupError::Queue(QueueError::NotStored),
-                ) if started < until
-                    && (self.has_next_coordinator(request.group())
-                        || self.fallback_for(&request).is_some()) =>
-                {
-                    retry_until = Some(until);
-                    let mut changes = self.node.cluster.changes();
-                    changes.mark_unchanged();
-                    let _ = Box::pin(timeout(RETRY_INTERVAL, changes.changed())).await;
-                    request.prepare_retry(started.elapsed());
+    pub fn call_group(
+        &self,
+        mut request: GroupRequest,
+    ) -> BoxFuture<'_, Result<GroupResponse, GroupError>> {
+        Box::pin(async move {
+            self.check_not_blocked(&request)?;
+            // The deadline for retries counts from the first failure, which may come late in a long poll.
+            let mut retry_until = None;
+            loop {
+                let started = Instant::now();
+                let answer = tokio::select! {
+                    biased;
+                    answer = Box::pin(self.call_group_once(&request)) => answer,
+                    // Switch to the fallback coordinator: the regular one may never get its writes committed.
+                    () = self.until_fallback_needed(&request) => continue,
+                };
+                let until = retry_until.unwrap_or_else(|| Instant::now() + FAILOVER_TIMEOUT);
+                match answer {
+                    Err(
+                        GroupError::CoordinatorUnavailable(_)
+                        | GroupError::NotDurable(_)
+                        | GroupError::Queue(QueueError::NotStored),
+                    ) if started < until
+                        && (self.has_next_coordinator(request.group())
+                            || self.fallback_for(&request).is_some()) =>
+                    {
+                        retry_until = Some(until);
+                        let mut changes = self.node.cluster.changes();
+                        changes.mark_unchanged();
+                        let _ = Box::pin(timeout(RETRY_INTERVAL, changes.changed())).await;
+                        request.prepare_retry(started.elapsed());
+                    }
+                    Err(GroupError::NotMember { .. } | GroupError::Unknown { .. })
+                        if retry_until.is_some() && request.is_removal() =>
+                    {
+                        return Ok(GroupResponse::Done);
+                    }
+                    answer => return answer,
                 }
-                Err(GroupError::NotMember { .. } | GroupError::Unknown { .. })
-                    if retry_until.is_some() && request.is_removal() =>
-                {
-                    return Ok(GroupResponse::Done);
-                }
-                answer => return answer,
             }
-        }
+        })
     }
 
     async fn call_group_once(&self, request: &GroupRequest) -> Result<GroupResponse, GroupError> {
@@ -264,29 +270,31 @@ impl Groups {
     }
 
     /// Creates `__groups` if it does not exist. A node with groups from an earlier release leads all its partitions.
-    pub async fn create_groups_topic(&self) -> Result<(), ProposeError> {
-        let cluster = &self.node.cluster;
-        if GROUPS.exists_in(&cluster.catalog()) {
-            return Ok(());
-        }
-        let sole_leader = self.has_legacy_groups().then(|| cluster.me());
-        let places = match sole_leader {
-            Some(_) => None,
-            // If no placement is available now, replicas are added later.
-            None => {
-                let places = self.topics.places(GROUPS.id, GROUPS.partitions, None).await;
-                places.ok().flatten()
+    pub fn create_groups_topic(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
+        Box::pin(async move {
+            let cluster = &self.node.cluster;
+            if GROUPS.exists_in(&cluster.catalog()) {
+                return Ok(());
             }
-        };
-        if !GROUPS.create(&self.node, places, sole_leader).await? {
-            if sole_leader.is_some() {
-                tracing::error!(
-                    "the cluster already has groups; this node's earlier groups stay on disk but are not served"
-                );
+            let sole_leader = self.has_legacy_groups().then(|| cluster.me());
+            let places = match sole_leader {
+                Some(_) => None,
+                // If no placement is available now, replicas are added later.
+                None => {
+                    let places = self.topics.places(GROUPS.id, GROUPS.partitions, None).await;
+                    places.ok().flatten()
+                }
+            };
+            if !GROUPS.create(&self.node, places, sole_leader).await? {
+                if sole_leader.is_some() {
+                    tracing::error!(
+                        "the cluster already has groups; this node's earlier groups stay on disk but are not served"
+                    );
+                }
+                self.remote.refresh().await;
             }
-            self.remote.refresh().await;
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     pub fn has_legacy_groups(&self) -> bool {

@@ -14,6 +14,7 @@ use broker_partitions::partition::Partition;
 use broker_partitions::replica::AppendOutcome;
 use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_QUEUES;
+use futures_util::future::BoxFuture;
 use model::limits::BATCH_BYTES_MAX;
 use model::{PartitionIndex, Record};
 
@@ -26,40 +27,42 @@ use super::gossiped::is_drained;
 const LOOKUP_PERIOD: Duration = ID_WINDOW.saturating_mul(2);
 
 impl PublishService {
-    pub async fn publish_with_ids(
-        &self,
-        topic: &Arc<Topic>,
+    pub fn publish_with_ids<'a>(
+        &'a self,
+        topic: &'a Arc<Topic>,
         mut publish: Publish,
         acks: Acks,
-        permit: Permit<'_>,
-    ) -> Result<Published, PublishError> {
-        // A gossip topic accepts records without a majority, which raising the version needs.
-        if topic.needs_leaders() || !self.node.catalog().all_understand(VERSION_OF_QUEUES) {
-            self.remote.require_version(VERSION_OF_QUEUES).await?;
-        }
-        let earlier = self.find_ids_in_predecessors(topic, &publish).await?;
-        let mut is_new = earlier.iter().map(Option::is_none);
-        publish.records.retain(|_| is_new.next() == Some(true));
-        let (mut new, mut refusal) = (Vec::new().into_iter(), None);
-        if !publish.records.is_empty() {
-            let published = self.publish_to(topic, publish, acks, permit).await?;
-            (new, refusal) = (published.receipts.into_iter(), published.refusal);
-        }
-        let mut receipts = Vec::with_capacity(earlier.len());
-        for outcome in earlier {
-            receipts.push(match outcome {
-                None => new.next().flatten(),
-                Some(Ok(receipt)) => Some(receipt),
-                Some(Err(reused)) => {
-                    refusal.get_or_insert(reused);
-                    None
-                }
-            });
-        }
-        if acks == Acks::None {
-            receipts.clear();
-        }
-        Ok(Published { receipts, refusal })
+        permit: Permit<'a>,
+    ) -> BoxFuture<'a, Result<Published, PublishError>> {
+        Box::pin(async move {
+            // A gossip topic accepts records without a majority, which raising the version needs.
+            if topic.needs_leaders() || !self.node.catalog().all_understand(VERSION_OF_QUEUES) {
+                self.remote.require_version(VERSION_OF_QUEUES).await?;
+            }
+            let earlier = self.find_ids_in_predecessors(topic, &publish).await?;
+            let mut is_new = earlier.iter().map(Option::is_none);
+            publish.records.retain(|_| is_new.next() == Some(true));
+            let (mut new, mut refusal) = (Vec::new().into_iter(), None);
+            if !publish.records.is_empty() {
+                let published = self.publish_to(topic, publish, acks, permit).await?;
+                (new, refusal) = (published.receipts.into_iter(), published.refusal);
+            }
+            let mut receipts = Vec::with_capacity(earlier.len());
+            for outcome in earlier {
+                receipts.push(match outcome {
+                    None => new.next().flatten(),
+                    Some(Ok(receipt)) => Some(receipt),
+                    Some(Err(reused)) => {
+                        refusal.get_or_insert(reused);
+                        None
+                    }
+                });
+            }
+            if acks == Acks::None {
+                receipts.clear();
+            }
+            Ok(Published { receipts, refusal })
+        })
     }
 
     /// Returns, for each record whose id a predecessor knows, the first receipt or [`PublishError::IdReused`].

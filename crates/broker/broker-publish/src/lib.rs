@@ -36,6 +36,7 @@ use broker_partitions::replica::{AppendOutcome, Replica, is_deposed};
 use broker_partitions::topic::Topic;
 use broker_remote::Remote;
 use broker_topics::Topics;
+use futures_util::future::BoxFuture;
 use model::{PartitionId, PartitionIndex, TopicId, TopicName};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -108,24 +109,26 @@ impl PublishService {
     }
 
     /// Publishes records, and reports the outcome of each, so that a partial failure is visible.
-    pub async fn publish_each(
-        &self,
+    pub fn publish_each<'a>(
+        &'a self,
         publish: Publish,
         acks: Acks,
-        permit: Permit<'_>,
-    ) -> Result<Published, PublishError> {
-        if publish.records.is_empty() {
-            return Err(PublishError::Empty);
-        }
-        let mut has_ids = false;
-        for record in &publish.records {
-            has_ids |= check_id(record).inspect_err(|_| self.count_refusal())?;
-        }
-        let topic = self.topics.topic_to_publish(&publish.topic, permit).await?;
-        match has_ids {
-            true => Box::pin(self.publish_with_ids(&topic, publish, acks, permit)).await,
-            false => self.publish_to(&topic, publish, acks, permit).await,
-        }
+        permit: Permit<'a>,
+    ) -> BoxFuture<'a, Result<Published, PublishError>> {
+        Box::pin(async move {
+            if publish.records.is_empty() {
+                return Err(PublishError::Empty);
+            }
+            let mut has_ids = false;
+            for record in &publish.records {
+                has_ids |= check_id(record).inspect_err(|_| self.count_refusal())?;
+            }
+            let topic = self.topics.topic_to_publish(&publish.topic, permit).await?;
+            match has_ids {
+                true => self.publish_with_ids(&topic, publish, acks, permit).await,
+                false => self.publish_to(&topic, publish, acks, permit).await,
+            }
+        })
     }
 
     async fn publish_to(

@@ -22,6 +22,7 @@ use std::time::Duration;
 use broker_api::error::FetchError;
 use broker_api::{Browse, Browsed, ReadMode, Start};
 use broker_partitions::topic::{Topic, partition_in};
+use futures_util::future::BoxFuture;
 use model::{Offset, PartitionIndex, StartAt};
 use wire::cursor::{BrowseCursor, BrowseKind, BrowsePosition, BrowsedTopic};
 
@@ -40,17 +41,19 @@ struct Visit {
 }
 
 impl ReadService {
-    pub async fn browse(&self, request: Browse) -> Result<Browsed, FetchError> {
-        if let Some(topic) = request.cursor.topic {
-            self.topics.refresh_if_unknown(topic).await?;
-        }
-        let browsed = match request.cursor.kind {
-            BrowseKind::Head => self.follow(request).await?,
-            BrowseKind::Newest | BrowseKind::Oldest => self.page(&request).await?,
-        };
-        let bytes = browsed.records.iter().map(|it| it.delivered.record.size());
-        self.count_delivery((browsed.records.len(), bytes.sum()));
-        Ok(browsed)
+    pub fn browse(&self, request: Browse) -> BoxFuture<'_, Result<Browsed, FetchError>> {
+        Box::pin(async move {
+            if let Some(topic) = request.cursor.topic {
+                self.topics.refresh_if_unknown(topic).await?;
+            }
+            let browsed = match request.cursor.kind {
+                BrowseKind::Head => self.follow(request).await?,
+                BrowseKind::Newest | BrowseKind::Oldest => self.page(&request).await?,
+            };
+            let bytes = browsed.records.iter().map(|it| it.delivered.record.size());
+            self.count_delivery((browsed.records.len(), bytes.sum()));
+            Ok(browsed)
+        })
     }
 
     async fn page(&self, request: &Browse) -> Result<Browsed, FetchError> {

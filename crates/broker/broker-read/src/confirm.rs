@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use broker_api::error::{FetchError, Outage};
 use catalog::Catalog;
+use futures_util::future::BoxFuture;
 use model::{PartitionId, TopicName};
 
 use super::ReadService;
@@ -14,34 +15,38 @@ use super::ReadService;
 impl ReadService {
     /// Turns an out-of-range error into a retriable one if the leader epoch cannot be confirmed. `before` is the
     /// catalog at the start of the request.
-    pub async fn confirm_range(
-        &self,
-        before: &Arc<Catalog>,
-        topic: &TopicName,
+    pub fn confirm_range<'a>(
+        &'a self,
+        before: &'a Arc<Catalog>,
+        topic: &'a TopicName,
         error: FetchError,
-    ) -> FetchError {
-        let FetchError::OutOfRange {
-            partition: index,
-            wanted,
-            end,
-            ..
-        } = error
-        else {
-            return error;
-        };
-        let known = before.topic(topic).and_then(|topic| {
-            let state = topic.partition(index)?;
-            let id = PartitionId {
-                topic: topic.id,
-                index,
+    ) -> BoxFuture<'a, FetchError> {
+        Box::pin(async move {
+            let FetchError::OutOfRange {
+                partition: index,
+                wanted,
+                end,
+                ..
+            } = error
+            else {
+                return error;
             };
-            Some((id, state.leader_epoch, state.replicas.len()))
-        });
-        match known {
-            Some((id, epoch, 2..)) if wanted > end && !self.node.is_epoch_now(id, epoch).await => {
-                FetchError::LeaderUnavailable(Outage::EpochUnconfirmed)
+            let known = before.topic(topic).and_then(|topic| {
+                let state = topic.partition(index)?;
+                let id = PartitionId {
+                    topic: topic.id,
+                    index,
+                };
+                Some((id, state.leader_epoch, state.replicas.len()))
+            });
+            match known {
+                Some((id, epoch, 2..))
+                    if wanted > end && !self.node.is_epoch_now(id, epoch).await =>
+                {
+                    FetchError::LeaderUnavailable(Outage::EpochUnconfirmed)
+                }
+                _ => error,
             }
-            _ => error,
-        }
+        })
     }
 }

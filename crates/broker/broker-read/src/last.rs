@@ -7,7 +7,7 @@ use broker_api::{Delivered, ReadMode};
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::lookup::{SearchResult, last_of, look_back};
 use bytes::Bytes;
-use futures_util::future::join;
+use futures_util::future::{BoxFuture, join};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Offset, PartitionIndex, TopicName};
 use wire::partition_for_key;
@@ -20,25 +20,27 @@ const SEARCHED_AT_ONCE: usize = 4;
 impl ReadService {
     /// Returns the newest record of the topic, or the newest with `key`. Needs all leaders, because any partition may
     /// have it.
-    pub async fn last(
-        &self,
-        name: &TopicName,
-        key: Option<&Bytes>,
+    pub fn last<'a>(
+        &'a self,
+        name: &'a TopicName,
+        key: Option<&'a Bytes>,
         mode: ReadMode,
-    ) -> Result<Option<Delivered>, FetchError> {
-        let current = self.topic_to_read(name, mode).await?;
-        // The record may predate a change of mode.
-        let predecessors = self.topics.predecessors_of(&current);
-        for topic in [current].into_iter().chain(predecessors) {
-            let found = match key {
-                Some(key) => self.seek_in(&topic, key).await?,
-                None => self.last_in(&topic).await?,
-            };
-            if found.is_some() {
-                return Ok(found);
+    ) -> BoxFuture<'a, Result<Option<Delivered>, FetchError>> {
+        Box::pin(async move {
+            let current = self.topic_to_read(name, mode).await?;
+            // The record may predate a change of mode.
+            let predecessors = self.topics.predecessors_of(&current);
+            for topic in [current].into_iter().chain(predecessors) {
+                let found = match key {
+                    Some(key) => self.seek_in(&topic, key).await?,
+                    None => self.last_in(&topic).await?,
+                };
+                if found.is_some() {
+                    return Ok(found);
+                }
             }
-        }
-        Ok(None)
+            Ok(None)
+        })
     }
 
     async fn last_in(&self, topic: &Arc<Topic>) -> Result<Option<Delivered>, FetchError> {

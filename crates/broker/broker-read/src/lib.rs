@@ -41,7 +41,7 @@ use broker_remote::Remote;
 use broker_replication::Replication;
 use broker_topics::Topics;
 use futures_util::FutureExt as _;
-use futures_util::future::FusedFuture;
+use futures_util::future::{BoxFuture, FusedFuture};
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -85,50 +85,66 @@ impl SharedResponse {
 }
 
 impl ReadService {
-    pub async fn read(
+    pub fn read(
         &self,
         mut request: ReadRequest,
         shared: SharedResponse,
-    ) -> Result<Batches, FetchError> {
-        let output = |request: &ReadRequest| {
-            BatchCollector::new(request.min_bytes, Arc::clone(&shared.bytes))
-        };
-        let interrupt = pin!(shared.is_due.wait().map(|()| ()));
-        let (until, known) = (deadline(request.wait), self.node.catalog());
-        let Some(mut read) = self.run(&mut request, output, until, interrupt).await? else {
-            return Ok(Batches::before_topic());
-        };
-        if !request.is_repeated {
-            self.count_delivery(read.scan.output.size());
-        }
-        let mut parts = read.take_parts();
-        for part in &mut parts {
-            if let Err(error) = &mut part.batches {
-                *error = Box::pin(self.confirm_range(&known, &request.topic, error.clone())).await;
+    ) -> BoxFuture<'_, Result<Batches, FetchError>> {
+        Box::pin(async move {
+            let output = |request: &ReadRequest| {
+                BatchCollector::new(request.min_bytes, Arc::clone(&shared.bytes))
+            };
+            let interrupt = pin!(shared.is_due.wait().map(|()| ()));
+            let (until, known) = (deadline(request.wait), self.node.catalog());
+            let Some(mut read) = self.run(&mut request, output, until, interrupt).await? else {
+                return Ok(Batches::before_topic());
+            };
+            if !request.is_repeated {
+                self.count_delivery(read.scan.output.size());
             }
-        }
-        read.into_batches(parts, request.positions.cursor())
+            let mut parts = read.take_parts();
+            for part in &mut parts {
+                if let Err(error) = &mut part.batches {
+                    *error = self
+                        .confirm_range(&known, &request.topic, error.clone())
+                        .await;
+                }
+            }
+            read.into_batches(parts, request.positions.cursor())
+        })
     }
 
-    pub async fn poll(&self, mut request: ReadRequest) -> Result<Polled, FetchError> {
-        let until = deadline(request.wait);
-        // Forward only reads that may subscribe: the other node would subscribe to a gossip topic to serve it.
-        if let Some(node) = request
-            .copy
-            .filter(|node| *node != self.node.id() && request.mode == ReadMode::Subscribing)
-            && let Some(polled) = Box::pin(self.forward(node, &mut request, until)).await?
-        {
-            return Ok(polled);
-        }
-        let output = |request: &ReadRequest| Decoder::new(request.max_records, request.order);
-        let never = pin!(pending().fuse());
-        let Some(read) = self.run(&mut request, output, until, never).await? else {
-            return Ok(Polled::before_topic());
-        };
-        if !request.is_repeated {
-            self.count_delivery(read.scan.output.size());
-        }
-        Ok(read.into_polled(request.positions.cursor()))
+    pub fn poll(&self, mut request: ReadRequest) -> BoxFuture<'_, Result<Polled, FetchError>> {
+        Box::pin(async move {
+            let until = deadline(request.wait);
+            // Forward only reads that may subscribe: the other node would subscribe to a gossip topic to serve it.
+            if let Some(node) = request
+                .copy
+                .filter(|node| *node != self.node.id() && request.mode == ReadMode::Subscribing)
+                && let Some(polled) = Box::pin(self.forward(node, &mut request, until)).await?
+            {
+                return Ok(polled);
+            }
+            let output = |request: &ReadRequest| Decoder::new(request.max_records, request.order);
+            let never = pin!(pending().fuse());
+            let Some(read) = self.run(&mut request, output, until, never).await? else {
+                return Ok(Polled::before_topic());
+            };
+            if !request.is_repeated {
+                self.count_delivery(read.scan.output.size());
+            }
+            Ok(read.into_polled(request.positions.cursor()))
+        })
+    }
+
+    /// Runs the read loop for a group member. Not generic, so that the loop is compiled only in this crate.
+    pub fn wait_for_records<'a>(
+        &'a self,
+        read: Box<Read<Decoder>>,
+        memory: &'a mut ResponseMemory,
+        interrupt: Interrupt<'a>,
+    ) -> BoxFuture<'a, Result<Box<Read<Decoder>>, FetchError>> {
+        Box::pin(self.wait(read, memory, interrupt))
     }
 
     pub fn count_delivery(&self, (records, bytes): (usize, usize)) {
@@ -183,7 +199,7 @@ impl ReadService {
                     request.positions.rewind();
                 }
                 Err(error) => {
-                    return Err(Box::pin(self.confirm_range(&known, &request.topic, error)).await);
+                    return Err(self.confirm_range(&known, &request.topic, error).await);
                 }
             }
         }
@@ -191,7 +207,7 @@ impl ReadService {
 
     /// Reads until there is enough data, the deadline passes, no more records can arrive, or `interrupt` fires. A
     /// response to another node reserves its `memory` before anything is read.
-    pub async fn wait<O: Output>(
+    async fn wait<O: Output>(
         &self,
         mut read: Box<Read<O>>,
         memory: &mut ResponseMemory,

@@ -21,7 +21,7 @@ use broker_api::{
 };
 use broker_partitions::topic::Topic;
 use broker_topics::matching::{MayRead, check_followed};
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use futures_util::{StreamExt as _, stream};
 use model::{StartAt, TopicId, TopicName};
 use tokio::time::{Instant, timeout_at};
@@ -36,76 +36,83 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 const RESOLVE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const RESOLVES_AT_ONCE: usize = 256;
 
+type Located = (Arc<Topic>, Result<Cursor, FetchError>);
+
 impl ReadService {
-    pub async fn poll_topics(
-        &self,
+    pub fn poll_topics<'a>(
+        &'a self,
         mut poll: MultiPoll,
         mode: ReadMode,
-        may_read: MayRead<'_>,
-    ) -> Result<MultiPolled, GroupError> {
-        let until = deadline(poll.wait);
-        let start = std::mem::replace(&mut poll.start, MultiStart::At(Start::Earliest));
-        // Listing the topics must not subscribe this node to them: a group reads on its coordinator.
-        let mode = match (&start, poll.max_records) {
-            (MultiStart::At(Start::Earliest), 0) => ReadMode::Passive,
-            _ => mode,
-        };
-        let mut is_first = matches!(start, MultiStart::At(_));
-        let mut cursor = self.first_cursor(&poll.topics, start).await?;
-        let mut backoff = Backoff::default();
-        loop {
-            let mut matches = self.topics.matches(&poll.topics, may_read);
-            let is_first = std::mem::take(&mut is_first);
-            let planned = self.lanes(&poll.topics, &matches.topics, &mut cursor, mode, is_first);
-            let (lanes, mut outages) = Box::pin(planned).await?;
-            let mut topics = Vec::new();
-            if poll.max_records > 0 {
-                let until = match outages.is_empty() {
-                    true => until,
-                    false => until.min(Instant::now() + RESOLVE_RETRY_INTERVAL),
-                };
-                let changed = matches.changed();
-                let found = self.until_ready(&lanes, poll.prefer, &mut backoff, until, changed);
-                let found = found.await;
-                let limits = (poll.max_records, poll.max_bytes.bytes());
-                let mut round = Round::new(&lanes, &found.ready, limits, &self.node.options);
-                let state = (&mut cursor, &mut backoff);
-                Box::pin(self.read_ready(&poll, &lanes, &mut round, state, (mode, may_read))).await;
-                (topics, outages) = (round.found, outages.merged(found.outages));
+        may_read: MayRead<'a>,
+    ) -> BoxFuture<'a, Result<MultiPolled, GroupError>> {
+        Box::pin(async move {
+            let until = deadline(poll.wait);
+            let start = std::mem::replace(&mut poll.start, MultiStart::At(Start::Earliest));
+            // Listing the topics must not subscribe this node to them: a group reads on its coordinator.
+            let mode = match (&start, poll.max_records) {
+                (MultiStart::At(Start::Earliest), 0) => ReadMode::Passive,
+                _ => mode,
+            };
+            let mut is_first = matches!(start, MultiStart::At(_));
+            let mut cursor = self.first_cursor(&poll.topics, start).await?;
+            let mut backoff = Backoff::default();
+            loop {
+                let mut matches = self.topics.matches(&poll.topics, may_read);
+                let is_first = std::mem::take(&mut is_first);
+                let planned =
+                    self.lanes(&poll.topics, &matches.topics, &mut cursor, mode, is_first);
+                let (lanes, mut outages) = Box::pin(planned).await?;
+                let mut topics = Vec::new();
+                if poll.max_records > 0 {
+                    let until = match outages.is_empty() {
+                        true => until,
+                        false => until.min(Instant::now() + RESOLVE_RETRY_INTERVAL),
+                    };
+                    let changed = matches.changed();
+                    let found = self.until_ready(&lanes, poll.prefer, &mut backoff, until, changed);
+                    let found = found.await;
+                    let limits = (poll.max_records, poll.max_bytes.bytes());
+                    let mut round = Round::new(&lanes, &found.ready, limits, &self.node.options);
+                    let state = (&mut cursor, &mut backoff);
+                    Box::pin(self.read_ready(&poll, &lanes, &mut round, state, (mode, may_read)))
+                        .await;
+                    (topics, outages) = (round.found, outages.merged(found.outages));
+                }
+                let is_over =
+                    poll.max_records == 0 || Instant::now() >= until || self.node.is_closed();
+                if is_over || !topics.is_empty() {
+                    let mut unavailable = outages.merged(backoff.outages).into_list();
+                    unavailable.retain(|(topic, _)| may_read(topic));
+                    return Ok(MultiPolled {
+                        ids: self.ids_in(&cursor, &topics, may_read),
+                        topics,
+                        unavailable,
+                        cursor,
+                        assignment: None,
+                    });
+                }
             }
-            let is_over = poll.max_records == 0 || Instant::now() >= until || self.node.is_closed();
-            if is_over || !topics.is_empty() {
-                let mut unavailable = outages.merged(backoff.outages).into_list();
-                unavailable.retain(|(topic, _)| may_read(topic));
-                return Ok(MultiPolled {
-                    ids: self.ids_in(&cursor, &topics, may_read),
-                    topics,
-                    unavailable,
-                    cursor,
-                    assignment: None,
-                });
-            }
-        }
+        })
     }
 
     /// Resolves a start position in each of several topics concurrently. Returns the results in no particular order.
-    pub async fn locate_all(
-        &self,
-        starts: Vec<(Arc<Topic>, Start)>,
-    ) -> Vec<(Arc<Topic>, Result<Cursor, FetchError>)> {
-        let until = Instant::now() + RESOLVE_TIMEOUT;
-        let mut calls = Vec::with_capacity(starts.len());
-        for (topic, start) in starts {
-            calls.push(async move {
-                let partitions: Vec<_> = topic.indexes().collect();
-                let located = timeout_at(until, self.located(&topic, &partitions, &start)).await;
-                let late = Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout));
-                let cursor = located.unwrap_or(late).map(|it| Cursor::new(topic.id, it));
-                (topic, cursor)
-            });
-        }
-        let calls = stream::iter(calls).buffer_unordered(RESOLVES_AT_ONCE);
-        calls.collect().await
+    pub fn locate_all(&self, starts: Vec<(Arc<Topic>, Start)>) -> BoxFuture<'_, Vec<Located>> {
+        Box::pin(async move {
+            let until = Instant::now() + RESOLVE_TIMEOUT;
+            let mut calls = Vec::with_capacity(starts.len());
+            for (topic, start) in starts {
+                calls.push(async move {
+                    let partitions: Vec<_> = topic.indexes().collect();
+                    let located =
+                        timeout_at(until, self.located(&topic, &partitions, &start)).await;
+                    let late = Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout));
+                    let cursor = located.unwrap_or(late).map(|it| Cursor::new(topic.id, it));
+                    (topic, cursor)
+                });
+            }
+            let calls = stream::iter(calls).buffer_unordered(RESOLVES_AT_ONCE);
+            calls.collect().await
+        })
     }
 
     /// Returns the ids of the readable topics in a response. A topic may have been deleted since its records were read.
@@ -139,7 +146,7 @@ impl ReadService {
                 if start != StartAt::Earliest && self.node.cluster.has_majority() {
                     // A topic that this node does not know yet would count as new. That skips nothing, so the read
                     // continues after a failure.
-                    let _ = Box::pin(self.topics.refresh()).await;
+                    let _ = self.topics.refresh().await;
                 }
                 Box::pin(self.topics.check_named(set)).await?;
                 Ok(MultiCursor::new(self.topics.origin(), start))

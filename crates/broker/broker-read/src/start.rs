@@ -11,7 +11,7 @@ use broker_api::{
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::lookup::find_time;
 use broker_partitions::topic::{Topic, led_locally, partition_in};
-use futures_util::future::join;
+use futures_util::future::{BoxFuture, join};
 use model::{Offset, PartitionIndex, TopicName};
 use tokio::time::{Instant, sleep_until};
 use wire::cursor::Cursor;
@@ -208,7 +208,7 @@ impl ReadService {
         partitions: &[PartitionIndex],
         start: &Start,
     ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
-        let found = Box::pin(self.positions_anywhere(topic, partitions, start)).await?;
+        let found = self.positions_anywhere(topic, partitions, start).await?;
         known_positions(found, start)
     }
 
@@ -219,7 +219,7 @@ impl ReadService {
         partitions: &[PartitionIndex],
         start: &Start,
     ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
-        let found = Box::pin(self.positions_anywhere(topic, partitions, start)).await?;
+        let found = self.positions_anywhere(topic, partitions, start).await?;
         let sure = |(index, at): (_, Position)| Ok((index, at?));
         let positions = found.into_iter().map(sure);
         let mut positions = positions.collect::<Result<Vec<_>, FetchError>>()?;
@@ -228,44 +228,46 @@ impl ReadService {
     }
 
     /// Queries the leaders of all partitions concurrently.
-    pub(super) async fn positions_anywhere(
-        &self,
-        topic: &Arc<Topic>,
-        partitions: &[PartitionIndex],
-        start: &Start,
-    ) -> Result<BTreeMap<PartitionIndex, Position>, FetchError> {
-        if let Start::Cursor(cursor) = start {
-            check_cursor(topic, cursor)?;
-        }
-        let mut found = BTreeMap::new();
-        let (mut local, mut remote) = (Vec::new(), Vec::new());
-        for index in partitions {
-            match (partition_in(topic, *index)?.led(), start) {
-                (Some(_), _) => local.push(*index),
-                (None, Start::Cursor(cursor)) if let Some(at) = cursor.position(*index) => {
-                    found.insert(*index, Ok(at));
-                }
-                // An origin log that has not reached this node yet.
-                (None, _) if topic.is_local(*index) => {
-                    let end =
-                        origin_log_end(topic, *index, start).filter(|end| *end > Offset::ZERO);
-                    found.extend(end.map(|end| (*index, Ok(end))));
-                }
-                (None, _) => remote.push(*index),
+    pub(super) fn positions_anywhere<'a>(
+        &'a self,
+        topic: &'a Arc<Topic>,
+        partitions: &'a [PartitionIndex],
+        start: &'a Start,
+    ) -> BoxFuture<'a, Result<BTreeMap<PartitionIndex, Position>, FetchError>> {
+        Box::pin(async move {
+            if let Start::Cursor(cursor) = start {
+                check_cursor(topic, cursor)?;
             }
-        }
-        let remote_start = match start {
-            Start::Cursor(_) => &Start::Earliest,
-            other => other,
-        };
-        let (local, remote) = join(
-            self.local_positions(topic, &local, start),
-            rpc::resolve(&self.remote, topic.id, remote, remote_start),
-        )
-        .await;
-        found.extend(local?);
-        found.extend(remote);
-        Ok(found)
+            let mut found = BTreeMap::new();
+            let (mut local, mut remote) = (Vec::new(), Vec::new());
+            for index in partitions {
+                match (partition_in(topic, *index)?.led(), start) {
+                    (Some(_), _) => local.push(*index),
+                    (None, Start::Cursor(cursor)) if let Some(at) = cursor.position(*index) => {
+                        found.insert(*index, Ok(at));
+                    }
+                    // An origin log that has not reached this node yet.
+                    (None, _) if topic.is_local(*index) => {
+                        let end =
+                            origin_log_end(topic, *index, start).filter(|end| *end > Offset::ZERO);
+                        found.extend(end.map(|end| (*index, Ok(end))));
+                    }
+                    (None, _) => remote.push(*index),
+                }
+            }
+            let remote_start = match start {
+                Start::Cursor(_) => &Start::Earliest,
+                other => other,
+            };
+            let (local, remote) = join(
+                self.local_positions(topic, &local, start),
+                rpc::resolve(&self.remote, topic.id, remote, remote_start),
+            )
+            .await;
+            found.extend(local?);
+            found.extend(remote);
+            Ok(found)
+        })
     }
 
     pub(crate) async fn local_positions(

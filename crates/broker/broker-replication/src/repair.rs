@@ -11,6 +11,7 @@ use broker_api::FetchedPartition;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::lookup::read_failed;
 use broker_remote::Rejection;
+use futures_util::future::BoxFuture;
 use model::limits::FETCH_BYTES_MAX;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use seglog::ReadError;
@@ -34,30 +35,32 @@ impl Replication {
     }
 
     /// Repairs the damage at an offset. Returns true if the offset is readable afterwards.
-    pub async fn repair(&self, id: PartitionId, at: Offset) -> bool {
-        let others = self.other_holders(id);
-        if others.is_empty() {
-            return false;
-        }
-        // Many readers may hit the same damage. The first one repairs it for all.
-        let mut repairs = self.repairs.lock().await;
-        let failed = repairs.get(&id);
-        if failed.is_some_and(|at| at.elapsed() < RETRY_INTERVAL) {
-            return false;
-        }
-        repairs.remove(&id);
-        match self.repair_from(&others, id, at).await {
-            Ok(None) => true,
-            Ok(Some(Range { start, end })) => {
-                tracing::warn!(%id, %start, %end, "repaired damaged records from another replica");
-                true
+    pub fn repair(&self, id: PartitionId, at: Offset) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let others = self.other_holders(id);
+            if others.is_empty() {
+                return false;
             }
-            Err(why) => {
-                tracing::error!(%id, %at, why, "damaged records cannot be put back");
-                repairs.insert(id, Instant::now());
-                false
+            // Many readers may hit the same damage. The first one repairs it for all.
+            let mut repairs = self.repairs.lock().await;
+            let failed = repairs.get(&id);
+            if failed.is_some_and(|at| at.elapsed() < RETRY_INTERVAL) {
+                return false;
             }
-        }
+            repairs.remove(&id);
+            match self.repair_from(&others, id, at).await {
+                Ok(None) => true,
+                Ok(Some(Range { start, end })) => {
+                    tracing::warn!(%id, %start, %end, "repaired damaged records from another replica");
+                    true
+                }
+                Err(why) => {
+                    tracing::error!(%id, %at, why, "damaged records cannot be put back");
+                    repairs.insert(id, Instant::now());
+                    false
+                }
+            }
+        })
     }
 
     fn other_holders(&self, id: PartitionId) -> Vec<NodeId> {

@@ -7,6 +7,7 @@ use broker_api::error::{Corruption, OpenError, TopicError};
 use broker_partitions::metadata::{SavedProducers, TopicRow};
 use broker_partitions::revision::{Revision, RevisionWatcher};
 use broker_partitions::topic::Topic;
+use futures_util::future::BoxFuture;
 use model::{Offset, PartitionId, TopicId};
 use parking_lot::Mutex;
 
@@ -63,26 +64,33 @@ impl Topics {
     }
 
     /// Removes replicas from `hark.db`, then from the store. After a failure, the next start drops the leftovers.
-    pub async fn drop_replicas(&self, topic: &Topic, row: &mut TopicRow, ids: Arc<[PartitionId]>) {
-        for id in ids.iter() {
-            row.held.remove(&id.index);
-            topic.partition(id.index).inspect(|it| it.drop_replica());
-        }
-        let (released, partitions) = (Arc::clone(&ids), ids.len());
-        let dropped = async {
-            self.node
-                .metadata
-                .run(move |db| db.release(&released))
-                .await?;
-            self.node
-                .change_store(move |it| it.drop_partitions(&ids))
-                .await
-        };
-        let topic = &topic.name;
-        match dropped.await {
-            Ok(()) => tracing::info!(%topic, partitions, "dropped reassigned replicas"),
-            Err(error) => tracing::warn!(%topic, %error, "could not drop unneeded replicas"),
-        }
+    pub fn drop_replicas<'a>(
+        &'a self,
+        topic: &'a Topic,
+        row: &'a mut TopicRow,
+        ids: Arc<[PartitionId]>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            for id in ids.iter() {
+                row.held.remove(&id.index);
+                topic.partition(id.index).inspect(|it| it.drop_replica());
+            }
+            let (released, partitions) = (Arc::clone(&ids), ids.len());
+            let dropped = async {
+                self.node
+                    .metadata
+                    .run(move |db| db.release(&released))
+                    .await?;
+                self.node
+                    .change_store(move |it| it.drop_partitions(&ids))
+                    .await
+            };
+            let topic = &topic.name;
+            match dropped.await {
+                Ok(()) => tracing::info!(%topic, partitions, "dropped reassigned replicas"),
+                Err(error) => tracing::warn!(%topic, %error, "could not drop unneeded replicas"),
+            }
+        })
     }
 }
 

@@ -17,6 +17,7 @@ use broker_remote::version::{
 use catalog::{
     Command, Outcome, Refusal, ReplicationChanges, ReplicationSettings, TopicDefinition,
 };
+use futures_util::future::BoxFuture;
 use model::{Mode, NodeId, Timestamp, TopicId, TopicName};
 use tokio::time::{Instant, timeout_at};
 
@@ -35,16 +36,18 @@ impl Topics {
         Ok(self.topic_found_or_created(name, permit).await?.0)
     }
 
-    pub async fn topic_found_or_created(
-        &self,
-        name: &TopicName,
-        permit: Permit<'_>,
-    ) -> Result<(Arc<Topic>, bool), TopicError> {
-        match self.by_name(name) {
-            Some(topic) => Ok((topic, false)),
-            None if name.is_internal() => Err(TopicError::Reserved),
-            None => Box::pin(self.find_or_create(name, permit)).await,
-        }
+    pub fn topic_found_or_created<'a>(
+        &'a self,
+        name: &'a TopicName,
+        permit: Permit<'a>,
+    ) -> BoxFuture<'a, Result<(Arc<Topic>, bool), TopicError>> {
+        Box::pin(async move {
+            match self.by_name(name) {
+                Some(topic) => Ok((topic, false)),
+                None if name.is_internal() => Err(TopicError::Reserved),
+                None => Box::pin(self.find_or_create(name, permit)).await,
+            }
+        })
     }
 
     /// Finds or creates a topic. If publishers race, on any nodes, one creates the topic and all use it.

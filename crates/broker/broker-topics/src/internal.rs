@@ -4,6 +4,7 @@ use broker_api::environment::ProposeError;
 use broker_api::error::{Outage, TopicError, TopicRef};
 use broker_api::{BrokerOptions, TopicSettings};
 use catalog::{Command, Refusal};
+use futures_util::future::BoxFuture;
 use model::limits::GROUPS_LOG_SEGMENT_BYTES;
 use model::{Mode, TopicId, TopicName};
 
@@ -24,30 +25,34 @@ pub const SCHEDULED_ID: TopicId = TopicId::from_bytes(*b"hark-__scheduled");
 
 impl Topics {
     /// Creates a gossip topic that every node replicates. Idempotent.
-    pub async fn create_internal_topic(
-        &self,
+    pub fn create_internal_topic<'a>(
+        &'a self,
         id: TopicId,
-        name: &str,
+        name: &'a str,
         settings: TopicSettings,
-    ) -> Result<(), TopicError> {
-        if self.node.catalog().topic_by_id(id).is_some() {
-            return Ok(());
-        }
-        let name = name.parse();
-        let made = self.node.cluster.propose(Command::PlaceTopic {
-            id,
-            name: name.map_err(|_| TopicError::Unknown(TopicRef::Id(id)))?,
-            places: Vec::new(),
-            copies: None,
-            mode: Mode::Gossip,
-            settings,
-            created: self.node.time(),
-        });
-        match made.await {
-            Ok(_) | Err(ProposeError::Refused(Refusal::TopicExists(_))) => Ok(()),
-            Err(ProposeError::Unavailable(_)) => Err(TopicError::Unavailable(Outage::NoMajority)),
-            Err(error) => Err(TopicError::Unavailable(error.into())),
-        }
+    ) -> BoxFuture<'a, Result<(), TopicError>> {
+        Box::pin(async move {
+            if self.node.catalog().topic_by_id(id).is_some() {
+                return Ok(());
+            }
+            let name = name.parse();
+            let made = self.node.cluster.propose(Command::PlaceTopic {
+                id,
+                name: name.map_err(|_| TopicError::Unknown(TopicRef::Id(id)))?,
+                places: Vec::new(),
+                copies: None,
+                mode: Mode::Gossip,
+                settings,
+                created: self.node.time(),
+            });
+            match made.await {
+                Ok(_) | Err(ProposeError::Refused(Refusal::TopicExists(_))) => Ok(()),
+                Err(ProposeError::Unavailable(_)) => {
+                    Err(TopicError::Unavailable(Outage::NoMajority))
+                }
+                Err(error) => Err(TopicError::Unavailable(error.into())),
+            }
+        })
     }
 
     pub async fn create_subscriptions_topic(&self) -> Result<(), TopicError> {

@@ -35,6 +35,7 @@ use broker_partitions::replica::Replica;
 use broker_partitions::revision::Revision;
 use broker_partitions::topic::{GossipTopic, Topic};
 use broker_remote::Remote;
+use futures_util::future::BoxFuture;
 use model::{Mode, PartitionId, TopicId, TopicName};
 use parking_lot::RwLock;
 use tokio::time::{Instant, timeout_at};
@@ -217,20 +218,22 @@ impl Topics {
     }
 
     /// Waits until this node has applied every topic change acknowledged before this call.
-    pub async fn refresh(&self) -> Result<(), TopicError> {
-        let until = Instant::now() + REFRESH_TIMEOUT + self.node.cluster.failure_grace();
-        let unavailable = |why: Outage| Err(TopicError::Unavailable(why));
-        let catalog = match timeout_at(until, self.node.cluster.fresh()).await {
-            Ok(Ok(catalog)) => catalog,
-            Ok(Err(ClusterError::Unavailable(why))) => {
-                return unavailable(Outage::CatalogRead(why.into()));
+    pub fn refresh(&self) -> BoxFuture<'_, Result<(), TopicError>> {
+        Box::pin(async move {
+            let until = Instant::now() + REFRESH_TIMEOUT + self.node.cluster.failure_grace();
+            let unavailable = |why: Outage| Err(TopicError::Unavailable(why));
+            let catalog = match timeout_at(until, self.node.cluster.fresh()).await {
+                Ok(Ok(catalog)) => catalog,
+                Ok(Err(ClusterError::Unavailable(why))) => {
+                    return unavailable(Outage::CatalogRead(why.into()));
+                }
+                Err(_) => return unavailable(Outage::NoMajority),
+            };
+            match timeout_at(until, self.applied.reached(catalog.revision())).await {
+                Ok(()) => Ok(()),
+                Err(_) => unavailable(Outage::CatalogBehind),
             }
-            Err(_) => return unavailable(Outage::NoMajority),
-        };
-        match timeout_at(until, self.applied.reached(catalog.revision())).await {
-            Ok(()) => Ok(()),
-            Err(_) => unavailable(Outage::CatalogBehind),
-        }
+        })
     }
 
     /// Refreshes the catalog once if this id is neither open nor known to be deleted.

@@ -13,6 +13,7 @@ use broker_api::error::{Outage, TopicError};
 use broker_partitions::metadata::provisional::{AdoptionStage, Entry};
 use broker_partitions::topic::Topic;
 use catalog::{Catalog, ProvisionalTopic};
+use futures_util::future::BoxFuture;
 use model::limits::PROVISIONAL_TOPICS_MAX;
 use model::{Mode, TopicId, TopicName};
 use ring::digest::{Context, SHA256};
@@ -82,29 +83,31 @@ impl Topics {
     }
 
     /// Stores a provisional topic, unless its name or id is taken. Returns true if it did.
-    pub async fn open_provisional(
-        &self,
+    pub fn open_provisional<'a>(
+        &'a self,
         id: TopicId,
-        name: &TopicName,
-    ) -> Result<bool, TopicError> {
-        self.node.registration.check_not_replaced()?;
-        // Serializes creations, and keeps the reconciler out.
-        let _inventory = self.applied.inventory.lock().await;
-        let view = self.node.catalog();
-        if name.is_internal() || view.topic(name).is_some() || view.is_id_used(id) {
-            return Ok(false);
-        }
-        if self.node.provisional.count() >= PROVISIONAL_TOPICS_MAX {
-            return Err(TopicError::Unavailable(Outage::TooManyProvisionalTopics));
-        }
-        let topic = ProvisionalTopic {
-            id,
-            name: name.clone(),
-            created: self.node.time(),
-        };
-        self.set_stage(topic, AdoptionStage::Open).await?;
-        tracing::info!(topic = %name, %id, "created a gossip topic without a majority; it is provisional until the cluster adopts it");
-        Ok(true)
+        name: &'a TopicName,
+    ) -> BoxFuture<'a, Result<bool, TopicError>> {
+        Box::pin(async move {
+            self.node.registration.check_not_replaced()?;
+            // Serializes creations, and keeps the reconciler out.
+            let _inventory = self.applied.inventory.lock().await;
+            let view = self.node.catalog();
+            if name.is_internal() || view.topic(name).is_some() || view.is_id_used(id) {
+                return Ok(false);
+            }
+            if self.node.provisional.count() >= PROVISIONAL_TOPICS_MAX {
+                return Err(TopicError::Unavailable(Outage::TooManyProvisionalTopics));
+            }
+            let topic = ProvisionalTopic {
+                id,
+                name: name.clone(),
+                created: self.node.time(),
+            };
+            self.set_stage(topic, AdoptionStage::Open).await?;
+            tracing::info!(topic = %name, %id, "created a gossip topic without a majority; it is provisional until the cluster adopts it");
+            Ok(true)
+        })
     }
 
     /// Records the stage of a provisional topic, on disk first.

@@ -22,6 +22,7 @@ use broker_partitions::replica::{
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::duplicates::Duplicates;
 use broker_partitions::waiters::Waiters;
+use futures_util::future::BoxFuture;
 use model::{LeaderEpoch, Offset, OriginEpoch, PartitionId, PartitionIndex, Timestamp};
 use parking_lot::Mutex;
 use seglog::{Bounds, PartitionSettings, ReadError, Store, StoreError};
@@ -80,32 +81,34 @@ struct OpenPlan {
 
 impl Topics {
     /// Creates and opens the replicas `mine`, and passes changed settings to the store.
-    pub async fn open_replicas(
-        &self,
-        topic: &Topic,
-        agreed: &catalog::Topic,
-        mine: &[PartitionIndex],
-        inventory: &mut Inventory,
+    pub fn open_replicas<'a>(
+        &'a self,
+        topic: &'a Topic,
+        agreed: &'a catalog::Topic,
+        mine: &'a [PartitionIndex],
+        inventory: &'a mut Inventory,
         prefill: Option<Prefill>,
-    ) -> Result<(), ReplicaOpenError> {
-        let Some(work) = self.work(topic, agreed, mine, inventory) else {
-            return Ok(());
-        };
-        let row = work.row.clone();
-        let (store, metadata) = (Arc::clone(&self.node.store), self.node.metadata.clone());
-        let done = unblock(move || work.carry_out(&*store, &metadata, prefill)).await;
-        let held = match done {
-            Ok(held) => held?,
-            Err(_) => return Err(TopicError::Stopped(StoreFailure::Stopping).into()),
-        };
-        inventory.rows.insert(row.id, row);
-        for (index, held) in held {
-            let id = topic.partition_id(index);
-            inventory.saved_producers.remove(&id);
-            inventory.id_windows.remove(&id);
-            self.open_replica(topic, id, held);
-        }
-        Ok(())
+    ) -> BoxFuture<'a, Result<(), ReplicaOpenError>> {
+        Box::pin(async move {
+            let Some(work) = self.work(topic, agreed, mine, inventory) else {
+                return Ok(());
+            };
+            let row = work.row.clone();
+            let (store, metadata) = (Arc::clone(&self.node.store), self.node.metadata.clone());
+            let done = unblock(move || work.carry_out(&*store, &metadata, prefill)).await;
+            let held = match done {
+                Ok(held) => held?,
+                Err(_) => return Err(TopicError::Stopped(StoreFailure::Stopping).into()),
+            };
+            inventory.rows.insert(row.id, row);
+            for (index, held) in held {
+                let id = topic.partition_id(index);
+                inventory.saved_producers.remove(&id);
+                inventory.id_windows.remove(&id);
+                self.open_replica(topic, id, held);
+            }
+            Ok(())
+        })
     }
 
     fn work(

@@ -10,6 +10,7 @@ use broker_partitions::replica::Replica;
 use broker_partitions::replica::producers::ProducerTable;
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::duplicates::duplicates_id;
+use futures_util::future::BoxFuture;
 use model::Offset;
 use model::limits::PRODUCER_REPLAY_BYTES_MAX;
 use parking_lot::Mutex;
@@ -84,43 +85,45 @@ impl Topics {
     }
 
     /// Saves the producer tables that changed since the last snapshot. Returns false if the write failed.
-    pub async fn save_producers(&self) -> bool {
-        self.snapshots.unsaved_bytes.store(0, Ordering::Relaxed);
-        let mut partitions = Vec::new();
-        self.snapshots.replicas.lock().retain(|replica| {
-            partitions.extend(replica.upgrade());
-            replica.strong_count() > 0
-        });
-        partitions.retain(|replica| replica.snapshot.unsaved_bytes.load(Ordering::Relaxed) > 0);
-        let saved = partitions.iter().filter_map(|replica| {
-            let (table, up_to) = replica.saved_producers()?;
-            Some(SavedProducers {
-                partition: replica.id,
-                up_to,
-                table,
-            })
-        });
-        let saved: Vec<_> = saved.chain(self.changed_duplicates()).collect();
-        if saved.is_empty() {
-            return true;
-        }
-        let written = self
-            .node
-            .metadata
-            .run(move |db| db.save_producers(&saved))
-            .await;
-        if let Err(error) = written {
-            tracing::warn!(%error, "could not save the producer snapshots; the next start replays more of the logs");
-            // Mark the replicas as dirty again.
-            for replica in partitions {
-                replica
-                    .snapshot
-                    .unsaved_bytes
-                    .fetch_add(1, Ordering::Relaxed);
+    pub fn save_producers(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            self.snapshots.unsaved_bytes.store(0, Ordering::Relaxed);
+            let mut partitions = Vec::new();
+            self.snapshots.replicas.lock().retain(|replica| {
+                partitions.extend(replica.upgrade());
+                replica.strong_count() > 0
+            });
+            partitions.retain(|replica| replica.snapshot.unsaved_bytes.load(Ordering::Relaxed) > 0);
+            let saved = partitions.iter().filter_map(|replica| {
+                let (table, up_to) = replica.saved_producers()?;
+                Some(SavedProducers {
+                    partition: replica.id,
+                    up_to,
+                    table,
+                })
+            });
+            let saved: Vec<_> = saved.chain(self.changed_duplicates()).collect();
+            if saved.is_empty() {
+                return true;
             }
-            return false;
-        }
-        true
+            let written = self
+                .node
+                .metadata
+                .run(move |db| db.save_producers(&saved))
+                .await;
+            if let Err(error) = written {
+                tracing::warn!(%error, "could not save the producer snapshots; the next start replays more of the logs");
+                // Mark the replicas as dirty again.
+                for replica in partitions {
+                    replica
+                        .snapshot
+                        .unsaved_bytes
+                        .fetch_add(1, Ordering::Relaxed);
+                }
+                return false;
+            }
+            true
+        })
     }
 
     fn changed_duplicates(&self) -> Vec<SavedProducers> {

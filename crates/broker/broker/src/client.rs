@@ -70,8 +70,16 @@ where
     E: From<Denied>,
     F: Future<Output = Result<T, E>> + Send + 'a,
 {
+    call_boxed(granted, |services| Box::pin(run(services)))
+}
+
+/// Like [`call`], for an operation that is already boxed.
+fn call_boxed<'a, S, T, E: From<Denied>>(
+    granted: Result<S, Denied>,
+    run: impl FnOnce(S) -> Call<'a, T, E>,
+) -> Call<'a, T, E> {
     match granted {
-        Ok(services) => Box::pin(run(services)),
+        Ok(services) => run(services),
         Err(denied) => Box::pin(async { Err(denied.into()) }),
     }
 }

@@ -228,7 +228,7 @@ impl Groups {
             partitions.keys().next_back().is_none_or(|it| it.0 < count)
         };
         if !all.0.iter().all(is_known) {
-            let refreshed = Box::pin(self.topics.refresh()).await;
+            let refreshed = self.topics.refresh().await;
             refreshed.map_err(|error| ClassicError::Failed(FetchError::from(error).into()))?;
         }
         Ok(())

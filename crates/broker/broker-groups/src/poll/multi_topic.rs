@@ -225,7 +225,11 @@ impl Groups {
         };
         if !is_answered {
             let reserved = &mut ResponseMemory::default();
-            read = self.read.wait(read, reserved, pin!(ready(()))).await?;
+            let interrupt = pin!(ready(()));
+            read = self
+                .read
+                .wait_for_records(read, reserved, interrupt)
+                .await?;
         }
         self.drop_committed_records(poll.coordinator, &poll.slot.group, &mut read.scan)
             .await;

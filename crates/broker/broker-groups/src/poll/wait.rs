@@ -39,7 +39,8 @@ impl Groups {
         read.first_response_wait = read.first_response_wait.min(interval);
         // The first heartbeat is due at once: another member may have joined already.
         let mut next_beat = Instant::now();
-        read = self.read.wait(read, memory, pin!(ready(()))).await?;
+        let interrupt = pin!(ready(()));
+        read = self.read.wait_for_records(read, memory, interrupt).await?;
         let Some(deadline) = attempt.deadline else {
             return Ok(Some(read));
         };
@@ -58,7 +59,8 @@ impl Groups {
                 break;
             }
             let interrupt = timeout_at(next_beat.min(deadline), changed).map(drop);
-            read = self.read.wait(read, memory, pin!(interrupt)).await?;
+            let interrupt = pin!(interrupt);
+            read = self.read.wait_for_records(read, memory, interrupt).await?;
         }
         Ok(Some(read))
     }

@@ -181,7 +181,7 @@ impl ReadService {
         }
         let (partitions, start) = ([log.index], Start::Time(time));
         let found = self.positions_anywhere(&log.topic, &partitions, &start);
-        let found = Box::pin(found).await?.remove(&log.index).transpose()?;
+        let found = found.await?.remove(&log.index).transpose()?;
         Ok(found.filter(|at| *at < end))
     }
 

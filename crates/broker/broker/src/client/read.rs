@@ -10,7 +10,7 @@ use wire::cursor::Cursor;
 
 use super::Operation::Read;
 use super::Resource::Topic;
-use super::{Call, Client, call};
+use super::{Call, Client, call, call_boxed};
 
 type ReadCall<'a, T> = Call<'a, T, FetchError>;
 
@@ -25,7 +25,7 @@ impl<'a> Client {
         let reads = requests.into_iter().map(|mut request| {
             self.caller().restrict(&mut request);
             let topic = request.topic.clone();
-            let read = call(self.authorize(Read, Topic(&topic)), |services| {
+            let read = call_boxed(self.authorize(Read, Topic(&topic)), |services| {
                 services.read.read(request, shared.clone())
             });
             let read = self.while_allowed(read, move || self.check(Read, Topic(&topic)));
@@ -41,7 +41,7 @@ impl<'a> Client {
             client.caller().restrict(&mut request);
             let topic = request.topic.clone();
             let granted = client.authorize(Read, Topic(&topic));
-            let read = call(granted, |services| services.read.poll(request));
+            let read = call_boxed(granted, |services| services.read.poll(request));
             Box::pin(client.while_allowed(read, move || client.check(Read, Topic(&topic))))
         }
         poll(self, request.into())
@@ -55,14 +55,14 @@ impl<'a> Client {
         }
         let topic = request.topic.clone();
         let granted = self.authorize(Read, Topic(&topic));
-        let read = call(granted, |services| services.read.browse(request));
+        let read = call_boxed(granted, |services| services.read.browse(request));
         Box::pin(self.while_allowed(read, move || self.check(Read, Topic(&topic))))
     }
 
     /// Returns the newest of the partitions' last records, by timestamp and then by offset.
     pub fn last(&'a self, topic: &'a TopicName) -> ReadCall<'a, Option<Delivered>> {
         let granted = self.authorize(Read, Topic(topic));
-        call(granted, |services| {
+        call_boxed(granted, |services| {
             services.read.last(topic, None, self.caller().read_mode)
         })
     }
@@ -74,7 +74,7 @@ impl<'a> Client {
         key: &'a Bytes,
     ) -> ReadCall<'a, Option<Delivered>> {
         let granted = self.authorize(Read, Topic(topic));
-        call(granted, |services| {
+        call_boxed(granted, |services| {
             services
                 .read
                 .last(topic, Some(key), self.caller().read_mode)
