@@ -11,6 +11,7 @@ use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
+use proptest::test_runner::{RngAlgorithm, TestRng};
 use wire::codec::{DecodeError, DecodeFault};
 
 use super::ROUTES;
@@ -19,6 +20,7 @@ use super::reread::{Codec, REJECTION, reread};
 /// The position of the tag in a request, and in a response.
 const REQUEST_TAG: usize = 9;
 const RESPONSE_TAG: usize = 1;
+const TAIL_BYTES: usize = 2048;
 
 #[derive(Debug, Clone)]
 struct Message {
@@ -43,6 +45,13 @@ static SAMPLES: LazyLock<Vec<Message>> = LazyLock::new(|| {
         readings.pop_first().unwrap()
     });
     samples.into_inner()
+});
+
+/// The pool from which each message takes the letters of its tail. Drawing them one by one would dominate the tests.
+static LETTERS: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    let mut rng = TestRng::deterministic_rng(RngAlgorithm::XorShift);
+    let letters = (0..32 * TAIL_BYTES).map(|_| b'a' + (rng.next_u32() % 26) as u8);
+    letters.collect()
 });
 
 /// Returns each codec with its kind of message and the position of its tag.
@@ -78,7 +87,8 @@ impl Message {
     /// decoder expects a tag, a flag or a length instead, its error shows the bytes to draw again.
     fn continued(mut self, cut: Index, mut random: impl FnMut() -> u32) -> Option<Self> {
         let mut bytes = self.bytes[..=cut.index(self.bytes.len())].to_vec();
-        bytes.extend((0..2048).map(|_| b'a' + (random() % 26) as u8));
+        let first = random() as usize % (LETTERS.len() - TAIL_BYTES);
+        bytes.extend_from_slice(&LETTERS[first..][..TAIL_BYTES]);
         while let Err(DecodeError { at, fault }) = self.decode(&bytes) {
             match fault {
                 DecodeFault::TrailingBytes(_) => bytes.truncate(at),

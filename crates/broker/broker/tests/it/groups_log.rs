@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use wire::cursor::Cursor;
 
 use crate::calls::Calls as _;
-use crate::fixtures::{offset, topic};
+use crate::fixtures::offset;
 use crate::node::{Engine, Node};
 
 /// Enough partitions for one commit to take almost a megabyte.
@@ -47,8 +47,8 @@ async fn assert_last_round(node: &Node) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn overwritten_commits_are_deleted() {
-    let (node, store) = Node::in_memory().await;
+async fn overwritten_commits_are_deleted_and_the_last_ones_survive_a_restart() {
+    let (node, store) = Node::on_log().await;
     let name = node.add_topic("t", PARTITIONS).await;
     commit_much(&node, &name).await;
     let log = log_of_groups();
@@ -57,13 +57,8 @@ async fn overwritten_commits_are_deleted() {
     // The log holds only the live state and the commits since the rewrite.
     assert!(bounds().end.since(bounds().start) < u64::from(PARTITIONS) * ROUNDS as u64 / 4 * 3);
     assert_last_round(&node).await;
-}
 
-#[tokio::test(start_paused = true)]
-async fn a_rewritten_groups_log_is_restored_after_a_restart() {
-    let node = Node::new(Engine::Log).await;
-    node.add_topic("t", PARTITIONS).await;
-    commit_much(&node, &topic("t")).await;
+    drop(store);
     let node = node.reopen(Engine::Log).await;
     assert_last_round(&node).await;
 }

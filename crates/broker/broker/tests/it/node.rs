@@ -90,6 +90,13 @@ impl Node {
         (Self::on_memory(&store).await, store)
     }
 
+    pub(crate) async fn on_log() -> (Self, Arc<dyn Store>) {
+        let dir = data_dir();
+        let store = open_store(Engine::Log, &dir);
+        let node = Self::start(dir, Arc::clone(&store), options(), clock());
+        (node.await, store)
+    }
+
     pub(crate) async fn on_memory(store: &Arc<MemoryStore>) -> Self {
         Self::on(store.clone(), options()).await
     }
