@@ -174,6 +174,11 @@ impl EndsByTopic {
         ends.is_none_or(|ends| ends.is_beyond(partition, offset))
     }
 
+    /// Returns whether the reader has yet to reach the id that some topic had at the start.
+    pub(super) fn is_in_predecessor(&self) -> bool {
+        self.0.values().any(|ends| ends.phase == Phase::Before)
+    }
+
     /// Returns whether a response is at or after the end in all partitions.
     pub(super) fn is_reached(&mut self, response: &Topics) -> bool {
         let mut all = self.0.iter_mut();

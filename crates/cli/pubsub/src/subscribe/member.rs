@@ -241,6 +241,9 @@ impl Member {
             return Ok(false);
         };
         if !ends.is_assignment_reached(&self.group.topics, fetched) {
+            if ends.is_in_predecessor() {
+                self.finish_captured().await;
+            }
             return Ok(false);
         }
         if let Some(since) = self.group.progress.processing_since() {
@@ -260,5 +263,16 @@ impl Member {
             return Ok(false);
         }
         self.reader.is_group_finished(&self.group.membership).await
+    }
+
+    /// Counts captured output as finished once a poll has brought nothing new. The group reads a successor only after
+    /// its predecessor is committed, and a program that captures the output is never seen to ask for more.
+    async fn finish_captured(&mut self) {
+        let since = self.group.progress.processing_since();
+        if since.is_some_and(|it| it.elapsed() >= POLL_WAIT_AT_END)
+            && self.reader.stdout.reader_activity().await == ReaderActivity::Capturing
+        {
+            self.group.progress.finish();
+        }
     }
 }
