@@ -144,10 +144,8 @@ impl Batcher {
     /// Adds a record under the caller's number `line`. A rejected record is not added to any batch.
     pub fn push(&mut self, line: u64, record: &Record) -> Result<(), RecordError> {
         let partition = self.partition_of(record);
-        let queue = self
-            .queues
-            .entry(partition)
-            .or_insert_with(PartitionQueue::new);
+        let queue = self.queues.entry(partition);
+        let queue = queue.or_insert_with(PartitionQueue::new);
         let room = BATCH_BYTES.min(self.settings.max_bytes);
         let recipients = self.recipients.as_ref();
         let size = size_at_most(record) + recipients.map_or(0, Recipients::overhead);
@@ -261,23 +259,17 @@ impl PartitionQueue {
     }
 
     fn close(&mut self, partition: PartitionIndex) {
-        let Some(OpenBatch {
-            builder,
-            lines,
-            message_bytes,
-            ..
-        }) = self.open.take()
-        else {
+        let Some(open) = self.open.take() else {
             return;
         };
-        let batch = builder.build();
+        let batch = open.builder.build();
         debug_assert!(batch.is_some(), "an open batch has a record");
         self.last_bytes = batch.as_ref().map_or(0, |batch| batch.bytes().len());
         let closed = batch.map(|batch| ClosedBatch {
             partition,
             bytes: batch.bytes().clone(),
-            lines: Arc::new(lines),
-            message_bytes,
+            lines: Arc::new(open.lines),
+            message_bytes: open.message_bytes,
             has_id: false,
         });
         self.full.extend(closed);

@@ -171,6 +171,15 @@ impl CallError {
         }
     }
 
+    /// Creates the error that a server returns for a partition without a leader.
+    pub fn leader_unavailable(message: String) -> Self {
+        Self::Refused {
+            status: StatusCode::SERVICE_UNAVAILABLE,
+            code: ErrorCode::LeaderUnavailable.as_str().to_owned(),
+            message,
+        }
+    }
+
     /// Converts a transport error that occurred while reading a response.
     pub fn lost(error: &reqwest::Error) -> Self {
         Self::Lost(innermost(error))
@@ -240,12 +249,12 @@ impl CallError {
 }
 
 fn is_busy(status: StatusCode) -> bool {
-    [
-        StatusCode::SERVICE_UNAVAILABLE,
-        StatusCode::TOO_MANY_REQUESTS,
-        StatusCode::INSUFFICIENT_STORAGE,
-    ]
-    .contains(&status)
+    matches!(
+        status,
+        StatusCode::SERVICE_UNAVAILABLE
+            | StatusCode::TOO_MANY_REQUESTS
+            | StatusCode::INSUFFICIENT_STORAGE
+    )
 }
 
 /// Returns the root cause, such as `Connection refused`, which is the most informative.
@@ -298,22 +307,13 @@ mod tests {
     #[test]
     fn a_write_with_an_unknown_outcome_is_not_retried() {
         let (read, change) = (Request::get(&["a"]), Request::post(&["a"]));
-        let lost = || CallError::Lost(String::new());
+        let unreachable = CallError::Unreachable(ConnectError::default());
+        let invalid = CallError::InvalidResponse(String::new());
         // Columns: the error, whether it may have been executed, whether a read is retried, whether a write is retried.
         let cases = [
-            (
-                CallError::Unreachable(ConnectError::default()),
-                false,
-                true,
-                true,
-            ),
-            (lost(), true, true, false),
-            (
-                CallError::InvalidResponse(String::new()),
-                true,
-                false,
-                false,
-            ),
+            (unreachable, false, true, true),
+            (CallError::Lost(String::new()), true, true, false),
+            (invalid, true, false, false),
             (refused(503, "shutting_down"), false, true, true),
             (refused(503, "leader_unavailable"), false, true, true),
             (refused(503, "not_registered"), false, true, true),

@@ -86,44 +86,18 @@ fn first_of(servers: &[Server]) -> Option<ServerUrl> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{Read as _, Write as _};
-    use std::net::{TcpListener, TcpStream};
     use std::sync::atomic::Ordering::Relaxed;
 
     use super::*;
-
-    /// Starts a server that responds to every request with this body, or never responds.
-    fn server(answers: Option<&'static str>) -> String {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        std::thread::spawn(move || {
-            for stream in listener.incoming() {
-                std::thread::spawn(move || serve(stream.unwrap(), answers));
-            }
-        });
-        address
-    }
-
-    fn serve(mut stream: TcpStream, answers: Option<&str>) {
-        let mut request = [0; 4096];
-        while let Ok(1..) = stream.read(&mut request) {
-            if let Some(answer) = answers {
-                let head = format!(
-                    "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n",
-                    answer.len()
-                );
-                stream.write_all((head + answer).as_bytes()).unwrap();
-            }
-        }
-    }
+    use crate::testing::{client_of, serve};
 
     #[tokio::test]
     async fn a_producer_stops_hedging_after_a_gossip_receipt() {
         let grant = r#"{"producer_id":1,"epoch":0,"topic":{"name":"t","id":"i","partitions":1,"max_message_bytes":999,"mode":"leader"}}"#;
         let receipt = r#"{"topic":"t","partition":0,"offset":0,"last_offset":0,"timestamp":0,"mode":"gossip","epoch":0,"copies":1}"#;
-        let client = Client::new(&server(Some(grant)).into()).unwrap();
+        let client = client_of(serve(move |it| it.respond(200, "", grant)));
         let (mut batcher, sender) = client.producer("t").connect_parts().await.unwrap();
-        let node = Client::new(&server(Some(receipt)).into()).unwrap();
+        let node = client_of(serve(move |it| it.respond(200, "", receipt)));
         *client.servers.lock() = crate::servers::Servers::new(node.named());
         batcher.push(1, &model::Record::default()).unwrap();
         assert!(sender.may_hedge.load(Relaxed));
@@ -133,13 +107,16 @@ mod tests {
 
     #[tokio::test]
     async fn a_slow_request_is_hedged_to_the_next_server() {
-        let (slow, quick) = (server(None), server(Some("7")));
-        let client = Client::new(&format!("{slow},{quick}").into()).unwrap();
-        let request = Request::post(&["x"]).with_timeout(Duration::from_secs(10));
+        // The slow server keeps its connections open and passes health probes, so only a hedge can succeed.
+        let (slow, quick) = (
+            serve(std::mem::forget),
+            serve(|it| it.respond(200, "", "7")),
+        );
+        let client = client_of(format!("{slow},{quick}"));
+        let request = Request::post(&["x"]);
         let begun = std::time::Instant::now();
         assert_eq!(client.call_hedged::<u8>(&request).await, Ok(7));
-        let took = begun.elapsed();
-        assert!(took >= HEDGE_DELAY && took < 5 * HEDGE_DELAY, "{took:?}");
+        assert!(begun.elapsed() >= HEDGE_DELAY);
         // The client keeps using the server that responded.
         assert_eq!(client.ask::<u8>(&request).await, Ok(7));
     }

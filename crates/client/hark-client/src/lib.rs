@@ -58,6 +58,8 @@ mod scheduled;
 mod send;
 mod servers;
 pub mod sse;
+#[cfg(test)]
+mod testing;
 pub mod url;
 mod wait_limit;
 mod worker;

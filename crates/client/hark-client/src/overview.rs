@@ -39,20 +39,13 @@ impl Client {
         // Tries `/status` first, because earlier releases lack `/whoami`. Not every user may read `/status`.
         let overview = match ask("status").await {
             Ok(body) => decode::<StatusAnswer>(&body).map(|status| Overview {
-                servers: status
-                    .cluster
-                    .nodes
-                    .into_iter()
-                    .map(|node| node.http)
-                    .collect(),
+                servers: Vec::from_iter(status.cluster.nodes.into_iter().map(|it| it.http)),
                 cluster: status.cluster.cluster,
                 time: status.time,
             }),
             Err(error) if error.is_about_login() => {
-                let answer = ask("whoami")
-                    .await
-                    .and_then(|body| decode::<WhoamiAnswer>(&body));
-                answer.map(|it| Overview {
+                let answer = ask("whoami").await.and_then(|body| decode(&body));
+                answer.map(|it: WhoamiAnswer| Overview {
                     servers: it.servers,
                     cluster: it.cluster,
                     time: Some(it.time),

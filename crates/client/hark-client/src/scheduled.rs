@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 
 use crate::batcher::line_of;
 use crate::error::topic_name;
+use crate::worker::millis;
 use crate::{Acks, Backoff, Client, Error, Message, Request, ScheduleReceipt, ScheduledPage};
 
 /// The retry period, which covers a failover.
@@ -28,8 +29,7 @@ pub struct Schedule {
 impl Schedule {
     /// Delivers this long after the cluster has accepted a message.
     pub fn after(delay: Duration) -> Self {
-        let millis = delay.as_nanos().div_ceil(1_000_000);
-        Self::new(Some(millis.try_into().unwrap_or(u64::MAX)), None)
+        Self::new(Some(millis(delay)), None)
     }
 
     /// Delivers at this time, in milliseconds since 1970. A time in the past means now.

@@ -98,35 +98,29 @@ fn in_clear(server: &ServerUrl) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{BufRead as _, BufReader, Write as _};
-    use std::net::TcpListener;
     use std::sync::mpsc;
 
-    use super::*;
+    use crate::Request;
+    use crate::testing::{client_of, serve};
 
     /// Returns whether each request carried a login, at a server that sends this challenge. The server is on loopback,
     /// under a name that looks remote.
     async fn logins_sent(challenge: &'static str) -> Vec<bool> {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (address, (tell, told)) = (listener.local_addr().unwrap(), mpsc::channel());
-        std::thread::spawn(move || {
-            for mut stream in listener.incoming().flatten() {
-                let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-                let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
-                tell.send(head.iter().any(|line| line.starts_with("authorization")))
-                    .unwrap();
-                let answer = "HTTP/1.1 401 No\r\nconnection: close\r\nwww-authenticate";
-                write!(stream, "{answer}: {challenge}\r\n\r\n").unwrap();
-            }
+        let (tell, told) = mpsc::channel();
+        let address = serve(move |request| {
+            let has_login = request
+                .head
+                .iter()
+                .any(|it| it.starts_with("authorization"));
+            tell.send(has_login).unwrap();
+            request.respond(401, &format!("www-authenticate: {challenge}\r\n"), "");
         });
-        let url = format!("http://ann:secret@far.localhost:{}", address.port());
-        let client = Client::new(&url.into()).unwrap();
+        let port = address.port();
+        let client = client_of(format!("http://ann:secret@far.localhost:{port}"));
         let http = crate::plain_http().resolve("far.localhost", address);
         client.credentials.set_http(http.build().unwrap());
-        client
-            .call_bytes(&Request::get(&["status"]))
-            .await
-            .unwrap_err();
+        let request = Request::get(&["status"]);
+        client.call_bytes(&request).await.unwrap_err();
         told.try_iter().collect()
     }
 

@@ -119,10 +119,7 @@ impl Servers {
         }
         self.cluster = cluster.map(str::to_owned);
         let current = self.list.get(self.current).cloned();
-        let advertised: Vec<ServerUrl> = advertised
-            .into_iter()
-            .filter_map(|text| url(&text))
-            .collect();
+        let advertised = Vec::from_iter(advertised.into_iter().filter_map(|text| url(&text)));
         self.list
             .retain(|server| server.is_configured || advertised.contains(&server.url));
         for url in advertised {
@@ -194,11 +191,8 @@ mod tests {
         url(&format!("http://{host}")).unwrap()
     }
 
-    fn plain<'a>(hosts: impl IntoIterator<Item = &'a str>) -> Vec<String> {
-        hosts
-            .into_iter()
-            .map(|host| format!("http://{host}"))
-            .collect()
+    fn plain<'a>(hosts: impl IntoIterator<Item = &'a str>) -> impl Iterator<Item = String> {
+        hosts.into_iter().map(|host| format!("http://{host}"))
     }
 
     fn servers(named: &[&str]) -> Servers {
@@ -206,15 +200,11 @@ mod tests {
     }
 
     fn order(servers: &Servers) -> String {
-        let hosts = servers.in_order();
-        let hosts: Vec<String> = hosts
-            .iter()
-            .map(|server| {
-                let marker = if server.is_unverified { "?" } else { "" };
-                format!("{}{marker}", server.url.exposed().host_str().unwrap())
-            })
-            .collect();
-        hosts.join(" ")
+        let shown = |server: &Server| {
+            let marker = if server.is_unverified { "?" } else { "" };
+            format!("{}{marker}", server.url.exposed().host_str().unwrap())
+        };
+        Vec::from_iter(servers.in_order().iter().map(shown)).join(" ")
     }
 
     #[test]

@@ -247,13 +247,9 @@ impl Worker {
     /// A node that is cut off from its cluster may respond only after the lease has ended. So the first attempt has a short
     /// timeout, and the next one goes to another node. The timeout doubles, so that a slow cluster still succeeds.
     fn send(&self, leases: &[Lease], verdict: &Verdict) -> Call<'_, LeasesAnswer> {
-        let shortest = leases
-            .iter()
-            .map(|it| it.duration)
-            .min()
-            .unwrap_or_default();
-        let mut timeout =
-            (shortest / EXTENSIONS_PER_LEASE).clamp(LEASE_MIN, FIRST_ANSWER_TIMEOUT_MAX);
+        let shortest = leases.iter().map(|it| it.duration).min();
+        let share = shortest.unwrap_or_default() / EXTENSIONS_PER_LEASE;
+        let mut timeout = share.clamp(LEASE_MIN, FIRST_ANSWER_TIMEOUT_MAX);
         let leases = leases.iter().map(|it| it.id.clone()).collect();
         let request = verdict.request(self.take.group.clone(), leases).harmless();
         Box::pin(async move {
@@ -328,30 +324,24 @@ fn is_about_lease(error: &CallError) -> bool {
 }
 
 /// Rounds up, so that a wait does not end early.
-fn millis(duration: Duration) -> u64 {
+pub(crate) fn millis(duration: Duration) -> u64 {
     let millis = duration.as_nanos().div_ceil(1_000_000);
     millis.try_into().unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::io::{Read as _, Write as _};
-    use std::net::TcpListener;
-
     use super::*;
+    use crate::testing::{client_of, serve};
 
     #[tokio::test]
     async fn an_answer_is_sent_again_before_the_usual_timeout() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        std::thread::spawn(move || {
-            let _unanswered = listener.accept();
-            for mut stream in listener.incoming().flatten() {
-                let _ = stream.read(&mut [0; 4096]);
-                let _ = stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n{\"results\":[{\"ok\":true}]}");
-            }
+        let mut unanswered = None;
+        let server = serve(move |request| match unanswered {
+            None => unanswered = Some(request),
+            Some(_) => request.respond(200, "", r#"{"results":[{"ok":true}]}"#),
         });
-        let worker = Client::new(&url.into()).unwrap().worker("t", "q");
+        let worker = client_of(server).worker("t", "q");
         let lease = Lease {
             id: "lease".to_owned(),
             duration: LEASE_MIN,

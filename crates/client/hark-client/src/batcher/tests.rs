@@ -30,6 +30,20 @@ fn summary(closed: &ClosedBatch) -> (u32, i32, Vec<(u64, u64)>) {
     (closed.partition.0, producer.base_sequence.to_wire(), lines)
 }
 
+/// Returns a batcher that sends all records to partition 0.
+fn single_partition(max_bytes: usize) -> Batcher {
+    let settings = BatchSettings {
+        max_bytes,
+        ..SETTINGS
+    };
+    Batcher::new(settings, Some(PartitionIndex(0)))
+}
+
+/// Sends and acknowledges the next batch.
+fn deliver(batcher: &mut Batcher) -> Option<ClosedBatch> {
+    batcher.next(true).inspect(|closed| batcher.done(closed))
+}
+
 #[test]
 fn a_key_selects_the_partition_and_partial_batches_are_not_pipelined() {
     let mut batcher = Batcher::new(SETTINGS, None);
@@ -62,9 +76,8 @@ fn bytes_are_counted_until_they_are_acknowledged() {
         batcher.push(line, &record(Some(key), 300)).unwrap();
     }
     assert!(batcher.bytes() > 5000 * 300);
-    while let Some(closed) = batcher.next(true) {
+    while let Some(closed) = deliver(&mut batcher) {
         assert!(closed.bytes.len() <= BATCH_BYTES);
-        batcher.done(&closed);
     }
     assert_eq!(batcher.bytes(), 0);
 }
@@ -99,11 +112,7 @@ fn a_fixed_partition_takes_everything() {
 
 #[test]
 fn an_oversized_record_is_rejected_without_affecting_others() {
-    let settings = BatchSettings {
-        max_bytes: 400,
-        ..SETTINGS
-    };
-    let mut batcher = Batcher::new(settings, Some(PartitionIndex(0)));
+    let mut batcher = single_partition(400);
     batcher.push(1, &record(None, 200)).unwrap();
     let before = batcher.bytes();
     let error = batcher.push(2, &record(None, 400)).unwrap_err();
@@ -115,12 +124,8 @@ fn an_oversized_record_is_rejected_without_affecting_others() {
     // This record fills the topic's limit exactly.
     let overhead = before - 200;
     batcher.push(2, &record(None, 400 - overhead)).unwrap();
-    let sent: Vec<_> = std::iter::from_fn(|| {
-        let closed = batcher.next(true)?;
-        batcher.done(&closed);
-        Some((summary(&closed), closed.bytes.len()))
-    })
-    .collect();
+    let sent = std::iter::from_fn(|| deliver(&mut batcher));
+    let sent = Vec::from_iter(sent.map(|closed| (summary(&closed), closed.bytes.len())));
     assert_eq!(
         sent,
         [((0, 0, vec![(1, 1)]), before), ((0, 1, vec![(2, 2)]), 400)]
@@ -138,9 +143,7 @@ fn sequences_wrap_inside_a_batch() {
         for line in lines {
             batcher.push(line, &record(None, 1)).unwrap();
         }
-        let closed = batcher.next(true).unwrap();
-        batcher.done(&closed);
-        sent.push(summary(&closed).1);
+        sent.push(summary(&deliver(&mut batcher).unwrap()).1);
     }
     assert_eq!(sent, [i32::MAX, 2]);
 }
@@ -151,14 +154,10 @@ fn partitions_are_served_round_robin() {
     let mut turns = Vec::new();
     for line in 0..12 {
         for partition in 0..4 {
-            let key = key_of(partition, "k");
-            batcher
-                .push(line * 4 + partition + 1, &record(Some(key), 1))
-                .unwrap();
+            let record = record(Some(key_of(partition, "k")), 1);
+            batcher.push(line * 4 + partition + 1, &record).unwrap();
         }
-        let closed = batcher.next(true).unwrap();
-        batcher.done(&closed);
-        turns.push(closed.partition.0);
+        turns.push(deliver(&mut batcher).unwrap().partition.0);
     }
     let mut counts = [0; 4];
     turns.iter().for_each(|turn| counts[*turn as usize] += 1);
@@ -176,22 +175,12 @@ fn key_of(partition: u64, prefix: &str) -> &'static str {
 #[test]
 fn each_sealed_batch_has_a_key_of_its_own_and_stays_within_the_limit() {
     let secret = envelope::SecretKey::generate();
-    let settings = BatchSettings {
-        max_bytes: 1000,
-        ..SETTINGS
-    };
-    let mut batcher = Batcher::new(settings, Some(PartitionIndex(0)));
+    let mut batcher = single_partition(1000);
     batcher.seal_for(Recipients::new(vec![secret.public()]).unwrap());
     (1..=20).for_each(|line| batcher.push(line, &record(Some("k"), 100)).unwrap());
-    batcher
-        .push(
-            21,
-            &Record {
-                value: None,
-                ..record(Some("k"), 0)
-            },
-        )
-        .unwrap();
+    let mut tombstone = record(Some("k"), 0);
+    tombstone.value = None;
+    batcher.push(21, &tombstone).unwrap();
     assert!(matches!(
         batcher.push(22, &record(None, 900)),
         Err(RecordError::TooLarge { .. })
@@ -199,22 +188,15 @@ fn each_sealed_batch_has_a_key_of_its_own_and_stays_within_the_limit() {
     let mut opener = envelope::Opener::new([secret]);
     let (mut wrapped, mut messages) = (std::collections::BTreeSet::new(), Vec::new());
     let mut batches = 0;
-    while let Some(closed) = batcher.next(true) {
-        batcher.done(&closed);
+    while let Some(closed) = deliver(&mut batcher) {
         let batch = Batch::parse(closed.bytes.clone()).unwrap();
-        let values = Vec::from_iter(
-            compress::records(&batch)
-                .unwrap()
-                .map(|it| it.unwrap().1.value),
-        );
+        let records = compress::records(&batch).unwrap();
+        let values = Vec::from_iter(records.map(|it| it.unwrap().1.value));
         batches += usize::from(values[0].is_some());
         wrapped.extend(values.iter().flatten().map(|sealed| sealed.slice(..93)));
         assert!(wrapped.len() == batches && closed.bytes.len() <= 1000);
-        messages.extend(
-            values
-                .into_iter()
-                .map(|it| it.map(|sealed| opener.open(Some(b"k"), &sealed).unwrap())),
-        );
+        let mut open = |sealed: Bytes| opener.open(Some(b"k"), &sealed).unwrap();
+        messages.extend(values.into_iter().map(|it| it.map(&mut open)));
     }
     assert_eq!(
         messages,

@@ -71,10 +71,8 @@ impl Membership {
                 .and_then(|it| it.as_millis().try_into().ok()),
             ..SubscribeRequest::default()
         });
-        client
-            .call_bytes(&request.waits(self.session()))
-            .await
-            .map(drop)
+        let request = request.waits(self.session());
+        client.call_bytes(&request).await.map(drop)
     }
 
     /// Returns the effective session timeout.

@@ -7,10 +7,9 @@ use http_api::{
     CommitAnswer, CommitRequest, GroupAnswer, PollAnswer, RecordAnswer, UnavailableAnswer,
 };
 use model::limits::POLL_RECORDS_DEFAULT;
-use reqwest::StatusCode;
 
 use super::{ConsumerBuilder, Membership, POLL_WAIT, POLL_WAIT_BRIEF, Start, record_gaps};
-use crate::{Backoff, CallError, Client, Error, ErrorCode, Gap, ReceivedMessage, Request};
+use crate::{Backoff, CallError, Client, Error, Gap, ReceivedMessage, Request};
 
 /// A message with the name of its topic.
 #[derive(Debug, Clone)]
@@ -202,14 +201,10 @@ impl MultiTopicConsumer {
             return Ok(());
         };
         let topic = away.topic.as_ref().unwrap_or(&self.topics);
-        Err(CallError::Refused {
-            status: StatusCode::SERVICE_UNAVAILABLE,
-            code: ErrorCode::LeaderUnavailable.as_str().to_owned(),
-            message: format!(
-                "cannot find the end of partition {} of '{topic}': {}",
-                away.partition, away.reason
-            ),
-        })
+        Err(CallError::leader_unavailable(format!(
+            "cannot find the end of partition {} of '{topic}': {}",
+            away.partition, away.reason
+        )))
     }
 
     /// Polls once, retrying transient errors. Returns the group's generation, which is 0 during a rebalance.

@@ -57,6 +57,7 @@ impl Revocations {
 mod tests {
     use http_api::PollAnswer;
     use model::{Offset, PartitionIndex, TopicId};
+    use serde_json::json;
 
     use super::*;
     use crate::consumer::Selection;
@@ -88,15 +89,9 @@ mod tests {
         let mut revocations = Revocations::default();
         let topic = Selection::One("t".parse().unwrap());
         for (generation, after, cursor, expected) in steps {
-            let answer = PollAnswer {
-                records: Vec::new(),
-                gaps: Vec::new(),
-                unavailable: Vec::new(),
-                cursor: at(cursor).of_topic(TOPIC).encode(),
-                topic_ids: None,
-                generation: Some(generation),
-                assignment: Some([("t".to_owned(), vec![0])].into()),
-            };
+            let cursor = at(cursor).of_topic(TOPIC).encode();
+            let answer = json!({"records": [], "cursor": cursor, "generation": generation, "assignment": {"t": [0]}});
+            let answer: PollAnswer<'_> = serde_json::from_value(answer).unwrap();
             let topics = Topics::parse(&topic, &answer).unwrap();
             let owned = revocations.owned(&topics, answer.generation, Some(&at(after)));
             assert_eq!(owned, at(expected), "{generation} {after:?}");

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use model::Offset;
-use reqwest::StatusCode;
 use wire::cursor::Cursor;
 
 use super::{
     ConsumerBuilder, Fetch, FetchRequest, FetchedBatches, POLL_WAIT, Position, Start, record_gaps,
 };
 use crate::error::topic_name;
-use crate::{Backoff, CallError, Client, Error, ErrorCode, Gap, ReceivedMessage};
+use crate::{Backoff, CallError, Client, Error, Gap, ReceivedMessage};
 
 /// A consumer that reads all partitions of a topic, each in order, and stores no position on the server.
 #[derive(Debug)]
@@ -108,10 +107,8 @@ impl Consumer {
 fn check_resolved(cursor: &Cursor) -> Result<(), CallError> {
     match cursor.positions().iter().find(|(_, at)| *at == Offset::MAX) {
         None => Ok(()),
-        Some((partition, _)) => Err(CallError::Refused {
-            status: StatusCode::SERVICE_UNAVAILABLE,
-            code: ErrorCode::LeaderUnavailable.as_str().to_owned(),
-            message: format!("cannot find the end of partition {partition}: its leader is down"),
-        }),
+        Some((partition, _)) => Err(CallError::leader_unavailable(format!(
+            "cannot find the end of partition {partition}: its leader is down"
+        ))),
     }
 }

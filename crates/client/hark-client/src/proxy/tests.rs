@@ -1,16 +1,21 @@
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::Mutex;
 
 use super::*;
+use crate::testing::{client_of, serve};
 use crate::{Backoff, CallError, Client, Request};
 
 const HAPROXY_503: &str =
     "<h1>503 Service Unavailable</h1>\nNo server is available to handle this request.";
 const ENVOY_503: &str = "upstream connect error or disconnect/reset before headers";
+
+/// A status, header lines that end with CRLF, and a body.
+type Response = (u16, &'static str, &'static str);
+
+const SUCCESS: Response = (200, "", "7");
+const BAD_GATEWAY: Response = (502, "", "");
 
 /// A server that sends its responses in order, and then repeats the last one.
 struct ScriptedServer {
@@ -20,50 +25,28 @@ struct ScriptedServer {
 }
 
 impl ScriptedServer {
-    fn start(responses: Vec<String>) -> Self {
-        Self::with_delay(Duration::ZERO, responses)
-    }
-
-    fn with_delay(delay: Duration, responses: Vec<String>) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
+    fn start(responses: &[Response]) -> Self {
         let requests = Arc::<Mutex<Vec<String>>>::default();
-        let seen = Arc::clone(&requests);
-        std::thread::spawn(move || {
-            for (n, mut stream) in listener.incoming().flatten().enumerate() {
-                let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-                let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
-                seen.lock().extend(head.into_iter().take(1));
-                std::thread::sleep(delay);
-                let _ = stream.write_all(responses[n.min(responses.len() - 1)].as_bytes());
-            }
+        let (seen, mut script) = (Arc::clone(&requests), responses.to_vec());
+        let address = serve(move |request| {
+            seen.lock().push(request.head[0].clone());
+            let (status, headers, body) = script[0];
+            script.drain(..usize::from(script.len() > 1));
+            request.respond(status, headers, body);
         });
+        let url = format!("http://{address}");
         Self { url, requests }
     }
-
-    fn client(&self) -> Client {
-        Client::new(&self.url.as_str().into()).unwrap()
-    }
-
-    fn count(&self) -> usize {
-        self.requests.lock().len()
-    }
 }
 
-/// Builds a response. Each line in `headers` must end with CRLF.
-fn response(status: u16, headers: &str, body: &str) -> String {
-    let length = body.len();
-    format!(
-        "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {length}\r\n{headers}\r\n{body}"
-    )
+fn client(responses: &[Response]) -> Client {
+    client_of(ScriptedServer::start(responses).url)
 }
 
-fn success() -> String {
-    response(200, "", "7")
-}
-
-fn long_backoff() -> Backoff {
-    Backoff::lasting(Duration::from_secs(30))
+/// Sends a request, and retries for up to a minute.
+async fn call(client: &Client, method: fn(&[&str]) -> Request) -> Result<u8, CallError> {
+    let backoff = Backoff::lasting(Duration::from_secs(60));
+    client.call_with(&method(&["a"]), backoff).await
 }
 
 #[tokio::test]
@@ -85,15 +68,10 @@ async fn reads_are_retried_and_changes_only_if_they_were_not_forwarded() {
         (523, "", true),
         (524, "", false),
     ];
-    let check = async |(status, body, is_retried): (u16, &str, bool)| {
-        let client = || ScriptedServer::start(vec![response(status, "", body), success()]).client();
-        let (read, change) = (Request::get(&["a"]), Request::post(&["a"]));
-        assert_eq!(
-            client().call_with(&read, long_backoff()).await,
-            Ok(7),
-            "{status}"
-        );
-        match client().call_with::<u8>(&change, long_backoff()).await {
+    let check = async |(status, body, is_retried): (u16, &'static str, bool)| {
+        let client = || client(&[(status, "", body), SUCCESS]);
+        assert_eq!(call(&client(), Request::get).await, Ok(7), "{status}");
+        match call(&client(), Request::post).await {
             Ok(_) => assert!(is_retried, "{status} {body}"),
             Err(error) => {
                 assert!(!is_retried && error.may_have_executed(), "{error}");
@@ -106,13 +84,11 @@ async fn reads_are_retried_and_changes_only_if_they_were_not_forwarded() {
 
 #[tokio::test]
 async fn an_unknown_outcome_outlasts_later_attempts() {
-    let responses = || vec![response(504, "", ""), response(403, "", "")];
-    for (request, is_unknown) in [
-        (Request::patch(&["a"]), true),
-        (Request::get(&["a"]), false),
+    for (method, is_unknown) in [
+        (Request::patch as fn(&[&str]) -> _, true),
+        (Request::get, false),
     ] {
-        let client = ScriptedServer::start(responses()).client();
-        let error = client.call_with::<u8>(&request, long_backoff()).await;
+        let error = call(&client(&[(504, "", ""), (403, "", "")]), method).await;
         let message = error.unwrap_err().to_string();
         assert!(message.contains("403"), "{message}");
         assert_eq!(message.contains("outcome is unknown"), is_unknown);
@@ -164,8 +140,7 @@ async fn permanent_answers_are_explained_and_not_retried() {
         (526, "", "", "certificate"),
     ];
     for (status, headers, body, expected) in rows {
-        let proxy = ScriptedServer::start(vec![response(status, headers, body), success()]);
-        let error = proxy.client().call::<u8>(&Request::get(&["a"])).await;
+        let error = call(&client(&[(status, headers, body), SUCCESS]), Request::get).await;
         let message = error.unwrap_err().to_string();
         assert!(message.contains(expected), "{message}");
         assert!(!message.contains("secret") && !message.contains('\u{1b}'));
@@ -192,63 +167,55 @@ fn retry_after_is_seconds_or_a_date() {
 
 #[tokio::test]
 async fn retry_after_is_obeyed_if_there_is_time() {
-    let call = async |status, seconds| {
-        let refusal = response(status, &format!("retry-after: {seconds}\r\n"), "");
-        let client = ScriptedServer::start(vec![refusal, success()]).client();
-        client
-            .call_with::<u8>(&Request::get(&["a"]), long_backoff())
-            .await
-    };
+    let after =
+        async |status, header| call(&client(&[(status, header, ""), SUCCESS]), Request::get).await;
+    let (second, hour) = ("retry-after: 1\r\n", "retry-after: 3600\r\n");
     let begun = Instant::now();
-    assert_eq!(call(429, 1).await, Ok(7));
+    assert_eq!(after(429, second).await, Ok(7));
     assert!(begun.elapsed() >= Duration::from_secs(1));
-    let message = call(429, 3600).await.unwrap_err().to_string();
+    let message = after(429, hour).await.unwrap_err().to_string();
     assert!(message.contains("wait 3600 s"), "{message}");
     // The long `Retry-After` of a maintenance page is ignored.
-    assert_eq!(call(503, 3600).await, Ok(7));
+    assert_eq!(after(503, hour).await, Ok(7));
 }
 
 #[tokio::test]
 async fn nodes_behind_one_proxy_differ_by_their_path_prefix() {
-    let proxy = ScriptedServer::start(vec![response(502, "", ""), success()]);
-    let client = Client::new(&format!("{0}/one,{0}/two/", proxy.url).into()).unwrap();
-    let answer = client
-        .call_with(&Request::get(&["a"]), long_backoff())
-        .await;
-    assert_eq!(answer, Ok(7));
+    let proxy = ScriptedServer::start(&[BAD_GATEWAY, SUCCESS]);
+    let client = client_of(format!("{0}/one,{0}/two/", proxy.url));
+    assert_eq!(call(&client, Request::get).await, Ok(7));
     let expected = ["GET /one/a HTTP/1.1", "GET /two/a HTTP/1.1"];
     assert_eq!(*proxy.requests.lock(), expected);
 }
 
 #[tokio::test]
 async fn a_retry_does_not_wait_for_nodes_that_only_the_proxy_reaches() {
-    let proxy = ScriptedServer::start(vec![response(502, "", ""), success()]);
-    let (client, hidden) = (proxy.client(), ScriptedServer::start(vec![success()]));
-    client.servers.lock().learn(Some("c"), [hidden.url.clone()]);
-    let answer = client
-        .call_with(&Request::get(&["a"]), long_backoff())
-        .await;
-    assert_eq!((answer, hidden.count()), (Ok(7), 0));
+    let client = client(&[BAD_GATEWAY, SUCCESS]);
+    let hidden = ScriptedServer::start(&[SUCCESS]);
+    client.servers.lock().learn(Some("c"), [hidden.url]);
+    assert_eq!(call(&client, Request::get).await, Ok(7));
+    assert!(hidden.requests.lock().is_empty());
 }
 
 #[tokio::test]
 async fn requests_fail_over_to_a_node_that_is_reachable_without_the_proxy() {
     let denied = r#"{"error":{"code":"not_authorized","message":"no"}}"#;
     let whoami = r#"{"admin":false,"login":"off","cluster":"c","time":0,"servers":[]}"#;
-    let overview = [response(403, "", denied), response(200, "", whoami)];
-    let node = ScriptedServer::start([&overview[..], &[success()]].concat());
-    let client = ScriptedServer::start(vec![response(502, "", "")]).client();
-    client.servers.lock().learn(Some("c"), [node.url.clone()]);
-    let request = Request::get(&["a"]);
-    client.ask::<u8>(&request).await.unwrap_err();
+    let node = ScriptedServer::start(&[(403, "", denied), (200, "", whoami), SUCCESS]);
+    let client = client(&[BAD_GATEWAY]);
+    client.servers.lock().learn(Some("c"), [node.url]);
+    client.ask::<u8>(&Request::get(&["a"])).await.unwrap_err();
     client.learn().await;
-    assert_eq!(client.call_with(&request, long_backoff()).await, Ok(7));
+    assert_eq!(call(&client, Request::get).await, Ok(7));
 }
 
 #[tokio::test]
 async fn polls_become_shorter_than_the_timeout_of_the_proxy() {
-    let proxy = ScriptedServer::with_delay(Duration::from_secs(1), vec![response(504, "", "")]);
-    let (client, wait) = (proxy.client(), Duration::from_secs(60));
+    let proxy = serve(|request| {
+        std::thread::sleep(Duration::from_millis(600));
+        request.respond(504, "", "");
+    });
+    let (client, wait) = (client_of(proxy), Duration::from_secs(60));
     assert_eq!(client.poll_wait(wait), wait);
     let error = client.ask::<u8>(&Request::get(&["poll"]).waits(wait)).await;
     assert!(matches!(error, Err(CallError::Proxy(_))));
