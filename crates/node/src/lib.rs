@@ -11,6 +11,8 @@ mod cluster;
 pub mod discovery;
 mod encryption;
 mod error;
+#[cfg(test)]
+mod fixtures;
 mod identity;
 mod join;
 mod kafka;

@@ -190,8 +190,7 @@ fn open(
                 unflushed_bytes_max: MemoryPlan::now().unflushed,
                 ..LogOptions::default()
             };
-            let store = LogStore::open(disk, options, sealer);
-            Arc::new(store?)
+            Arc::new(LogStore::open(disk, options, sealer)?)
         }
         Engine::Sqlite => {
             let store = SqliteStore::open(disk, data, SqliteOptions::default(), sealer);

@@ -87,10 +87,10 @@ pub(super) fn missed_recovery(response: &Result<ProbeResponse, ProbeError>) -> O
 
 #[cfg(test)]
 mod tests {
-    use catalog::{Addresses, Catalog, Command, Registration};
-    use model::{Incarnation, Site, StorageId, Timestamp};
+    use model::{Incarnation, StorageId};
 
     use super::*;
+    use crate::fixtures::{catalog_of, registration};
     use crate::join::Candidate;
 
     const STORAGE: StorageId = StorageId::from_bytes([1; 16]);
@@ -99,28 +99,9 @@ mod tests {
         BootId::from_bytes([n; 16])
     }
 
-    fn catalog() -> Catalog {
-        let mut catalog = Catalog::default();
-        let cluster = ClusterId::from_bytes([9; 16]);
-        catalog.apply(&Command::Found { cluster }).unwrap();
-        let registration = Registration {
-            id: Some(NodeId(3)),
-            site: Site::EVERYWHERE,
-            storage: STORAGE,
-            boot: boot(1),
-            known_boots: Vec::new(),
-            addresses: Addresses::default(),
-            rack: None,
-            holder_is_alive: false,
-            at: Timestamp::default(),
-        };
-        catalog.apply(&Command::Register(registration)).unwrap();
-        catalog
-    }
-
     #[test]
     fn registered_and_waiting_duplicates_are_distinguished() {
-        let catalog = catalog();
+        let catalog = catalog_of(&[registration(1, 3, "")]);
         let known: Option<&Node> = catalog.node(NodeId(3)).map(AsRef::as_ref);
         let at = known.unwrap().incarnation.0;
         let cases = [
@@ -149,7 +130,7 @@ mod tests {
         Ok(ProbeResponse {
             who: Candidate {
                 wanted: None,
-                storage: StorageId::from_bytes([1; 16]),
+                storage: STORAGE,
             },
             stage: Stage::Member(ClusterId::from_bytes([cluster; 16])),
             known: Vec::new(),

@@ -47,27 +47,15 @@ impl From<MessageError> for ProbeError {
 
 impl From<CallError> for ProbeError {
     fn from(error: CallError) -> Self {
-        match error {
-            CallError::Refused(rejection) => {
-                let reason = escaped(&rejection.reason).into_owned();
-                let rejection = Rejection {
-                    reason,
-                    ..rejection
-                };
-                Self {
-                    why: rejection.to_string(),
-                    rejection: Some(rejection),
-                }
+        let (why, rejection) = match error {
+            CallError::Refused(mut rejection) => {
+                rejection.reason = escaped(&rejection.reason).into_owned();
+                (rejection.to_string(), Some(rejection))
             }
-            CallError::Unreachable { reason, .. } => Self {
-                why: reason,
-                rejection: None,
-            },
-            error => Self {
-                why: escaped(&error.to_string()).into_owned(),
-                rejection: None,
-            },
-        }
+            CallError::Unreachable { reason, .. } => (reason, None),
+            error => (escaped(&error.to_string()).into_owned(), None),
+        };
+        Self { why, rejection }
     }
 }
 
@@ -86,13 +74,8 @@ pub(crate) fn probe(
     peer: &PeerAddress,
     request: &ProbeRequest,
 ) -> BoxFuture<'static, Result<ProbeResponse, ProbeError>> {
-    let response = call(
-        peers,
-        peer,
-        Service::Discover,
-        request.encode(),
-        PROBE_TIMEOUT,
-    );
+    let request = request.encode();
+    let response = call(peers, peer, Service::Discover, request, PROBE_TIMEOUT);
     Box::pin(async move { Ok(ProbeResponse::decode(&response.await?)?) })
 }
 

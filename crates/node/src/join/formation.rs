@@ -14,7 +14,6 @@
 //! peers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::time::Duration;
 
 use model::limits::PEERS_SOUGHT_MAX;
@@ -213,8 +212,32 @@ impl Formation {
     }
 
     /// Describes the peers that block a decision, as a text that follows "waiting for".
-    pub(crate) fn waiting(&self) -> WaitReasons<'_> {
-        WaitReasons(self)
+    pub(crate) fn waiting(&self) -> String {
+        let Some(list) = &self.list else {
+            return "the list of peers".to_owned();
+        };
+        let unresolved = list.iter().filter_map(|entry| {
+            let why = entry.addresses.as_ref().err()?;
+            Some(format!("{} ({why})", entry.written))
+        });
+        let blocking = self.peers.iter().filter_map(|(address, peer)| {
+            let why = match &peer.state {
+                PeerState::Nothing => "no answer yet",
+                PeerState::Silence(why) | PeerState::Refusal(why) => why.as_str(),
+                PeerState::Founding => "about to found",
+                PeerState::Unjoined(it) if it.comes_before(&self.me) => {
+                    "ready, and the first to found"
+                }
+                PeerState::Unjoined(_) | PeerState::Ourselves | PeerState::Member(_) => {
+                    return None;
+                }
+            };
+            Some(format!("{address} ({why})"))
+        });
+        match Vec::from_iter(unresolved.chain(blocking)) {
+            reasons if reasons.is_empty() => "the list contains only this node".to_owned(),
+            reasons => reasons.join(", "),
+        }
     }
 
     /// Returns a hint for the operator to append to that description. It may be empty.
@@ -284,10 +307,7 @@ impl Formation {
     /// Records the sender of a probe, and probes it in return without delay.
     fn on_probe(&mut self, request: ProbeRequest) {
         let ProbeRequest { who, address } = request;
-        if who.storage == self.me.storage {
-            return;
-        }
-        if address == self.address {
+        if who.storage == self.me.storage || address == self.address {
             return;
         }
         self.learn(address.clone());
@@ -405,48 +425,6 @@ impl Formation {
             through.push(address.clone());
         }
         Some(Output::Join(cluster, through))
-    }
-}
-
-#[derive(Debug)]
-pub(crate) struct WaitReasons<'a>(&'a Formation);
-
-impl fmt::Display for WaitReasons<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let reasons = self.reasons();
-        if reasons.is_empty() {
-            return f.write_str("the list contains only this node");
-        }
-        f.write_str(&reasons.join(", "))
-    }
-}
-
-impl WaitReasons<'_> {
-    fn reasons(&self) -> Vec<String> {
-        let Some(list) = &self.0.list else {
-            return vec!["the list of peers".to_owned()];
-        };
-        let unknown = list.iter().filter_map(|entry| {
-            let why = entry.addresses.as_ref().err()?;
-            Some(format!("{} ({why})", entry.written))
-        });
-        let reason = |(address, peer): (&PeerAddress, &Peer)| self.reason(address, peer);
-        unknown
-            .chain(self.0.peers.iter().filter_map(reason))
-            .collect()
-    }
-
-    fn reason(&self, address: &PeerAddress, peer: &Peer) -> Option<String> {
-        match &peer.state {
-            PeerState::Ourselves | PeerState::Member(_) => None,
-            PeerState::Nothing => Some(format!("{address} (no answer yet)")),
-            PeerState::Silence(why) | PeerState::Refusal(why) => Some(format!("{address} ({why})")),
-            PeerState::Founding => Some(format!("{address} (about to found)")),
-            PeerState::Unjoined(other) => {
-                let is_first = other.comes_before(&self.0.me);
-                is_first.then(|| format!("{address} (ready, and the first to found)"))
-            }
-        }
     }
 }
 

@@ -99,38 +99,15 @@ wire::coded! { JoinFormat:
 
 #[cfg(test)]
 mod tests {
-    use catalog::{Addresses, Command};
-    use model::{BootId, ClusterId, Site, Timestamp};
 
     use super::super::messages::ProbeRequest;
     use super::*;
-
-    fn registration(storage: u8, id: u16, peer: &str) -> Registration {
-        Registration {
-            id: Some(NodeId(id)),
-            site: Site::EVERYWHERE,
-            storage: StorageId::from_bytes([storage; 16]),
-            boot: BootId::from_bytes([storage; 16]),
-            known_boots: Vec::new(),
-            addresses: Addresses {
-                peer: peer.to_owned(),
-                ..Addresses::default()
-            },
-            rack: None,
-            holder_is_alive: false,
-            at: Timestamp::default(),
-        }
-    }
+    use crate::fixtures::{catalog_of, registration};
 
     #[test]
     fn a_known_node_gets_its_id_and_a_new_one_a_free_id() {
         use IdOffer::{Free, Member};
-        let mut catalog = Catalog::default();
-        let cluster = ClusterId::from_bytes([9; 16]);
-        catalog.apply(&Command::Found { cluster }).unwrap();
-        for member in [registration(1, 0, "b:1"), registration(2, 1, "c:1")] {
-            catalog.apply(&Command::Register(member)).unwrap();
-        }
+        let catalog = catalog_of(&[registration(1, 0, "b:1"), registration(2, 1, "c:1")]);
         let names = BTreeMap::from([(NodeId(0), "B".to_owned())]);
         let cases = [
             ("A", registration(3, 0, "a:1"), Free(NodeId(2))),

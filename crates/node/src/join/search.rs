@@ -82,7 +82,7 @@ impl SharedFormation {
     }
 
     pub(crate) fn waits_for(&self) -> String {
-        self.formation.lock().waiting().to_string()
+        self.formation.lock().waiting()
     }
 
     fn handle(&self, input: Input) {
@@ -188,9 +188,7 @@ impl Search {
                     tracing::info!(%cluster, through = %peer, "joined a cluster");
                     return Ok(Some(SearchOutcome::Joined(outcome)));
                 }
-                Ok(Err(refusal)) => {
-                    return Err(refusal.into());
-                }
+                Ok(Err(refusal)) => return Err(refusal.into()),
                 Err(JoinFailure::Never(why)) => {
                     return Err(StartError::JoinDenied(escaped(&why).into_owned()));
                 }
@@ -206,7 +204,7 @@ impl Search {
     fn report_waiting(&mut self, on_wait: fn(&str)) {
         let (waiting, advice) = {
             let formation = self.seeker.formation.lock();
-            (formation.waiting().to_string(), formation.advice())
+            (formation.waiting(), formation.advice())
         };
         if waiting == self.reported {
             return;
@@ -304,11 +302,8 @@ mod tests {
             list,
             discovery: None,
         };
-        Search::new(
-            seeker,
-            Arc::new(MemoryTransport(Arc::clone(network))),
-            sources,
-        )
+        let transport = Arc::new(MemoryTransport(Arc::clone(network)));
+        Search::new(seeker, transport, sources)
     }
 
     #[tokio::test]

@@ -96,10 +96,7 @@ mod tests {
         ];
         for (found, expected) in cases {
             let parsed = found.iter().map(|text| text.parse().unwrap()).collect();
-            let kept: Vec<String> = of_one_family(parsed)
-                .iter()
-                .map(ToString::to_string)
-                .collect();
+            let kept = Vec::from_iter(of_one_family(parsed).iter().map(ToString::to_string));
             assert_eq!(kept, expected);
         }
     }

@@ -61,47 +61,27 @@ fn registered(id: NodeId, catalog: &Catalog) -> Incarnation {
 
 #[cfg(test)]
 mod tests {
-    use catalog::{Addresses, Command, Registration};
-    use model::{BootId, ClusterId, Site, StorageId, Timestamp};
+    use catalog::Command;
+    use model::BootId;
 
     use super::*;
-
-    fn registration(boot: u8, known: &[u8], peer: &str) -> Command {
-        Command::Register(Registration {
-            id: Some(NodeId(1)),
-            site: Site::EVERYWHERE,
-            storage: StorageId::from_bytes([1; 16]),
-            boot: BootId::from_bytes([boot; 16]),
-            known_boots: known.iter().map(|n| BootId::from_bytes([*n; 16])).collect(),
-            addresses: Addresses {
-                peer: peer.to_owned(),
-                http: "http://h:1".to_owned(),
-            },
-            rack: None,
-            holder_is_alive: false,
-            at: Timestamp::default(),
-        })
-    }
+    use crate::fixtures::{catalog_of, registration};
 
     #[test]
     fn a_hint_is_tried_until_the_node_registers_again() {
-        let mut catalog = Catalog::default();
         let book = AddressBook::default();
         let moved: PeerAddress = "moved:1".parse().unwrap();
-        assert!(book.addresses(NodeId(1), &catalog).is_empty());
-
-        let cluster = ClusterId::from_bytes([9; 16]);
-        catalog.apply(&Command::Found { cluster }).unwrap();
-        catalog.apply(&registration(1, &[], "first:1")).unwrap();
+        assert!(book.addresses(NodeId(1), &Catalog::default()).is_empty());
+        let mut catalog = catalog_of(&[registration(1, 1, "first:1")]);
         assert_eq!(book.addresses(NodeId(1), &catalog), ["first:1"]);
         book.add_hint(NodeId(1), moved, &catalog);
         assert_eq!(book.addresses(NodeId(1), &catalog), ["first:1", "moved:1"]);
         let everywhere = ["first:1", "moved:1"].map(|text| text.parse().unwrap());
         assert!(book.everywhere(&catalog).into_iter().eq(everywhere));
 
-        catalog
-            .apply(&registration(2, &[1], "moved-again:1"))
-            .unwrap();
+        let mut again = registration(1, 1, "moved-again:1");
+        (again.known_boots, again.boot) = (vec![again.boot], BootId::from_bytes([2; 16]));
+        catalog.apply(&Command::Register(again)).unwrap();
         assert_eq!(book.addresses(NodeId(1), &catalog), ["moved-again:1"]);
     }
 }

@@ -38,7 +38,7 @@ struct Router {
 /// Starts accepting peer calls. Raft calls are served at once, so that Raft does not wait for store recovery. Broker
 /// calls wait until the broker is sent through the returned channel.
 pub(crate) fn serve(listener: TcpListener, join: &Join) -> Result<oneshot::Sender<(Rpc, Monitor)>> {
-    let (decode_control_response, broker) = oneshot::channel();
+    let (opened, broker) = oneshot::channel();
     let router = Router {
         control: join.control.clone(),
         links: join.links.clone(),
@@ -46,7 +46,7 @@ pub(crate) fn serve(listener: TcpListener, join: &Join) -> Result<oneshot::Sende
         broker: broker.shared(),
     };
     join.links.peers().serve(listener, Arc::new(router))?;
-    Ok(decode_control_response)
+    Ok(opened)
 }
 
 impl Services for Router {

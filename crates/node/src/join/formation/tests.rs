@@ -35,13 +35,22 @@ const RULES: FormationRules = FormationRules {
     may_stand_alone: true,
 };
 
+const BOOTSTRAP: FormationRules = FormationRules {
+    bootstrap: true,
+    ..RULES
+};
+
+fn node_2(rules: FormationRules) -> Formation {
+    Formation::new(candidate(2), node_address(2), rules, Instant::ZERO)
+}
+
 fn cluster(n: u8) -> ClusterId {
     ClusterId::from_bytes([n; 16])
 }
 
 /// Feeds the inputs to node 2, one per millisecond, and checks its outputs and wait reasons after each.
 fn check(rules: FormationRules, inputs: Vec<Input>, expected: &Expect) {
-    let mut formation = Formation::new(candidate(2), node_address(2), rules, Instant::ZERO);
+    let mut formation = node_2(rules);
     let mut reported = String::new();
     let mut now = Instant::ZERO;
     for input in inputs {
@@ -61,10 +70,7 @@ fn check(rules: FormationRules, inputs: Vec<Input>, expected: &Expect) {
 }
 
 fn shown(output: &Output) -> String {
-    let list = |addresses: &[PeerAddress]| {
-        let hosts: Vec<&str> = addresses.iter().map(PeerAddress::host).collect();
-        hosts.join("+")
-    };
+    let list = |all: &[PeerAddress]| Vec::from_iter(all.iter().map(PeerAddress::host)).join("+");
     match output {
         Output::Probe(peer) => format!("ask {}", peer.host()),
         Output::Found => "FOUND".to_owned(),
@@ -107,20 +113,15 @@ fn probed(n: u8) -> Input {
 
 #[test]
 fn a_lone_node_founds_at_once() {
-    check(
-        RULES,
-        vec![listed(&[])],
-        &expect![[r#"
+    for list in [listed(&[]), listed(&[2])] {
+        check(
+            RULES,
+            vec![list],
+            &expect![[r#"
             [FOUND] waits for the list contains only this node
         "#]],
-    );
-    check(
-        RULES,
-        vec![listed(&[2])],
-        &expect![[r#"
-            [FOUND] waits for the list contains only this node
-        "#]],
-    );
+        );
+    }
 }
 
 #[test]
@@ -206,7 +207,7 @@ fn a_cluster_is_joined_despite_silent_peers() {
 fn peers_of_two_clusters_are_an_error() {
     let members = [1, 3].map(|n| responded(n, Stage::Member(cluster(n)), &[]));
     // Both responses must arrive before the first poll.
-    let mut formation = Formation::new(candidate(2), node_address(2), RULES, Instant::ZERO);
+    let mut formation = node_2(RULES);
     formation.handle(Instant::ZERO, listed(&[1, 3]));
     for member in members {
         formation.handle(Instant::ZERO, member);
@@ -242,19 +243,15 @@ fn probing_and_reported_nodes_become_peers() {
 
 #[test]
 fn bootstrap_probes_every_peer_once() {
-    let rules = FormationRules {
-        bootstrap: true,
-        ..RULES
-    };
     check(
-        rules,
+        BOOTSTRAP,
         vec![listed(&[])],
         &expect![[r#"
             [FOUND] waits for the list contains only this node
         "#]],
     );
     check(
-        rules,
+        BOOTSTRAP,
         vec![listed(&[1, 3]), silent(1), unjoined(3)],
         &expect![[r#"
         [ask n3 ask n1] waits for n1:7946 (no answer yet), n3:7946 (no answer yet)
@@ -264,7 +261,7 @@ fn bootstrap_probes_every_peer_once() {
     );
     let member = responded(1, Stage::Member(cluster(1)), &[]);
     check(
-        rules,
+        BOOTSTRAP,
         vec![listed(&[1, 3]), silent(3), member],
         &expect![[r#"
         [ask n3 ask n1] waits for n1:7946 (no answer yet), n3:7946 (no answer yet)
@@ -278,7 +275,7 @@ fn bootstrap_probes_every_peer_once() {
 fn a_rejected_handshake_blocks_founding() {
     for bootstrap in [false, true] {
         let rules = FormationRules { bootstrap, ..RULES };
-        let mut formation = Formation::new(candidate(2), node_address(2), rules, Instant::ZERO);
+        let mut formation = node_2(rules);
         // Node 3 rejects the handshake, and then goes silent.
         for input in [listed(&[3, 4]), refused(3), unjoined(4), silent(3)] {
             formation.handle(Instant::ZERO, input);
@@ -286,7 +283,7 @@ fn a_rejected_handshake_blocks_founding() {
                 assert!(matches!(output, Output::Probe(_)), "{output:?}");
             }
         }
-        assert_eq!(formation.waiting().to_string(), "n3:7946 (another key)");
+        assert_eq!(formation.waiting(), "n3:7946 (another key)");
         let advice = formation.advice();
         assert_eq!(advice.contains("founds no cluster"), bootstrap);
         assert!(bootstrap || advice.is_empty(), "{advice}");
@@ -299,13 +296,9 @@ fn a_rejected_handshake_blocks_founding() {
 /// A join may fail only because the cluster is electing a controller.
 #[test]
 fn a_busy_cluster_blocks_founding() {
-    let rules = FormationRules {
-        bootstrap: true,
-        ..RULES
-    };
     let member = || responded(1, Stage::Member(cluster(1)), &[]);
     check(
-        rules,
+        BOOTSTRAP,
         vec![
             listed(&[1]),
             member(),
@@ -372,14 +365,14 @@ fn the_old_address_of_a_moved_peer_is_dropped() {
         formation.handle(Instant::ZERO, input);
     }
     assert_eq!(
-        formation.waiting().to_string(),
+        formation.waiting(),
         "elsewhere:7946 (ready, and the first to found), n3:7946 (ready, and the first to found)"
     );
 }
 
 #[test]
 fn a_node_with_the_same_address_gets_no_answer() {
-    let mut formation = Formation::new(candidate(2), node_address(2), RULES, Instant::ZERO);
+    let mut formation = node_2(RULES);
     let mut request = ProbeRequest {
         who: candidate(3),
         address: node_address(2),
@@ -392,7 +385,7 @@ fn a_node_with_the_same_address_gets_no_answer() {
 
 #[test]
 fn probes_back_off_exponentially() {
-    let mut formation = Formation::new(candidate(2), node_address(2), RULES, Instant::ZERO);
+    let mut formation = node_2(RULES);
     formation.handle(Instant::ZERO, listed(&[3]));
     let mut pauses = Vec::new();
     let mut now = Instant::ZERO;

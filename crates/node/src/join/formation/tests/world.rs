@@ -1,5 +1,7 @@
 //! Simulates several nodes on a network that delays, loses and reorders messages.
 
+use model::Rng;
+
 use super::*;
 
 struct World {
@@ -7,7 +9,7 @@ struct World {
     /// Messages in flight, by arrival time and sequence number.
     in_flight: BTreeMap<(Instant, u64), InFlight>,
     sent: u64,
-    random: u64,
+    random: Rng,
     now: Instant,
 }
 
@@ -30,7 +32,7 @@ impl World {
             nodes: Vec::new(),
             in_flight: BTreeMap::new(),
             sent: 0,
-            random: seed,
+            random: Rng::new(seed),
             now: Instant::ZERO,
         };
         for (n, list) in (0..).zip(lists) {
@@ -46,15 +48,8 @@ impl World {
         world
     }
 
-    fn next(&mut self) -> u64 {
-        self.random = self.random.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mixed = (self.random ^ (self.random >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ (mixed >> 31)
-    }
-
     fn delay(&mut self, most_ms: u64) -> Instant {
-        let delay = Duration::from_micros(self.next() % (most_ms * 1000));
+        let delay = Duration::from_micros(self.random.below(most_ms * 1000));
         self.now.after(delay)
     }
 
@@ -68,8 +63,11 @@ impl World {
         peer.host().strip_prefix('n').unwrap().parse().unwrap()
     }
 
+    /// Runs until every node has a cluster, after which none decides anything, but at most for `until`.
     fn run(&mut self, until: Duration) {
-        while self.now < Instant::ZERO.after(until) {
+        while self.now < Instant::ZERO.after(until)
+            && self.nodes.iter().any(|it| it.cluster.is_none())
+        {
             self.now = self.now.after(Duration::from_millis(5));
             for n in 0..self.nodes.len() {
                 self.step(n);
@@ -105,7 +103,7 @@ impl World {
     }
 
     fn arrive(&mut self, what: InFlight) {
-        let lost = self.next().is_multiple_of(10);
+        let lost = self.random.chance(10);
         match what {
             InFlight::Request(from, to) => {
                 let response = if lost { None } else { self.respond(from, to) };
