@@ -204,35 +204,26 @@ mod tests {
     }
 
     #[test]
-    fn every_option_has_its_variable() {
-        let mut nameless = Vec::new();
-        visit(&Cli::command(), &mut nameless);
-        assert_eq!(nameless, Vec::<String>::new());
+    fn every_option_has_an_environment_variable() {
+        let exempt = "help version yes lose-partitions last admin check";
+        let root = Cli::command();
+        for option in all_arguments(&root)
+            .into_iter()
+            .filter(|it| !it.is_positional())
+        {
+            let long = option.get_long().unwrap_or_default();
+            let variable = option.get_env().and_then(OsStr::to_str);
+            let has_variable = variable.is_some_and(|name| name.starts_with("HARK_"));
+            assert!(
+                has_variable || exempt.split(' ').any(|it| it == long),
+                "--{long}"
+            );
+        }
     }
 
-    fn visit(command: &clap::Command, nameless: &mut Vec<String>) {
-        for option in command.get_arguments() {
-            let long = option.get_long().unwrap_or_default();
-            let exempt = option.is_positional()
-                || [
-                    "help",
-                    "version",
-                    "yes",
-                    "lose-partitions",
-                    "last",
-                    "admin",
-                    "check",
-                ]
-                .contains(&long);
-            let named = option
-                .get_env()
-                .is_some_and(|name| name.to_str().unwrap().starts_with("HARK_"));
-            if !exempt && !named {
-                nameless.push(format!("{} --{long}", command.get_name()));
-            }
-        }
-        command
-            .get_subcommands()
-            .for_each(|below| visit(below, nameless));
+    /// Returns the arguments of a command and of all commands below it.
+    pub(super) fn all_arguments(command: &clap::Command) -> Vec<&clap::Arg> {
+        let below = command.get_subcommands().flat_map(all_arguments);
+        command.get_arguments().chain(below).collect()
     }
 }

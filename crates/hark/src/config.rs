@@ -79,12 +79,10 @@ pub(crate) fn load(
     common: CommonOptions,
     values: &mut Values,
 ) -> Outcome<(Settings, ServeOptions)> {
-    let (mut file, table) = common
-        .config
-        .as_deref()
-        .map(ConfigFile::read)
-        .transpose()?
-        .unwrap_or_default();
+    let (mut file, table) = match &common.config {
+        Some(path) => ConfigFile::read(path)?,
+        None => Default::default(),
+    };
     values.add_settings(&table);
     let given = joined(&common.client.server);
     let server_on_command_line = given.clone().filter(|_| common.names_server);
@@ -114,12 +112,11 @@ pub(crate) fn load(
 
 /// Returns the keys of `[serve]`, without the switches that are off.
 fn serve_keys(file: &toml::Table) -> Vec<String> {
-    let serve = file
-        .get("serve")
-        .and_then(toml::Value::as_table)
+    let serve = file.get("serve").and_then(toml::Value::as_table);
+    let set = serve
         .into_iter()
-        .flatten();
-    let set = serve.filter(|(_, value)| value.as_bool() != Some(false));
+        .flatten()
+        .filter(|(_, value)| value.as_bool() != Some(false));
     set.map(|(key, _)| key.clone()).collect()
 }
 
@@ -170,29 +167,20 @@ fn sets_a_secret(line: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write as _;
 
     use expect_test::expect;
 
     use super::*;
 
-    fn written(text: &str) -> tempfile::NamedTempFile {
-        let mut file = tempfile::NamedTempFile::new().unwrap();
-        file.write_all(text.as_bytes()).unwrap();
-        file
-    }
-
     fn load(text: &str, client: ClientOptions) -> Outcome<Settings> {
-        let file = written(text);
-        super::load(
-            CommonOptions {
-                config: Some(file.path().to_owned()),
-                client,
-                ..CommonOptions::default()
-            },
-            &mut Values::default(),
-        )
-        .map(|(settings, _)| settings)
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, text).unwrap();
+        let common = CommonOptions {
+            config: Some(file.path().to_owned()),
+            client,
+            ..CommonOptions::default()
+        };
+        Ok(super::load(common, &mut Values::default())?.0)
     }
 
     #[test]

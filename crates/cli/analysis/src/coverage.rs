@@ -42,21 +42,15 @@ impl Tally {
     }
 
     fn unfinished_senders(&self) -> u64 {
-        let runs = self
-            .senders
-            .keys()
-            .filter_map(|(run, _)| self.runs.get(run));
+        let runs = self.senders.keys().filter_map(|id| self.runs.get(&id.0));
         runs.filter(|run| !run.has_ended).count() as u64
     }
 
     fn unread_messages(&self) -> u64 {
         let mut unread = 0;
         for (id, sender) in &self.senders {
-            let by_sender = Vec::from_iter(
-                self.receivers
-                    .values()
-                    .filter_map(|it| it.by_sender.get(id)),
-            );
+            let receivers = self.receivers.values();
+            let by_sender = Vec::from_iter(receivers.filter_map(|it| it.by_sender.get(id)));
             for (partition, series) in &sender.series {
                 let mut read = Ranges::default();
                 let numbers = by_sender.iter().filter_map(|it| it.numbers.get(partition));

@@ -55,29 +55,22 @@ impl Tally {
 
     /// Checks whether a receiver got every acknowledged message of a sender whose log is known.
     pub(crate) fn has_received_all(&self, receiver: &Receiver, sender: Id) -> bool {
-        let has = |partition, end| {
-            let numbers = receiver
-                .by_sender
-                .get(&sender)
-                .and_then(|it| it.numbers.get(&partition));
-            numbers.map_or(0, |it| it.first_missing(0)) >= end
+        let Some(sent) = self.senders.get(&sender) else {
+            return false;
         };
-        let sender = self.senders.get(&sender);
-        sender.is_some_and(|it| {
-            it.series
-                .iter()
-                .all(|(partition, it)| has(*partition, it.end))
+        let received = receiver.by_sender.get(&sender);
+        sent.series.iter().all(|(partition, series)| {
+            let numbers = received.and_then(|it| it.numbers.get(partition));
+            numbers.map_or(0, |it| it.first_missing(0)) >= series.end
         })
     }
 
     fn delivery(&self, sender: Id, id: Id, receiver: &Receiver) -> Delivery {
         let (nothing, none) = (ReceivedFromSender::default(), Ranges::default());
         let from_sender = receiver.by_sender.get(&sender).unwrap_or(&nothing);
-        let all_series = self.senders.get(&sender).map(|it| &it.series);
-        let has_acknowledged = self
-            .senders
-            .get(&sender)
-            .is_some_and(|it| it.acknowledged > 0);
+        let sent = self.senders.get(&sender);
+        let all_series = sent.map(|it| &it.series);
+        let has_acknowledged = sent.is_some_and(|it| it.acknowledged > 0);
         let is_log_complete = self.runs.get(&sender.0).is_some_and(|run| run.has_ended);
         let mut delivery = Delivery {
             sender: self.name(sender, "sender", ""),
@@ -102,11 +95,11 @@ impl Tally {
             delivery.is_checked |= expected_range.is_some();
             // Also expect every number between two received ones, and from 0 if the receiver read from the beginning.
             let beginning = (receiver.duty == Duty::All).then_some(0..0);
-            let spans = expected_range
-                .into_iter()
-                .chain(numbers.span())
-                .chain(beginning);
-            let Some(all) = spans.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)) else {
+            let spans = [expected_range, numbers.span(), beginning].into_iter();
+            let Some(all) = spans
+                .flatten()
+                .reduce(|a, b| a.start.min(b.start)..a.end.max(b.end))
+            else {
                 continue;
             };
             let missing = all.end - all.start - numbers.count();

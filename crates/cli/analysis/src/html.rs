@@ -79,13 +79,9 @@ impl Report {
         let nines = (0..=4 * POINTS_PER_NINE).map(|it| f64::from(it) / f64::from(POINTS_PER_NINE));
         let lines = ["acknowledged", "delivered"].into_iter().zip(&self.waits);
         let lines = Vec::from_iter(lines.map(|(name, waits)| {
-            Line {
-                name,
-                points: nines
-                    .clone()
-                    .map(|at| (at, waits.quantile(1.0 - 0.1_f64.powf(at))))
-                    .collect(),
-            }
+            let point = |at| (at, waits.quantile(1.0 - 0.1_f64.powf(at)));
+            let points = nines.clone().map(point).collect();
+            Line { name, points }
         }));
         Plot {
             title: "Latency by percentile",
@@ -98,33 +94,24 @@ impl Report {
     }
 
     fn line(&self, name: &'static str, value: impl Fn(&Point) -> Option<f64>) -> Line {
-        let points = self
-            .timeline
-            .iter()
-            .map(|it| (seconds(it.at_ms), value(it)));
-        Line {
-            name,
-            points: points.collect(),
-        }
+        let point = |it: &Point| (seconds(it.at_ms), value(it));
+        let points = self.timeline.iter().map(point).collect();
+        Line { name, points }
     }
 
     fn over_time(&self, title: &'static str, y: Axis, lines: Vec<Line>) -> Plot<'_> {
         let (outages, faults) = (self.outages.iter(), self.faults.iter());
-        let last = self
-            .timeline
-            .last()
-            .map_or(0, |it| it.at_ms + self.step_ms / 2);
+        let bands = outages.map(|it| (seconds(it.from_ms), seconds(it.to_ms)));
+        let marks = faults.map(|it| (seconds(it.at_ms), it.what.as_str()));
+        let last = self.timeline.last();
+        let last = last.map_or(0, |it| it.at_ms + self.step_ms / 2);
         Plot {
             title,
             x: Axis::linear(seconds(last.min(self.duration_ms)), " s"),
             y,
             lines,
-            bands: outages
-                .map(|it| (seconds(it.from_ms), seconds(it.to_ms)))
-                .collect(),
-            marks: faults
-                .map(|it| (seconds(it.at_ms), it.what.as_str()))
-                .collect(),
+            bands: bands.collect(),
+            marks: marks.collect(),
         }
     }
 }

@@ -10,8 +10,9 @@ const WAIT_MAX: u64 = 3_600_000_000;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LatencyHistogram(Option<Histogram<u64>>);
 
+/// Latency percentiles in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
-pub(crate) struct Percentiles {
+pub struct Percentiles {
     pub p50: f64,
     pub p90: f64,
     pub p99: f64,

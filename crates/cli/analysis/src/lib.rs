@@ -22,6 +22,7 @@ mod tally;
 mod tests;
 mod timeline;
 
+pub use latency::Percentiles;
 pub use log::LogError;
 pub use ranges::Ranges;
 pub use report::{Report, Verdict};

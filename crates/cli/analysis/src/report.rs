@@ -107,7 +107,7 @@ impl Tally {
         let began = self.runs.values().map(|it| it.start.at).min().unwrap_or(0);
         let ended = self.runs.values().map(|it| it.last).max().unwrap_or(0);
         let millis = |time: u64| time.saturating_sub(began) / 1000;
-        let senders = || self.senders.values();
+        let (senders, receivers) = (|| self.senders.values(), || self.receivers.values());
         let sum = |of: fn(&Sender) -> u64| senders().map(of).fold(0, u64::saturating_add);
         let mut sending = Ranges::default();
         for active in senders().filter_map(|it| it.active.clone()) {
@@ -117,13 +117,8 @@ impl Tally {
         let mut waits = [LatencyHistogram::default(), LatencyHistogram::default()];
         let [acknowledgements, deliveries] = &mut waits;
         senders().for_each(|it| acknowledgements.add(&it.waits));
-        self.receivers
-            .values()
-            .for_each(|it| deliveries.add(&it.waits));
-        let following = self
-            .receivers
-            .values()
-            .filter(|it| it.waits.quantile(0.0).is_some());
+        receivers().for_each(|it| deliveries.add(&it.waits));
+        let following = receivers().filter(|it| it.waits.quantile(0.0).is_some());
         let outage = |it: std::ops::Range<u64>| Outage {
             from_ms: millis(it.start),
             to_ms: millis(it.end),
@@ -142,24 +137,12 @@ impl Tally {
             unavailable_ms: self.outages.count() / 1000,
             outages: self.outages.runs().map(outage).collect(),
             faults: self.fault_rows(began),
-            senders: self
-                .senders
-                .iter()
-                .map(|(id, it)| self.sender_row(*id, it))
-                .collect(),
-            receivers: self
-                .receivers
-                .iter()
-                .map(|(id, it)| self.receiver_row(*id, it))
-                .collect(),
+            senders: self.senders.iter().map(|it| self.sender_row(it)).collect(),
+            receivers: Vec::from_iter(self.receivers.iter().map(|it| self.receiver_row(it))),
             deliveries: pairs,
             problems: self.problems.clone(),
             unchecked,
-            strange: self
-                .strange
-                .iter()
-                .flat_map(|it| it.values().cloned())
-                .collect(),
+            strange: Vec::from_iter(self.strange.iter().flat_map(|it| it.values().cloned())),
             step_ms: self.timeline.step_ms(),
             timeline: self.timeline.points(began, ended, following.count()),
             waits,
@@ -208,7 +191,7 @@ impl Tally {
         faults.iter().zip(next).map(row).collect()
     }
 
-    fn sender_row(&self, id: Id, sender: &Sender) -> SenderRow {
+    fn sender_row(&self, (&id, sender): (&Id, &Sender)) -> SenderRow {
         SenderRow {
             name: self.name(id, "sender", ""),
             node: sender.node.clone(),
@@ -219,7 +202,7 @@ impl Tally {
         }
     }
 
-    fn receiver_row(&self, id: Id, receiver: &Receiver) -> ReceiverRow {
+    fn receiver_row(&self, (&id, receiver): (&Id, &Receiver)) -> ReceiverRow {
         let numbers = receiver
             .by_sender
             .values()

@@ -9,6 +9,7 @@ use crate::timeline::Point;
 
 /// Maximum width of the throughput sparkline, in characters.
 const SPARKS_MAX: usize = 60;
+const SPARKS: &str = "·▁▂▃▄▅▆▇█";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Section {
@@ -77,23 +78,14 @@ impl Report {
 
     /// Returns a sparkline of acknowledged throughput, followed by the peak rate.
     pub fn sparkline(&self) -> Option<String> {
-        let steps = self
-            .timeline
-            .chunks(self.timeline.len().div_ceil(SPARKS_MAX).max(1));
+        let width = self.timeline.len().div_ceil(SPARKS_MAX).max(1);
         let mean = |steps: &[Point]| {
-            steps
-                .iter()
-                .map(|it| it.acknowledged_per_second)
-                .sum::<f64>()
-                / steps.len() as f64
+            let rates = steps.iter().map(|it| it.acknowledged_per_second);
+            rates.sum::<f64>() / steps.len() as f64
         };
-        let rates = Vec::from_iter(steps.map(mean));
+        let rates = Vec::from_iter(self.timeline.chunks(width).map(mean));
         let highest = rates.iter().copied().fold(0.0, f64::max);
-        let bar = |rate: &f64| {
-            "·▁▂▃▄▅▆▇█"
-                .chars()
-                .nth((rate / highest * 8.0).ceil() as usize)
-        };
+        let bar = |rate: &f64| SPARKS.chars().nth((rate / highest * 8.0).ceil() as usize);
         let bars: String = rates.iter().filter_map(bar).collect();
         (highest > 0.0).then(|| format!("{bars} up to {} per second", grouped(highest as u64)))
     }
@@ -157,43 +149,30 @@ impl Report {
             };
             let [received, missing, duplicated, reordered] =
                 [it.received, it.missing, it.duplicated, it.reordered].map(grouped);
+            let sender = it.sender.clone();
+            let receiver = labels
+                .get(&it.receiver)
+                .map_or(&it.receiver, |it| it)
+                .clone();
             [
-                it.sender.clone(),
-                labels
-                    .get(&it.receiver)
-                    .map_or(&it.receiver, |it| it)
-                    .clone(),
-                result,
-                received,
-                missing,
-                duplicated,
-                reordered,
+                sender, receiver, result, received, missing, duplicated, reordered,
             ]
         })
     }
 
     fn fault_table(&self) -> Section {
-        section(
-            "Faults",
-            ["fault", "after", "without service"],
-            &self.faults,
-            |it| {
-                [
-                    it.what.clone(),
-                    seconds(it.at_ms),
-                    seconds(it.unavailable_ms),
-                ]
-            },
-        )
+        let header = ["fault", "after", "without service"];
+        section("Faults", header, &self.faults, |it| {
+            let [after, unavailable] = [it.at_ms, it.unavailable_ms].map(seconds);
+            [it.what.clone(), after, unavailable]
+        })
     }
 
     fn outage_table(&self) -> Section {
-        section(
-            "Times without service",
-            ["from", "to", "length"],
-            &self.outages,
-            |it| [it.from_ms, it.to_ms, it.to_ms - it.from_ms].map(seconds),
-        )
+        let header = ["from", "to", "length"];
+        section("Times without service", header, &self.outages, |it| {
+            [it.from_ms, it.to_ms, it.to_ms - it.from_ms].map(seconds)
+        })
     }
 
     fn sender_table(&self) -> Section {
@@ -209,17 +188,9 @@ impl Report {
         section("Senders", header, &self.senders, |it| {
             let [p50, p99, max] = cells(it.acknowledgement_ms);
             let [acknowledged, open] = [it.acknowledged, it.unacknowledged].map(grouped);
-            [
-                it.name.clone(),
-                it.node_name
-                    .as_ref()
-                    .map_or_else(|| it.node.clone(), |name| format!("node {name}")),
-                acknowledged,
-                open,
-                p50,
-                p99,
-                max,
-            ]
+            let named = it.node_name.as_ref().map(|name| format!("node {name}"));
+            let node = named.unwrap_or_else(|| it.node.clone());
+            [it.name.clone(), node, acknowledged, open, p50, p99, max]
         })
     }
 
@@ -237,57 +208,31 @@ impl Report {
             let [p50, p99, max] = cells(it.delivery_ms);
             let [received, corrupted, foreign] =
                 [it.received, it.corrupted, it.foreign].map(grouped);
-            [
-                it.label.clone(),
-                received,
-                corrupted,
-                foreign,
-                p50,
-                p99,
-                max,
-            ]
+            let label = it.label.clone();
+            [label, received, corrupted, foreign, p50, p99, max]
         })
     }
 
     fn strange_table(&self) -> Section {
         let header = ["kind", "partition", "offset", "key", "message"];
-        section(
-            "Examples of corrupted and foreign messages",
-            header,
-            &self.strange,
-            |it| {
-                let kind = if it.is_corrupted {
-                    "corrupted"
-                } else {
-                    "foreign"
-                };
-                let (partition, offset) = (it.partition.to_string(), it.offset.to_string());
-                [
-                    kind.to_owned(),
-                    partition,
-                    offset,
-                    it.key.clone(),
-                    it.message.clone(),
-                ]
-            },
-        )
+        let title = "Examples of corrupted and foreign messages";
+        section(title, header, &self.strange, |it| {
+            let kind = if it.is_corrupted {
+                "corrupted"
+            } else {
+                "foreign"
+            };
+            let (partition, offset) = (it.partition.to_string(), it.offset.to_string());
+            [kind, &partition, &offset, &it.key, &it.message].map(str::to_owned)
+        })
     }
 
     fn run_table(&self) -> Section {
-        section(
-            "Runs",
-            ["command", "topic", "setup", "log"],
-            &self.runs,
-            |it| {
-                let end = if it.has_ended { "" } else { " (ends early)" };
-                [
-                    it.command.clone(),
-                    it.topic.clone(),
-                    it.setup.clone(),
-                    format!("{}{end}", it.log),
-                ]
-            },
-        )
+        let header = ["command", "topic", "setup", "log"];
+        section("Runs", header, &self.runs, |it| {
+            let log = it.log.clone() + if it.has_ended { "" } else { " (ends early)" };
+            [it.command.clone(), it.topic.clone(), it.setup.clone(), log]
+        })
     }
 }
 

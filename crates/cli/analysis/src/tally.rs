@@ -153,8 +153,10 @@ impl Tally {
                 partition,
                 count,
             } => {
-                self.sender(run, *sender)
-                    .on_unacknowledged(*partition, *count);
+                let sender = self.sender(run, *sender);
+                add(&mut sender.unacknowledged, *count);
+                let series = sender.series.entry(*partition).or_default();
+                add(&mut series.unacknowledged, *count);
                 self.timeline.at(*at);
                 self.waited(*since..*at);
                 return Some(*at);
@@ -201,23 +203,17 @@ impl Tally {
 
     fn on_received(&mut self, run: u32, messages: &Received) {
         if !messages.waits.is_empty() {
-            self.timeline
-                .at(messages.at)
-                .delivered
-                .note(&messages.waits);
+            let step = self.timeline.at(messages.at);
+            step.delivered.note(&messages.waits);
         }
         let receiver = self.receiver(run, messages.receiver);
         receiver.waits.note(&messages.waits);
         let from_sender = receiver.by_sender.entry((messages.run, messages.sender));
         let from_sender = from_sender.or_default();
-        let (first, end) = (
-            messages.first,
-            messages.first.saturating_add(messages.count),
-        );
-        let highest = from_sender
-            .highest
-            .entry((messages.partition, messages.log));
-        let highest = highest.or_default();
+        let first = messages.first;
+        let end = first.saturating_add(messages.count);
+        let log = (messages.partition, messages.log);
+        let highest = from_sender.highest.entry(log).or_default();
         let turn = (*highest).clamp(first, end);
         *highest = end.max(*highest);
         let numbers = from_sender.numbers.entry(messages.partition).or_default();
@@ -251,16 +247,6 @@ impl Tally {
     fn receiver(&mut self, run: u32, number: u32) -> &mut Receiver {
         let unknown = || Receiver::new("", Duty::Own, 0);
         self.receivers.entry((run, number)).or_insert_with(unknown)
-    }
-}
-
-impl Sender {
-    fn on_unacknowledged(&mut self, partition: u32, count: u64) {
-        add(&mut self.unacknowledged, count);
-        add(
-            &mut self.series.entry(partition).or_default().unacknowledged,
-            count,
-        );
     }
 }
 

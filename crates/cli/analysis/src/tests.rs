@@ -47,10 +47,7 @@ fn batch(second: u64, wait: u64) -> Event {
 
 /// Returns the log of run 1, which sends the numbers 0 to 99 in ten seconds and ends.
 fn sending() -> Vec<Event> {
-    let end = Event::End {
-        at: T + 10 * SECOND,
-    };
-    killed_sender().into_iter().chain([end]).collect()
+    killed_sender().into_iter().chain([end(10)]).collect()
 }
 
 fn killed_sender() -> Vec<Event> {
@@ -72,6 +69,22 @@ fn received(&(log, first, end): &(u32, u64, u64)) -> Event {
     })
 }
 
+/// Returns the event of a sender that gives up on messages that it has tried to send for these seconds.
+fn given_up(count: u64, seconds: std::ops::Range<u64>) -> Event {
+    Event::Unacknowledged {
+        at: T + seconds.end * SECOND,
+        since: T + seconds.start * SECOND,
+        sender: 0,
+        partition: 0,
+        count,
+    }
+}
+
+fn end(second: u64) -> Event {
+    let at = T + second * SECOND;
+    Event::End { at }
+}
+
 fn stopped(second: u64) -> Event {
     Event::Stopped {
         at: T + second * SECOND,
@@ -87,9 +100,8 @@ fn text(events: &[Event]) -> String {
 fn report(logs: &[&[Event]]) -> Report {
     let mut tally = Tally::default();
     for (number, log) in logs.iter().enumerate() {
-        tally
-            .read(&format!("log{number}"), text(log).as_bytes())
-            .unwrap();
+        let name = format!("log{number}");
+        tally.read(&name, text(log).as_bytes()).unwrap();
     }
     tally.report()
 }
@@ -183,19 +195,13 @@ fn only_what_was_checked_is_called_correct() {
     let whole = || reading(2, &[(0, 0, 100)], Some(20));
     let too_many = || reading(2, &[(0, 0, 110)], Some(20));
     let mut gave_up = sending();
-    gave_up.push(Event::Unacknowledged {
-        at: T,
-        since: T,
-        sender: 0,
-        partition: 0,
-        count: 10,
-    });
+    gave_up.push(given_up(10, 0..0));
     let mut with_unknown_sender = whole();
     with_unknown_sender.push(received(&(0, 0, 5)));
     if let Some(Event::Received(messages)) = with_unknown_sender.last_mut() {
         messages.run = 9;
     }
-    let unread = vec![start(3, "other"), batch(0, 1), Event::End { at: T }];
+    let unread = vec![start(3, "other"), batch(0, 1), end(0)];
     let cases = [
         vec![sending(), whole()],
         vec![gave_up, too_many()],
@@ -206,7 +212,7 @@ fn only_what_was_checked_is_called_correct() {
         vec![sending(), with_unknown_sender],
         vec![killed_sender(), too_many()],
         vec![sending(), too_many()],
-        vec![vec![start(1, "t"), Event::End { at: T }], whole()],
+        vec![vec![start(1, "t"), end(0)], whole()],
     ];
     let headline = |logs: Vec<Vec<Event>>| {
         report(&Vec::from_iter(logs.iter().map(Vec::as_slice))).headline() + "\n"
@@ -244,20 +250,9 @@ fn outages_count_once_and_belong_to_the_preceding_fault() {
         at: T + second * SECOND,
         what: what.to_owned(),
     };
-    let given_up = Event::Unacknowledged {
-        at: T + 9 * SECOND,
-        since: T + 8 * SECOND,
-        sender: 0,
-        partition: 0,
-        count: 7,
-    };
     let waits = [(0, 499_999), (2, 2 * SECOND), (3, 2 * SECOND)];
-    let mut log = vec![
-        start(1, "t"),
-        fault(1, "killed"),
-        fault(7, "paused"),
-        given_up,
-    ];
+    let mut log = vec![start(1, "t"), fault(1, "killed"), fault(7, "paused")];
+    log.push(given_up(7, 8..9));
     log.extend(waits.map(|(second, wait)| batch(second, wait)));
     let report = serde_json::to_value(report(&[&log])).unwrap();
     let of_faults = report["faults"].as_array().unwrap().iter();
@@ -279,17 +274,11 @@ fn outages_count_once_and_belong_to_the_preceding_fault() {
 fn a_long_run_has_long_steps_and_loses_no_message_in_them() {
     let mut log = vec![start(1, "t")];
     log.extend((0..3600).map(|second| batch(second, 1000 * (1 + second % 100))));
-    log.push(Event::End {
-        at: T + 3600 * SECOND,
-    });
+    log.push(end(3600));
     let report = report(&[&log]);
     assert_eq!((report.step_ms, report.timeline.len()), (16_000, 225));
-    assert!(
-        report
-            .timeline
-            .iter()
-            .all(|it| it.acknowledged_per_second == 10.0)
-    );
+    let mut points = report.timeline.iter();
+    assert!(points.all(|it| it.acknowledged_per_second == 10.0));
     let percentiles = report.acknowledgement_ms.unwrap();
     for (found, exact) in [
         (percentiles.p50, 50.0),

@@ -1,13 +1,13 @@
 //! The commands that change a fleet: `start`, `restart`, `upgrade` and `clean`.
 
 use std::fs::File;
-use std::io::{IsTerminal as _, Read as _, stderr, stdin};
+use std::io::Read as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::note;
-use terminal::prompt::prompt;
+use terminal::prompt::{is_interactive, prompt};
 use terminal::text::counted;
 use terminal::units::Span;
 
@@ -21,16 +21,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that a host waits for dpkg's lock during a rolling upgrade. After that, all nodes are checked again.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 
-pub(crate) fn start(session: &mut Session<'_>) -> Outcome {
-    bring_up(session, &Step::Start)
-}
-
-pub(crate) fn restart(session: &mut Session<'_>) -> Outcome {
-    bring_up(session, &Step::Restart)
-}
-
 /// Starts all nodes before waiting for any, because a node is not ready without a majority.
-fn bring_up(session: &mut Session<'_>, step: &Step) -> Outcome {
+pub(crate) fn bring_up(session: &mut Session<'_>, step: &Step) -> Outcome {
     let hosts = session.selected.clone();
     let results = session.run_step(&hosts, step, |result| !result.is_ok())?;
     let started = results.iter().filter(|result| result.is_ok());
@@ -138,18 +130,16 @@ pub(crate) fn clean(session: &mut Session<'_>, is_confirmed: bool) -> Outcome {
 }
 
 fn confirm(hosts: &[&Host]) -> Outcome {
-    let (count, names) = (
-        counted(hosts.len() as u64, "node"),
-        names(hosts.iter().copied()),
-    );
+    let count = counted(hosts.len() as u64, "node");
+    let names = names(hosts.iter().copied());
     let warning = format!(
         "This stops {count} ({names}), and permanently deletes all messages, topics and users there."
     );
-    if !(stdin().is_terminal() && stderr().is_terminal()) {
+    if !is_interactive() {
         return Err(Failure::usage(format!("{warning} To confirm, add --yes.")));
     }
     match prompt(&format!("{warning} Type 'delete' to confirm:"))?.trim() {
         "delete" => Ok(()),
-        _ => Err(Failure::new(Exit::Refused, "nothing was deleted")),
+        _ => Err(Failure::refused("nothing was deleted")),
     }
 }

@@ -152,6 +152,7 @@ impl Host {
         };
         let is_variable =
             |name: &&String| is_word(name, b"_") && !name.starts_with(char::is_numeric);
+        let mut texts = self.env.values().chain(&self.dir);
         let is_option = |it: &&String| {
             it.split_once(['=', ' '])
                 .is_some_and(|(name, _)| is_word(name, b""))
@@ -171,12 +172,7 @@ impl Host {
             Err(format!(
                 "ssh option '{option}': write NAME=VALUE, as in IdentityFile=key.pem"
             ))
-        } else if self
-            .env
-            .values()
-            .chain(&self.dir)
-            .any(|it| it.contains('\0'))
-        {
+        } else if texts.any(|it| it.contains('\0')) {
             Err("env and dir cannot hold a zero byte".to_owned())
         } else if self.dir.as_ref().is_some_and(String::is_empty) {
             Err("dir is empty".to_owned())

@@ -36,10 +36,10 @@ pub fn run(args: &FleetArgs, settings: &Settings) -> Outcome {
     }
     let outcome = match &args.command {
         FleetCommand::Status => inspect::status(&mut session),
-        FleetCommand::Start => changes::start(&mut session),
+        FleetCommand::Start => changes::bring_up(&mut session, &Step::Start),
         FleetCommand::Stop => session.run_on_selected(&Step::Stop),
         FleetCommand::Restart { rolling: true } => changes::roll(&mut session, &Step::Restart),
-        FleetCommand::Restart { rolling: false } => changes::restart(&mut session),
+        FleetCommand::Restart { rolling: false } => changes::bring_up(&mut session, &Step::Restart),
         FleetCommand::Upgrade { program } => changes::upgrade(&mut session, program),
         FleetCommand::Logs(logs) => inspect::logs(&mut session, logs),
         FleetCommand::Clean { yes } => changes::clean(&mut session, *yes),

@@ -76,11 +76,8 @@ impl<'a> Session<'a> {
     ) -> Outcome<Vec<StepResult<'a>>> {
         if self.is_dry {
             for host in hosts {
-                self.line(
-                    host,
-                    true,
-                    &format!("{}: {}", host.destination, step.described(host)),
-                )?;
+                let plan = format!("{}: {}", host.destination, step.described(host));
+                self.line(host, true, &plan)?;
             }
             return Ok(Vec::new());
         }
@@ -108,12 +105,8 @@ impl<'a> Session<'a> {
     }
 
     pub(crate) fn label(&self, host: &Host) -> String {
-        let width = self
-            .all
-            .iter()
-            .map(|host| host.name.len())
-            .max()
-            .unwrap_or(0);
+        let widths = self.all.iter().map(|host| host.name.len());
+        let width = widths.max().unwrap_or(0);
         format!("{:width$}  ", host.name)
     }
 

@@ -63,15 +63,9 @@ impl Step {
         script += &format!("export HARK_HOST={}\n", quoted(&host.name));
         script += &match &host.dir {
             Some(dir) => {
-                let peers = host
-                    .peers
-                    .as_ref()
-                    .filter(|_| matches!(self, Self::Start | Self::Restart | Self::Install { .. }));
-                format!(
-                    "dir={}\npeers={}\n{PROCESS}",
-                    quoted(dir),
-                    quoted(peers.map_or("", |it| it))
-                )
+                let starts = matches!(self, Self::Start | Self::Restart | Self::Install { .. });
+                let peers = host.peers.as_deref().filter(|_| starts).unwrap_or("");
+                format!("dir={}\npeers={}\n{PROCESS}", quoted(dir), quoted(peers))
             }
             None => SERVICE.to_owned(),
         };
@@ -94,14 +88,8 @@ impl Step {
             Self::Wait(time) => format!("step_wait {}", time.0.as_secs()),
             Self::Stop => "step_stop".to_owned(),
             Self::Restart => "step_restart".to_owned(),
-            Self::Upload(upload) => {
-                let kind = if upload.is_package {
-                    "package"
-                } else {
-                    "program"
-                };
-                format!("step_upload {kind} {}", upload.bytes)
-            }
+            Self::Upload(it) if it.is_package => format!("step_upload package {}", it.bytes),
+            Self::Upload(it) => format!("step_upload program {}", it.bytes),
             Self::Install { lock_wait, timeout } => {
                 format!(
                     "step_install {} {}",

@@ -9,9 +9,9 @@ use files::data_directory::is_data_directory;
 use harness::{DetachedProcess, Node, Program, Signal};
 use model::NodeId;
 use serde::{Deserialize, Serialize};
-use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::note;
-use terminal::text::{counted, quoted};
+use terminal::text::{counted, joined, quoted};
 
 use super::{DIR_DEFAULT, kafka, variables};
 
@@ -59,14 +59,11 @@ pub struct LocalNode {
 impl LocalCluster {
     pub fn open(dir: &Path) -> Outcome<Self> {
         Self::read(dir)?.ok_or_else(|| {
-            Failure::new(
-                Exit::NotFound,
-                format!(
-                    "there is no local cluster in {}; start one with `{}`, or name another --dir",
-                    dir.display(),
-                    command(dir, "up")
-                ),
-            )
+            Failure::not_found(format!(
+                "there is no local cluster in {}; start one with `{}`, or name another --dir",
+                dir.display(),
+                command(dir, "up")
+            ))
         })
     }
 
@@ -100,6 +97,11 @@ impl LocalCluster {
 
     pub fn nodes(&self) -> impl Iterator<Item = &LocalNode> {
         self.content.nodes.iter().filter(|node| !node.removed)
+    }
+
+    pub(crate) fn ids(&self, is_wanted: fn(&LocalNode) -> bool) -> Vec<NodeId> {
+        let wanted = self.nodes().filter(|node| is_wanted(node));
+        wanted.map(LocalNode::id).collect()
     }
 
     pub fn node(&self, id: NodeId) -> Outcome<&LocalNode> {
@@ -138,35 +140,27 @@ impl LocalCluster {
         inherited.retain(|name| is_first || name != kafka::VARIABLE);
         node.warn_of_missing(&inherited);
         program.variables = inherited.iter().map(Into::into).collect();
-        let peers: Vec<String> = self.nodes().map(|node| node.peer.to_string()).collect();
+        let peers = joined(self.nodes().map(|node| node.peer), ",");
         let mut serve = Node::new(program, &self.data(node), node.http, node.peer)?;
-        serve.join(node.id.into(), &peers.join(","));
+        serve.join(node.id.into(), &peers);
         serve.options(&self.content.serve);
         if is_first {
-            let StateFile {
-                nodes,
-                serve: options,
-            } = &self.content;
+            let (nodes, options) = (&self.content.nodes, &self.content.serve);
             serve.options(kafka::default_options(nodes, options, &inherited));
         }
         let process = DetachedProcess::start(&mut serve.command(), &self.output_file(node))?;
-        if let Some(node) = self.content.nodes.iter_mut().find(|node| node.id() == id) {
-            node.variables = inherited;
-        }
-        self.set_process(id, Some(process))
+        self.update(id, |node| {
+            (node.process, node.variables) = (Some(process), inherited);
+        })
     }
 
-    pub fn forget_process(&mut self, id: NodeId) -> Outcome {
-        self.set_process(id, None)
+    pub(crate) fn forget_process(&mut self, id: NodeId) -> Outcome {
+        self.update(id, |node| node.process = None)
     }
 
     /// Records that a node was removed from the cluster, so that it is not started again.
     pub(crate) fn mark_removed(&mut self, id: NodeId) -> Outcome {
-        let nodes = self.content.nodes.iter_mut();
-        for node in nodes.filter(|node| node.id() == id) {
-            (node.removed, node.process) = (true, None);
-        }
-        self.write()
+        self.update(id, |node| (node.removed, node.process) = (true, None))
     }
 
     /// Deletes the nodes' files and the state file. Leaves other files in the directory alone.
@@ -209,22 +203,18 @@ impl LocalCluster {
             .while_doing(format_args!("write {}", path.display()))
     }
 
-    fn set_process(&mut self, id: NodeId, process: Option<DetachedProcess>) -> Outcome {
+    fn update(&mut self, id: NodeId, change: impl FnOnce(&mut LocalNode)) -> Outcome {
         let unknown = self.unknown(id);
         let node = self.content.nodes.iter_mut().find(|node| node.id() == id);
-        node.ok_or(unknown)?.process = process;
+        change(node.ok_or(unknown)?);
         self.write()
     }
 
     fn unknown(&self, id: impl std::fmt::Display) -> Failure {
-        let known: Vec<String> = self.nodes().map(|node| node.id.to_string()).collect();
-        Failure::new(
-            Exit::NotFound,
-            format!(
-                "the local cluster has no node {id}; it has {}",
-                known.join(", ")
-            ),
-        )
+        let known = joined(self.nodes().map(|node| node.id), ", ");
+        Failure::not_found(format!(
+            "the local cluster has no node {id}; it has {known}"
+        ))
     }
 
     fn check_same(&self, nodes: Option<u16>, base_port: Option<u16>) -> Outcome {
@@ -234,16 +224,13 @@ impl LocalCluster {
         let other_count = nodes.is_some_and(|nodes| ![count, created].contains(&nodes.into()));
         let other_port = base_port.is_some() && base_port != base;
         if other_count || other_port {
-            return Err(Failure::new(
-                Exit::Refused,
-                format!(
-                    "{} holds a cluster of {} from port {} on; use another --dir, or remove it with `{}`",
-                    self.dir.display(),
-                    counted(count as u64, "node"),
-                    base.unwrap_or_default(),
-                    self.command("down --wipe --yes")
-                ),
-            ));
+            return Err(Failure::refused(format!(
+                "{} holds a cluster of {} from port {} on; use another --dir, or remove it with `{}`",
+                self.dir.display(),
+                counted(count as u64, "node"),
+                base.unwrap_or_default(),
+                self.command("down --wipe --yes")
+            )));
         }
         Ok(())
     }
@@ -273,10 +260,9 @@ impl LocalNode {
             bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
         };
         match [&self.http, &self.peer].into_iter().find(is_used) {
-            Some(address) => Err(Failure::new(
-                Exit::Refused,
-                format!("{address} is in use: stop what listens there, or {or}"),
-            )),
+            Some(address) => Err(Failure::refused(format!(
+                "{address} is in use: stop what listens there, or {or}"
+            ))),
             None => Ok(()),
         }
     }
@@ -287,17 +273,24 @@ impl LocalNode {
     }
 
     pub fn is_running(&self) -> bool {
-        self.process
-            .as_ref()
-            .is_some_and(DetachedProcess::is_running)
+        self.pid().is_some()
     }
 
     pub fn signal(&self, signal: Signal) -> Outcome {
         self.process.as_ref().map_or(Ok(()), |it| it.signal(signal))
     }
 
+    /// Waits for the process to exit, and kills it if it has not after `timeout`.
+    pub fn kill_after(&self, timeout: Duration) -> Outcome {
+        if !self.wait_for_exit(timeout) {
+            self.signal(Signal::KILL)?;
+            self.wait_for_exit(timeout);
+        }
+        Ok(())
+    }
+
     /// Waits for the process to exit. Returns false on timeout.
-    pub fn wait_for_exit(&self, timeout: Duration) -> bool {
+    pub(crate) fn wait_for_exit(&self, timeout: Duration) -> bool {
         self.process
             .as_ref()
             .is_none_or(|process| process.wait_for_exit(timeout))
@@ -312,7 +305,7 @@ fn layout(nodes: u16, base_port: u16) -> Outcome<Vec<LocalNode>> {
         )));
     }
     let highest = base_port.checked_add(PEER_PORT_STEP + nodes);
-    if base_port == 0 || highest.is_none() || nodes > PEER_PORT_STEP {
+    if base_port == 0 || highest.is_none() {
         return Err(Failure::usage(format!(
             "--base-port {base_port}: {nodes} nodes need the ports from there on, and those {PEER_PORT_STEP} above"
         )));
@@ -346,7 +339,7 @@ fn check_no_node(dir: &Path) -> Outcome {
         "{} is the data directory of a node; name another --dir for the local cluster",
         dir.display()
     );
-    Err(Failure::new(Exit::Refused, why))
+    Err(Failure::refused(why))
 }
 
 fn ignore_not_found(done: io::Result<()>) -> Outcome {
@@ -360,6 +353,8 @@ fn ignore_not_found(done: io::Result<()>) -> Outcome {
 
 #[cfg(test)]
 mod tests {
+    use terminal::exit::Exit;
+
     use super::*;
 
     #[test]

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use harness::{formation_obstacle, was_removed};
 use http_api::{ClusterAnswer, StatusAnswer};
 use model::NodeId;
-use terminal::exit::{Exit, Failure, Outcome};
+use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 
 use super::cluster::{LocalCluster, LocalNode};
@@ -37,14 +37,11 @@ pub async fn wait(cluster: &mut LocalCluster, timeout: Duration) -> Outcome {
         }
         let first = cluster.nodes().next().map_or(NodeId(0), LocalNode::id);
         if begun.elapsed() >= timeout {
-            return Err(Failure::new(
-                Exit::Timeout,
-                format!(
-                    "the cluster has not formed within {timeout:?}: {obstacle}; look with `{}` and `{}`",
-                    cluster.command("status"),
-                    cluster.command(&format!("logs {}", first.argument()))
-                ),
-            ));
+            return Err(Failure::timeout(format!(
+                "the cluster has not formed within {timeout:?}: {obstacle}; look with `{}` and `{}`",
+                cluster.command("status"),
+                cluster.command(&format!("logs {}", first.argument()))
+            )));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

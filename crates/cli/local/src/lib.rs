@@ -14,9 +14,8 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use harness::Signal;
-use model::NodeId;
-use terminal::context::Settings;
-use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
+use terminal::context::{Settings, block_on};
+use terminal::exit::{Failure, Outcome};
 use terminal::output::{Out, note};
 use terminal::units::Span;
 
@@ -114,47 +113,43 @@ pub struct NodeArgs {
 }
 
 pub fn run(command: LocalCommand, settings: &Settings) -> Outcome {
+    block_on(Box::pin(dispatch(command, settings)))
+}
+
+async fn dispatch(command: LocalCommand, settings: &Settings) -> Outcome {
     let mut out = Out::new(settings.format)?;
     match command {
-        LocalCommand::Up(args) => up(args, settings, &mut out),
+        LocalCommand::Up(args) => up(args, settings, &mut out).await,
         LocalCommand::Down(args) => down(&args, &mut out),
-        LocalCommand::Status(cluster) => show::status(&LocalCluster::open(&cluster.dir)?, &mut out),
+        LocalCommand::Status(cluster) => {
+            show::status(&LocalCluster::open(&cluster.dir)?, &mut out).await
+        }
         LocalCommand::Kill(args) => end(&args, Signal::KILL, &mut out),
         LocalCommand::Stop(args) => end(&args, Signal::TERM, &mut out),
-        LocalCommand::Start(args) => start_one(&args, settings, &mut out),
+        LocalCommand::Start(args) => start_one(&args, settings, &mut out).await,
         LocalCommand::Logs(args) => {
             let cluster = LocalCluster::open(&args.cluster.dir)?;
-            show::logs(
-                &cluster,
-                cluster.node(cluster.resolve(&args.node)?)?,
-                &mut out,
-            )
+            let node = cluster.node(cluster.resolve(&args.node)?)?;
+            show::logs(&cluster, node, &mut out)
         }
     }?;
     out.flush()
 }
 
 /// Starts all stopped nodes, and waits until the cluster has formed.
-fn up(args: UpArgs, settings: &Settings, out: &mut Out) -> Outcome {
+async fn up(args: UpArgs, settings: &Settings, out: &mut Out) -> Outcome {
     variables::check(&args.serve, settings)?;
     let has_settings = !args.serve.is_empty() || !variables::inherited().is_empty();
     let mut cluster =
         LocalCluster::open_or_create(&args.cluster.dir, args.nodes, args.base_port, args.serve)?;
-    let idle: Vec<NodeId> = cluster
-        .nodes()
-        .filter(|node| !node.is_running())
-        .map(|node| node.id())
-        .collect();
+    let idle = cluster.ids(|node| !node.is_running());
     if idle.is_empty() {
-        return Err(Failure::new(
-            Exit::Refused,
-            format!(
-                "the cluster in {} runs already; look with `{}`, or stop it with `{}`",
-                args.cluster.dir.display(),
-                cluster.command("status"),
-                cluster.command("down")
-            ),
-        ));
+        return Err(Failure::refused(format!(
+            "the cluster in {} runs already; look with `{}`, or stop it with `{}`",
+            args.cluster.dir.display(),
+            cluster.command("status"),
+            cluster.command("down")
+        )));
     }
     for id in &idle {
         let node = cluster.node(*id)?;
@@ -166,7 +161,7 @@ fn up(args: UpArgs, settings: &Settings, out: &mut Out) -> Outcome {
     for id in idle {
         cluster.start(id)?;
     }
-    show::formed(&mut cluster, args.timeout.0, out)
+    show::formed(&mut cluster, args.timeout.0, out).await
 }
 
 /// Sends SIGTERM to all nodes, and kills those that do not exit in time.
@@ -177,20 +172,12 @@ fn down(args: &DownArgs, out: &mut Out) -> Outcome {
         ));
     }
     let mut cluster = LocalCluster::open(&args.cluster.dir)?;
-    let running: Vec<NodeId> = cluster
-        .nodes()
-        .filter(|node| node.is_running())
-        .map(LocalNode::id)
-        .collect();
+    let running = cluster.ids(LocalNode::is_running);
     for id in &running {
         cluster.node(*id)?.signal(Signal::TERM)?;
     }
     for id in &running {
-        let node = cluster.node(*id)?;
-        if !node.wait_for_exit(NODE_TIMEOUT) {
-            node.signal(Signal::KILL)?;
-            node.wait_for_exit(NODE_TIMEOUT);
-        }
+        cluster.node(*id)?.kill_after(NODE_TIMEOUT)?;
         cluster.forget_process(*id)?;
     }
     if args.wipe {
@@ -204,17 +191,11 @@ fn end(args: &NodeArgs, signal: Signal, out: &mut Out) -> Outcome {
     let id = cluster.resolve(&args.node)?;
     let node = cluster.node(id)?;
     if !node.is_running() {
-        return Err(Failure::new(
-            Exit::Refused,
-            format!("node {id} is not running"),
-        ));
+        return Err(Failure::refused(format!("node {id} is not running")));
     }
     node.signal(signal)?;
     if !node.wait_for_exit(NODE_TIMEOUT) {
-        return Err(Failure::new(
-            Exit::Timeout,
-            format!("node {id} has not ended yet"),
-        ));
+        return Err(Failure::timeout(format!("node {id} has not ended yet")));
     }
     cluster.forget_process(id)?;
     let how = match signal {
@@ -224,27 +205,16 @@ fn end(args: &NodeArgs, signal: Signal, out: &mut Out) -> Outcome {
     show::print_stopped(how, &[id], false, out)
 }
 
-fn start_one(args: &NodeArgs, settings: &Settings, out: &mut Out) -> Outcome {
+async fn start_one(args: &NodeArgs, settings: &Settings, out: &mut Out) -> Outcome {
     variables::check(&[], settings)?;
     let mut cluster = LocalCluster::open(&args.cluster.dir)?;
     let id = cluster.resolve(&args.node)?;
     if cluster.node(id)?.is_running() {
-        return Err(Failure::new(
-            Exit::Refused,
-            format!("node {id} is already running"),
-        ));
+        return Err(Failure::refused(format!("node {id} is already running")));
     }
     // Check the ports first, or another program that listens there could be mistaken for the started node.
     let free = cluster.node(id)?.check_ports(OTHER_PORTS);
     free.map_err(|failure| Failure::failed(failure.message))?;
     cluster.start(id)?;
-    show::print_started(&cluster, id, NODE_TIMEOUT, out)
-}
-
-fn block_on<T>(work: impl Future<Output = Outcome<T>>) -> Outcome<T> {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .while_doing("start the runtime")?
-        .block_on(work)
+    show::print_started(&cluster, id, out).await
 }

@@ -10,13 +10,14 @@ use hark_client::{Access, Client, Login, Request};
 use http_api::{NodeAnswer, StatusAnswer};
 use model::NodeId;
 use serde::Serialize;
+use serde_json::json;
 use terminal::access::read_secret;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Out, Table};
-use terminal::text::counted;
+use terminal::text::{counted, or_dash};
 
 use super::cluster::{LocalCluster, LocalNode};
-use super::{block_on, forming};
+use super::{NODE_TIMEOUT, forming};
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -45,58 +46,46 @@ struct LocalNodeAnswer {
     cluster: Option<NodeAnswer>,
 }
 
-pub(crate) fn formed(cluster: &mut LocalCluster, timeout: Duration, out: &mut Out) -> Outcome {
+pub(crate) async fn formed(
+    cluster: &mut LocalCluster,
+    timeout: Duration,
+    out: &mut Out,
+) -> Outcome {
     let begun = Instant::now();
-    block_on(forming::wait(cluster, timeout))?;
+    forming::wait(cluster, timeout).await?;
     if out.format == Format::Json {
-        return status(cluster, out);
+        return status(cluster, out).await;
     }
     let took = begun.elapsed();
     let first = cluster.nodes().next().map(|node| ask(cluster, node));
-    let status = block_on(async { Ok(OptionFuture::from(first).await.flatten()) })?;
+    let status = OptionFuture::from(first).await.flatten();
     let kafka = status.and_then(|status| status.kafka);
     out.line(&try_out(cluster, kafka.as_deref(), took))
 }
 
 /// Waits until a node responds, and briefly for its registration. Then reports the start.
-pub(crate) fn print_started(
-    cluster: &LocalCluster,
-    id: NodeId,
-    timeout: Duration,
-    out: &mut Out,
-) -> Outcome {
+pub(crate) async fn print_started(cluster: &LocalCluster, id: NodeId, out: &mut Out) -> Outcome {
     let node = cluster.node(id)?;
-    let waits_for = block_on(registered(cluster, node, timeout))?;
-    let started = [node.id().0];
-    if out.format == Format::Json {
-        return out.json(&BTreeMap::from([("started", started)]));
+    let mut text = format!("started node {id} on http://{}", node.http);
+    if let Some(what) = registered(cluster, node).await? {
+        text += &format!("; it answers readers, and waits for {what}");
     }
-    let rest = waits_for.map_or_else(String::new, |what| {
-        format!("; it answers readers, and waits for {what}")
-    });
-    out.line(&format!(
-        "started node {} on http://{}{rest}",
-        node.id(),
-        node.http
-    ))
+    out.show_text(&json!({ "started": [id.0] }), || text)
 }
 
 /// Waits for a node to respond and be registered. Returns what it is still waiting for, if anything.
-async fn registered(
-    cluster: &LocalCluster,
-    node: &LocalNode,
-    timeout: Duration,
-) -> Outcome<Option<String>> {
+async fn registered(cluster: &LocalCluster, node: &LocalNode) -> Outcome<Option<String>> {
     let begun = Instant::now();
     loop {
         match ask(cluster, node).await {
             Some(status) if status.waits_for.is_none() => return Ok(None),
             Some(status) if begun.elapsed() >= REGISTRATION_TIMEOUT => return Ok(status.waits_for),
             None if !node.is_running() => return Err(ended(cluster, node)),
-            None if begun.elapsed() >= timeout => {
+            None if begun.elapsed() >= NODE_TIMEOUT => {
                 let id = node.id();
                 let logs = cluster.command(&format!("logs {}", id.argument()));
-                let why = format!("node {id} has not answered within {timeout:?}; see `{logs}`");
+                let why =
+                    format!("node {id} has not answered within {NODE_TIMEOUT:?}; see `{logs}`");
                 return Err(Failure::failed(why));
             }
             _ => tokio::time::sleep(POLL_INTERVAL).await,
@@ -104,21 +93,13 @@ async fn registered(
     }
 }
 
-pub(crate) fn status(cluster: &LocalCluster, out: &mut Out) -> Outcome {
-    let statuses = block_on(async { Ok(fetch_statuses(cluster).await) })?;
+pub(crate) async fn status(cluster: &LocalCluster, out: &mut Out) -> Outcome {
+    let statuses = fetch_statuses(cluster).await;
     // Use the most current view: one with a controller, then the highest revision.
     let known = statuses
         .values()
         .max_by_key(|status| (status.cluster.controller.is_some(), status.cluster.revision));
     let controller = known.and_then(|status| status.cluster.controller);
-    let view = |id: NodeId| {
-        let nodes = known.map(|status| status.cluster.nodes.iter());
-        nodes
-            .into_iter()
-            .flatten()
-            .find(|node| node.id == id.0)
-            .cloned()
-    };
     let nodes = cluster.nodes().map(|node| LocalNodeAnswer {
         id: node.id().0,
         running: node.is_running(),
@@ -128,7 +109,7 @@ pub(crate) fn status(cluster: &LocalCluster, out: &mut Out) -> Outcome {
         peer: node.peer.to_string(),
         data: cluster.data(node).display().to_string(),
         controller: controller == Some(node.id().0),
-        cluster: view(node.id()),
+        cluster: known.and_then(|status| status.cluster.node(node.id().0).cloned()),
     });
     let answer = LocalAnswer {
         controller,
@@ -140,9 +121,6 @@ pub(crate) fn status(cluster: &LocalCluster, out: &mut Out) -> Outcome {
 /// Reports that these nodes were stopped. `how` is `stopped` or `killed`.
 pub(crate) fn print_stopped(how: &str, ids: &[NodeId], wiped: bool, out: &mut Out) -> Outcome {
     let ids: Vec<u16> = ids.iter().map(|id| id.0).collect();
-    if out.format == Format::Json {
-        return out.json(&BTreeMap::from([("stopped", ids)]));
-    }
     let names: Vec<String> = ids.iter().map(u16::to_string).collect();
     let what = match names.as_slice() {
         [] => "no node was running".to_owned(),
@@ -150,7 +128,7 @@ pub(crate) fn print_stopped(how: &str, ids: &[NodeId], wiped: bool, out: &mut Ou
         several => format!("{how} nodes {}", several.join(", ")),
     };
     let data = if wiped { "; their data is removed" } else { "" };
-    out.line(&format!("{what}{data}"))
+    out.show_text(&json!({ "stopped": ids }), || what + data)
 }
 
 /// Prints a node's standard output and error, and then the end of its log file.
@@ -184,8 +162,8 @@ fn newest_log(cluster: &LocalCluster, node: &LocalNode) -> Outcome<Option<std::p
 pub(crate) async fn fetch_statuses(cluster: &LocalCluster) -> BTreeMap<u16, StatusAnswer> {
     let asked = cluster.nodes().filter(|node| node.is_running());
     let asked = asked.map(async |node| Some((node.id().0, ask(cluster, node).await?)));
-    let print_started = futures_util::future::join_all(asked).await;
-    print_started.into_iter().flatten().collect()
+    let answers = futures_util::future::join_all(asked).await;
+    answers.into_iter().flatten().collect()
 }
 
 /// Requests a node's status with its admin token, which works whether or not login is required.
@@ -268,7 +246,7 @@ fn table(answer: &LocalAnswer) -> Table {
             node.http.clone(),
             view(|it| &it.liveness),
             role,
-            node.kafka.as_deref().unwrap_or("-").to_owned(),
+            or_dash(node.kafka.as_ref()),
             node.data.clone(),
         ]);
     }

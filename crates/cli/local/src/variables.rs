@@ -75,14 +75,13 @@ fn tls_only(options: &[String], settings: &Settings) -> Option<&'static str> {
 
 /// Rejects secrets in the options, which are stored in the state file and visible in the process list.
 fn check_no_password(options: &[String]) -> Outcome {
-    let words = Vec::from_iter(
-        options
-            .iter()
-            .flat_map(|option| match option.split_once('=') {
-                Some((name, value)) if name.starts_with("--") => vec![name, value],
-                _ => vec![option.as_str()],
-            }),
-    );
+    let words = options
+        .iter()
+        .flat_map(|option| match option.split_once('=') {
+            Some((name, value)) if name.starts_with("--") => vec![name, value],
+            _ => vec![option.as_str()],
+        });
+    let words = Vec::from_iter(words);
     for (option, value) in words.iter().zip(words.iter().skip(1)) {
         if redact::without_passwords(value) != *value {
             let why = format!(

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use analysis::{LogError, Report, Tally, Verdict};
 use clap::Args;
 use files::text::Utf8Reader;
-use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Out, Table, note};
 use terminal::text::escaped;
 
@@ -43,15 +43,12 @@ pub fn run(args: &AnalyzeArgs, format: Format) -> Outcome {
 }
 
 fn is_log(path: &Path) -> bool {
-    let file = path
-        .is_file()
-        .then(|| File::open(path).and_then(Utf8Reader::new).ok());
-    let beginning = file
-        .flatten()
-        .map(|text| BufReader::new(text.take(1 << 16)));
-    let mut tally = Tally::default();
-    beginning
-        .is_some_and(|text| !matches!(tally.read("", text), Err(LogError::NoLog | LogError::Io(_))))
+    let file = path.is_file().then(|| File::open(path));
+    let Some(Ok(text)) = file.map(|file| file.and_then(Utf8Reader::new)) else {
+        return false;
+    };
+    let read = Tally::default().read("", BufReader::new(text.take(1 << 16)));
+    !matches!(read, Err(LogError::NoLog | LogError::Io(_)))
 }
 
 fn read(logs: &[PathBuf]) -> Outcome<Tally> {
@@ -65,7 +62,7 @@ fn read(logs: &[PathBuf]) -> Outcome<Tally> {
         let text =
             Utf8Reader::new(bar.0.wrap_read(open(log)?)).while_doing(format!("read {name}"))?;
         let read = tally.read(&name, BufReader::with_capacity(1 << 16, text));
-        read.map_err(|why| Failure::new(Exit::Refused, format!("cannot use {name}: {why}")))?;
+        read.map_err(|why| Failure::refused(format!("cannot use {name}: {why}")))?;
     }
     Ok(tally)
 }

@@ -28,8 +28,9 @@ use std::time::Duration;
 use clap::builder::RangedU64ValueParser;
 use clap::{Args, Subcommand};
 use hark_client::url::ServerUrl;
+use indicatif::ProgressBar;
 use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS, Settings};
-use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Out, note};
 use terminal::stop::StopSignal;
 use terminal::units::{Size, Span};
@@ -38,6 +39,7 @@ use self::machine::Limits;
 pub(crate) use self::report::LatencyHistogram;
 use self::report::Report;
 use self::scratch::Scratch;
+use crate::traffic::progress::styled;
 
 #[derive(Debug, Args)]
 pub struct BenchArgs {
@@ -124,12 +126,10 @@ pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
         let mut stop = StopSignal::new()?;
         tokio::select! {
             report = measure(&args, scratch.path(), server) => report,
-            _ = stop.next() => Err(Failure::new(Exit::Interrupted, "interrupted")),
+            _ = stop.next() => Err(Failure::interrupted()),
         }
     })?;
-    let mut out = Out::new(settings.format)?;
-    out.show(&report, || report.table())?;
-    out.flush()?;
+    Out::new(settings.format)?.show(&report, || report.table())?;
     if let Some(path) = &args.json {
         let json = serde_json::to_vec_pretty(&report).while_doing("write JSON")?;
         fs::write(path, json).while_doing(format_args!("write {}", path.display()))?;
@@ -211,10 +211,7 @@ fn defaults<A: Args>() -> Outcome<A> {
         .while_doing("read the defaults")
 }
 
-fn at_least_one<T>() -> RangedU64ValueParser<T>
-where
-    T: TryFrom<u64> + Clone + Send + Sync + 'static,
-{
+fn at_least_one<T: TryFrom<u64> + Clone + Send + Sync>() -> RangedU64ValueParser<T> {
     RangedU64ValueParser::new().range(1..)
 }
 
@@ -236,20 +233,12 @@ fn rate(bytes_per_second: f64) -> String {
     format!("{}/s", Size(bytes_per_second as u64))
 }
 
-fn byte_bar(what: &str, bytes: u64) -> indicatif::ProgressBar {
+fn byte_bar(what: &str, bytes: u64) -> ProgressBar {
     let template = "{msg:12} {wide_bar} {bytes}/{total_bytes} {binary_bytes_per_sec} {eta}";
-    bar(template, what, bytes)
+    styled(ProgressBar::new(bytes), template).with_message(what.to_owned())
 }
 
-fn count_bar(what: &str, count: u64) -> indicatif::ProgressBar {
-    bar("{msg:12} {wide_bar} {pos}/{len} {eta}", what, count)
-}
-
-fn bar(template: &str, what: &str, count: u64) -> indicatif::ProgressBar {
-    let style = indicatif::ProgressStyle::with_template(template);
-    let bar = indicatif::ProgressBar::new(count).with_message(what.to_owned());
-    match style {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
-    }
+fn count_bar(what: &str, count: u64) -> ProgressBar {
+    let template = "{msg:12} {wide_bar} {pos}/{len} {eta}";
+    styled(ProgressBar::new(count), template).with_message(what.to_owned())
 }

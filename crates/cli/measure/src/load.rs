@@ -68,7 +68,7 @@ async fn load(args: LoadArgs, mut context: Context) -> Outcome {
     let outcome = tokio::select! {
         outcome = run.send_and_receive(&routes) => outcome,
         () = run.show_progress() => Ok(()),
-        () = run.traffic.interrupts(&mut stop) => return Err(Failure::new(Exit::Interrupted, "interrupted")),
+        () = run.traffic.interrupts(&mut stop) => return Err(Failure::interrupted()),
     };
     if let Err(failure) = &outcome {
         let what = format!("the run has failed: {failure}");
@@ -128,15 +128,11 @@ impl Run {
             time: CREATE_TIMEOUT,
             is_explicit: false,
         };
-        let partitions = match args.senders {
-            0 => 1,
-            _ => {
-                BatchSender::new(client, &args.topic, None, retry, note_producer)
-                    .await?
-                    .terms()
-                    .partitions
-            }
-        };
+        let mut partitions = 1;
+        if args.senders > 0 {
+            let sender = BatchSender::new(client, &args.topic, None, retry, note_producer).await?;
+            partitions = sender.terms().partitions;
+        }
         let mut shape = MessageTemplate::new(random(), partitions, args.size()?);
         shape.key.clone_from(&args.key);
         shape.text = args.message.clone().unwrap_or_default();
@@ -164,17 +160,23 @@ impl Run {
     /// of the list, and still finish their checks if a sender fails.
     async fn send_and_receive(&self, routes: &Routes) -> Outcome {
         let nodes = &routes.receivers;
-        let turn = |id: u32| {
-            nodes
-                .len()
-                .saturating_sub(1 + id as usize % nodes.len().max(1))
-        };
+        let last = nodes.len().saturating_sub(1);
+        let turn = |id: u32| last - id as usize % (last + 1);
         let receivers =
             (0..self.args.receivers).map(|id| Receiver::begin(self, id, nodes, turn(id)));
         let receivers = try_join_all(receivers).await?;
         let sending = async {
-            let sent =
-                try_join_all((0..self.args.senders).map(|id| self.send(id, &routes.senders))).await;
+            let emit = |event: &Event| self.emit(event);
+            let send = |id| {
+                sender::send(
+                    &self.traffic,
+                    id,
+                    self.args.share(id),
+                    &routes.senders,
+                    &emit,
+                )
+            };
+            let sent = try_join_all((0..self.args.senders).map(send)).await;
             self.traffic.written_at.set(Some(Instant::now()));
             sent
         };
@@ -184,14 +186,6 @@ impl Run {
         };
         let (sent, received) = join(sending, receiving).await;
         sent.and(received).map(drop)
-    }
-
-    async fn send(&self, id: u32, nodes: &[Node]) -> Outcome {
-        let (node, client) = nodes::beginning_at(nodes, id as usize)?;
-        let node = node.name.clone();
-        self.emit(&Event::Sender { sender: id, node });
-        let share = self.args.share(id);
-        sender::send(&self.traffic, id, share, &client, &|event| self.emit(event)).await
     }
 
     fn emit(&self, event: &Event) {

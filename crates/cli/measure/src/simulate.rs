@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use overlay::Peer;
 use overlay::spread::Timings;
 use overlay::swarm::{GossipSimulation, Options, Outcome as Spreading};
@@ -15,7 +15,10 @@ use serde::Serialize;
 use terminal::context::Settings;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Out, Table, note};
+use terminal::time::millis;
 use terminal::units::Span;
+
+use crate::traffic::progress::styled;
 
 /// A million simulated nodes take about 7 GB of memory. A real cluster has at most 65,536 nodes.
 const NODES_MAX: u32 = 1_000_000;
@@ -144,9 +147,7 @@ pub fn run(args: &SimulateArgs, settings: &Settings) -> Outcome {
         messages: Vec::new(),
     };
     let bar = ProgressBar::new(args.messages.into());
-    if let Ok(style) = ProgressStyle::with_template("{pos}/{len} messages {bar:20} {msg}") {
-        bar.set_style(style);
-    }
+    let bar = styled(bar, "{pos}/{len} messages {bar:20} {msg}");
     for number in 0..args.messages {
         let from = args.next_alive(&swarm, args.origin(seed, number));
         let spreading = swarm.publish(from, SPREAD_TIMEOUT);
@@ -161,9 +162,7 @@ pub fn run(args: &SimulateArgs, settings: &Settings) -> Outcome {
         report.messages.push(message);
     }
     bar.finish_and_clear();
-    let mut out = Out::new(settings.format)?;
-    out.show(&report, || report.table())?;
-    out.flush()?;
+    Out::new(settings.format)?.show(&report, || report.table())?;
     if args.seed.is_none() {
         note(&format!("hark: --seed {seed} gives the same result again"));
     }
@@ -182,39 +181,23 @@ pub fn run(args: &SimulateArgs, settings: &Settings) -> Outcome {
 impl SimulateArgs {
     fn check(&self) -> Outcome {
         let is_share = |share: f64| (0.0..1.0).contains(&share);
-        let wrong = [
-            (
-                !(2..=NODES_MAX).contains(&self.nodes),
-                format!("--nodes {}: must be 2 to {NODES_MAX}", self.nodes),
-            ),
-            (
-                !(1..=MESSAGES_MAX).contains(&self.messages),
-                format!("--messages {}: must be 1 to {MESSAGES_MAX}", self.messages),
-            ),
-            (
-                !is_share(self.loss),
-                format!("--loss {}: a share from 0 to below 1", self.loss),
-            ),
-            (
-                !is_share(self.kill),
-                format!("--kill {}: a share from 0 to below 1", self.kill),
-            ),
-            (
-                self.latency.0 > self.latency_max.0,
-                format!(
-                    "--latency {} is more than --latency-max {}",
-                    self.latency, self.latency_max
-                ),
-            ),
-            (
-                self.patience.0.is_zero(),
-                "--patience: must be greater than zero".to_owned(),
-            ),
-        ];
-        match wrong.into_iter().find(|(is_wrong, _)| *is_wrong) {
-            Some((_, why)) => Err(Failure::usage(why)),
-            None => Ok(()),
-        }
+        let why = if !(2..=NODES_MAX).contains(&self.nodes) {
+            format!("--nodes {}: must be 2 to {NODES_MAX}", self.nodes)
+        } else if !(1..=MESSAGES_MAX).contains(&self.messages) {
+            format!("--messages {}: must be 1 to {MESSAGES_MAX}", self.messages)
+        } else if !is_share(self.loss) {
+            format!("--loss {}: a share from 0 to below 1", self.loss)
+        } else if !is_share(self.kill) {
+            format!("--kill {}: a share from 0 to below 1", self.kill)
+        } else if self.latency.0 > self.latency_max.0 {
+            let (least, most) = (self.latency, self.latency_max);
+            format!("--latency {least} is more than --latency-max {most}")
+        } else if self.patience.0.is_zero() {
+            "--patience: must be greater than zero".to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(Failure::usage(why))
     }
 
     fn options(&self, seed: u64) -> Options {
@@ -250,7 +233,7 @@ impl Message {
         Self {
             from: from.0,
             reached: spreading.deliveries(),
-            last_ms: u64::try_from(spreading.last().as_millis()).unwrap_or(u64::MAX),
+            last_ms: millis(spreading.last()),
             hops: spreading.hops_max(),
             redundancy: (spreading.redundancy() * 1000.0).round() / 1000.0,
             busiest: spreading.sends_max,

@@ -37,7 +37,7 @@ use self::faults::Plan;
 use self::findings::ReaderKind;
 pub use self::options::VerifyArgs;
 use self::report::{Layout, Report};
-use self::run::{Run, State};
+use self::run::Run;
 use crate::traffic::log::Log;
 use crate::traffic::message::{MessageTemplate, checked_size};
 use crate::traffic::nodes::{self, Node};
@@ -87,7 +87,6 @@ async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> O
     }
     let report = outcome?;
     context.out.show(&report, || report.table())?;
-    context.out.flush()?;
     logged?;
     match report.ok {
         // The report already says that the run was interrupted.
@@ -114,20 +113,19 @@ async fn clean_up(args: &VerifyArgs, name: &str, is_kept: bool, context: &Contex
 }
 
 fn begin(args: &VerifyArgs, topic: &TopicAnswer, nodes: &[Node], log: Log) -> Outcome<Run> {
-    let mut shape = MessageTemplate::new(
-        random(),
-        args.partitions_to_choose(),
-        checked_size(args.size, "")?,
-    );
+    let size = checked_size(args.size, "")?;
+    let mut shape = MessageTemplate::new(random(), args.partitions_to_choose(), size);
     shape.has_unkeyed_writers = args.queue;
     let interval = Duration::from_secs_f64(f64::from(args.writers) / f64::from(args.rate));
-    let name = topic.name.parse().map_err(strange_name)?;
+    let invalid =
+        |why| Failure::failed(format!("the server returned an invalid topic name: {why}"));
+    let name = topic.name.parse().map_err(invalid)?;
     let run = Run {
         traffic: Traffic::new(name, shape, interval, Some(args.duration.0)),
         is_gossiped: args.is_gossiped(),
         log: RefCell::new(log),
         receivers: Cell::new(0),
-        state: RefCell::new(State::new()),
+        state: RefCell::default(),
     };
     let senders = counted(args.writers.into(), "sender");
     let setup = format!(
@@ -173,7 +171,7 @@ async fn work(
     tokio::select! {
         outcome = checking => outcome,
         () = bar.show(|| run.progress()) => Ok(()),
-        () = run.traffic.interrupts(stop) => Err(Failure::new(Exit::Interrupted, "interrupted")),
+        () = run.traffic.interrupts(stop) => Err(Failure::interrupted()),
     }
 }
 
@@ -194,12 +192,6 @@ fn layout(args: &VerifyArgs, plan: Option<&Plan>, nodes: &[Node], topic: &TopicA
     }
 }
 
-fn strange_name(error: model::TopicNameError) -> Failure {
-    Failure::failed(format!(
-        "the server returned an invalid topic name: {error}"
-    ))
-}
-
 async fn write_under_faults(
     run: &Run,
     args: &VerifyArgs,
@@ -208,7 +200,9 @@ async fn write_under_faults(
     context: &Context,
 ) -> Outcome {
     let writing = async {
-        try_join_all((0..args.writers).map(|id| write(run, id, nodes))).await?;
+        let emit = |event: &Event| run.emit(event);
+        let write = |id| sender::send(&run.traffic, id, u64::MAX, nodes, &emit);
+        try_join_all((0..args.writers).map(write)).await?;
         run.traffic.written_at.set(Some(Instant::now()));
         Ok(())
     };
@@ -228,21 +222,15 @@ async fn read(
     nodes: &[Node],
     writing: impl Future<Output = Outcome>,
 ) -> Outcome {
-    let along = checks(
-        run,
-        ReaderKind::Live,
-        nodes.iter().map(|it| it.name.clone()),
-    );
-    let group = checks(
-        run,
-        ReaderKind::Group,
-        (args.members > 0).then(|| "group".to_owned()),
-    );
+    let names = || nodes.iter().map(|it| it.name.clone());
+    let along = checks(run, ReaderKind::Live, names());
+    let group = (args.members > 0).then(|| "group".to_owned());
+    let group = checks(run, ReaderKind::Group, group);
     let followers = along.iter().enumerate();
-    let followers = followers.map(|(id, it)| reader::follow(run, nodes::from(nodes, id), it));
+    let followers = followers.map(|(id, it)| reader::follow(run, nodes::from(nodes, id), None, it));
     let members = (0..args.members as usize).flat_map(|id| {
         let through = nodes::from(nodes, id % nodes.len());
-        let in_group = |it| reader::follow_in_group(run, through, topic::consumer(id), it);
+        let in_group = |it| reader::follow(run, through, Some(topic::consumer(id)), it);
         group.first().map(in_group)
     });
     let reading = try_join(try_join_all(followers), try_join_all(members));
@@ -260,26 +248,12 @@ async fn read(
     run.finish(&along);
     run.finish(&group);
 
-    let again = checks(
-        run,
-        ReaderKind::AtEnd,
-        nodes.iter().map(|it| format!("{}, again", it.name)),
-    );
+    let again = checks(run, ReaderKind::AtEnd, names().map(|it| it + ", again"));
     let readers = nodes.iter().zip(&again);
-    try_join_all(readers.map(|(node, check)| reader::read_again(run, node, check))).await?;
+    try_join_all(readers.map(|(node, check)| reader::follow(run, vec![node], None, check))).await?;
     run.finish(&again);
     run.compare(nodes, &again);
     Ok(())
-}
-
-async fn write(run: &Run, id: u32, nodes: &[Node]) -> Outcome {
-    let (node, client) = nodes::beginning_at(nodes, id as usize)?;
-    let node = node.name.clone();
-    run.emit(&Event::Sender { sender: id, node });
-    sender::send(&run.traffic, id, u64::MAX, &client, &|event| {
-        run.emit(event);
-    })
-    .await
 }
 
 /// Creates a checker for each named reader and logs the reader.

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use envelope::{PublicKey, SecretKey};
 use serde_json::json;
-use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Out, Table};
-use terminal::text::quoted;
+use terminal::text::{quoted, yes_or_no};
 use terminal::time::{now, rfc3339};
 
 use crate::sealing::{FILE_BYTES_MAX, read_keys, read_secret_keys};
@@ -42,37 +42,32 @@ pub fn run(command: &KeyCommand, format: Format) -> Outcome {
                  For readers:     hark sub TOPIC --open {secret}\n\n\
                  Keep a copy of {secret}: without it nobody can read the messages."
             );
-            print_key(&mut out, file, &key, &advice)?;
+            print_key(&mut out, file, &key, &advice)
         }
         KeyCommand::Rotate(KeyFile { file }) => {
             let key = rotate(file)?;
             let (secret, public) = (shell_argument(file), shell_argument(&public_file(file)));
             let advice =
                 format!("Give {secret} to all readers first, and then {public} to the publishers.");
-            print_key(&mut out, file, &key, &advice)?;
+            print_key(&mut out, file, &key, &advice)
         }
-        KeyCommand::Show(KeyFile { file }) => show(&mut out, file)?,
+        KeyCommand::Show(KeyFile { file }) => show(&mut out, file),
     }
-    out.flush()
 }
 
 fn create(file: &Path) -> Outcome<PublicKey> {
-    let already_exists = |path: &Path| {
-        let why = format!(
-            "{} exists; `hark key rotate {}` adds a key to it",
-            path.display(),
-            shell_argument(file)
-        );
-        Failure::new(Exit::Refused, why)
-    };
     let public = public_file(file);
     if !file.exists() && public.exists() {
         let why = format!("{} exists, and belongs to another key", public.display());
-        return Err(Failure::new(Exit::Refused, why));
+        return Err(Failure::refused(why));
     }
     let key = SecretKey::generate();
     match files::durable::create(file, entry(&key).as_bytes(), 0o600) {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => return Err(already_exists(file)),
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+            let (shown, typed) = (file.display(), shell_argument(file));
+            let why = format!("{shown} exists; `hark key rotate {typed}` adds a key to it");
+            return Err(Failure::refused(why));
+        }
         written => written.while_doing(format!("write {}", file.display()))?,
     }
     write_public_key(file, &key, "")
@@ -96,7 +91,7 @@ fn rotate(file: &Path) -> Outcome<PublicKey> {
             "{} is full: remove keys that no message needs",
             file.display()
         );
-        return Err(Failure::new(Exit::Refused, why));
+        return Err(Failure::refused(why));
     }
     let others = other_recipients(&public_file(file), &old)?;
     files::durable::replace(&real, text.as_bytes(), 0o600).while_doing(doing())?;
@@ -135,24 +130,20 @@ fn public_file(file: &Path) -> PathBuf {
 
 fn shell_argument(path: &Path) -> String {
     // A path that starts with `-` would be parsed as an option.
-    let prefix = if path.to_string_lossy().starts_with('-') {
-        "./"
-    } else {
-        ""
-    };
-    quoted(&format!("{prefix}{}", path.display()))
+    match path.to_string_lossy() {
+        text if text.starts_with('-') => quoted(&format!("./{text}")),
+        text => quoted(&text),
+    }
 }
 
 fn print_key(out: &mut Out, file: &Path, key: &PublicKey, advice: &str) -> Outcome {
-    match out.format {
-        Format::Json => out.json(&json!({
-            "id": key.id().to_string(),
-            "public_key": key.to_string(),
-            "secret_file": file.to_string_lossy(),
-            "public_file": public_file(file).to_string_lossy(),
-        })),
-        Format::Table => out.line(&format!("Made key {}.\n\n{advice}", key.id())),
-    }
+    let made = json!({
+        "id": key.id().to_string(),
+        "public_key": key.to_string(),
+        "secret_file": file.to_string_lossy(),
+        "public_file": public_file(file).to_string_lossy(),
+    });
+    out.show_text(&made, || format!("Made key {}.\n\n{advice}", key.id()))
 }
 
 fn show(out: &mut Out, file: &Path) -> Outcome {
@@ -163,7 +154,7 @@ fn show(out: &mut Out, file: &Path) -> Outcome {
     let mut rows = Vec::new();
     for (key, has_secret) in all {
         let (id, key) = (key.id().to_string(), key.to_string());
-        table.row([id.as_str(), if has_secret { "yes" } else { "no" }, &key]);
+        table.row([id.as_str(), yes_or_no(has_secret), &key]);
         rows.push(json!({ "id": id, "has_secret": has_secret, "public_key": key }));
     }
     out.show(&json!({ "keys": rows }), || table)

@@ -9,7 +9,7 @@ use hark_client::Request;
 use http_api::LastAnswer;
 use model::TopicName;
 use terminal::context::Context;
-use terminal::exit::{Exit, Failure, Outcome};
+use terminal::exit::{Failure, Outcome};
 use terminal::output::Format;
 
 use crate::sealing::{OpenArgs, OpeningKeys};
@@ -46,12 +46,12 @@ pub async fn run(args: LastArgs, mut context: Context) -> Outcome {
             Some(key) => format!("topic '{topic}' has no message with the key '{key}'"),
             None => format!("topic '{topic}' is empty"),
         };
-        return Err(Failure::new(Exit::NotFound, why));
+        return Err(Failure::not_found(why));
     };
     let json = args.json || context.out.format == Format::Json;
     if record.message.is_none() && !json {
         let why = "the newest message is null: its key was deleted";
-        return Err(Failure::new(Exit::NotFound, why));
+        return Err(Failure::not_found(why));
     }
     let style = Style {
         json,

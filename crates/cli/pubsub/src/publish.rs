@@ -26,13 +26,12 @@ use std::io::{IsTerminal as _, Read, stdin};
 use std::path::Path;
 
 use bytes::Bytes;
-use hark_client::{Error, Message, Receipt};
+use hark_client::Error;
 use model::limits::BATCH_BYTES_MAX;
 use model::{Header, Record, TopicName};
 use terminal::advice;
 use terminal::context::{Context, block_on};
-use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
-use terminal::output::Table;
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::prompt::prompt;
 use tokio::sync::mpsc::{self, Receiver};
 
@@ -123,7 +122,7 @@ pub async fn publish_records(
 
 /// Opens a file, or standard input if there is none or its name is `-`.
 fn open(path: Option<&Path>) -> Outcome<Box<dyn Read + Send>> {
-    Ok(match path.filter(|path| path.as_os_str() != "-") {
+    Ok(match path.filter(|path| *path != "-") {
         None => Box::new(stdin()),
         Some(path) => {
             Box::new(File::open(path).while_doing(format_args!("read {}", path.display()))?)
@@ -142,7 +141,7 @@ fn read_whole(path: &Path) -> Outcome<Bytes> {
             "{} has more than {BATCH_BYTES_MAX} bytes, the most that a message can have (the limit is fixed)",
             path.display()
         );
-        return Err(Failure::new(Exit::Refused, why));
+        return Err(Failure::refused(why));
     }
     Ok(message.into())
 }
@@ -168,54 +167,34 @@ async fn publish_one(
     if let Some(when) = delayed::schedule_of(args) {
         return delayed::one(topic, record, (args, &when), sealing.as_ref(), context).await;
     }
-    let in_field = args.fields().apply(&mut record);
-    let in_field = in_field.map_err(|why| Failure::new(Exit::Refused, why))?;
-    let message = match in_field.or_else(|| args.id.clone()) {
-        Some(id) => Message::from(record).id(id),
-        None => Message::from(record),
-    };
+    let in_field = args.fields().apply(&mut record).map_err(Failure::refused)?;
+    let message = args.message_of(record, in_field);
     let producer = args.producer(topic, &context.client, sealing.as_ref());
     let producer = producer.connect().await.map_err(|it| failure(topic, it))?;
-    let receipt = producer
-        .send(message)
-        .await
-        .map_err(|it| failure(topic, it))?;
-    // Without an id, a duplicate is only this command's own retry.
-    let is_repeat = receipt.duplicate && (args.id.is_some() || args.id_field.is_some());
-    context
-        .out
-        .show(&receipt, || receipt_line(&receipt, is_repeat))?;
-    context.out.flush()
+    let receipt = producer.send(message).await;
+    let receipt = receipt.map_err(|it| failure(topic, it))?;
+    let line = format!(
+        "{}published to {}, partition {}, offset {}",
+        args.already(receipt.duplicate),
+        receipt.topic,
+        receipt.partition,
+        receipt.offset
+    );
+    context.out.show_line(&receipt, &line)
 }
 
 fn failure(topic: &TopicName, error: Error) -> Failure {
     match error {
         Error::Call(error) => error.into(),
         Error::DeliveryError(error) => error.into(),
-        Error::InvalidMessage(error) => {
-            Failure::new(Exit::Refused, advice::unfit(topic.as_str(), &error))
-        }
+        Error::InvalidMessage(error) => Failure::refused(advice::unfit(topic.as_str(), &error)),
         other => Failure::failed(other.to_string()),
     }
 }
 
-fn receipt_line(receipt: &Receipt, is_repeat: bool) -> Table {
-    let mut table = Table::default();
-    table.row([format!(
-        "{}published to {}, partition {}, offset {}",
-        if is_repeat { "already " } else { "" },
-        receipt.topic,
-        receipt.partition,
-        receipt.offset
-    )]);
-    table
-}
-
 fn line_options(args: &PublishArgs) -> Outcome<LineOptions> {
-    let key_separator = args
-        .key_separator
-        .as_ref()
-        .map(|text| text.replace("\\t", "\t"));
+    let key_separator = args.key_separator.as_ref();
+    let key_separator = key_separator.map(|text| text.replace("\\t", "\t"));
     if key_separator.as_ref().is_some_and(String::is_empty) {
         return Err(Failure::usage("--key-separator must not be empty"));
     }

@@ -132,11 +132,8 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
             None => per_topic::run(&subscription).await,
         };
     };
-    let (selection, until) = (
-        Selection::One(topic.clone()),
-        subscription.ends(topic).await?,
-    );
-    let reader = subscription.reader(selection, TopicSource::Alone, until)?;
+    let until = subscription.ends(topic).await?;
+    let reader = subscription.reader(Selection::One(topic.clone()), TopicSource::Alone, until)?;
     subscription.read(reader, subscription.stop_events()?).await
 }
 
@@ -151,12 +148,13 @@ impl Subscription {
     }
 
     fn stop_events(&self) -> Outcome<StopEvents> {
-        end_in_any_case(
-            match self.args.exec.is_some() || self.args.group.is_some() {
-                true => DRAIN_TIMEOUT + LEAVE_TIMEOUT,
-                false => LEAVE_TIMEOUT,
-            },
-        )?;
+        let is_drained = self.args.exec.is_some() || self.args.group.is_some();
+        let drain = if is_drained {
+            DRAIN_TIMEOUT
+        } else {
+            Duration::ZERO
+        };
+        end_in_any_case(drain + LEAVE_TIMEOUT)?;
         StopEvents::new(self.args.timeout)
     }
 
@@ -225,9 +223,6 @@ impl Subscription {
 /// Returns the cluster's time, because the local clock may be wrong. Falls back to the local clock.
 async fn time_of_cluster(client: &Client) -> Timestamp {
     let response = timeout(CLUSTER_TIME_TIMEOUT, client.overview()).await;
-    let response = response
-        .ok()
-        .and_then(Result::ok)
-        .and_then(|overview| overview.time);
+    let response = response.ok().and_then(|overview| overview.ok()?.time);
     Timestamp::from_millis(response.unwrap_or_else(now)).unwrap_or_default()
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use http_api::UnavailableAnswer;
 use terminal::output::note;
-use terminal::text::counted;
+use terminal::text::{counted, joined};
 
 /// The maximum number of partitions listed in a message. The rest are counted.
 const NAMED_MAX: usize = 12;
@@ -20,7 +20,7 @@ pub fn named(unavailable: &[UnavailableAnswer]) -> String {
     }
     let texts = by_reason.into_iter();
     let texts = texts.map(|(reason, partitions)| format!("{}: {reason}", numbers(&partitions)));
-    texts.collect::<Vec<_>>().join("; ")
+    joined(texts, "; ")
 }
 
 fn numbers(partitions: &[u32]) -> String {
@@ -62,6 +62,7 @@ impl UnavailablePartitions {
 
     /// Warns about partitions that have been unavailable for long enough, or reports their recovery.
     pub fn warn_if_due(&mut self) {
+        let now = Instant::now();
         if self.now.is_empty() {
             if !self.reported.is_empty() {
                 note(&format!(
@@ -73,7 +74,7 @@ impl UnavailablePartitions {
             self.since = None;
         } else if self.is_reported() {
             self.since = None;
-        } else if self.since.get_or_insert_with(Instant::now).elapsed() >= WARNING_DELAY {
+        } else if now - *self.since.get_or_insert(now) >= WARNING_DELAY {
             self.warn();
         }
     }
@@ -196,9 +197,7 @@ mod tests {
         reader.update(unavailable_partitions(&[1], "why"));
         assert!(reader.reported.is_empty());
         assert!(reader.missing().unwrap().contains("partition 1: why"));
-        reader.since = reader
-            .since
-            .and_then(|since| since.checked_sub(WARNING_DELAY));
+        reader.since = reader.since.map(|since| since - WARNING_DELAY);
         reader.update(unavailable_partitions(&[1], "why"));
         assert!(reader.is_reported());
         // A newly unavailable partition needs a new warning.

@@ -65,11 +65,7 @@ impl Banner {
             Some(_) => plan.http.with_port(own.http.port()).local_url(true),
             None => local_url(own.http, false),
         };
-        let scheme = if plan.access.tls.is_some() {
-            "https"
-        } else {
-            "http"
-        };
+        let scheme = plan.access.tls.as_ref().map_or("http", |_| "https");
         let advertised = plan.advertised_http.as_ref();
         Self {
             advertised_http: advertised.map(|it| format!("{scheme}://{it}")),
@@ -238,12 +234,10 @@ Hark {version}{name}
 
     fn curl(&self) -> String {
         let ca = self.authority_option("cacert");
-        let user = if self.login == "required" {
-            " -u NAME"
-        } else {
-            ""
-        };
-        format!("curl{ca}{user}")
+        match self.login.as_str() {
+            "required" => format!("curl{ca} -u NAME"),
+            _ => format!("curl{ca}"),
+        }
     }
 
     fn entry_text(&self) -> String {

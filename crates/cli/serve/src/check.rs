@@ -30,12 +30,7 @@ pub(crate) async fn check(mut plan: NodePlan, running: Option<u32>, format: Form
     for warning in warnings.map_err(failure)? {
         note(&format!("warning: {warning}"));
     }
-    let mut out = Out::new(format)?;
-    match format {
-        Format::Json => out.json(&json!({ "valid": true }))?,
-        Format::Table => out.line("The settings are valid.")?,
-    }
-    out.flush()
+    Out::new(format)?.show_line(&json!({ "valid": true }), "The settings are valid.")
 }
 
 /// Checks that a directory under `data` is writable or can be created, without creating it.

@@ -21,7 +21,7 @@ use door_http::{HostName, Registry as _};
 use futures_util::future::join_all;
 use node::listen::{BoundPort, ListenAddress};
 use serde_json::json;
-use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::list::{self, List};
 use terminal::output::{Format, Out};
 use terminal::stop::StopSignal;
@@ -68,7 +68,7 @@ pub fn run(args: &DiscoveryArgs, format: Format) -> Outcome {
         .while_doing("start the runtime")?;
     runtime.block_on(async {
         let stop = StopSignal::new()?;
-        let refused = |error: node::StartError| Failure::new(Exit::Refused, error.to_string());
+        let refused = |error: node::StartError| Failure::refused(error.to_string());
         let port = BoundPort::bind("listen", listen).await.map_err(refused)?;
         let (local, listeners) = (port.local, port.listen().map_err(failure)?);
         let registry = Arc::new(FileRegistry::open(args.file.clone())?);
@@ -108,19 +108,11 @@ fn print_banner(
     brokers: usize,
     format: Format,
 ) -> Outcome {
-    let mut out = Out::new(format)?;
-    match format {
-        Format::Json => out.json(&json!({
-            "address": address.to_string(),
-            "file": args.file,
-            "brokers": brokers,
-        }))?,
-        Format::Table => out.line(&format!(
-            "Hark discovery on http://{address}, map in {} ({brokers} brokers)\n\n\
-             Start nodes with\n  {}",
-            args.file.display(),
-            start_command(&args.listen, address)
-        ))?,
-    }
-    out.flush()
+    let text = format!(
+        "Hark discovery on http://{address}, map in {} ({brokers} brokers)\n\nStart nodes with\n  {}",
+        args.file.display(),
+        start_command(&args.listen, address)
+    );
+    let answer = json!({"address": address.to_string(), "file": args.file, "brokers": brokers});
+    Out::new(format)?.show_text(&answer, || text)
 }

@@ -11,8 +11,7 @@ use std::sync::Arc;
 use broker::{Delivered, StoredTopic, stored_topics};
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use http_api::PublishLine;
-use http_api::record_answer;
+use http_api::{PublishLine, record_answer};
 use model::TopicName;
 use node::storage::open_stopped;
 use pubsub::publish::publish_records;
@@ -67,7 +66,7 @@ async fn export(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> O
             "{} is not the data directory of a node: name one with --data",
             data.display()
         );
-        return Err(Failure::new(Exit::NotFound, why));
+        return Err(Failure::not_found(why));
     }
     let keys = args.encryption_key_file.clone();
     let keys = keys.or(serve.encryption_key_file);
@@ -136,7 +135,7 @@ fn select_topics(all: Vec<StoredTopic>, names: &[TopicName]) -> Outcome<Vec<Stor
     let is_there = |name: &&TopicName| all.iter().any(|topic| topic.name() == *name);
     if let Some(unknown) = names.iter().find(|name| !is_there(name)) {
         let why = format!("the data directory has nothing of a topic '{unknown}'");
-        return Err(Failure::new(Exit::NotFound, why));
+        return Err(Failure::not_found(why));
     }
     let is_chosen = |topic: &StoredTopic| names.is_empty() || names.contains(topic.name());
     Ok(all.into_iter().filter(is_chosen).collect())
@@ -205,13 +204,10 @@ fn print(out: &mut Out, topic: &TopicName, delivered: &Delivered, is_text: bool)
         topic: Some(topic.as_str().into()),
         message: record.message,
         key: record.key,
-        id: None,
         headers: record.headers,
-        partition: None,
         timestamp: Some(record.timestamp),
         message_encoding: record.message_encoding,
         key_encoding: record.key_encoding,
-        delay_ms: None,
-        deliver_at: None,
+        ..PublishLine::default()
     })
 }

@@ -12,12 +12,14 @@ use std::time::Duration;
 use broker::BrokerOptions;
 use http_api::PeerAddress;
 use memory::MemoryPlan;
+use model::limits::{PARTITIONS_PER_TOPIC_MAX, REPLICAS_MAX};
 use node::storage::Engine;
 use node::{FAILURE_TIMEOUT_DEFAULT, ListenAddress, NodePlan};
 use seglog::Sealer;
 use terminal::exit::{Failure, Outcome};
 use terminal::list::elements;
 use terminal::mode::ModeArg;
+use terminal::peers_file;
 use terminal::units::Span;
 use zeroize::Zeroizing;
 
@@ -28,6 +30,8 @@ use crate::{EngineArg, ServeOptions, kafka_option};
 pub(crate) const KEY_VARIABLE: &str = "HARK_STORAGE_KEY";
 pub(crate) const NODE_NAME_DEFAULT: &str = "node";
 const FAILURE_TIMEOUT_MAX: Duration = Duration::from_secs(60);
+/// A shorter interval would be a busy loop.
+const RETENTION_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<NodePlan> {
     let broker = broker_options(&options)?;
@@ -88,37 +92,39 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
 
 fn broker_options(options: &ServeOptions) -> Outcome<BrokerOptions> {
     let (defaults, topic_defaults) = (BrokerOptions::default(), topic_defaults(options)?);
-    let partitions = options
-        .default_partitions
-        .unwrap_or(defaults.default_partitions);
-    check_partitions(partitions)?;
-    let copies = options
-        .default_replication_factor
-        .unwrap_or(defaults.default_copies);
-    check_replication_factor(copies)?;
-    Ok(BrokerOptions {
+    let time = |given: Option<Span>, default| given.map_or(default, |span| span.0);
+    let broker = BrokerOptions {
         node_name: None,
         names_nodes_in_messages: true,
         auto_create_topics: !options.no_auto_create_topics,
-        default_partitions: partitions,
-        default_copies: copies,
+        default_partitions: options
+            .default_partitions
+            .unwrap_or(defaults.default_partitions),
+        default_copies: options
+            .default_replication_factor
+            .unwrap_or(defaults.default_copies),
         default_mode: options
             .default_mode
             .map_or(defaults.default_mode, ModeArg::mode),
-        preferred_leader_delay: defaults.preferred_leader_delay,
-        commit_retention: options
-            .commit_retention
-            .map_or(defaults.commit_retention, |span| span.0),
-        retention_interval: options
-            .retention_interval
-            .map_or(Ok(defaults.retention_interval), retention_interval)?,
-        initial_rebalance_delay: options
-            .rebalance_delay
-            .map_or(defaults.initial_rebalance_delay, |span| span.0),
-        slow_leader_wait: defaults.slow_leader_wait,
+        commit_retention: time(options.commit_retention, defaults.commit_retention),
+        retention_interval: time(options.retention_interval, defaults.retention_interval),
+        initial_rebalance_delay: time(options.rebalance_delay, defaults.initial_rebalance_delay),
         topic_defaults,
         memory: MemoryPlan::now(),
-    })
+        ..defaults
+    };
+    let (partitions, copies) = (broker.default_partitions, broker.default_copies);
+    let why = if !(1..=PARTITIONS_PER_TOPIC_MAX).contains(&partitions) {
+        format!("default-partitions {partitions}: a topic has 1 to {PARTITIONS_PER_TOPIC_MAX}")
+    } else if !(1..=REPLICAS_MAX).contains(&usize::from(copies)) {
+        format!("default-replication-factor {copies}: a partition has 1 to {REPLICAS_MAX} copies")
+    } else if broker.retention_interval < RETENTION_INTERVAL_MIN {
+        let [span, least] = [broker.retention_interval, RETENTION_INTERVAL_MIN].map(Span);
+        format!("retention-interval {span}: must be {least} or more")
+    } else {
+        return Ok(broker);
+    };
+    Err(Failure::config(why))
 }
 
 /// Parses `--advertise-http`. The port is required, because `PeerAddress` would default to the peer port.
@@ -169,9 +175,7 @@ fn topic_defaults(options: &ServeOptions) -> Outcome<broker::TopicSettings> {
 
 /// Checks the node's name, which becomes part of a file name.
 fn check_name(name: &str) -> Outcome {
-    let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
-    let fits = (1..=64).contains(&name.len()) && name.bytes().all(allowed);
-    if fits && !name.starts_with('.') {
+    if peers_file::check_name(name).is_ok() && !name.starts_with('.') {
         return Ok(());
     }
     Err(Failure::config(format!(
@@ -179,47 +183,13 @@ fn check_name(name: &str) -> Outcome {
     )))
 }
 
-fn check_partitions(partitions: u32) -> Outcome {
-    let most = model::limits::PARTITIONS_PER_TOPIC_MAX;
-    if (1..=most).contains(&partitions) {
-        return Ok(());
-    }
-    Err(Failure::config(format!(
-        "default-partitions {partitions}: a topic has 1 to {most}"
-    )))
-}
-
-fn check_replication_factor(copies: u16) -> Outcome {
-    let most = model::limits::REPLICAS_MAX;
-    if (1..=most).contains(&usize::from(copies)) {
-        return Ok(());
-    }
-    Err(Failure::config(format!(
-        "default-replication-factor {copies}: a partition has 1 to {most} copies"
-    )))
-}
-
 fn failure_timeout(span: Option<Span>) -> Outcome<Duration> {
-    let [span, least, most] = [
-        span.map_or(FAILURE_TIMEOUT_DEFAULT, |span| span.0),
-        FAILURE_TIMEOUT_DEFAULT,
-        FAILURE_TIMEOUT_MAX,
-    ]
-    .map(Span);
+    let (least, most) = (Span(FAILURE_TIMEOUT_DEFAULT), Span(FAILURE_TIMEOUT_MAX));
+    let span = span.unwrap_or(least);
     if (least.0..=most.0).contains(&span.0) {
         return Ok(span.0);
     }
     Err(Failure::config(format!(
         "failure-timeout {span}: must be between {least} and {most}"
-    )))
-}
-
-/// Rejects an interval below 100 ms, which would be a busy loop.
-fn retention_interval(span: Span) -> Outcome<Duration> {
-    if span.0.as_millis() >= 100 {
-        return Ok(span.0);
-    }
-    Err(Failure::config(format!(
-        "retention-interval {span}: must be 100ms or more"
     )))
 }

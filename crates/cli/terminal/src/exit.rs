@@ -80,6 +80,27 @@ impl Failure {
     pub fn config(message: impl Into<String>) -> Self {
         Self::new(Exit::Config, message)
     }
+
+    pub fn refused(message: impl Into<String>) -> Self {
+        Self::new(Exit::Refused, message)
+    }
+
+    pub fn not_found(message: impl Into<String>) -> Self {
+        Self::new(Exit::NotFound, message)
+    }
+
+    pub fn timeout(message: impl Into<String>) -> Self {
+        Self::new(Exit::Timeout, message)
+    }
+
+    pub fn interrupted() -> Self {
+        Self::new(Exit::Interrupted, "interrupted")
+    }
+
+    /// Takes trait objects, so that the many instances of [`FailureContext::while_doing`] share this code.
+    fn cannot(what: &dyn fmt::Display, error: &dyn fmt::Display) -> Self {
+        Self::failed(format!("cannot {what}: {error}"))
+    }
 }
 
 impl fmt::Display for Failure {
@@ -98,7 +119,7 @@ pub trait FailureContext<T> {
 
 impl<T, E: fmt::Display> FailureContext<T> for Result<T, E> {
     fn while_doing(self, what: impl fmt::Display) -> Outcome<T> {
-        self.map_err(|error| Failure::failed(format!("cannot {what}: {error}")))
+        self.map_err(|error| Failure::cannot(&what, &error))
     }
 }
 

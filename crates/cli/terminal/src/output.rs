@@ -65,11 +65,23 @@ impl Out {
         self.kept.get_or_insert_default()
     }
 
+    /// Prints a command's result as JSON or as a table, and flushes it.
     pub fn show(&mut self, value: &impl Serialize, table: impl FnOnce() -> Table) -> Outcome {
+        self.show_text(value, || table().text())
+    }
+
+    /// Prints a command's result as JSON or as a text, and flushes it.
+    pub fn show_text(&mut self, value: &impl Serialize, text: impl FnOnce() -> String) -> Outcome {
         match self.format {
-            Format::Json => self.json(value),
-            Format::Table => self.line(&table().text()),
+            Format::Json => self.json(value)?,
+            Format::Table => self.line(&text())?,
         }
+        self.flush()
+    }
+
+    /// Prints a command's result as JSON or as one line, in which even line breaks are escaped, and flushes it.
+    pub fn show_line(&mut self, value: &impl Serialize, line: &str) -> Outcome {
+        self.show_text(value, || escaped(line).trim_end().to_owned())
     }
 
     pub fn json(&mut self, value: &impl Serialize) -> Outcome {
@@ -127,12 +139,8 @@ impl Table {
     }
 
     pub fn row<C: ToString>(&mut self, cells: impl IntoIterator<Item = C>) {
-        self.rows.push(
-            cells
-                .into_iter()
-                .map(|cell| escaped(&cell.to_string()).into())
-                .collect(),
-        );
+        let cell = |cell: C| escaped(&cell.to_string()).into_owned();
+        self.rows.push(cells.into_iter().map(cell).collect());
     }
 
     /// Returns the aligned rows, without a final newline.
@@ -144,12 +152,9 @@ impl Table {
 
     fn widths(&self) -> Vec<usize> {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
-        let width = |column| {
+        let width = |column: usize| {
             let cells = self.rows.iter().filter_map(|row| row.get(column));
-            cells
-                .map(|cell: &String| cell.chars().count())
-                .max()
-                .unwrap_or(0)
+            cells.map(|it| it.chars().count()).max().unwrap_or(0)
         };
         (0..columns).map(width).collect()
     }

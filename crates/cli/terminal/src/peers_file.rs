@@ -14,6 +14,7 @@ use serde_json::value::RawValue;
 
 use crate::exit::{Failure, Outcome};
 use crate::hand_written;
+use crate::text::joined;
 
 const NAME_BYTES_MAX: usize = 64;
 /// Maximum length of an entry's JSON text, with room for white space and escapes.
@@ -51,11 +52,7 @@ impl PeersFile {
         let id = match name.parse() {
             Ok(id) if self.names_are_ids() => id,
             _ => {
-                let position = self
-                    .nodes
-                    .keys()
-                    .take_while(|known| known.as_str() < name)
-                    .count();
+                let position = self.nodes.keys().position(|known| known == name)?;
                 NodeId(u16::try_from(position).ok()?)
             }
         };
@@ -68,8 +65,7 @@ impl PeersFile {
     }
 
     pub fn names(&self) -> String {
-        let names: Vec<&str> = self.nodes.keys().map(String::as_str).collect();
-        names.join(", ")
+        joined(self.nodes.keys(), ", ")
     }
 
     pub fn names_are_ids(&self) -> bool {
@@ -218,8 +214,7 @@ mod tests {
             assert_eq!(found, expected, "{name} in {text}");
         }
         assert_eq!(file(by_name).names(), "7, A, B, C10");
-        let addresses: Vec<String> = file(by_id).addresses().map(ToString::to_string).collect();
-        assert_eq!(addresses, ["a:1", "b:2", "c:3"]);
+        assert_eq!(joined(file(by_id).addresses(), " "), "a:1 b:2 c:3");
     }
 
     #[test]
@@ -232,9 +227,8 @@ mod tests {
     #[test]
     fn addresses_are_read_as_people_write_them() {
         let text = r#"{"A": ["a", "1"], "B": ["b", 2.0], "C": "c:3", "D": "d", "E": ["::1", 5]}"#;
-        let file = file(text);
-        let addresses: Vec<String> = file.addresses().map(ToString::to_string).collect();
-        assert_eq!(addresses, ["a:1", "b:2", "c:3", "d:7946", "[::1]:5"]);
+        let addresses = joined(file(text).addresses(), " ");
+        assert_eq!(addresses, "a:1 b:2 c:3 d:7946 [::1]:5");
     }
 
     #[test]
@@ -266,13 +260,7 @@ mod tests {
             r#"{"011": ["a", 1], "3": ["b", 2]}"#,
             r#"{"A": ["a", 1]"#,
         ];
-        let messages: Vec<String> = wrong
-            .iter()
-            .map(|text| {
-                let error = PeersFile::parse(text).unwrap_err();
-                format!("{error}\n")
-            })
-            .collect();
+        let messages = wrong.map(|text| PeersFile::parse(text).unwrap_err() + "\n");
         expect![[r#"
             invalid type: list, expected an object of names to addresses, as in {"A": ["host", 7946]} at line 1 column 0
             it names no node at line 1 column 2
@@ -310,11 +298,8 @@ mod tests {
     #[test]
     fn the_message_names_the_file() {
         let failure = PeersFile::read(Path::new("/nowhere/peers.json")).unwrap_err();
-        assert!(
-            failure
-                .message
-                .starts_with("peers file /nowhere/peers.json: ")
-        );
+        let start = "peers file /nowhere/peers.json: ";
+        assert!(failure.message.starts_with(start), "{failure}");
         assert_eq!(failure.exit, crate::exit::Exit::Config);
     }
 }

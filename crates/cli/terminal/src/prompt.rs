@@ -1,14 +1,20 @@
 //! Interactive prompts.
 
 use std::fmt::Display;
+use std::io::{IsTerminal as _, stderr, stdin};
 use std::str::FromStr;
 
 use http_api::SecretText;
 use inquire::validator::Validation;
 use inquire::{Autocomplete, CustomUserError, InquireError};
 
-use crate::exit::{Exit, Failure, Outcome};
+use crate::exit::{Failure, Outcome};
 use crate::text::harmless;
+
+/// Returns whether a person can see a prompt and answer it.
+pub fn is_interactive() -> bool {
+    stdin().is_terminal() && stderr().is_terminal()
+}
 
 pub fn prompt(question: &str) -> Outcome<String> {
     answered(inquire::Text::new(&harmless(question)).prompt())
@@ -56,11 +62,8 @@ impl Autocomplete for Suggestions {
     /// Returns the names that contain the typed text, with those that start with it first.
     fn get_suggestions(&mut self, typed: &str) -> Result<Vec<String>, CustomUserError> {
         let typed = typed.trim().to_lowercase();
-        let matching = self
-            .0
-            .iter()
-            .filter(|it| it.to_lowercase().contains(&typed));
-        let mut matching: Vec<String> = matching.cloned().collect();
+        let mut matching = self.0.clone();
+        matching.retain(|it| it.to_lowercase().contains(&typed));
         matching.sort_by_cached_key(|it| !it.to_lowercase().starts_with(&typed));
         Ok(matching)
     }
@@ -79,7 +82,7 @@ impl Autocomplete for Suggestions {
 fn answered<T>(answer: Result<T, InquireError>) -> Outcome<T> {
     answer.map_err(|error| match error {
         InquireError::OperationInterrupted | InquireError::OperationCanceled => {
-            Failure::new(Exit::Interrupted, "interrupted")
+            Failure::interrupted()
         }
         error => Failure::failed(format!("cannot ask: {error}")),
     })
@@ -88,6 +91,7 @@ fn answered<T>(answer: Result<T, InquireError>) -> Outcome<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::exit::Exit;
 
     #[test]
     fn a_cancelled_prompt_exits_like_ctrl_c() {

@@ -10,6 +10,25 @@ pub fn counted(count: u64, name: &str) -> String {
     format!("{count} {name}{ending}")
 }
 
+/// Formats a table cell whose value may be absent.
+pub fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// Formats a table cell whose value may be unknown.
+pub fn or_unknown(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "?".to_owned(), |value| value.to_string())
+}
+
+pub const fn yes_or_no(is_so: bool) -> &'static str {
+    if is_so { "yes" } else { "no" }
+}
+
+/// Formats items and joins them with a separator.
+pub fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> String {
+    Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(separator)
+}
+
 /// Shortens a text to this many characters and an ellipsis.
 pub fn excerpt(text: &str, chars: usize) -> String {
     let mut rest = text.chars();

@@ -21,6 +21,17 @@ pub fn rough(duration: Duration) -> String {
     parts.join(" ")
 }
 
+/// Formats the age of a time in milliseconds since 1970. A time from a clock that is ahead has the age zero.
+pub fn ago(time: i64, now: i64) -> String {
+    let elapsed = u64::try_from(now.saturating_sub(time)).unwrap_or(0);
+    format!("{} ago", rough(Duration::from_millis(elapsed)))
+}
+
+/// Returns the whole milliseconds of a duration, or `u64::MAX` if there are more.
+pub fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Returns the milliseconds since 1970.
 pub fn now() -> i64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
@@ -47,5 +58,11 @@ mod tests {
         for (seconds, text) in cases {
             assert_eq!(rough(Duration::from_secs(seconds)), text);
         }
+    }
+
+    #[test]
+    fn a_time_in_the_future_has_the_age_zero() {
+        assert_eq!(ago(5_000, 1_000), "0s ago");
+        assert_eq!(ago(i64::MAX, i64::MIN), "0s ago");
     }
 }

@@ -117,18 +117,13 @@ impl fmt::Display for Size {
         if self.0 < 1024 {
             return f.pad(&format!("{} B", self.0));
         }
-        let mut value = self.0 as f64 / 1024.0;
-        let mut units = ["KiB", "MiB", "GiB", "TiB"].into_iter();
-        let mut unit = units.next().unwrap_or_default();
-        while let Some(larger) = (value >= 1000.0).then(|| units.next()).flatten() {
-            value /= 1024.0;
-            unit = larger;
+        let (mut value, mut unit) = (self.0 as f64 / 1024.0, "KiB");
+        for larger in ["MiB", "GiB", "TiB"] {
+            if value >= 1000.0 {
+                (value, unit) = (value / 1024.0, larger);
+            }
         }
-        let digits = if value < 10.0 {
-            2
-        } else {
-            usize::from(value < 100.0)
-        };
+        let digits = usize::from(value < 10.0) + usize::from(value < 100.0);
         f.pad(&format!("{value:.digits$} {unit}"))
     }
 }
@@ -197,13 +192,11 @@ mod tests {
             (1023, "1023 B"),
             (1024, "1.00 KiB"),
             (1536, "1.50 KiB"),
-        ];
-        let larger = [
             (10 << 20, "10.0 MiB"),
             (999 << 20, "999 MiB"),
             (1 << 30, "1.00 GiB"),
         ];
-        for (bytes, text) in cases.into_iter().chain(larger) {
+        for (bytes, text) in cases {
             assert_eq!(Size(bytes).to_string(), text);
         }
     }

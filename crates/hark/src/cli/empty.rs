@@ -37,40 +37,28 @@ fn without(command: Command, value: &dyn Fn(&OsStr) -> Option<OsString>) -> Comm
             None => option,
         }
     });
-    let names: Vec<String> = command
-        .get_subcommands()
-        .map(|below| below.get_name().to_owned())
-        .collect();
-    names.into_iter().fold(command, |command, name| {
-        command.mut_subcommand(name, |below| without(below, value))
-    })
+    command.mut_subcommands(|below| without(below, value))
 }
 
 /// Removes the empty elements of a list. Returns `None` if there are none.
 fn without_empty_elements(text: &OsStr, delimiter: char) -> Option<String> {
     let elements = text.to_str()?.split(delimiter);
-    let kept: Vec<&str> = elements
-        .clone()
-        .filter(|it| !it.trim().is_empty())
-        .collect();
+    let kept = Vec::from_iter(elements.clone().filter(|it| !it.trim().is_empty()));
     let has_gaps = kept.len() < elements.count();
     has_gaps.then(|| kept.join(&delimiter.to_string()))
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
+    use clap::{Arg, CommandFactory as _};
 
     use super::super::Cli;
+    use super::super::tests::all_arguments;
     use super::*;
 
-    fn variables(command: &Command) -> Vec<String> {
-        let own = command.get_arguments().filter_map(|option| {
-            let name = option.get_env()?.to_str()?;
-            Some(name.to_owned())
-        });
-        let below = command.get_subcommands().flat_map(variables);
-        own.chain(below).collect()
+    fn variables(command: &Command) -> Vec<OsString> {
+        let names = all_arguments(command).into_iter().filter_map(Arg::get_env);
+        names.map(OsStr::to_owned).collect()
     }
 
     #[test]
@@ -78,7 +66,7 @@ mod tests {
         let all = variables(&Cli::command());
         assert!(all.len() > 50, "{all:?}");
         let left = without(Cli::command(), &|_| Some(OsString::new()));
-        assert_eq!(variables(&left), Vec::<String>::new());
+        assert_eq!(variables(&left), [""; 0]);
         let left = without(Cli::command(), &|name| {
             (name == "HARK_RACK").then(OsString::new)
         });

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Command, CommandFactory as _};
 
 use super::Cli;
-use super::printed::{files, joined};
+use super::printed::{files, joined, root};
+use super::tests::all_arguments;
 
 /// Options of gpg, of cargo and of the comparison in `bench/`.
 const FOREIGN_OPTIONS: &[&str] = &["batch", "locked", "profile", "release", "loads"];
@@ -23,10 +24,6 @@ const NOT_MESSAGES: [&str; 6] = [
 ];
 /// Code spans that begin with `hark` but are not commands: key derivation labels, Python, and a synopsis.
 const NOT_COMMANDS: [&str; 4] = ["hark batch 1", "hark peer proof", "hark = ", "hark COMMAND"];
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
 
 fn pages() -> Vec<(String, String)> {
     let mut paths = vec![root().join("README.md")];
@@ -89,7 +86,7 @@ fn split(line: &str) -> (Vec<Vec<String>>, Vec<String>) {
     (commands, patterns)
 }
 
-fn parse_error(words: &[String], is_prose: bool) -> Option<String> {
+fn parse_error(parser: &mut Command, words: &[String], is_prose: bool) -> Option<String> {
     let is_placeholder = |word: &str| {
         word.contains(['{', '…', '$']) || word.chars().all(|it| it.is_ascii_uppercase())
     };
@@ -97,7 +94,7 @@ fn parse_error(words: &[String], is_prose: bool) -> Option<String> {
     let words: Vec<&str> = words
         .map(|word| if is_placeholder(word) { "1" } else { word })
         .collect();
-    let error = Cli::command().try_get_matches_from(&words).err()?;
+    let error = parser.try_get_matches_from_mut(&words).err()?;
     let value = error
         .get(ContextKind::InvalidValue)
         .map(ToString::to_string);
@@ -130,6 +127,7 @@ fn code(text: &str) -> Vec<(String, bool)> {
 
 #[test]
 fn every_command_is_accepted_by_the_parser() {
+    let mut parser = Cli::command();
     let (mut seen, mut faults) = (0, Vec::new());
     for (name, text) in pages().into_iter().chain(messages()) {
         for (line, is_prose) in code(&text) {
@@ -147,7 +145,7 @@ fn every_command_is_accepted_by_the_parser() {
             };
             for words in run("hark") {
                 seen += 1;
-                let error = parse_error(words, is_prose);
+                let error = parse_error(&mut parser, words, is_prose);
                 faults.extend(error.map(|error| format!("{name}: {line}: {error}")));
             }
             // zsh, the default shell of macOS, refuses a pattern that matches no file.
@@ -162,10 +160,13 @@ fn every_command_is_accepted_by_the_parser() {
 
 #[test]
 fn every_option_that_is_named_exists() {
-    let mut known = BTreeSet::new();
+    let mut known = BTreeSet::<&str>::new();
     let mut command = Cli::command();
     command.build();
-    collect_options(&command, &mut known);
+    for option in all_arguments(&command) {
+        known.extend(option.get_long());
+        known.extend(option.get_all_aliases().into_iter().flatten());
+    }
     let spans = pages().into_iter().flat_map(|(name, text)| {
         let spans = code(&text)
             .into_iter()
@@ -187,22 +188,6 @@ fn every_option_that_is_named_exists() {
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }
 
-fn collect_options(command: &Command, known: &mut BTreeSet<String>) {
-    for option in command.get_arguments() {
-        let aliases = option.get_all_aliases().into_iter().flatten();
-        known.extend(
-            option
-                .get_long()
-                .into_iter()
-                .chain(aliases)
-                .map(str::to_owned),
-        );
-    }
-    for below in command.get_subcommands() {
-        collect_options(below, known);
-    }
-}
-
 #[test]
 fn mistakes_are_found() {
     for (line, is_prose, is_wrong) in [
@@ -213,7 +198,7 @@ fn mistakes_are_found() {
         ("hark topic create t --partitions many", true, true),
         ("hark pub t a b c", false, true),
     ] {
-        let error = parse_error(&split(line).0[0], is_prose);
+        let error = parse_error(&mut Cli::command(), &split(line).0[0], is_prose);
         assert_eq!(error.is_some(), is_wrong, "{line}: {error:?}");
     }
     assert_eq!(split("curl a?b 'c?d' | jq").1, ["a?b"]);

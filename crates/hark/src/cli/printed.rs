@@ -56,12 +56,9 @@ fn mentioned(text: &str) -> Vec<String> {
     let text = text.replace("\\n", "\n");
     let mut found = Vec::new();
     for line in joined(&text).lines() {
-        let quoted = line.split('`').skip(1).step_by(2);
-        found.extend(
-            quoted
-                .filter(|it| it.starts_with("hark "))
-                .map(str::to_owned),
-        );
+        let spans = line.split('`').skip(1).step_by(2);
+        let quoted = spans.filter(|it| it.starts_with("hark "));
+        found.extend(quoted.map(str::to_owned));
         let example = line.trim().trim_start_matches("$ ");
         if example.starts_with("hark ") && !line.contains('`') {
             found.push(example.to_owned());
@@ -77,10 +74,7 @@ pub(super) fn joined(text: &str) -> String {
 }
 
 /// Returns an error if a command names an unknown subcommand or option. The command may be incomplete.
-fn fault(line: &str) -> Option<String> {
-    let mut command = Cli::command();
-    command.build();
-    let mut at = &command;
+fn fault(mut at: &Command, line: &str) -> Option<String> {
     let ends = |word: &str| matches!(word, "|" | "&&" | "&" | ">" | "<" | "#" | "…");
     for word in line.split_whitespace().skip(1) {
         let word = word.trim_end_matches([',', ';', '.', '"', ')']);
@@ -119,6 +113,10 @@ fn is_name(word: &str) -> bool {
     !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase())
 }
 
+pub(super) fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
 /// Recursively collects the files with the given suffixes, skipping test, build and package directories.
 pub(super) fn files(dir: &Path, endings: &[&str], to: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(dir).unwrap() {
@@ -137,16 +135,14 @@ pub(super) fn files(dir: &Path, endings: &[&str], to: &mut Vec<PathBuf>) {
 
 #[test]
 fn every_command_that_is_mentioned_exists() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let mut sources = Vec::new();
+    let (root, mut parser, mut sources) = (root(), Cli::command(), Vec::new());
+    parser.build();
     files(&root.join("crates"), &[".rs"], &mut sources);
     files(&root.join("docs"), &[".md"], &mut sources);
     sources.push(root.join("README.md"));
     let (mut seen, mut faults) = (0, Vec::new());
-    for path in sources
-        .iter()
-        .filter(|path| !path.ends_with("cli/printed.rs"))
-    {
+    sources.retain(|path| !path.ends_with("cli/printed.rs"));
+    for path in &sources {
         let text = fs::read_to_string(path).unwrap();
         let is_command = |line: &String| {
             !PURPOSES.iter().any(|it| line.starts_with(it)) || line.starts_with("hark key ")
@@ -154,7 +150,7 @@ fn every_command_that_is_mentioned_exists() {
         for line in mentioned(&text).into_iter().filter(is_command) {
             seen += 1;
             let place = path.strip_prefix(&root).unwrap_or(path).display();
-            faults.extend(fault(&line).map(|why| format!("{place}: `{line}`: {why}")));
+            faults.extend(fault(&parser, &line).map(|why| format!("{place}: `{line}`: {why}")));
         }
     }
     assert!(seen > 100, "{seen}");
@@ -172,8 +168,10 @@ fn faults_are_found() {
         ("hark topic delete x --force", Some("delete has no --force")),
         ("hark --server X status", None),
     ];
+    let mut parser = Cli::command();
+    parser.build();
     for (line, expected) in cases {
-        assert_eq!(fault(line).as_deref(), expected, "{line}");
+        assert_eq!(fault(&parser, line).as_deref(), expected, "{line}");
     }
     assert_eq!(words(r"a 'b c'  'd'\''e'"), ["a", "b c", "d'e"]);
 }

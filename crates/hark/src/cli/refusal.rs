@@ -62,18 +62,13 @@ pub(super) fn redacted(error: &clap::Error, arguments: &[OsString]) -> String {
 /// Replaces the error about a value that is, or was split from, an address with a password. A parser's own message may
 /// repeat any part of that password as a host or a port.
 fn about_login<'a>(error: &clap::Error, values: impl Iterator<Item = &'a str>) -> Option<String> {
-    let (ContextValue::String(option), ContextValue::String(part)) = (
-        error.get(ContextKind::InvalidArg)?,
-        error.get(ContextKind::InvalidValue)?,
-    ) else {
-        return None;
-    };
+    let (option, part) = invalid_value(error)?;
     let is_source = |address: &&str| {
         let has_password = address
             .rsplit_once('@')
             .is_some_and(|(login, _)| login.contains(':'));
         let is_part = |entry: &str| entry == part || entry.split(' ').any(|word| word == part);
-        has_password && (address == part || !part.is_empty() && address.split(',').any(is_part))
+        has_password && (*address == part || !part.is_empty() && address.split(',').any(is_part))
     };
     let address = values.flat_map(redact::split_urls).find(is_source)?;
     Some(format!(
@@ -82,25 +77,29 @@ fn about_login<'a>(error: &clap::Error, values: impl Iterator<Item = &'a str>) -
     ))
 }
 
+/// Returns the option and the value of an error about a value.
+fn invalid_value(error: &clap::Error) -> Option<(&str, &str)> {
+    let text = |kind| match error.get(kind)? {
+        ContextValue::String(text) => Some(text.as_str()),
+        _ => None,
+    };
+    text(ContextKind::InvalidArg).zip(text(ContextKind::InvalidValue))
+}
+
 /// Returns the value of `--option=value`, or else the whole argument.
 fn without_option(argument: &str) -> &str {
-    let value = argument
-        .split_once('=')
-        .filter(|_| argument.starts_with("--"));
-    value.map_or(argument, |(_, value)| value)
+    match argument.split_once('=') {
+        Some((option, value)) if option.starts_with("--") => value,
+        _ => argument,
+    }
 }
 
 /// Returns the variable that holds an invalid value. clap names only the option, which the user has not typed.
 fn variable_at_fault(error: &clap::Error, arguments: &[OsString]) -> Option<String> {
-    let (ContextValue::String(option), ContextValue::String(value)) = (
-        error.get(ContextKind::InvalidArg)?,
-        error.get(ContextKind::InvalidValue)?,
-    ) else {
-        return None;
-    };
+    let (option, value) = invalid_value(error)?;
     let long = option.split([' ', '=', '[']).next()?.strip_prefix("--")?;
     let mut words = arguments.iter().map(|it| it.to_string_lossy());
-    if value.is_empty() || words.any(|word| word.ends_with(value.as_str())) {
+    if value.is_empty() || words.any(|word| word.ends_with(value)) {
         return None;
     }
     let suffix = format!("_{}", long.to_uppercase().replace('-', "_"));

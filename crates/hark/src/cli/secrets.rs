@@ -1,6 +1,6 @@
 //! Detects and hides misplaced secrets in arguments, environment variables and settings.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 use clap::{Arg, ArgMatches, Command};
@@ -164,12 +164,8 @@ pub(crate) fn in_environment() -> SecretRegistry {
 }
 
 pub(super) fn variables() -> impl Iterator<Item = (String, String)> {
-    let all = std::env::vars_os().map(|(name, value)| {
-        (
-            name.to_string_lossy().into_owned(),
-            value.to_string_lossy().into_owned(),
-        )
-    });
+    let text = |it: OsString| it.to_string_lossy().into_owned();
+    let all = std::env::vars_os().map(move |(name, value)| (text(name), text(value)));
     all.filter(|(name, _)| name.starts_with("HARK_"))
 }
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use clap::{Args, Subcommand};
 use hark_client::Request;
 use http_api::{Acl, AclsAnswer, EffectName};
-use login::{AclEntry, Effect, Operation, Pattern};
+use login::{AclEntry, Effect, Operation, Pattern, applies_to};
 use terminal::context::Context;
-use terminal::exit::{Exit, Failure, Outcome};
+use terminal::exit::{Failure, Outcome};
 use terminal::output::{Table, note};
 
 use super::user::{call, with_users};
@@ -78,8 +78,7 @@ pub(crate) async fn run(command: AclCommand, mut context: Context) -> Outcome {
             name,
         ]);
     }
-    context.out.show(&AclsAnswer { acls }, || table)?;
-    context.out.flush()
+    context.out.show(&AclsAnswer { acls }, || table)
 }
 
 async fn add(args: &RuleArgs, effect: EffectName, context: &Context) -> Outcome<Vec<Acl>> {
@@ -107,7 +106,7 @@ async fn remove(args: &RuleArgs, context: &Context) -> Outcome<Vec<Acl>> {
             "there is no such rule; list them with `{} acl list`",
             context.program
         );
-        return Err(Failure::new(Exit::NotFound, why));
+        return Err(Failure::not_found(why));
     }
     // Remove the cluster rule last: it may grant the right to remove rules.
     present.sort_by_key(|rule| rule.name.is_none());
@@ -125,9 +124,8 @@ async fn remove(args: &RuleArgs, context: &Context) -> Outcome<Vec<Acl>> {
 }
 
 async fn list(context: &Context) -> Outcome<Vec<Acl>> {
-    Ok(call::<AclsAnswer>(context, &Request::get(&PATH))
-        .await?
-        .acls)
+    let answer: AclsAnswer = call(context, &Request::get(&PATH)).await?;
+    Ok(answer.acls)
 }
 
 impl RuleArgs {
@@ -169,13 +167,9 @@ impl RuleArgs {
         let mut pairs = Vec::new();
         for resource in &resources {
             for &operation in operations {
-                let is_used = resources
-                    .iter()
-                    .any(|other| login::applies_to(operation, other))
-                    && operations
-                        .iter()
-                        .any(|other| login::applies_to(*other, resource));
-                if !is_used || login::applies_to(operation, resource) {
+                let is_used = resources.iter().any(|other| applies_to(operation, other))
+                    && operations.iter().any(|other| applies_to(*other, resource));
+                if !is_used || applies_to(operation, resource) {
                     pairs.push((operation, resource.clone()));
                 }
             }
@@ -186,11 +180,8 @@ impl RuleArgs {
     fn resources(&self) -> Vec<Pattern> {
         let topics = self.topics.iter().cloned().map(Pattern::Topic);
         let groups = self.group.iter().cloned().map(Pattern::Group);
-        let ids = self
-            .transactional_id
-            .iter()
-            .cloned()
-            .map(Pattern::TransactionalId);
+        let ids = self.transactional_id.iter().cloned();
+        let ids = ids.map(Pattern::TransactionalId);
         let cluster = self.cluster.then_some(Pattern::Cluster);
         topics.chain(groups).chain(ids).chain(cluster).collect()
     }

@@ -98,11 +98,8 @@ pub(crate) async fn run(command: GroupCommand, mut context: Context) -> Outcome 
         GroupCommand::Delete { name } => {
             let request = group_request(&name, Request::delete, &[])?;
             let answer: DeletedAnswer = context.client.call(&request).await?;
-            context.out.show(&answer, || {
-                let mut table = Table::default();
-                table.row([format!("deleted {}", answer.deleted)]);
-                table
-            })?;
+            let line = format!("deleted {}", answer.deleted);
+            context.out.show_line(&answer, &line)?;
         }
         GroupCommand::Create(args) => queue::create(args, &mut context).await?,
         GroupCommand::Config(args) => queue::config(args, &mut context).await?,
@@ -115,11 +112,7 @@ pub(crate) async fn run(command: GroupCommand, mut context: Context) -> Outcome 
 
 async fn list(request: &Request, context: &mut Context) -> Outcome {
     let answer: GroupsAnswer = context.client.call(request).await?;
-    match context.out.format {
-        Format::Json => context.out.json(&answer)?,
-        Format::Table => context.out.line(&tables(&answer.groups))?,
-    }
-    context.out.flush()?;
+    context.out.show_text(&answer, || tables(&answer.groups))?;
     for silent in &answer.unavailable {
         let who = match silent.node {
             Some(node) => format!("coordinated by node {}", answer.node_names.label(node)),

@@ -9,9 +9,9 @@ use peer::SecurityError;
 use peer::pki::{self, CertHolder, ClientPortHolder, IssuedCertificates};
 use serde_json::json;
 use terminal::context::Settings;
-use terminal::exit::{Exit, Failure, Outcome};
+use terminal::exit::{Failure, Outcome};
 use terminal::list::{self, List};
-use terminal::output::{self, Format, Out};
+use terminal::output::{self, Out};
 use terminal::text::quoted;
 
 const NODES_MAX: u16 = 1024;
@@ -86,23 +86,16 @@ pub(crate) fn run(args: InitArgs, settings: &Settings) -> Outcome {
     if let Some(open) = made.is_open {
         output::note(&format!("warning: {}: {open}", args.dir.display()));
     }
-    let mut out = Out::new(settings.format)?;
-    match settings.format {
-        Format::Json => out.json(&json!({
-            "dir": args.dir,
-            "authority_is_new": made.authority_is_new,
-            "for_clients": sides.iter().map(|(_, path)| path).collect::<Vec<_>>(),
-            "nodes": made.nodes.iter().map(|(_, path)| path).collect::<Vec<_>>(),
-        }))?,
-        Format::Table if holders.is_empty() && sides.is_empty() => {
-            out.line(&format!(
-                "{} has all these certificates.",
-                args.dir.display()
-            ))?;
-        }
-        Format::Table => out.line(&text(&args.dir, &made, &sides))?,
-    }
-    out.flush()
+    let answer = json!({
+        "dir": args.dir,
+        "authority_is_new": made.authority_is_new,
+        "for_clients": sides.iter().map(|(_, path)| path).collect::<Vec<_>>(),
+        "nodes": made.nodes.iter().map(|(_, path)| path).collect::<Vec<_>>(),
+    });
+    Out::new(settings.format)?.show_text(&answer, || match holders.is_empty() && sides.is_empty() {
+        true => format!("{} has all these certificates.", args.dir.display()),
+        false => text(&args.dir, &made, &sides),
+    })
 }
 
 fn renew(args: &InitArgs, settings: &Settings) -> Outcome {
@@ -113,15 +106,12 @@ fn renew(args: &InitArgs, settings: &Settings) -> Outcome {
     }
     let certificate =
         pki::renew_server(&args.dir, &list::elements(&args.hosts)).map_err(refused)?;
-    let mut out = Out::new(settings.format)?;
-    match settings.format {
-        Format::Json => out.json(&json!({ "dir": args.dir, "renewed": certificate }))?,
-        Format::Table => out.line(&format!(
-            "Renewed {}.\nCopy it over the --tls-cert of each node. The key is unchanged, and no restart is needed.",
-            certificate.display()
-        ))?,
-    }
-    out.flush()
+    let text = format!(
+        "Renewed {}.\nCopy it over the --tls-cert of each node. The key is unchanged, and no restart is needed.",
+        certificate.display()
+    );
+    let answer = json!({ "dir": args.dir, "renewed": certificate });
+    Out::new(settings.format)?.show_text(&answer, || text)
 }
 
 impl InitArgs {
@@ -135,10 +125,8 @@ impl InitArgs {
         for name in &self.users {
             login::check_user_name(name).map_err(|why| Failure::usage(why.0))?;
         }
-        for side in server
-            .into_iter()
-            .chain(self.users.iter().cloned().map(ClientPortHolder::User))
-        {
+        let users = self.users.iter().cloned().map(ClientPortHolder::User);
+        for side in server.into_iter().chain(users) {
             let path = match side.place(&self.dir) {
                 Ok(path) => path,
                 Err(SecurityError::Exists(_)) if self.if_missing => continue,
@@ -157,10 +145,7 @@ impl InitArgs {
         if self.any {
             return Ok(vec![CertHolder::Any]);
         }
-        let counted = self
-            .nodes
-            .into_iter()
-            .flat_map(|nodes| (0..nodes).map(NodeId));
+        let counted = (0..self.nodes.unwrap_or(0)).map(NodeId);
         let mut ids: Vec<NodeId> = counted.chain(self.ids.iter().copied()).collect();
         let asked = ids.len();
         ids.sort_unstable();
@@ -178,7 +163,7 @@ impl InitArgs {
 
 fn refused(error: SecurityError) -> Failure {
     match error {
-        error @ SecurityError::Exists(_) => Failure::new(Exit::Refused, error.to_string()),
+        error @ SecurityError::Exists(_) => Failure::refused(error.to_string()),
         error => Failure::failed(error.to_string()),
     }
 }

@@ -4,16 +4,17 @@ mod add;
 mod clean;
 mod recover;
 mod show;
+#[cfg(test)]
+mod testing;
 
-use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use hark_client::Request;
 use http_api::{ClusterAnswer, NodeRef};
 use terminal::context::{Context, Settings, with_client};
-use terminal::exit::{Exit, Failure, Outcome};
-use terminal::prompt::prompt;
+use terminal::exit::{Failure, Outcome};
+use terminal::prompt::{is_interactive, prompt};
 use terminal::text::ID_DIGITS_MIN;
 
 use self::add::AddArgs;
@@ -98,8 +99,7 @@ async fn run_remote(command: RemoteCommand, mut context: Context) -> Outcome {
         }
     };
     let cluster: ClusterAnswer = context.client.call(&request).await?;
-    context.out.show(&cluster, || nodes_table(&cluster))?;
-    context.out.flush()
+    context.out.show(&cluster, || nodes_table(&cluster))
 }
 
 /// Builds an idempotent request that changes a node's state.
@@ -147,7 +147,7 @@ fn confirm(args: &IrreversibleArgs, what: IrreversibleChange, program: &str) -> 
         return Ok(());
     }
     let warning = what.warning(args);
-    if !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal()) {
+    if !is_interactive() {
         let command = what.typed(args);
         return Err(Failure::usage(format!(
             "{warning} To confirm, run: {program} {command}"
@@ -162,10 +162,9 @@ fn confirm(args: &IrreversibleArgs, what: IrreversibleChange, program: &str) -> 
     if typed.trim().parse().as_ref() == Ok(&args.node) {
         return Ok(());
     }
-    Err(Failure::new(
-        Exit::Refused,
-        format!("the {kind} does not match; nothing was changed"),
-    ))
+    Err(Failure::refused(format!(
+        "the {kind} does not match; nothing was changed"
+    )))
 }
 
 impl IrreversibleChange {

@@ -10,8 +10,8 @@ use node::ListenAddress;
 use serve::ProcessPorts;
 use terminal::access::AccessOptions;
 use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS, Settings, block_on};
-use terminal::exit::{Exit, Failure, Outcome};
-use terminal::output::{Format, Out};
+use terminal::exit::{Failure, Outcome};
+use terminal::output::Out;
 use terminal::units::Span;
 use tokio::time::{Instant, sleep};
 
@@ -62,12 +62,10 @@ pub(crate) fn run(args: &ReadyArgs, settings: &Settings, http: Option<&ListenAdd
     let mut out = Out::new(settings.format)?;
     block_on(Box::pin(async {
         let answer = wait(&target, args).await?;
-        match (out.format, &*answer.status) {
-            (Format::Json, _) => out.json(&answer)?,
-            (Format::Table, "ok") => out.line("ready")?,
-            (Format::Table, health) => out.line(&format!("ready, but {health}"))?,
-        }
-        out.flush()
+        out.show_text(&answer, || match &*answer.status {
+            "ok" => "ready".to_owned(),
+            health => format!("ready, but {health}"),
+        })
     }))
 }
 
@@ -97,7 +95,7 @@ async fn wait(target: &Target, args: &ReadyArgs) -> Outcome<HealthAnswer> {
             }
             Some(most) if error.is_retryable() => {
                 let why = format!("not ready after {most}: {error}");
-                return Err(Failure::new(Exit::Timeout, why));
+                return Err(Failure::timeout(why));
             }
             _ => return Err(error.into()),
         }
@@ -108,7 +106,7 @@ async fn wait(target: &Target, args: &ReadyArgs) -> Outcome<HealthAnswer> {
 async fn probe_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, CallError>> {
     let ports = ProcessPorts::of(pid).map_err(|error| {
         let why = format!("cannot find the ports of process {pid}: {error}");
-        Failure::new(Exit::NotFound, why)
+        Failure::not_found(why)
     })?;
     let mut first_error = None;
     for address in ports.clients {

@@ -52,18 +52,12 @@ pub(crate) async fn run(mut context: Context) -> Outcome {
 fn table(status: &StatusAnswer) -> Table {
     let counters = &status.counters;
     let uptime = rough(Duration::from_millis(status.uptime_ms));
+    let kafka = status.kafka.as_deref().unwrap_or("not supported");
     let rows: [(&str, String); 21] = [
         ("version", status.version.clone()),
         ("health", health(status)),
         ("clients", protection(status)),
-        (
-            "kafka",
-            status
-                .kafka
-                .as_deref()
-                .unwrap_or("not supported")
-                .to_owned(),
-        ),
+        ("kafka", kafka.to_owned()),
         ("store", format!("{}, {}", status.store, status.storage_id)),
         ("disk", disk(status)),
         (
@@ -154,8 +148,7 @@ fn health(status: &StatusAnswer) -> String {
 }
 
 fn disk(status: &StatusAnswer) -> String {
-    let nodes = &status.cluster.nodes;
-    let own = nodes.iter().find(|node| node.id == status.cluster.id);
+    let own = status.cluster.node(status.cluster.id);
     match own.and_then(|node| node.disk) {
         Some(disk) => {
             let (used, free) = (Size(disk.used_bytes), Size(disk.free_bytes));

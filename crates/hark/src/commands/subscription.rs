@@ -9,7 +9,7 @@ use http_api::{
 use model::TopicName;
 use terminal::context::Context;
 use terminal::exit::Outcome;
-use terminal::output::{Format, Table};
+use terminal::output::Format;
 
 #[derive(Debug, Args)]
 pub(crate) struct SubscribeNodeArgs {
@@ -49,22 +49,15 @@ pub(crate) async fn unsubscribe(args: UnsubscribeNodeArgs, context: Context) -> 
 
 async fn change(request: &Request, mut context: Context) -> Outcome {
     let answer: SubscriptionAnswer = context.client.call(request).await?;
-    context.out.show(&answer, || {
-        let node = answer
-            .name
-            .clone()
-            .unwrap_or_else(|| answer.node.to_string());
-        let topics = answer.topics.join(", ");
-        let is_now = if answer.subscribed {
-            "is"
-        } else {
-            "is no longer"
-        };
-        let mut table = Table::default();
-        table.row([format!("node {node} {is_now} subscribed to {topics}")]);
-        table
-    })?;
-    context.out.flush()
+    let node = (answer.name.clone()).unwrap_or_else(|| answer.node.to_string());
+    let is_now = if answer.subscribed {
+        "is"
+    } else {
+        "is no longer"
+    };
+    let topics = answer.topics.join(", ");
+    let line = format!("node {node} {is_now} subscribed to {topics}");
+    context.out.show_line(&answer, &line)
 }
 
 pub(crate) async fn list(mut context: Context) -> Outcome {
@@ -88,16 +81,10 @@ pub(crate) async fn list(mut context: Context) -> Outcome {
 
 /// Formats a topic as `chat: [B, C]; read recently on A`.
 fn line(found: &TopicSubscribersAnswer, names: &NodeNameMap) -> String {
-    let line = format!(
-        "{}: [{}]",
-        found.topic,
-        names.labels(&found.subscribed).join(", ")
-    );
-    match found.readers.as_slice() {
-        [] => line,
-        readers => format!(
-            "{line}; read recently on {}",
-            names.labels(readers).join(", ")
-        ),
+    let labels = |nodes| names.labels(nodes).join(", ");
+    let line = format!("{}: [{}]", found.topic, labels(&found.subscribed));
+    match found.readers.is_empty() {
+        true => line,
+        false => format!("{line}; read recently on {}", labels(&found.readers)),
     }
 }

@@ -5,12 +5,12 @@ use hark_client::Request;
 use http_api::{CreateTokenRequest, DeletedAnswer, TokenAnswer};
 use serde_json::json;
 use terminal::context::Context;
-use terminal::exit::{Exit, Failure, Outcome};
+use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, Table, note};
-use terminal::time::rfc3339;
+use terminal::time::{millis, rfc3339};
 use terminal::units::Span;
 
-use super::user::{call, line, user_name, users, whoami};
+use super::user::{call, user_name, users, whoami};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
@@ -61,9 +61,8 @@ pub(crate) async fn run(command: TokenCommand, mut context: Context) -> Outcome 
             let request =
                 Request::delete(&["admin", "users", &user, "tokens"]).query("name", &name);
             let answer: DeletedAnswer = call(&context, &request).await?;
-            context
-                .out
-                .show(&answer, || line(format!("revoked token {name} of {user}")))
+            let line = format!("revoked token {name} of {user}");
+            context.out.show_line(&answer, &line)
         }
     }?;
     context.out.flush()
@@ -94,15 +93,13 @@ async fn list(owner: Option<&str>, context: &mut Context) -> Outcome {
     users.retain(|user| owner.is_none_or(|name| user.name == name));
     if let Some(name) = owner.filter(|_| users.is_empty()) {
         let why = format!("there is no user '{name}' that you may see");
-        return Err(Failure::new(Exit::NotFound, why));
+        return Err(Failure::not_found(why));
     }
     let tokens = users
         .iter()
         .flat_map(|user| user.tokens.iter().map(move |it| (&user.name, it)));
-    let (mut table, mut all) = (
-        Table::new(&["USER", "TOKEN", "CREATED", "EXPIRES"]),
-        Vec::new(),
-    );
+    let mut table = Table::new(&["USER", "TOKEN", "CREATED", "EXPIRES"]);
+    let mut all = Vec::new();
     for (user, token) in tokens {
         let is_over = token.expires.is_some_and(|end| end <= now);
         let expires = expiry(token) + if is_over { " (expired)" } else { "" };
@@ -132,7 +129,7 @@ fn lifetime(text: &str) -> Result<Lifetime, String> {
         return Ok(Lifetime(None));
     }
     let Span(time) = text.parse().map_err(|why| format!("{why}; or 'never'"))?;
-    match u64::try_from(time.as_millis()).unwrap_or(u64::MAX) {
+    match millis(time) {
         0 => Err(
             "the lifetime must be greater than zero; write 'never' for a token that does not expire"
                 .to_owned(),

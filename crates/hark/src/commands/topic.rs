@@ -4,8 +4,6 @@ mod progress;
 mod scheduled;
 mod table;
 
-use std::io::IsTerminal as _;
-
 use clap::{Args, Subcommand, ValueEnum};
 use hark_client::Request;
 use http_api::{
@@ -15,14 +13,14 @@ use http_api::{
 use model::{NodeId, TopicName};
 use pubsub::unavailable;
 use terminal::context::{Context, delete_command};
-use terminal::exit::{Exit, Failure, Outcome};
+use terminal::exit::{Failure, Outcome};
 use terminal::mode::ModeArg;
-use terminal::output::{Table, note};
-use terminal::prompt::prompt;
-use terminal::text::escaped;
+use terminal::output::{Format, note};
+use terminal::prompt::{is_interactive, prompt};
+use terminal::time::millis;
 use terminal::units::{Size, Span};
 
-use self::table::{ABOUT_LOGS, logs, partitions, predecessors, publishers, summary};
+use self::table::summary;
 
 const NOTES_MAX: usize = 20;
 
@@ -226,20 +224,15 @@ async fn create(args: CreateArgs, context: &mut Context) -> Outcome {
         replication_factor: args.replication_factor,
         mode: args.mode.map(ModeArg::name),
         config: TopicConfig {
-            retention_ms: args.retention.map(millis),
+            retention_ms: args.retention.map(|span| millis(span.0)),
             retention_bytes: args.retention_bytes.map(|size| size.0),
             segment_bytes: args.segment_bytes.map(|size| size.0),
             max_message_bytes: args.max_message_bytes.map(|size| size.0),
             min_isr: args.min_isr,
             // Omit default values, which an older server may not understand.
-            cleanup: args
-                .cleanup
-                .filter(|policy| *policy != CleanupArg::Delete)
-                .map(CleanupArg::name),
-            integrity: args
-                .integrity
-                .filter(|how| *how == IntegrityArg::Signed)
-                .map(|_| IntegrityName::Signed),
+            cleanup: (args.cleanup == Some(CleanupArg::Compact)).then_some(CleanupName::Compact),
+            integrity: (args.integrity == Some(IntegrityArg::Signed))
+                .then_some(IntegrityName::Signed),
         },
     });
     let topic: TopicAnswer = context.client.call(&request).await?;
@@ -250,7 +243,6 @@ async fn list(contains: Option<String>, context: &mut Context) -> Outcome {
     let request = Request::get(&["admin", "topics"]).query_opt("contains", contains);
     let answer: TopicsAnswer = context.client.call(&request).await?;
     context.out.show(&answer, || table::list(&answer))?;
-    context.out.flush()?;
     let incomplete = answer.topics.iter().filter(|it| !it.unavailable.is_empty());
     for topic in incomplete.take(NOTES_MAX) {
         let missing = unavailable::named(&topic.unavailable);
@@ -264,37 +256,10 @@ async fn list(contains: Option<String>, context: &mut Context) -> Outcome {
 
 async fn describe(name: &TopicName, context: &mut Context) -> Outcome {
     let topic = fetch(name, context).await?;
-    if context.out.format == terminal::output::Format::Json {
-        return context.out.json(&topic);
-    }
-    context.out.line(&summary(&topic).text())?;
-    context.out.line("")?;
-    let parts = match topic.mode {
-        ModeName::Leader => partitions(&topic),
-        ModeName::Gossip => logs(&topic),
-    };
-    context.out.line(&parts.text())?;
-    let notes = topic.partitions.iter();
-    let notes = notes.filter_map(|partition| Some((partition.partition, partition.note.as_ref()?)));
-    for (partition, note) in notes.take(NOTES_MAX) {
-        context
-            .out
-            .line(&format!("partition {partition}: {}", escaped(note)))?;
-    }
-    if topic.mode == ModeName::Gossip && !topic.partitions.is_empty() {
-        context.out.line("")?;
-        context.out.line(ABOUT_LOGS)?;
-    }
-    if !topic.predecessors.is_empty() {
-        context.out.line("")?;
-        context.out.line(&predecessors(&topic).text())?;
-    }
-    if !topic.publishers.is_empty() {
-        context.out.line("")?;
-        context.out.line(&publishers(&topic).text())?;
-    }
-    context.out.flush()?;
-    if !topic.unavailable.is_empty() {
+    context
+        .out
+        .show_text(&topic, || table::description(&topic))?;
+    if context.out.format == Format::Table && !topic.unavailable.is_empty() {
         let silent = unavailable::named(&topic.unavailable);
         note(&format!("hark: values marked ? are unknown for {silent}"));
     }
@@ -304,7 +269,7 @@ async fn describe(name: &TopicName, context: &mut Context) -> Outcome {
 async fn config(args: ConfigArgs, context: &mut Context) -> Outcome {
     let bytes = |size: OrDefault<Size>| size.0.map(|size| size.0);
     let changes = ConfigRequest {
-        retention_ms: args.retention.map(|span| span.0.map(millis)),
+        retention_ms: args.retention.map(|it| it.0.map(|span| millis(span.0))),
         retention_bytes: args.retention_bytes.map(bytes),
         segment_bytes: args.segment_bytes.map(bytes),
         max_message_bytes: args.max_message_bytes.map(bytes),
@@ -320,14 +285,10 @@ async fn config(args: ConfigArgs, context: &mut Context) -> Outcome {
     let topic = if changes == ConfigRequest::default() {
         fetch(&args.name, context).await?
     } else {
-        let path = ["admin", "topics", args.name.as_str()];
-        context
-            .client
-            .call(&Request::patch(&path).json(&changes))
-            .await?
+        let request = Request::patch(&["admin", "topics", args.name.as_str()]);
+        context.client.call(&request.json(&changes)).await?
     };
     context.out.show(&topic, || summary(&topic))?;
-    context.out.flush()?;
     note_offset_jump(before.as_ref(), &topic);
     Ok(())
 }
@@ -352,7 +313,6 @@ async fn switch_mode(args: &ModeArgs, context: &mut Context) -> Outcome {
     let request = Request::post(&path).json(&request);
     let topic: TopicAnswer = context.client.call(&request).await?;
     context.out.show(&topic, || summary(&topic))?;
-    context.out.flush()?;
     note_offset_jump(before.as_ref(), &topic);
     if before.is_none_or(|it| it.mode == ModeName::Gossip) && topic.mode == ModeName::Leader {
         note_down_nodes(context).await;
@@ -383,11 +343,8 @@ async fn delete(args: &DeleteArgs, context: &mut Context) -> Outcome {
     confirm(args, &context.program)?;
     let path = ["admin", "topics", args.name.as_str()];
     let answer: DeletedAnswer = context.client.call(&Request::delete(&path)).await?;
-    context.out.show(&answer, || {
-        let mut table = Table::default();
-        table.row([format!("deleted {}", answer.deleted)]);
-        table
-    })
+    let line = format!("deleted {}", answer.deleted);
+    context.out.show_line(&answer, &line)
 }
 
 /// Requires confirmation: either `--yes`, or the topic's name typed at a terminal.
@@ -395,7 +352,7 @@ fn confirm(args: &DeleteArgs, program: &str) -> Outcome {
     if args.yes {
         return Ok(());
     }
-    if !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal()) {
+    if !is_interactive() {
         return Err(Failure::usage(format!(
             "this deletes all records of '{}' permanently; to confirm, run: {program} {}",
             args.name,
@@ -410,8 +367,7 @@ fn confirm(args: &DeleteArgs, program: &str) -> Outcome {
     if typed.trim() == args.name.as_str() {
         return Ok(());
     }
-    Err(Failure::new(
-        Exit::Refused,
+    Err(Failure::refused(
         "the name does not match; nothing was deleted",
     ))
 }
@@ -419,10 +375,6 @@ fn confirm(args: &DeleteArgs, program: &str) -> Outcome {
 async fn fetch(name: &TopicName, context: &Context) -> Outcome<TopicAnswer> {
     let request = Request::get(&["admin", "topics", name.as_str()]);
     Ok(context.client.call(&request).await?)
-}
-
-fn millis(span: Span) -> u64 {
-    u64::try_from(span.0.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

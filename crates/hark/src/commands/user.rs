@@ -15,6 +15,7 @@ use terminal::advice;
 use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Table, note};
+use terminal::text::yes_or_no;
 
 const NO_ADMINISTRATOR: &str = "hark: no user is an administrator; manage users and rules with --token-file and admin.token from a node's data directory";
 
@@ -76,20 +77,7 @@ pub(crate) async fn run(command: UserCommand, mut context: Context) -> Outcome {
     match command {
         UserCommand::Add(args) => add(args, &mut context).await,
         UserCommand::List => list(&mut context).await,
-        UserCommand::Password(args) => {
-            let password = Some(new_password(args.password_file.as_deref())?);
-            let changes = ChangeUserRequest {
-                password,
-                admin: None,
-            };
-            change(
-                &args.whom.name,
-                &changes,
-                "has a new password",
-                &mut context,
-            )
-            .await
-        }
+        UserCommand::Password(args) => set_password(&args, &mut context).await,
         UserCommand::Promote(whom) => set_admin(&whom.name, true, &mut context).await,
         UserCommand::Demote(whom) => {
             let is_last = is_last_administrator(&whom.name, &context).await?;
@@ -102,9 +90,8 @@ pub(crate) async fn run(command: UserCommand, mut context: Context) -> Outcome {
             let request = request.query_opt("last", args.last.then_some(true));
             let answer: DeletedAnswer = call(&context, &request).await?;
             note_if(is_last);
-            context
-                .out
-                .show(&answer, || line(format!("deleted user {}", answer.deleted)))
+            let line = format!("deleted user {}", answer.deleted);
+            context.out.show_line(&answer, &line)
         }
     }?;
     context.out.flush()
@@ -126,21 +113,16 @@ async fn add(args: AddArgs, context: &mut Context) -> Outcome {
         name: args.new.whom.name,
         admin: args.admin,
     };
-    let request = with_body(
-        Request::post(&["admin", "users"]),
-        &user,
-        user.password.is_some(),
-    );
+    let request = Request::post(&["admin", "users"]);
+    let request = with_body(request, &user, user.password.is_some());
     let answer: UserAnswer = call(context, &request).await?;
     let kind = if answer.admin {
         "administrator"
     } else {
         "user"
     };
-    context
-        .out
-        .show(&answer, || line(format!("added {kind} {}", answer.name)))?;
-    context.out.flush()?;
+    let line = format!("added {kind} {}", answer.name);
+    context.out.show_line(&answer, &line)?;
     notes.iter().for_each(|text| note(text));
     note_if(before.login == "off" && !answer.admin);
     if !answer.admin {
@@ -177,15 +159,23 @@ async fn first_user_notes(context: &Context) -> Outcome<Vec<String>> {
 
 async fn list(context: &mut Context) -> Outcome {
     let answer = users(context).await?;
-    let yes = |is_so: bool| if is_so { "yes" } else { "no" };
     context.out.show(&answer, || {
         let mut table = Table::new(&["USER", "ADMIN", "PASSWORD", "TOKENS"]);
         for user in &answer.users {
             let tokens = user.tokens.len().to_string();
-            table.row([&user.name, yes(user.admin), yes(user.has_password), &tokens]);
+            let [admin, password] = [user.admin, user.has_password].map(yes_or_no);
+            table.row([&user.name, admin, password, &tokens]);
         }
         table
     })
+}
+
+async fn set_password(args: &PasswordArgs, context: &mut Context) -> Outcome {
+    let changes = ChangeUserRequest {
+        password: Some(new_password(args.password_file.as_deref())?),
+        admin: None,
+    };
+    change(&args.whom.name, &changes, "has a new password", context).await
 }
 
 async fn set_admin(name: &str, is_admin: bool, context: &mut Context) -> Outcome {
@@ -210,16 +200,13 @@ async fn change(
     let request = Request::patch(&["admin", "users", name]);
     let request = with_body(request, changes, changes.password.is_some());
     let answer: UserAnswer = call(context, &request).await?;
-    context.out.show(&answer, || line(format!("{name} {now}")))
+    context.out.show_line(&answer, &format!("{name} {now}"))
 }
 
 async fn is_last_administrator(name: &str, context: &Context) -> Outcome<bool> {
     let users = users(context).await?.users;
-    Ok(users
-        .iter()
-        .filter(|user| user.admin)
-        .map(|user| &user.name)
-        .eq([name]))
+    let administrators = users.iter().filter(|user| user.admin);
+    Ok(administrators.map(|user| &user.name).eq([name]))
 }
 
 fn note_if(has_no_administrator: bool) {
@@ -259,11 +246,4 @@ pub(super) fn with_users<T>(answer: Result<T, CallError>) -> Outcome<T> {
 
 pub(super) fn user_name(text: &str) -> Result<String, login::ValidationError> {
     login::check_user_name(text).map(|()| text.to_owned())
-}
-
-/// Wraps one line in a table, which escapes control characters in untrusted text.
-pub(super) fn line(text: String) -> Table {
-    let mut table = Table::default();
-    table.row([text]);
-    table
 }

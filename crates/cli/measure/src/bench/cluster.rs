@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use self::usage::Usage;
 use super::connection::{Connection, request};
 use super::nodes;
-use super::report::LatencyHistogram;
+use super::report::{LatencyHistogram, MAX, P50};
 use super::scratch::Scratch;
 use super::{Session, at_least_one, count_bar};
 
@@ -98,9 +98,8 @@ async fn idle(session: &mut Session, args: &ClusterArgs, cluster: &Cluster) -> O
     let (count, seconds) = (cluster.nodes.len() as f64, args.idle.0.as_secs_f64());
     let name = format!("{count} nodes idle: processor time of each in a second");
     let each = used.processor.as_secs_f64() * 1000.0 / count / seconds;
-    session
-        .report
-        .millis(&name, each, "user and system, as the kernel counts");
+    let beside = "user and system, as the kernel counts";
+    session.report.millis(&name, each, beside);
     if let Some(bytes) = used.loopback_bytes {
         let name = format!("{count} nodes idle: sent by each");
         let each = bytes as f64 / count / seconds;
@@ -129,9 +128,8 @@ async fn topics(session: &mut Session, args: &ClusterArgs, cluster: &Cluster) ->
     let started = Instant::now();
     create_topics(everyone, "many", args.topics).await?;
     let name = format!("{count} nodes: {} topics, {AT_ONCE} at a time", args.topics);
-    session
-        .report
-        .millis(&name, millis(started), "asked of all nodes");
+    let beside = "asked of all nodes";
+    session.report.millis(&name, millis(started), beside);
     Ok(())
 }
 
@@ -167,11 +165,7 @@ pub(super) async fn create_topics(
 /// Measures failure detection and controller failover. Each round kills a follower, then the controller.
 async fn failures(session: &mut Session, args: &ClusterArgs, cluster: &mut Cluster) -> Outcome {
     let count = cluster.nodes.len();
-    let (mut noticed, mut elected, mut decided) = (
-        LatencyHistogram::new(),
-        LatencyHistogram::new(),
-        LatencyHistogram::new(),
-    );
+    let [mut noticed, mut elected, mut decided] = <[LatencyHistogram; 3]>::default();
     for round in 0..args.rounds {
         let controller = cluster.agreed().await?;
         let victim = (controller + 1) % count;
@@ -204,18 +198,14 @@ async fn failures(session: &mut Session, args: &ClusterArgs, cluster: &mut Clust
         ("all have another controller after a kill", &elected),
         ("a topic is made after that kill", &decided),
     ];
+    let (report, beside) = (&mut session.report, format!("of {}", args.rounds));
     for (what, times) in rows {
-        for (quantile, name) in [(0.5, "p50"), (1.0, "max")] {
-            let name = format!("{count} nodes: {what}, {name}");
-            let beside = format!("of {}", args.rounds);
-            session
-                .report
-                .millis(&name, times.quantile_ms(quantile), beside);
-        }
+        let name = format!("{count} nodes: {what}");
+        report.quantiles(&name, times, &[P50, MAX], &beside);
     }
     Ok(())
 }
 
-fn millis(since: Instant) -> f64 {
+pub(super) fn millis(since: Instant) -> f64 {
     since.elapsed().as_secs_f64() * 1000.0
 }

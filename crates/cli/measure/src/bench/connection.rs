@@ -30,10 +30,8 @@ impl Connection {
 
     /// Sends a request and returns the response body. Fails unless the status is 2xx.
     pub(super) async fn exchange(&mut self, request: &[u8]) -> Outcome<Bytes> {
-        self.stream
-            .write_all(request)
-            .await
-            .while_doing("send a request")?;
+        let sent = self.stream.write_all(request).await;
+        sent.while_doing("send a request")?;
         let (status, length) = self.head().await?;
         while self.received.len() < length {
             self.receive().await?;
@@ -51,11 +49,7 @@ impl Connection {
     /// Reads the response head and returns the status and content length.
     async fn head(&mut self) -> Outcome<(u16, usize)> {
         loop {
-            let end = self
-                .received
-                .windows(4)
-                .position(|window| window == b"\r\n\r\n");
-            if let Some(end) = end {
+            if let Some(end) = self.received.windows(4).position(|it| it == b"\r\n\r\n") {
                 let head = self.received.split_to(end);
                 self.received.advance(4);
                 let parsed = parse_head(&String::from_utf8_lossy(&head));
@@ -68,11 +62,8 @@ impl Connection {
     }
 
     async fn receive(&mut self) -> Outcome {
-        let count = self
-            .stream
-            .read_buf(&mut self.received)
-            .await
-            .while_doing("read an answer")?;
+        let count = self.stream.read_buf(&mut self.received).await;
+        let count = count.while_doing("read an answer")?;
         if count == 0 || self.received.len() > ANSWER_BYTES_MAX {
             return Err(Failure::failed(
                 "the node closed the connection, or its response is too large",

@@ -13,7 +13,7 @@ use terminal::units::Size;
 
 use super::produce::{Load, produce};
 use super::scratch::Scratch;
-use super::{Session, at_least_one, byte_bar, local, nonzero_size};
+use super::{Session, at_least_one, byte_bar, nonzero_size};
 
 const FETCH_BYTES: usize = 4 << 20;
 /// Batches per burst at the tail. A burst must still be in memory when it is read.
@@ -41,25 +41,10 @@ pub(super) struct ConsumeArgs {
     bursts: u32,
 }
 
-struct Reader<'a> {
-    broker: &'a Broker,
-    topic: &'a TopicName,
-    at: Offset,
-}
-
 pub(super) async fn run(session: &mut Session, args: &ConsumeArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
     let broker = serve::standalone_broker(scratch.path()).await?;
-    let topic = local::topic(&broker, "consume", 1).await?;
-    let batch = local::batch(64)?;
-    let batches = args.bytes.0.div_ceil(batch.bytes().len() as u64);
-    let load = Load {
-        topic,
-        partitions: 1,
-        batch,
-        batches,
-        in_flight: 256,
-    };
+    let mut load = Load::create(&broker, "consume", 1, args.bytes).await?;
     produce(&broker, load.clone(), "write").await?;
     // Reopen so that all data is in segment files. Dropping the last handle releases the directory lock.
     broker.close().await;
@@ -68,21 +53,16 @@ pub(super) async fn run(session: &mut Session, args: &ConsumeArgs) -> Outcome {
 
     let flushed = read_flushed(&broker, &load, scratch.path()).await?;
     let raw = flushed.files.rate();
-    session
-        .report
-        .rate("machine: read segment files, uncached", raw, "");
+    let name = "machine: read segment files, uncached";
+    session.report.rate(name, raw, "");
     let name = format!("read {} of flushed data", args.bytes);
     let beside = format!("{:.0} % of the files", 100.0 * flushed.hark.rate() / raw);
-    session.report.rate(&name, flushed.hark.rate(), beside);
-    let end = flushed.end;
-    let load = Load {
-        batches: BURST_BATCHES,
-        ..load
-    };
-    let tail = read_tail(&broker, &load, end, args.bursts).await?;
+    session.report.rate(&name, flushed.hark.rate(), &beside);
+    load.batches = BURST_BATCHES;
+    let tail = read_tail(&broker, &load, flushed.end, args.bursts).await?;
     let of_memory = 100.0 * tail / session.limits.memory_copy;
     let beside = format!("{of_memory:.0} % of a memory copy");
-    session.report.rate("read the tail", tail, beside);
+    session.report.rate("read the tail", tail, &beside);
     broker.close().await;
     Ok(())
 }
@@ -122,14 +102,9 @@ async fn read_flushed(broker: &Broker, load: &Load, dir: &Path) -> Outcome<Flush
     for (number, (segment, next)) in segments.iter().zip(ends.chain([end])).enumerate() {
         let started = Instant::now();
         if number % 2 == 0 {
-            let mut reader = Reader {
-                broker,
-                topic: &load.topic,
-                at: segment.base,
-            };
-            let mut bytes = 0;
-            while reader.at < next {
-                bytes += reader.step().await?;
+            let (mut at, mut bytes) = (segment.base, 0);
+            while at < next {
+                bytes += fetch(broker, &load.topic, &mut at).await?;
             }
             hark.note(bytes, started);
             bar.inc(bytes);
@@ -144,47 +119,40 @@ async fn read_flushed(broker: &Broker, load: &Load, dir: &Path) -> Outcome<Flush
 }
 
 /// Writes bursts, and reads each as soon as it is acknowledged; only the reading is timed.
-async fn read_tail(broker: &Broker, load: &Load, end: Offset, bursts: u32) -> Outcome<f64> {
+async fn read_tail(broker: &Broker, load: &Load, mut at: Offset, bursts: u32) -> Outcome<f64> {
     let burst = load.batches * load.batch.bytes().len() as u64;
-    let mut reader = Reader {
-        broker,
-        topic: &load.topic,
-        at: end,
-    };
     let mut reading = Duration::ZERO;
     for _ in 0..bursts {
         produce(broker, load.clone(), "tail").await?;
         let started = Instant::now();
         let mut read = 0;
         while read < burst {
-            read += reader.step().await?;
+            read += fetch(broker, &load.topic, &mut at).await?;
         }
         reading += started.elapsed();
     }
     Ok(burst as f64 * f64::from(bursts) / reading.as_secs_f64().max(1e-9))
 }
 
-impl Reader<'_> {
-    /// Fetches the next batches and returns their size in bytes.
-    async fn step(&mut self) -> Outcome<u64> {
-        let positions = Positions::Exact(vec![(PartitionIndex(0), self.at)]);
-        let request = ReadRequest {
-            max_bytes: ReadAllowance::new(FETCH_BYTES),
-            ..ReadRequest::new(self.topic.clone(), positions, Duration::from_secs(5))
-        };
-        let answer = self.broker.read(vec![request]).await.remove(0);
-        let mut bytes = 0;
-        for partition in answer.while_doing("read")?.parts {
-            for batch in partition.batches.while_doing("read a partition")? {
-                bytes += batch.bytes().len() as u64;
-                self.at = batch.header().last_offset.saturating_add(1);
-            }
+/// Fetches the batches from `at` on, advances `at`, and returns their size in bytes.
+async fn fetch(broker: &Broker, topic: &TopicName, at: &mut Offset) -> Outcome<u64> {
+    let positions = Positions::Exact(vec![(PartitionIndex(0), *at)]);
+    let request = ReadRequest {
+        max_bytes: ReadAllowance::new(FETCH_BYTES),
+        ..ReadRequest::new(topic.clone(), positions, Duration::from_secs(5))
+    };
+    let answer = broker.read(vec![request]).await.remove(0);
+    let mut bytes = 0;
+    for partition in answer.while_doing("read")?.parts {
+        for batch in partition.batches.while_doing("read a partition")? {
+            bytes += batch.bytes().len() as u64;
+            *at = batch.header().last_offset.saturating_add(1);
         }
-        if bytes == 0 {
-            return Err(Failure::failed(
-                "records that were acknowledged cannot be read",
-            ));
-        }
-        Ok(bytes)
     }
+    if bytes == 0 {
+        return Err(Failure::failed(
+            "records that were acknowledged cannot be read",
+        ));
+    }
+    Ok(bytes)
 }

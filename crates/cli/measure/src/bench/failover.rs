@@ -9,7 +9,7 @@ use terminal::exit::{Failure, Outcome};
 use super::connection::{Connection, request};
 use super::nodes;
 use super::replicas::{PartitionLeader, WAIT_TIMEOUT, wait_in_sync};
-use super::report::LatencyHistogram;
+use super::report::{LatencyHistogram, MAX, P50, P99};
 use super::scratch::Scratch;
 use super::{Session, count_bar};
 
@@ -62,21 +62,14 @@ pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
     let mut cluster = nodes::cluster(scratch.path(), args.nodes)?;
     cluster.up().await?;
     nodes::create_topic(cluster.any()?, TOPIC, args.nodes.into()).await?;
-    let mut waits = Waits {
-        all: LatencyHistogram::new(),
-        of_controller: LatencyHistogram::new(),
-        refused: 0,
-    };
+    let mut waits = Waits::default();
     let bar = count_bar("failover", u64::from(args.rounds));
     for round in 0..args.rounds {
         let controller = cluster.agreed().await?;
         let partitions = wait_in_sync(cluster.any()?, TOPIC, cluster.nodes.len()).await?;
         let wanted = |led: &&PartitionLeader| (led.leader == controller) == (round % 2 == 0);
-        let Some(PartitionLeader { partition, leader }) = partitions
-            .iter()
-            .find(wanted)
-            .or_else(|| partitions.first())
-            .copied()
+        let found = partitions.iter().find(wanted);
+        let Some(&PartitionLeader { partition, leader }) = found.or_else(|| partitions.first())
         else {
             return Err(Failure::failed("the topic has no partitions"));
         };
@@ -113,7 +106,7 @@ pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
     Ok(())
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Waits {
     all: LatencyHistogram,
     /// The rounds in which the leader was also the controller.
@@ -135,7 +128,7 @@ impl Waits {
             (" that was the controller", &self.of_controller, ""),
         ];
         for (which, times, beside) in kinds.into_iter().filter(|(_, times, _)| times.len() > 0) {
-            for (quantile, name) in [(0.5, "p50"), (0.99, "p99"), (1.0, "max")] {
+            for (quantile, name) in [P50, P99, MAX] {
                 let name = format!("leader {how}{which}, {name} of {}", times.len());
                 let millis = times.quantile_ms(quantile);
                 session.report.millis(&name, millis, beside);

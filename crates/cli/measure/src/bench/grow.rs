@@ -7,12 +7,12 @@ use harness::Cluster;
 use terminal::exit::Outcome;
 use terminal::units::Size;
 
-use super::cluster::create_topics;
+use super::cluster::{create_topics, millis};
 use super::connection::{Connection, request};
 use super::http::{Flood, publish};
 use super::nodes;
 use super::replicas::wait_in_sync;
-use super::report::LatencyHistogram;
+use super::report::{LatencyHistogram, MAX, P50, P99};
 use super::scratch::Scratch;
 use super::{Session, count_bar, nonzero_size};
 
@@ -67,10 +67,7 @@ pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
         publish(first, flood).await?;
     }
 
-    let mut writes = Writes {
-        times: LatencyHistogram::new(),
-        refused: 0,
-    };
+    let mut writes = Writes::default();
     let started = Instant::now();
     cluster.start()?;
     tokio::select! {
@@ -81,12 +78,9 @@ pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
     let what = format!("1 node becomes {count}: until {topics} topics have all copies in sync");
     let beside = format!("{} in them", args.bytes);
     let report = &mut session.report;
-    report.millis(&what, started.elapsed().as_secs_f64() * 1000.0, beside);
-    for (quantile, name) in [(0.5, "p50"), (0.99, "p99"), (1.0, "max")] {
-        let beside = format!("of {}", writes.times.len());
-        let name = format!("a publish meanwhile, {name}");
-        report.millis(&name, writes.times.quantile_ms(quantile), beside);
-    }
+    report.millis(&what, millis(started), &beside);
+    let (times, beside) = (&writes.times, format!("of {}", writes.times.len()));
+    report.quantiles("a publish meanwhile", times, &[P50, P99, MAX], &beside);
     report.count("messages refused meanwhile", writes.refused);
     Ok(())
 }
@@ -102,7 +96,7 @@ async fn wait_all_in_sync(cluster: &Cluster, topics: u32) -> Outcome {
     Ok(())
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Writes {
     times: LatencyHistogram,
     refused: u64,

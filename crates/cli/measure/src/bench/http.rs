@@ -18,7 +18,7 @@ use super::local::RECORD_BYTES;
 use super::nodes;
 use super::produce::{Load, produce};
 use super::scratch::Scratch;
-use super::{Session, at_least_one, byte_bar, local, nonzero_size};
+use super::{Session, at_least_one, byte_bar, nonzero_size};
 
 const LINES: usize = 1024;
 
@@ -77,14 +77,10 @@ pub(super) async fn run(session: &mut Session, args: &HttpArgs) -> Outcome {
             publish(node.http, flood).await?
         }
     };
-    let beside = format!(
-        "{:.0} % of {} in process",
-        100.0 * rate / in_process,
-        super::rate(in_process)
-    );
-    session
-        .report
-        .rate("publish NDJSON over HTTP", rate, beside);
+    let (share, baseline) = (100.0 * rate / in_process, super::rate(in_process));
+    let beside = format!("{share:.0} % of {baseline} in process");
+    let name = "publish NDJSON over HTTP";
+    session.report.rate(name, rate, &beside);
     Ok(())
 }
 
@@ -92,16 +88,7 @@ pub(super) async fn run(session: &mut Session, args: &HttpArgs) -> Outcome {
 async fn in_process(session: &Session, args: &HttpArgs) -> Outcome<f64> {
     let scratch = Scratch::new(&session.dir)?;
     let broker = serve::standalone_broker(scratch.path()).await?;
-    let topic = local::topic(&broker, "compare", args.partitions).await?;
-    let batch = local::batch(64)?;
-    let batches = args.bytes.0.div_ceil(batch.bytes().len() as u64);
-    let load = Load {
-        topic,
-        partitions: args.partitions,
-        batch,
-        batches,
-        in_flight: 256,
-    };
+    let load = Load::create(&broker, "compare", args.partitions, args.bytes).await?;
     let rates = produce(&broker, load, "in process").await?;
     broker.close().await;
     Ok(rates.mean)
@@ -116,12 +103,8 @@ pub(super) async fn publish(address: std::net::SocketAddr, flood: Flood<'_>) -> 
     let started = Instant::now();
     let mut publishers = JoinSet::new();
     for _ in 0..flood.connections.max(1) {
-        publishers.spawn(publisher(
-            address,
-            publish.clone(),
-            Arc::clone(&left),
-            bar.clone(),
-        ));
+        let left = Arc::clone(&left);
+        publishers.spawn(publisher(address, publish.clone(), left, bar.clone()));
     }
     let mut requests = 0;
     while let Some(outcome) = publishers.join_next().await {

@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::connection::{Connection, request};
 use super::nodes;
-use super::report::LatencyHistogram;
+use super::report::{LatencyHistogram, MAX, P50, P99};
 use super::scratch::Scratch;
 use super::{Session, at_least_one, count_bar};
 
@@ -59,9 +59,9 @@ pub(super) async fn run(session: &mut Session, args: &IdleArgs) -> Outcome {
     let each = after.saturating_sub(before) as f64 / f64::from(args.count.max(1));
     let name = format!("{} idle long polls, memory of the node each", args.count);
     let beside = format!("{} before", terminal::units::Size(before));
-    session.report.bytes(&name, each, beside);
+    session.report.bytes(&name, each, &beside);
 
-    let mut times = LatencyHistogram::new();
+    let mut times = LatencyHistogram::default();
     for _ in 0..args.rounds {
         wait_until_all_wait(&node, args.count).await?;
         let started = Instant::now();
@@ -77,15 +77,8 @@ pub(super) async fn run(session: &mut Session, args: &IdleArgs) -> Outcome {
         let _ = round.send(());
     }
     pollers.iter().for_each(tokio::task::JoinHandle::abort);
-    session
-        .report
-        .millis("one publish reaches all, p50", times.quantile_ms(0.5), "");
-    session
-        .report
-        .millis("one publish reaches all, p99", times.quantile_ms(0.99), "");
-    session
-        .report
-        .millis("one publish reaches all, max", times.quantile_ms(1.0), "");
+    let (report, name) = (&mut session.report, "one publish reaches all");
+    report.quantiles(name, &times, &[P50, P99, MAX], "");
     Ok(())
 }
 
@@ -99,11 +92,8 @@ async fn connect_all(
     let connecting = std::sync::Arc::new(tokio::sync::Semaphore::new(CONNECTING_AT_ONCE));
     let mut pollers = Vec::new();
     for _ in 0..args.count {
-        let turn = connecting
-            .clone()
-            .acquire_owned()
-            .await
-            .while_doing("connect")?;
+        let turn = connecting.clone().acquire_owned().await;
+        let turn = turn.while_doing("connect")?;
         let (arrived, rounds, bar) = (arrived.clone(), rounds.clone(), bar.clone());
         pollers.push(tokio::spawn(async move {
             let mut connection = Connection::open(address).await?;
@@ -135,10 +125,8 @@ async fn poll_rounds(
 
 async fn wake(publisher: &mut Connection) -> Outcome {
     let body = br#"{"topic":"idle","message":"wake up"}"#;
-    publisher
-        .exchange(&request("POST", "/publish", "application/json", body))
-        .await?;
-    Ok(())
+    let publish = request("POST", "/publish", "application/json", body);
+    publisher.exchange(&publish).await.map(drop)
 }
 
 async fn wait_until_all_wait(node: &Node, count: u32) -> Outcome {

@@ -26,7 +26,7 @@ use self::publisher::{Publisher, lateness};
 use super::machine::SmallWrites;
 use super::nodes;
 use super::replicas::wait_in_sync;
-use super::report::{LatencyHistogram, Report};
+use super::report::{LatencyHistogram, MAX, P50, P99, P999, Report};
 use super::scratch::Scratch;
 use super::{Session, at_least_one};
 
@@ -175,7 +175,7 @@ fn report_rate(report: &mut Report, rate: f64, wanted: Size) {
         ));
         beside += ": NOT REACHED";
     }
-    report.rate("another client, to another topic", rate, beside);
+    report.rate("another client, to another topic", rate, &beside);
 }
 
 fn report_latencies(
@@ -184,9 +184,9 @@ fn report_latencies(
     times: &LatencyHistogram,
     syncs: &LatencyHistogram,
 ) {
-    for (quantile, name) in [(0.5, "p50"), (0.99, "p99"), (0.999, "p99.9"), (1.0, "max")] {
+    for (quantile, name) in [P50, P99, P999, MAX] {
         let (time, sync) = (times.quantile_ms(quantile), syncs.quantile_ms(quantile));
         let beside = format!("{:.2} x a 4 KiB sync meanwhile ({sync:.3} ms)", time / sync);
-        report.millis(&format!("{what}, {name}"), time, beside);
+        report.millis(&format!("{what}, {name}"), time, &beside);
     }
 }

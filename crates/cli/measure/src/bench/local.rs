@@ -2,8 +2,9 @@
 
 use broker::{Broker, NewTopic};
 use bytes::Bytes;
-use model::{Record, Timestamp, TopicName};
+use model::{Record, TopicName};
 use terminal::exit::{Failure, FailureContext as _, Outcome};
+use terminal::time::timestamp;
 use wire::{Batch, BatchBuilder};
 
 use super::machine::noise;
@@ -16,10 +17,8 @@ pub(super) async fn topic(broker: &Broker, name: &str, partitions: u32) -> Outco
         partitions: Some(partitions),
         ..NewTopic::named(name.clone())
     };
-    broker
-        .create_topic(topic)
-        .await
-        .while_doing("create a topic")?;
+    let created = broker.create_topic(topic).await;
+    created.while_doing("create a topic")?;
     Ok(name)
 }
 
@@ -29,15 +28,11 @@ pub(super) fn batch(records: usize) -> Outcome<Batch> {
         value: Some(value),
         ..Record::default()
     };
-    let mut builder = BatchBuilder::new(now());
+    let mut builder = BatchBuilder::new(timestamp().unwrap_or_default());
     for _ in 0..records {
         builder.push(&record).while_doing("build a batch")?;
     }
     builder
         .build()
         .ok_or_else(|| Failure::failed("a batch needs records"))
-}
-
-fn now() -> Timestamp {
-    broker::environment::Clock::wall(&broker::environment::SystemClock::new())
 }

@@ -5,6 +5,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use model::Rng;
 use terminal::exit::{FailureContext as _, Outcome};
 use tokio::task::yield_now;
 
@@ -32,7 +33,7 @@ pub(super) async fn measure(dir: &Path, time: Duration) -> Outcome<Limits> {
     let scratch = Scratch::new(dir)?;
     let file = prewritten(scratch.path(), FILE_BYTES).while_doing("measure the disk")?;
     let large_writes = large(&file, time).await;
-    let small_write_ms = small(&file, FILE_BYTES, time).await;
+    let small_write_ms = small(&file, time).await;
     Ok(Limits {
         large_writes: large_writes.while_doing("measure the disk")?,
         small_write_ms: small_write_ms.while_doing("measure the disk")?,
@@ -72,13 +73,7 @@ impl SmallWrites {
 }
 
 fn prewritten(dir: &Path, bytes: usize) -> std::io::Result<File> {
-    let path = dir.join("limit");
-    let file = File::options()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .open(path)?;
+    let file = File::create(dir.join("limit"))?;
     let block = vec![0; LARGE];
     for at in (0..bytes).step_by(LARGE) {
         file.write_all_at(&block, at as u64)?;
@@ -100,13 +95,13 @@ async fn large(file: &File, time: Duration) -> std::io::Result<f64> {
     Ok(written as f64 / started.elapsed().as_secs_f64())
 }
 
-async fn small(file: &File, bytes: usize, time: Duration) -> std::io::Result<f64> {
+async fn small(file: &File, time: Duration) -> std::io::Result<f64> {
     let block = noise(SMALL);
     let started = Instant::now();
-    let mut times = LatencyHistogram::new();
+    let mut times = LatencyHistogram::default();
     let mut written = 0_usize;
     while started.elapsed() < time {
-        times.note(small_write(file, &block, written % bytes)?);
+        times.note(small_write(file, &block, written % FILE_BYTES)?);
         written += SMALL;
         yield_now().await;
     }
@@ -136,18 +131,9 @@ async fn memory(time: Duration) -> f64 {
     copied as f64 / started.elapsed().as_secs_f64()
 }
 
-/// Returns incompressible bytes, from xorshift with a fixed seed.
+/// Returns incompressible bytes, which are the same in each run.
 pub(super) fn noise(bytes: usize) -> Vec<u8> {
-    let mut state = 0x9e37_79b9_7f4a_7c15_u64;
-    let mut next = || {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state
-    };
-    let mut noise: Vec<u8> = (0..bytes.div_ceil(8))
-        .flat_map(|_| next().to_le_bytes())
-        .collect();
-    noise.truncate(bytes);
+    let mut noise = vec![0; bytes];
+    Rng::new(0).fill(&mut noise);
     noise
 }

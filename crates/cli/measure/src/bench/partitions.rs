@@ -57,7 +57,7 @@ pub(super) async fn run(session: &mut Session, args: &PartitionsArgs) -> Outcome
     let name = |count: u32| format!("batches of {} KB to {count} partition(s)", args.records);
     session.report.rate(&name(1), one.mean, "");
     let share = format!("{:.0} % of one partition", 100.0 * many.mean / one.mean);
-    session.report.rate(&name(args.many), many.mean, share);
+    session.report.rate(&name(args.many), many.mean, &share);
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use broker::{Acks, Broker, WaitStats};
+use broker::{Acks, Broker};
 use clap::Args;
 use futures_util::{StreamExt as _, stream};
 use model::{PartitionIndex, TopicName};
@@ -14,7 +14,7 @@ use terminal::units::Size;
 use tokio::task::JoinSet;
 use wire::Batch;
 
-use super::report::LatencyHistogram;
+use super::report::{LatencyHistogram, P50, P99, P999};
 use super::scratch::Scratch;
 use super::{Session, at_least_one, byte_bar, local, nonzero_size};
 
@@ -69,40 +69,44 @@ pub(super) struct Rates {
     pub times: LatencyHistogram,
 }
 
+impl Load {
+    /// Creates a topic, and returns the load that writes `bytes` to it in batches of 64 KB, 256 at a time.
+    pub(super) async fn create(
+        broker: &Broker,
+        topic: &str,
+        partitions: u32,
+        bytes: Size,
+    ) -> Outcome<Self> {
+        let batch = local::batch(64)?;
+        Ok(Self {
+            topic: local::topic(broker, topic, partitions).await?,
+            partitions,
+            batches: bytes.0.div_ceil(batch.bytes().len() as u64),
+            batch,
+            in_flight: 256,
+        })
+    }
+}
+
 pub(super) async fn run(session: &mut Session, args: &ProduceArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
     let broker = serve::standalone_broker(scratch.path()).await?;
-    let topic = local::topic(&broker, "produce", args.partitions).await?;
-    let batch = local::batch(64)?;
-    let batches = args.bytes.0.div_ceil(batch.bytes().len() as u64);
-    let (partitions, in_flight) = (args.partitions, args.in_flight);
-    let load = Load {
-        topic,
-        partitions,
-        batch,
-        batches,
-        in_flight,
-    };
+    let partitions = args.partitions;
+    let mut load = Load::create(&broker, "produce", partitions, args.bytes).await?;
+    load.in_flight = args.in_flight;
     let rates = produce(&broker, load, "produce").await?;
     let waits = broker.monitor().waits();
     broker.close().await;
-    let of_disk = |rate: f64| {
-        format!(
-            "{:.0} % of the disk",
-            100.0 * rate / session.limits.large_writes
-        )
-    };
+    let (report, disk) = (&mut session.report, session.limits.large_writes);
     let name = format!("produce {}, {partitions} partition(s)", args.bytes);
-    session.report.rate(&name, rates.mean, of_disk(rates.mean));
-    session
-        .report
-        .rate("  its slowest tenth", rates.slowest, of_disk(rates.slowest));
-    let times = [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999)];
-    for (name, quantile) in times {
-        let name = format!("  a batch waited, {name}");
-        let millis = rates.times.quantile_ms(quantile);
-        session.report.millis(&name, millis, "");
+    for (name, rate) in [(&*name, rates.mean), ("  its slowest tenth", rates.slowest)] {
+        report.rate(
+            name,
+            rate,
+            &format!("{:.0} % of the disk", 100.0 * rate / disk),
+        );
     }
+    report.quantiles("  a batch waited", &rates.times, &[P50, P99, P999], "");
     let waits = [
         ("a write with its sync", waits.disk),
         ("segments to catch up", waits.flushing),
@@ -111,15 +115,11 @@ pub(super) async fn run(session: &mut Session, args: &ProduceArgs) -> Outcome {
     ];
     for (what, wait) in waits.iter().filter(|(_, wait)| wait.count > 0) {
         let name = format!("  the longest wait for {what}");
-        let millis = wait.longest.as_secs_f64() * 1e3;
-        session.report.millis(&name, millis, all_together(wait));
+        let (count, total) = (wait.count, wait.total.as_secs_f64());
+        let beside = format!("{count} waits, together {total:.2} s");
+        report.millis(&name, wait.longest.as_secs_f64() * 1e3, &beside);
     }
     Ok(())
-}
-
-fn all_together(wait: &WaitStats) -> String {
-    let WaitStats { count, total, .. } = wait;
-    format!("{count} waits, together {:.2} s", total.as_secs_f64())
 }
 
 /// Appends the batches from one task per core. Each task has its own share of the in-flight limit.
@@ -128,21 +128,13 @@ pub(super) async fn produce(broker: &Broker, load: Load, what: &str) -> Outcome<
     let bar = byte_bar(what, bytes);
     let pace = Arc::new(Pace::new(load.batches));
     let load = Arc::new(load);
-    let next = Arc::new(AtomicU64::new(0));
     let tasks = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let mut producers = JoinSet::new();
     for _ in 0..tasks {
-        let work = work(
-            broker.clone(),
-            Arc::clone(&load),
-            Arc::clone(&next),
-            Arc::clone(&pace),
-            bar.clone(),
-            tasks,
-        );
-        producers.spawn(work);
+        let (load, pace) = (Arc::clone(&load), Arc::clone(&pace));
+        producers.spawn(work(broker.clone(), load, pace, bar.clone(), tasks));
     }
-    let mut times = LatencyHistogram::new();
+    let mut times = LatencyHistogram::default();
     while let Some(outcome) = producers.join_next().await {
         times.add(&outcome.while_doing("produce")??);
     }
@@ -153,13 +145,12 @@ pub(super) async fn produce(broker: &Broker, load: Load, what: &str) -> Outcome<
 async fn work(
     broker: Broker,
     load: Arc<Load>,
-    next: Arc<AtomicU64>,
     pace: Arc<Pace>,
     bar: indicatif::ProgressBar,
     tasks: usize,
 ) -> Outcome<LatencyHistogram> {
     let numbers = std::iter::from_fn(|| {
-        let number = next.fetch_add(1, Ordering::Relaxed);
+        let number = pace.begun.fetch_add(1, Ordering::Relaxed);
         (number < load.batches).then_some(number)
     });
     let appends = stream::iter(numbers).map(|number| {
@@ -173,7 +164,7 @@ async fn work(
     });
     let mut done = appends.buffer_unordered((load.in_flight / tasks).max(1));
     let size = load.batch.bytes().len() as u64;
-    let mut times = LatencyHistogram::new();
+    let mut times = LatencyHistogram::default();
     while let Some(waited) = done.next().await {
         times.note(waited.while_doing("append a batch")?);
         pace.one_more();
@@ -182,11 +173,12 @@ async fn work(
     Ok(times)
 }
 
-/// Completion times of each tenth of a run.
+/// The progress of a run, and the completion time of each tenth.
 #[derive(Debug)]
 struct Pace {
     started: Instant,
     batches: u64,
+    begun: AtomicU64,
     done: AtomicU64,
     marks: Mutex<Vec<(u64, Duration)>>,
 }
@@ -196,6 +188,7 @@ impl Pace {
         Self {
             started: Instant::now(),
             batches,
+            begun: AtomicU64::new(0),
             done: AtomicU64::new(0),
             marks: Mutex::default(),
         }

@@ -9,6 +9,14 @@ use terminal::output::Table;
 use super::machine::Limits;
 use crate::traffic::micros;
 
+/// A quantile and its label.
+pub(super) type Quantile = (f64, &'static str);
+
+pub(super) const P50: Quantile = (0.5, "p50");
+pub(super) const P99: Quantile = (0.99, "p99");
+pub(super) const P999: Quantile = (0.999, "p99.9");
+pub(super) const MAX: Quantile = (1.0, "max");
+
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
     version: &'static str,
@@ -50,21 +58,35 @@ impl Report {
         report
     }
 
-    pub(super) fn rate(&mut self, name: &str, bytes_per_second: f64, beside: impl Into<String>) {
+    pub(super) fn rate(&mut self, name: &str, bytes_per_second: f64, beside: &str) {
         let shown = super::rate(bytes_per_second);
         self.push(name, bytes_per_second, "bytes/s", shown, beside);
     }
 
-    pub(super) fn millis(&mut self, name: &str, millis: f64, beside: impl Into<String>) {
-        let shown = if millis < 10.0 {
-            format!("{millis:.3} ms")
-        } else {
-            format!("{millis:.0} ms")
-        };
+    pub(super) fn millis(&mut self, name: &str, millis: f64, beside: &str) {
+        let digits = if millis < 10.0 { 3 } else { 0 };
+        let shown = format!("{millis:.digits$} ms");
         self.push(name, millis, "ms", shown, beside);
     }
 
-    pub(super) fn bytes(&mut self, name: &str, bytes: f64, beside: impl Into<String>) {
+    /// Adds a row for each of these quantiles, named `NAME, p50` and so on.
+    pub(super) fn quantiles(
+        &mut self,
+        name: &str,
+        times: &LatencyHistogram,
+        quantiles: &[Quantile],
+        beside: &str,
+    ) {
+        for (quantile, label) in quantiles {
+            self.millis(
+                &format!("{name}, {label}"),
+                times.quantile_ms(*quantile),
+                beside,
+            );
+        }
+    }
+
+    pub(super) fn bytes(&mut self, name: &str, bytes: f64, beside: &str) {
         let shown = terminal::units::Size(bytes as u64).to_string();
         self.push(name, bytes, "bytes", shown, beside);
     }
@@ -81,31 +103,26 @@ impl Report {
         table
     }
 
-    fn push(
-        &mut self,
-        name: &str,
-        value: f64,
-        unit: &'static str,
-        shown: String,
-        beside: impl Into<String>,
-    ) {
-        let name = name.to_owned();
+    fn push(&mut self, name: &str, value: f64, unit: &'static str, shown: String, beside: &str) {
+        let (name, beside) = (name.to_owned(), beside.to_owned());
         self.results.push(Row {
             name,
             value,
             unit,
             shown,
-            beside: beside.into(),
+            beside,
         });
     }
 }
 
-impl LatencyHistogram {
-    pub(crate) fn new() -> Self {
+impl Default for LatencyHistogram {
+    fn default() -> Self {
         #[expect(clippy::unwrap_used, reason = "these constant bounds are valid")]
         Self(Histogram::new_with_bounds(1, 3_600_000_000, 3).unwrap())
     }
+}
 
+impl LatencyHistogram {
     pub(crate) fn note(&mut self, time: Duration) {
         self.0.saturating_record(micros(time));
     }

@@ -83,9 +83,8 @@ async fn start(node: &mut Node) -> Outcome<f64> {
     node.up().await?;
     let mut connection = Connection::open(node.http).await?;
     let target = format!("/poll?topic={TOPIC}&from=earliest&max=1&timeout_ms=0");
-    let answer = connection
-        .exchange(&request("GET", &target, "", b""))
-        .await?;
+    let poll = request("GET", &target, "", b"");
+    let answer = connection.exchange(&poll).await?;
     let millis = started.elapsed().as_secs_f64() * 1000.0;
     let answer: PollAnswer<'_> =
         serde_json::from_slice(&answer).while_doing("read the poll's answer")?;

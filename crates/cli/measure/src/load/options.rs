@@ -130,16 +130,12 @@ impl LoadArgs {
 
     pub(super) fn setup(&self) -> Outcome<String> {
         let (sends, size) = (self.senders > 0, Size(self.size()? as u64));
-        let parts = [
-            Some(counted(self.senders.into(), "sender")),
-            Some(counted(self.receivers.into(), "receiver")),
-            sends.then(|| format!("messages of {size}")),
-            self.rate.map(|rate| format!("{rate} per second")),
-            self.key.as_ref().map(|key| format!("key '{key}'")),
-            self.message
-                .as_ref()
-                .map(|text| format!("text '{}'", String::from_iter(text.chars().take(200)))),
-        ];
-        Ok(Vec::from_iter(parts.into_iter().flatten()).join(", "))
+        let senders = counted(self.senders.into(), "sender");
+        let mut parts = vec![senders, counted(self.receivers.into(), "receiver")];
+        parts.extend(sends.then(|| format!("messages of {size}")));
+        parts.extend(self.rate.map(|rate| format!("{rate} per second")));
+        parts.extend(self.key.as_ref().map(|key| format!("key '{key}'")));
+        parts.extend(self.message.as_ref().map(|it| format!("text '{it:.200}'")));
+        Ok(parts.join(", "))
     }
 }

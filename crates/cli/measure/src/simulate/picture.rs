@@ -1,7 +1,6 @@
 //! Draws how a message spread: one ring per hop, and a line from each node to its sender.
 
 use std::f64::consts::TAU;
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use overlay::Peer;
@@ -36,11 +35,8 @@ pub(super) fn draw(swarm: &GossipSimulation, origin: Peer, spread: &Outcome) -> 
         if let Some((parent, _)) = path {
             let ((x1, y1), (x2, y2)) = (place(*parent), place(peer));
             let colour = colour(spread, peer, last);
-            line(
-                &mut svg,
-                &format!(
-                    "<line x1=\"{x1:.1}\" y1=\"{y1:.1}\" x2=\"{x2:.1}\" y2=\"{y2:.1}\" stroke=\"{colour}\" stroke-width=\"0.6\"/>"
-                ),
+            svg += &format!(
+                "<line x1=\"{x1:.1}\" y1=\"{y1:.1}\" x2=\"{x2:.1}\" y2=\"{y2:.1}\" stroke=\"{colour}\" stroke-width=\"0.6\"/>\n"
             );
         }
     }
@@ -52,27 +48,15 @@ pub(super) fn draw(swarm: &GossipSimulation, origin: Peer, spread: &Outcome) -> 
             (false, false) => "#cccccc".to_owned(),
             (false, true) => colour(spread, peer, last),
         };
-        line(
-            &mut svg,
-            &format!(
-                "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"{radius:.1}\" fill=\"{colour}\"><title>node {}</title></circle>",
-                peer.0
-            ),
+        svg += &format!(
+            "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"{radius:.1}\" fill=\"{colour}\"><title>node {}</title></circle>\n",
+            peer.0
         );
     }
-    line(
-        &mut svg,
-        &format!(
-            "<text x=\"20\" y=\"980\" font-size=\"20\">{} nodes reached in {} ms, over at most {hops} hops; blue is early, red is late, grey is dead</text>",
-            spread.deliveries(),
-            last.as_millis()
-        ),
-    );
-    svg + "</svg>\n"
-}
-
-fn line(svg: &mut String, text: &str) {
-    let _ = writeln!(svg, "{text}");
+    let (reached, last) = (spread.deliveries(), last.as_millis());
+    svg + &format!(
+        "<text x=\"20\" y=\"980\" font-size=\"20\">{reached} nodes reached in {last} ms, over at most {hops} hops; blue is early, red is late, grey is dead</text>\n</svg>\n"
+    )
 }
 
 fn hops_of(spread: &Outcome, peer: Peer) -> Option<u32> {

@@ -96,15 +96,11 @@ impl MessageTemplate {
 
     pub(crate) fn record(&self, key: String, message: &Message) -> Record {
         let mut value = Vec::with_capacity(self.size);
-        let Message {
-            series,
-            number,
-            micros,
-        } = message;
+        let Series { writer, partition } = message.series;
+        let (run, number, micros) = (self.run, message.number, message.micros);
         let written = write!(
             value,
-            "{MAGIC} {:08x} w{} p{} n{number} t{micros} ",
-            self.run, series.writer, series.partition
+            "{MAGIC} {run:08x} w{writer} p{partition} n{number} t{micros} "
         );
         debug_assert!(written.is_ok(), "writing to a Vec cannot fail");
         if !self.text.is_empty() {
@@ -133,15 +129,13 @@ impl MessageTemplate {
 }
 
 pub(crate) fn checked_size(size: Size, text: &str) -> Outcome<usize> {
-    let (bytes, least) = (
-        usize::try_from(size.0).unwrap_or(usize::MAX),
-        size_min(text),
-    );
-    let why = || format!("--size {size}: a message has {least} bytes to 512 KiB");
-    (least..=SIZE_MAX)
-        .contains(&bytes)
-        .then_some(bytes)
-        .ok_or_else(|| Failure::usage(why()))
+    let least = size_min(text);
+    let bytes = usize::try_from(size.0).unwrap_or(usize::MAX);
+    if (least..=SIZE_MAX).contains(&bytes) {
+        return Ok(bytes);
+    }
+    let why = format!("--size {size}: a message has {least} bytes to 512 KiB");
+    Err(Failure::usage(why))
 }
 
 pub(crate) const fn size_min(text: &str) -> usize {

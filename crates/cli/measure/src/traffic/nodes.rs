@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use hark_client::url::ServerUrl;
 use hark_client::{CallError, Client, Request};
 use http_api::{ClusterAnswer, NodeAnswer, StatusAnswer};
-use terminal::exit::{Exit, Failure, Outcome};
+use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 use tokio::time::timeout;
 
@@ -51,10 +51,8 @@ pub(crate) async fn named(client: &Client) -> Vec<Node> {
     let nodes = client.named().into_iter().map(async |url| {
         let mut node = Node::new(url.place().to_owned(), url, client);
         if let Ok(Ok(status)) = timeout(NAME_TIMEOUT, node.status()).await {
-            node.given_name = status
-                .cluster
-                .node_name(status.cluster.id)
-                .map(str::to_owned);
+            let cluster = status.cluster;
+            node.given_name = cluster.node_name(cluster.id).map(str::to_owned);
         }
         node
     });
@@ -89,10 +87,9 @@ fn resolve<'a>(text: &str, cluster: &'a ClusterAnswer) -> Outcome<&'a NodeAnswer
         None => node.id.to_string(),
     });
     let known = Vec::from_iter(known).join(", ");
-    Err(Failure::new(
-        Exit::Refused,
-        format!("--node: {why}; the nodes are {known}"),
-    ))
+    Err(Failure::refused(format!(
+        "--node: {why}; the nodes are {known}"
+    )))
 }
 
 /// Returns the names of the nodes that have one, by [`Node::name`].
@@ -165,10 +162,8 @@ pub(crate) async fn copies_received(nodes: &[Node]) -> Outcome<Vec<f64>> {
     let mut received = Vec::with_capacity(nodes.len());
     for node in nodes {
         let status: StatusAnswer = node.client.call(&Request::get(&["status"])).await?;
-        let (new, again) = (
-            status.counters.bytes_copied,
-            status.counters.bytes_copied_again,
-        );
+        let new = status.counters.bytes_copied;
+        let again = status.counters.bytes_copied_again;
         received.push((new + again) as f64 / new.max(1) as f64);
     }
     Ok(received)

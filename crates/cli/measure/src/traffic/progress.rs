@@ -13,12 +13,7 @@ impl Bar {
     pub(crate) fn new(length: Option<u64>, position: &str) -> Self {
         let bar = length.map_or_else(ProgressBar::no_length, ProgressBar::new);
         let picture = length.map_or("{spinner}", |_| "{bar:20}");
-        if let Ok(style) =
-            ProgressStyle::with_template(&format!("{position} {picture} {{wide_msg}}"))
-        {
-            bar.set_style(style);
-        }
-        Self(bar)
+        Self(styled(bar, &format!("{position} {picture} {{wide_msg}}")))
     }
 
     /// Redraws the bar periodically with the position and text that `now` returns, until the future is dropped.
@@ -35,5 +30,13 @@ impl Bar {
 impl Drop for Bar {
     fn drop(&mut self) {
         self.0.finish_and_clear();
+    }
+}
+
+/// Gives a bar this `indicatif` template.
+pub(crate) fn styled(bar: ProgressBar, template: &str) -> ProgressBar {
+    match ProgressStyle::with_template(template) {
+        Ok(style) => bar.with_style(style),
+        Err(_) => bar,
     }
 }

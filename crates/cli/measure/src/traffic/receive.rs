@@ -23,12 +23,7 @@ const EXAMPLE_CHARACTERS: usize = 200;
 
 /// Builds a poll request. The caller adds the start position or cursor.
 pub(crate) fn poll(topic: &TopicName, wait: Duration) -> Request {
-    Request::get(&["poll"])
-        .or_post(&["poll"])
-        .query("topic", topic)
-        .query("max", RECORDS_PER_POLL)
-        .query("timeout_ms", wait.as_millis())
-        .with_timeout(ANSWER_MAX)
+    Request::poll(topic, RECORDS_PER_POLL as u64, wait).with_timeout(ANSWER_MAX)
 }
 
 /// Converts records received at time `at` to events, merging consecutive messages. Order is kept within each series.

@@ -7,17 +7,17 @@ use analysis::event::{Acknowledged, Event};
 use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
-use hark_client::Client;
 use hark_client::batcher::{Batcher, ClosedBatch};
 use hark_client::producer::{BatchSender, DeliveryError, Retry};
 use http_api::BatchReceipt;
-use terminal::exit::{Exit, Failure, Outcome};
+use terminal::exit::{Failure, Outcome};
 use terminal::output::note_producer;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::Traffic;
 use super::message::{Message, Series};
+use super::nodes::{self, Node};
 
 /// A sender pauses while this many bytes are unacknowledged.
 const BYTES_AHEAD_MAX: usize = 8 << 20;
@@ -53,25 +53,26 @@ struct PartitionProgress {
     waiting: BTreeMap<u64, u64>,
 }
 
-struct Delivery {
-    load: ClosedBatch,
-    since: u64,
-    outcome: Result<BatchReceipt, DeliveryError>,
-}
+/// A batch, the time of its first attempt, and its outcome.
+type Delivery = (ClosedBatch, u64, Result<BatchReceipt, DeliveryError>);
 
-/// Sends up to `share` messages or until the run ends, then waits for outstanding acknowledgements.
+/// Sends up to `share` messages or until the run ends, then waits for outstanding acknowledgements. Begins at the node
+/// whose turn it is.
 pub(crate) async fn send(
     run: &Traffic,
     id: u32,
     share: u64,
-    client: &Client,
+    nodes: &[Node],
     emit: &dyn Fn(&Event),
 ) -> Outcome {
+    let (node, client) = nodes::beginning_at(nodes, id as usize)?;
+    let node = node.name.clone();
+    emit(&Event::Sender { sender: id, node });
     let retry = Retry {
         time: DRAIN,
         is_explicit: false,
     };
-    let producer = BatchSender::new(client, &run.topic, run.acks.clone(), retry, note_producer)
+    let producer = BatchSender::new(&client, &run.topic, run.acks.clone(), retry, note_producer)
         .await?
         .quietly();
     let mut sender = Sender {
@@ -145,9 +146,7 @@ impl Sender<'_> {
             Some(_) => String::new(),
             None => shape.key(self.id, self.count),
         };
-        let partition = unkeyed
-            .unwrap_or_else(|| shape.partition_of(key.as_bytes()))
-            .0;
+        let partition = unkeyed.map_or_else(|| shape.partition_of(key.as_bytes()).0, |it| it.0);
         let sent = self.sent.entry(partition).or_default();
         let message = Message {
             series: Series {
@@ -160,7 +159,7 @@ impl Sender<'_> {
         let mut record = shape.record(key, &message);
         record.key.take_if(|_| unkeyed.is_some());
         let pushed = self.lanes.push(message.number, &record);
-        pushed.map_err(|unfit| Failure::new(Exit::Refused, unfit.to_string()))?;
+        pushed.map_err(|unfit| Failure::refused(unfit.to_string()))?;
         sent.made += 1;
         sent.waiting.insert(message.number, message.micros);
         self.count += 1;
@@ -175,21 +174,12 @@ impl Sender<'_> {
             let since = self.run.now();
             self.in_flight.push(Box::pin(async move {
                 let outcome = producer.deliver(&load).await;
-                Delivery {
-                    load,
-                    since,
-                    outcome,
-                }
+                (load, since, outcome)
             }));
         }
     }
 
-    fn on_delivery(&mut self, delivery: Delivery) -> Outcome {
-        let Delivery {
-            load,
-            since,
-            outcome,
-        } = delivery;
+    fn on_delivery(&mut self, (load, since, outcome): Delivery) -> Outcome {
         let (id, partition) = (self.id, load.partition.0);
         let receipt = outcome.map_err(|undelivered| {
             let mut failure = Failure::from(undelivered);

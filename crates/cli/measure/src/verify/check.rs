@@ -216,19 +216,12 @@ impl ReadChecker {
     pub(super) fn differences(&self, other: &Self) -> Vec<String> {
         let partitions = self.contents.keys().chain(other.contents.keys());
         let partitions: BTreeSet<u32> = partitions.copied().collect();
-        let contents = |check: &Self, partition| check.contents.get(partition).copied();
-        let pairs = partitions.iter().map(|partition| {
-            let (here, there) = (contents(self, partition), contents(other, partition));
-            (
-                partition,
-                here.unwrap_or_default(),
-                there.unwrap_or_default(),
-            )
-        });
-        pairs
-            .filter(|(_, here, there)| here != there)
-            .map(|(partition, here, there)| format!("partition {partition}, {here} and {there}"))
-            .collect()
+        let difference = |partition: &u32| {
+            let contents = |check: &Self| check.contents.get(partition).copied();
+            let [here, there] = [self, other].map(|it| contents(it).unwrap_or_default());
+            (here != there).then(|| format!("partition {partition}, {here} and {there}"))
+        };
+        partitions.iter().filter_map(difference).collect()
     }
 
     fn next(&self, series: Series) -> u64 {

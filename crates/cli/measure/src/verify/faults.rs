@@ -15,7 +15,7 @@ use http_api::TopicAnswer;
 use model::NodeId;
 use serde::Serialize;
 use terminal::context::SERVER_DEFAULT;
-use terminal::exit::{Exit, Failure, Outcome};
+use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 use tokio::time::{Instant, sleep};
 
@@ -85,7 +85,7 @@ struct RestoreGuard<'a> {
 impl Plan {
     /// Returns the local cluster's addresses. Fails if a node is not running or `--server` names another cluster.
     pub(super) fn servers(&self, named: &UrlText) -> Outcome<String> {
-        let refused = |why: String| Failure::new(Exit::Refused, format!("--faults: {why}"));
+        let refused = |why: String| Failure::refused(format!("--faults: {why}"));
         let only = "only nodes that `hark local` has started are killed, paused or restarted";
         let cluster = LocalCluster::open(&self.dir).map_err(|failure| {
             Failure::new(failure.exit, format!("--faults: {only}; {failure}"))
@@ -210,10 +210,9 @@ impl Plan {
                 return Ok(());
             };
             if Instant::now() >= deadline {
-                return Err(Failure::new(
-                    Exit::Timeout,
-                    format!("the cluster did not recover within {RECOVERY_TIMEOUT:?}: {lack}"),
-                ));
+                return Err(Failure::timeout(format!(
+                    "the cluster did not recover within {RECOVERY_TIMEOUT:?}: {lack}"
+                )));
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -237,7 +236,7 @@ async fn until_ended(node: &LocalNode) -> Outcome {
     while node.is_running() {
         if begun.elapsed() >= EXIT_TIMEOUT {
             let why = format!("node {} has not stopped within {EXIT_TIMEOUT:?}", node.id());
-            return Err(Failure::new(Exit::Timeout, why));
+            return Err(Failure::timeout(why));
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -256,10 +255,7 @@ impl RestoreGuard<'_> {
             return node.signal(Signal::CONT);
         }
         // The fault has already signalled the node, but after an interrupt the node may still be shutting down.
-        if !node.wait_for_exit(EXIT_TIMEOUT) {
-            node.signal(Signal::KILL)?;
-            node.wait_for_exit(EXIT_TIMEOUT);
-        }
+        node.kill_after(EXIT_TIMEOUT)?;
         cluster.start(self.node)
     }
 }

@@ -134,14 +134,9 @@ impl VerifyArgs {
     }
 
     pub(super) fn local_dir(&self) -> PathBuf {
-        let given = self.dir.clone();
-        let of_local = || {
-            let named = std::env::var_os(DIR_VARIABLE).filter(|name| !name.is_empty());
-            named.map(PathBuf::from)
-        };
-        given
-            .or_else(of_local)
-            .unwrap_or_else(|| DIR_DEFAULT.into())
+        let of_local = std::env::var_os(DIR_VARIABLE).filter(|name| !name.is_empty());
+        let dir = self.dir.clone().or_else(|| of_local.map(PathBuf::from));
+        dir.unwrap_or_else(|| DIR_DEFAULT.into())
     }
 
     pub(super) fn is_gossiped(&self) -> bool {
@@ -159,44 +154,27 @@ impl VerifyArgs {
 
     pub(super) fn check(&self) -> Outcome {
         checked_size(self.size, "")?;
-        let wrong = [
-            (
-                !(1..=SENDERS_MAX).contains(&self.writers),
-                format!("--writers {}: must be 1 to {SENDERS_MAX}", self.writers),
-            ),
-            (
-                self.members > MEMBERS_MAX,
-                format!("--members {}: at most {MEMBERS_MAX}", self.members),
-            ),
-            (
-                !(1..=WORKERS_MAX).contains(&self.workers()),
-                format!("--workers {}: must be 1 to {WORKERS_MAX}", self.workers()),
-            ),
-            (
-                self.workers.is_some() && !self.queue,
-                "--workers: only with --queue".to_owned(),
-            ),
-            (
-                self.log.is_some() && self.queue,
-                "--log: `hark analyze` cannot check a run with --queue".to_owned(),
-            ),
-            (self.rate == 0, "--rate: at least 1".to_owned()),
-            (
-                self.partitions == Some(0),
-                "--partitions: at least 1".to_owned(),
-            ),
-            (
-                self.is_gossiped() && self.partitions.is_some(),
-                "--partitions: a gossip topic has a log for each node instead".to_owned(),
-            ),
-            (
-                self.duration.0.is_zero(),
-                "--duration: must be greater than zero".to_owned(),
-            ),
-        ];
-        match wrong.into_iter().find(|(is_wrong, _)| *is_wrong) {
-            Some((_, why)) => Err(Failure::usage(why)),
-            None => Ok(()),
-        }
+        let why = if !(1..=SENDERS_MAX).contains(&self.writers) {
+            &format!("--writers {}: must be 1 to {SENDERS_MAX}", self.writers)
+        } else if self.members > MEMBERS_MAX {
+            &format!("--members {}: at most {MEMBERS_MAX}", self.members)
+        } else if !(1..=WORKERS_MAX).contains(&self.workers()) {
+            &format!("--workers {}: must be 1 to {WORKERS_MAX}", self.workers())
+        } else if self.workers.is_some() && !self.queue {
+            "--workers: only with --queue"
+        } else if self.log.is_some() && self.queue {
+            "--log: `hark analyze` cannot check a run with --queue"
+        } else if self.rate == 0 {
+            "--rate: at least 1"
+        } else if self.partitions == Some(0) {
+            "--partitions: at least 1"
+        } else if self.is_gossiped() && self.partitions.is_some() {
+            "--partitions: a gossip topic has a log for each node instead"
+        } else if self.duration.0.is_zero() {
+            "--duration: must be greater than zero"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::usage(why))
     }
 }

@@ -54,7 +54,7 @@ impl Outages {
 }
 
 pub(super) fn millis<S: serde::Serializer>(time: &Duration, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_u64(u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
+    to.serialize_u64(terminal::time::millis(*time))
 }
 
 #[cfg(test)]

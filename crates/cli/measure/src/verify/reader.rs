@@ -33,44 +33,29 @@ struct Reader<'a> {
     moved: Instant,
 }
 
-/// Follows the topic until all written messages have arrived. Prefers the first node and fails over to the others.
-pub(super) async fn follow(run: &Run, nodes: Vec<&Node>, check: &RefCell<ReadChecker>) -> Outcome {
-    Reader::new(run, nodes, check).read().await
-}
-
-/// Follows the topic as a member of the group named after the topic.
-pub(super) async fn follow_in_group(
+/// Reads the topic until all written messages have arrived. Prefers the first node and fails over to the others. With a
+/// `consumer`, reads as that member of the group named after the topic.
+pub(super) async fn follow(
     run: &Run,
     nodes: Vec<&Node>,
-    consumer: String,
+    consumer: Option<String>,
     check: &RefCell<ReadChecker>,
 ) -> Outcome {
-    let mut reader = Reader::new(run, nodes, check);
-    reader.consumer = Some(consumer);
+    let reader = Reader {
+        run,
+        nodes,
+        current: 0,
+        since: Instant::now(),
+        consumer,
+        cursor: None,
+        check,
+        reading: check.borrow().reading,
+        moved: Instant::now(),
+    };
     reader.read().await
 }
 
-pub(super) async fn read_again(run: &Run, node: &Node, check: &RefCell<ReadChecker>) -> Outcome {
-    let reader = Reader::new(run, vec![node], check);
-    reader.read().await
-}
-
-impl<'a> Reader<'a> {
-    fn new(run: &'a Run, nodes: Vec<&'a Node>, check: &'a RefCell<ReadChecker>) -> Self {
-        let now = Instant::now();
-        Self {
-            run,
-            nodes,
-            current: 0,
-            since: now,
-            consumer: None,
-            cursor: None,
-            check,
-            reading: check.borrow().reading,
-            moved: now,
-        }
-    }
-
+impl Reader<'_> {
     async fn read(mut self) -> Outcome {
         loop {
             match self.poll().await {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use analysis::Percentiles;
 use serde::Serialize;
 use terminal::output::Table;
 use terminal::text::counted;
@@ -36,8 +37,8 @@ pub(super) struct Report {
     problems: BTreeMap<Problem, ProblemSummary>,
     /// Problems that do not concern a single record.
     remarks: Vec<String>,
-    publish_to_acknowledgement_ms: Quantiles,
-    publish_to_delivery_ms: Quantiles,
+    publish_to_acknowledgement_ms: Percentiles,
+    publish_to_delivery_ms: Percentiles,
     /// Time from the last write until all live readers had caught up.
     #[serde(serialize_with = "millis", rename = "converged_after_ms")]
     converged_after: Duration,
@@ -67,16 +68,6 @@ pub(super) struct Layout {
     pub node_names: BTreeMap<String, String>,
 }
 
-/// Latency quantiles in milliseconds.
-#[derive(Debug, Clone, Copy, Serialize)]
-struct Quantiles {
-    p50: f64,
-    p90: f64,
-    p99: f64,
-    p999: f64,
-    max: f64,
-}
-
 impl Report {
     pub(super) fn new(run: &Run, shape: Layout, state: &State) -> Self {
         let checked: &[Problem] = match state.queue {
@@ -98,8 +89,8 @@ impl Report {
             per_second: counts.acknowledged as f64 / duration.as_secs_f64(),
             problems: problems.collect(),
             remarks: state.remarks.clone(),
-            publish_to_acknowledgement_ms: Quantiles::of(&state.acknowledged_after),
-            publish_to_delivery_ms: Quantiles::of(&state.delivered_after),
+            publish_to_acknowledgement_ms: percentiles(&state.acknowledged_after),
+            publish_to_delivery_ms: percentiles(&state.delivered_after),
             converged_after: state.converged_after,
             copies_received: state.copies_received.clone(),
             longest_outage: state.outages.longest(),
@@ -122,44 +113,31 @@ impl Report {
     pub(super) fn table(&self) -> Table {
         let mut table = Table::new(&["TOPIC", &self.topic]);
         let (counts, shape) = (&self.counts, &self.shape);
-        let count = |count, name| counted(count, name);
-        let name_of = |id| {
-            shape
-                .node_names
-                .get(&format!("node {id}"))
-                .map(String::as_str)
-        };
+        let name_of = |id| Some(shape.node_names.get(&format!("node {id}"))?.as_str());
         let mut row = |name: &str, value: String| {
             table.row([name, &redact::mentions::name_nodes(&value, name_of)]);
         };
-        row(
-            "acknowledged",
-            format!(
-                "{} of {}, {:.0}/s, by {}, to {} in {}",
-                count(counts.acknowledged, "message"),
-                Size(shape.size),
-                self.per_second,
-                count(u64::from(shape.writers), "writer"),
-                match shape.is_gossiped {
-                    true => "the logs of all nodes".to_owned(),
-                    false => count(u64::from(shape.partitions), "partition"),
-                },
-                match shape.replication_factor {
-                    1 => "1 copy".to_owned(),
-                    copies => format!("{copies} copies"),
-                },
-            ),
-        );
+        let messages = counted(counts.acknowledged, "message");
+        let writers = counted(shape.writers.into(), "writer");
+        let logs = match shape.is_gossiped {
+            true => "the logs of all nodes".to_owned(),
+            false => counted(shape.partitions.into(), "partition"),
+        };
+        let copies = match shape.replication_factor {
+            1 => "1 copy".to_owned(),
+            copies => format!("{copies} copies"),
+        };
+        let (size, rate) = (Size(shape.size), self.per_second);
+        let sent =
+            format!("{messages} of {size}, {rate:.0}/s, by {writers}, to {logs} in {copies}");
+        row("acknowledged", sent);
         if self.unanswered > 0 {
-            let unanswered = count(self.unanswered, "message");
+            let unanswered = counted(self.unanswered, "message");
             row("not answered", format!("{unanswered}, perhaps there"));
         }
         row("read through", shape.read_through.join(", "));
-        for (name, value) in self
-            .queue
-            .iter()
-            .flat_map(|it| queue_rows(it, counts.delivered))
-        {
+        let of_queue = self.queue.map(|it| queue_rows(&it, counts.delivered));
+        for (name, value) in of_queue.into_iter().flatten() {
             row(name, value);
         }
         for (problem, found) in &self.problems {
@@ -169,11 +147,9 @@ impl Report {
             }
         }
         self.remarks.iter().for_each(|it| row("also", it.clone()));
-        row(
-            "to acknowledgement",
-            self.publish_to_acknowledgement_ms.shown(),
-        );
-        row("to delivery", self.publish_to_delivery_ms.shown());
+        let acknowledged = spelled(self.publish_to_acknowledgement_ms);
+        row("to acknowledgement", acknowledged);
+        row("to delivery", spelled(self.publish_to_delivery_ms));
         let converged = self.converged_after.as_secs_f64();
         row(
             self.queue.map_or("all had all", |_| "drained"),
@@ -206,23 +182,21 @@ impl Report {
     }
 }
 
-impl Quantiles {
-    fn of(times: &LatencyHistogram) -> Self {
-        Self {
-            p50: times.quantile_ms(0.5),
-            p90: times.quantile_ms(0.9),
-            p99: times.quantile_ms(0.99),
-            p999: times.quantile_ms(0.999),
-            max: times.quantile_ms(1.0),
-        }
+fn percentiles(times: &LatencyHistogram) -> Percentiles {
+    Percentiles {
+        p50: times.quantile_ms(0.5),
+        p90: times.quantile_ms(0.9),
+        p99: times.quantile_ms(0.99),
+        p999: times.quantile_ms(0.999),
+        max: times.quantile_ms(1.0),
     }
+}
 
-    fn shown(&self) -> String {
-        format!(
-            "p50 {:.1} ms, p99 {:.1} ms, p99.9 {:.0} ms, max {:.0} ms",
-            self.p50, self.p99, self.p999, self.max
-        )
-    }
+fn spelled(it: Percentiles) -> String {
+    format!(
+        "p50 {:.1} ms, p99 {:.1} ms, p99.9 {:.0} ms, max {:.0} ms",
+        it.p50, it.p99, it.p999, it.max
+    )
 }
 
 fn queue_rows(queue: &QueueCounts, delivered: u64) -> [(&'static str, String); 4] {

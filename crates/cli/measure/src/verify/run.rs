@@ -30,7 +30,7 @@ pub(super) struct Run {
     pub state: RefCell<State>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct State {
     pub written: ExpectedMessages,
     pub findings: Findings,
@@ -132,16 +132,13 @@ impl Run {
 
     /// Reports the messages that these readers missed. A message that one of them saw must exist for all.
     pub(super) fn finish(&self, checks: &[RefCell<ReadChecker>]) {
-        let mut state = self.state.borrow_mut();
-        let State {
-            written, findings, ..
-        } = &mut *state;
-        checks
-            .iter()
-            .for_each(|check| check.borrow().add_to(written));
-        checks
-            .iter()
-            .for_each(|check| check.borrow().finish(written, findings));
+        let state = &mut *self.state.borrow_mut();
+        for check in checks {
+            check.borrow().add_to(&mut state.written);
+        }
+        for check in checks {
+            check.borrow().finish(&state.written, &mut state.findings);
+        }
     }
 
     /// Checks that all nodes returned the same records at the same offsets.
@@ -161,22 +158,6 @@ impl Run {
 }
 
 impl State {
-    pub(super) fn new() -> Self {
-        Self {
-            written: ExpectedMessages::default(),
-            findings: Findings::default(),
-            counts: Counts::default(),
-            acknowledged_after: LatencyHistogram::new(),
-            delivered_after: LatencyHistogram::new(),
-            outages: Outages::default(),
-            faults: Vec::new(),
-            remarks: Vec::new(),
-            converged_after: Duration::ZERO,
-            copies_received: Vec::new(),
-            queue: None,
-        }
-    }
-
     /// Records an acknowledgement wait if it is long enough to be an outage, and attributes it to the latest fault.
     pub(super) fn waited(&mut self, wait: Outage) {
         if wait.length() < OUTAGE_MIN {

@@ -2,8 +2,7 @@
 
 use hark_client::Request;
 use http_api::{
-    CommitAnswer, CreateTopicRequest, DeletedAnswer, ModeName, TopicAnswer, TopicConfig,
-    UnsubscribeRequest,
+    CommitAnswer, CreateTopicRequest, DeletedAnswer, TopicAnswer, TopicConfig, UnsubscribeRequest,
 };
 use terminal::context::{Context, delete_command};
 use terminal::exit::Outcome;
@@ -31,10 +30,7 @@ pub(super) async fn create(
             true => args.replication_factor,
             false => Some(args.replication_factor.unwrap_or(factor)),
         },
-        mode: Some(match args.is_gossiped() {
-            true => ModeName::Gossip,
-            false => ModeName::Leader,
-        }),
+        mode: Some(args.mode.name()),
         // Override the cluster's defaults, so that retention deletes nothing.
         config: TopicConfig {
             retention_ms: Some(RETENTION_MS),

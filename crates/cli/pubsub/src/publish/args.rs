@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use hark_client::{Acks, Client, ProducerBuilder};
+use hark_client::{Acks, Client, Message, ProducerBuilder};
 use http_api::DeliverAt;
-use model::TopicName;
+use model::{Record, TopicName};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note_producer;
 use terminal::units::Span;
@@ -109,26 +109,18 @@ pub struct PublishArgs {
 impl PublishArgs {
     /// Refuses the options that contradict `--csv` or need it. clap would count `HARK_PUB_CSV=false` as given.
     pub(super) fn check_csv(&self) -> Outcome {
-        let why = match self {
-            Self {
-                csv: false,
-                csv_separator: Some(_),
-                ..
-            } => "--csv-separator needs --csv",
-            Self { csv: false, .. } => return Ok(()),
-            Self {
-                message: Some(_), ..
-            } => "--csv takes no message: name the file with --file, or use standard input",
-            Self { raw: true, .. } => {
+        let why = match self.csv {
+            false if self.csv_separator.is_some() => "--csv-separator needs --csv",
+            true if self.message.is_some() => {
+                "--csv takes no message: name the file with --file, or use standard input"
+            }
+            true if self.raw => {
                 "--csv converts rows to JSON, and --raw keeps lines as they are: use only one"
             }
-            Self {
-                key_separator: Some(_),
-                ..
-            } => {
+            true if self.key_separator.is_some() => {
                 "with --csv, name the column of the key with --key-field, and the separator with --csv-separator"
             }
-            Self { id: Some(_), .. } => {
+            true if self.id.is_some() => {
                 "--id names one message; with --csv, name a column with --id-field"
             }
             _ => return Ok(()),
@@ -141,6 +133,21 @@ impl PublishArgs {
             id: self.id_field.clone(),
             key: self.key_field.clone(),
         }
+    }
+
+    /// Gives a record the id from `--id-field`, or else that of `--id`.
+    pub(super) fn message_of(&self, record: Record, in_field: Option<String>) -> Message {
+        match in_field.or_else(|| self.id.clone()) {
+            Some(id) => Message::from(record).id(id),
+            None => Message::from(record),
+        }
+    }
+
+    /// Returns the word that marks the receipt of a repeated message. Without an id, a duplicate is only this command's
+    /// own retry.
+    pub(super) const fn already(&self, is_duplicate: bool) -> &'static str {
+        let is_repeat = is_duplicate && (self.id.is_some() || self.id_field.is_some());
+        if is_repeat { "already " } else { "" }
     }
 
     pub(super) fn producer(

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use model::Record;
-use terminal::exit::{Exit, Failure};
+use terminal::exit::Failure;
 
 /// The records from one read of the input, in order.
 #[derive(Debug, Default)]
@@ -105,5 +105,5 @@ impl LineMap {
 }
 
 pub(super) fn line_error(line: u64, why: impl fmt::Display) -> Failure {
-    Failure::new(Exit::Refused, format!("line {line} of the input: {why}"))
+    Failure::refused(format!("line {line} of the input: {why}"))
 }

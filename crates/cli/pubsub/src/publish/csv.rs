@@ -10,7 +10,7 @@ use std::io::Read;
 
 use memchr::memchr2;
 use model::limits::BATCH_BYTES_MAX;
-use terminal::exit::{Exit, Failure, Outcome};
+use terminal::exit::{Failure, Outcome};
 
 use self::columns::Columns;
 use self::rows::RowSplitter;
@@ -51,7 +51,7 @@ impl CsvReader {
         }
         if block.starts_with(b"{\"") || block.starts_with(b"[{") {
             let why = "the input is JSON, not CSV: leave out --csv";
-            return Err(Failure::new(Exit::Refused, why));
+            return Err(Failure::refused(why));
         }
         let declared = separator::take_declared(&mut block);
         let separator = match line_options.csv_separator.or(declared) {

@@ -1,11 +1,10 @@
 //! `hark pub --delay` and `--at`: schedules messages instead of publishing them now.
 
 use hark_client::ranges::Ranges;
-use hark_client::{Error, Message, Schedule};
+use hark_client::{Message, Schedule};
 use model::{ErrorCode, Record, TopicName};
 use terminal::context::Context;
-use terminal::exit::{Exit, Failure, Outcome};
-use terminal::output::Table;
+use terminal::exit::{Failure, Outcome};
 use terminal::stop::StopSignal;
 use terminal::text::counted;
 use terminal::units::Span;
@@ -48,20 +47,16 @@ pub(super) async fn one(
     sealing: Option<&SealingKeys>,
     mut context: Context,
 ) -> Outcome {
-    let message = converter(args, sealing)?(record);
-    let message = message.map_err(|why| Failure::new(Exit::Refused, why))?;
+    let message = converter(args, sealing)?(record).map_err(Failure::refused)?;
     let scheduled = context.client.schedule(topic.as_str(), message, schedule);
     let receipt = scheduled.await.map_err(|it| failure(topic, it))?;
-    // Without an id, a duplicate is only this command's own retry.
-    let is_repeat = receipt.duplicate && (args.id.is_some() || args.id_field.is_some());
     let line = format!(
         "{}scheduled in {topic} for {}, id {}",
-        if is_repeat { "already " } else { "" },
+        args.already(receipt.duplicate),
         terminal::time::rfc3339(receipt.deliver_at),
         receipt.id
     );
-    context.out.show(&receipt, || table_of(line))?;
-    context.out.flush()
+    context.out.show_line(&receipt, &line)
 }
 
 /// Schedules all lines in order, and prints how many even after a failure.
@@ -97,9 +92,9 @@ pub(super) async fn lines(
                     .client
                     .schedule_all(topic.as_str(), messages, schedule);
                 sent.await.map_err(|error| {
-                    let (first, last) = match is_too_large(&error) {
-                        true => (largest.1, largest.1),
-                        false => (lines + 1, last),
+                    let (first, last) = match error.code() {
+                        Some(ErrorCode::MessageTooLarge) => (largest.1, largest.1),
+                        _ => (lines + 1, last),
                     };
                     let mut refused = Ranges::default();
                     refused.insert_run(map.lines(first).first, map.lines(last).first);
@@ -114,7 +109,7 @@ pub(super) async fn lines(
         Ok(())
     };
     let end = tokio::select! {
-        _ = stop.next() => Err(Failure::new(Exit::Interrupted, "interrupted")),
+        _ = stop.next() => Err(Failure::interrupted()),
         end = send_all => end,
     };
     let last_line = Some(map.counted(lines).last).filter(|last| *last != lines);
@@ -131,8 +126,7 @@ pub(super) async fn lines(
         lines,
         last_line,
     };
-    context.out.show(&summary, || table_of(line))?;
-    context.out.flush()?;
+    context.out.show_line(&summary, &line)?;
     end
 }
 
@@ -149,19 +143,6 @@ fn converter(
         if let Some((key, value)) = key.as_mut().zip(record.value.as_mut()) {
             *value = key.seal(record.key.as_deref(), value).into();
         }
-        Ok(match in_field.or_else(|| args.id.clone()) {
-            Some(id) => Message::from(record).id(id),
-            None => Message::from(record),
-        })
+        Ok(args.message_of(record, in_field))
     })
-}
-
-fn is_too_large(error: &Error) -> bool {
-    matches!(error, Error::Call(error) if error.code() == Some(ErrorCode::MessageTooLarge))
-}
-
-fn table_of(line: String) -> Table {
-    let mut table = Table::default();
-    table.row([line]);
-    table
 }

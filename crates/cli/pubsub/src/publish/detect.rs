@@ -6,7 +6,7 @@ use files::text::LineEnds;
 use memchr::{memchr, memchr_iter, memchr2};
 use model::limits::BATCH_BYTES_MAX;
 use serde::de::IgnoredAny;
-use terminal::exit::{Exit, Failure, Outcome};
+use terminal::exit::{Failure, Outcome};
 
 use super::input::{BYTE_ORDER_MARK, input_error, read_more};
 use super::json::{JsonError, Splitter};
@@ -108,12 +108,8 @@ pub(super) fn detect_format(input: &mut impl Read, head: &mut Vec<u8>) -> Outcom
             0 => new.strip_prefix(BYTE_ORDER_MARK).unwrap_or(new),
             _ => new,
         };
-        let read = splitter.read(new, &mut values);
+        let read = splitter.read(new, ended, &mut values);
         looked_at = head.len();
-        let read = read.and_then(|()| match ended {
-            true => splitter.end(&mut values),
-            false => Ok(()),
-        });
         match read {
             Ok(()) if !values.is_empty() || splitter.is_between() => {
                 return Ok(InputFormat::Json(splitter, values, ended));
@@ -151,7 +147,7 @@ fn first_line(head: &[u8]) -> FirstLine {
     let end = memchr2(b'\n', b'\r', text);
     let line = end.and_then(|end| text.get(..end)).unwrap_or(text);
     let (mut splitter, mut values) = (Splitter::new(BATCH_BYTES_MAX), Vec::new());
-    let read = splitter.read(line, &mut values);
+    let read = splitter.read(line, false, &mut values);
     let rest = end.and_then(|end| text.get(end..)).unwrap_or_default();
     let is_alone = rest.trim_ascii().is_empty();
     match (read, splitter.is_between()) {
@@ -172,7 +168,7 @@ pub(super) fn check_not_compressed(head: &[u8], is_csv: bool) -> Outcome {
         false => "publish it as one message with --file -",
     };
     let why = format!("the input is compressed ({name}): unpack it first, or {or_else}");
-    Err(Failure::new(Exit::Refused, why))
+    Err(Failure::refused(why))
 }
 
 fn about_lines(head: &[u8]) -> Vec<String> {

@@ -7,7 +7,7 @@ use std::io::{ErrorKind, Read};
 use std::mem::take;
 
 use files::text::{LineEndReader, LineEnds, Utf8Reader};
-use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::note;
 use tokio::sync::mpsc;
 
@@ -64,7 +64,7 @@ pub(super) struct Reader {
 }
 
 enum FormatReader {
-    Lines(LineReader<Box<dyn Read>>),
+    Lines(LineReader),
     Json(JsonReader),
     Csv(Box<CsvReader>),
 }
@@ -82,11 +82,8 @@ struct JsonReader {
 impl Reader {
     pub(super) fn open(input: impl Read + 'static, line_options: LineOptions) -> Outcome<Self> {
         let (format, is_utf_16) = if line_options.is_raw {
-            let input: Box<dyn Read> = Box::new(input);
-            (
-                FormatReader::Lines(LineReader::new(input, line_options)),
-                false,
-            )
+            let reader = LineReader::new(Box::new(input), line_options);
+            (FormatReader::Lines(reader), false)
         } else {
             let input = Utf8Reader::new(input).while_doing("read the input")?;
             let is_utf_16 = input.is_utf_16();
@@ -147,11 +144,7 @@ impl JsonReader {
     fn read(&mut self) -> Outcome {
         let mut block = Vec::new();
         self.ended = !read_more(&mut self.input, &mut block)?;
-        let read = self.splitter.read(&block, &mut self.values);
-        let read = read.and_then(|()| match self.ended {
-            true => self.splitter.end(&mut self.values),
-            false => Ok(()),
-        });
+        let read = self.splitter.read(&block, self.ended, &mut self.values);
         read.map_err(|why| input_error(&self.splitter, &why))
     }
 }
@@ -213,7 +206,7 @@ pub(super) fn read_more(input: &mut impl Read, into: &mut Vec<u8>) -> Outcome<bo
 pub(super) fn input_error(splitter: &Splitter, why: &JsonError) -> Failure {
     let line = splitter.line();
     let message = format!("line {line} of the input, which is JSON over several lines: {why}");
-    Failure::new(Exit::Refused, message)
+    Failure::refused(message)
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ pub(super) enum JsonError {
     TooLong(usize),
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Splitter {
     max: usize,
     line: u64,
@@ -35,8 +35,9 @@ pub(super) struct Splitter {
     has_gap: bool,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum InString {
+    #[default]
     No,
     Yes,
     /// Directly after a backslash.
@@ -44,19 +45,11 @@ enum InString {
 }
 
 impl Splitter {
-    pub(super) const fn new(max: usize) -> Self {
+    pub(super) fn new(max: usize) -> Self {
         Self {
             max,
             line: 1,
-            is_after_return: false,
-            first_lines: Vec::new(),
-            first_line: 1,
-            is_in_array: false,
-            needs_comma: false,
-            value: Vec::new(),
-            depth: 0,
-            string: InString::No,
-            has_gap: false,
+            ..Self::default()
         }
     }
 
@@ -74,13 +67,20 @@ impl Splitter {
         self.value.is_empty() && !self.is_in_array
     }
 
-    /// Consumes more input, and appends the completed values to `values`.
-    pub(super) fn read(&mut self, text: &[u8], values: &mut Vec<Vec<u8>>) -> Result<(), JsonError> {
-        text.iter()
-            .try_for_each(|byte| self.read_byte(*byte, values))
+    /// Consumes more input, and appends the completed values to `values`. `is_end` says that no input follows.
+    pub(super) fn read(
+        &mut self,
+        text: &[u8],
+        is_end: bool,
+        values: &mut Vec<Vec<u8>>,
+    ) -> Result<(), JsonError> {
+        for byte in text {
+            self.read_byte(*byte, values)?;
+        }
+        if is_end { self.end(values) } else { Ok(()) }
     }
 
-    pub(super) fn end(&mut self, values: &mut Vec<Vec<u8>>) -> Result<(), JsonError> {
+    fn end(&mut self, values: &mut Vec<Vec<u8>>) -> Result<(), JsonError> {
         if self.depth == 0 && self.string == InString::No {
             self.finish(values)?;
         }
@@ -219,7 +219,7 @@ mod tests {
     fn split(text: &str, at_once: usize) -> (Vec<String>, Option<String>) {
         let (mut splitter, mut values) = (Splitter::new(40), Vec::new());
         let mut parts = text.as_bytes().chunks(at_once);
-        let read = parts.try_for_each(|part| splitter.read(part, &mut values));
+        let read = parts.try_for_each(|part| splitter.read(part, false, &mut values));
         let read = read.and_then(|()| splitter.end(&mut values));
         let values = values.into_iter().map(|it| String::from_utf8(it).unwrap());
         let line = splitter.line();
@@ -252,7 +252,11 @@ mod tests {
         ];
         for (text, expected) in cases {
             for at_once in [1, 7, 100] {
-                assert_eq!(split(text, at_once), (own(expected), None), "{text}");
+                let (values, failure) = split(text, at_once);
+                assert!(
+                    values == expected && failure.is_none(),
+                    "{text}: {values:?} {failure:?}"
+                );
             }
         }
     }
@@ -284,14 +288,10 @@ mod tests {
         for (text, expected, why) in cases {
             let (values, failure) = split(text, 3);
             let failure = failure.unwrap();
-            assert_eq!(values, own(expected), "{text}");
+            assert_eq!(values, expected, "{text}");
             assert!(failure.starts_with(why), "{text}: {failure}");
         }
-        let latin = Splitter::new(40).read(b"[\"\xfc\"]", &mut Vec::new());
+        let latin = Splitter::new(40).read(b"[\"\xfc\"]", false, &mut Vec::new());
         assert_eq!(latin, Err(JsonError::Encoding));
-    }
-
-    fn own(values: &[&str]) -> Vec<String> {
-        values.iter().map(|it| (*it).to_owned()).collect()
     }
 }

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use memchr::{memchr_iter, memmem, memrchr};
 use model::Record;
 use model::limits::BATCH_BYTES_MAX;
-use terminal::exit::{Failure, FailureContext as _, Outcome};
+use terminal::exit::{FailureContext as _, Outcome};
 
 use super::LineOptions;
 use super::chunk::{Chunk, LineSpan, line_error};
@@ -20,9 +20,8 @@ const BLOCK_BYTES: usize = 256 * 1024;
 /// A new buffer is allocated when less than this is free.
 const READ_BYTES_MIN: usize = 64 * 1024;
 
-#[derive(Debug)]
-pub(super) struct LineReader<R> {
-    input: R,
+pub(super) struct LineReader {
+    input: Box<dyn Read>,
     line_options: LineOptions,
     /// The incomplete last line, followed by free space.
     buffer: BytesMut,
@@ -41,8 +40,8 @@ pub(super) struct LineReader<R> {
     has_fragment: bool,
 }
 
-impl<R: Read> LineReader<R> {
-    pub(super) fn new(input: R, line_options: LineOptions) -> Self {
+impl LineReader {
+    pub(super) fn new(input: Box<dyn Read>, line_options: LineOptions) -> Self {
         Self {
             input,
             line_options,
@@ -180,33 +179,24 @@ impl<R: Read> LineReader<R> {
     }
 
     fn check_size(&self, bytes: usize) -> Outcome {
-        match bytes > BATCH_BYTES_MAX {
-            true => Err(self.input_error(format_args!(
-                "it has more than {BATCH_BYTES_MAX} bytes (the limit is fixed)"
-            ))),
-            false => Ok(()),
+        if bytes <= BATCH_BYTES_MAX {
+            return Ok(());
         }
+        let why = format!("it has more than {BATCH_BYTES_MAX} bytes (the limit is fixed)");
+        Err(line_error(self.number + 1, why))
     }
 
     fn split(&self, line: &Bytes, separator: &[u8]) -> Outcome<Record> {
         let Some(at) = memmem::find(line, separator) else {
-            return Err(self.without(separator));
+            let separator = separator.escape_ascii();
+            let why =
+                format!("it has no key: write KEY{separator}MESSAGE, or another --key-separator");
+            return Err(line_error(self.number + 1, why));
         };
         Ok(Record {
             key: Some(line.slice(..at)),
             ..self.line_options.record(line.slice(at + separator.len()..))
         })
-    }
-
-    fn without(&self, separator: &[u8]) -> Failure {
-        let separator = separator.escape_ascii();
-        self.input_error(format_args!(
-            "it has no key: write KEY{separator}MESSAGE, or another --key-separator"
-        ))
-    }
-
-    fn input_error(&self, why: impl std::fmt::Display) -> Failure {
-        line_error(self.number + 1, why)
     }
 }
 
@@ -218,22 +208,30 @@ mod tests {
 
     use super::*;
     use crate::publish::input::Reader;
+    use crate::publish::testing::Pieces;
 
     fn shown(input: &[u8], line_options: LineOptions) -> String {
         let mut reader = Reader::open(Cursor::new(input.to_vec()), line_options).unwrap();
         let mut text = String::new();
         while let Some(outcome) = reader.next_chunk() {
             match outcome {
-                Ok(chunk) => text.extend(chunk.records.iter().map(shown_record)),
+                Ok(chunk) => text.extend(
+                    chunk
+                        .records
+                        .iter()
+                        .map(|it| format!("{:?} {:?} {}\n", it.key, it.value, it.headers.len())),
+                ),
                 Err(failure) => text.push_str(&format!("! {failure}\n")),
             }
         }
         text
     }
 
-    fn shown_record(record: &Record) -> String {
-        let headers = record.headers.len();
-        format!("{:?} {:?} {headers}\n", record.key, record.value)
+    fn keyed(separator: &str) -> LineOptions {
+        LineOptions {
+            key_separator: Some(separator.into()),
+            ..LineOptions::default()
+        }
     }
 
     #[test]
@@ -281,12 +279,8 @@ mod tests {
 
     #[test]
     fn blank_lines_need_no_key() {
-        let line_options = LineOptions {
-            key_separator: Some(b":".to_vec()),
-            ..LineOptions::default()
-        };
         assert_eq!(
-            shown(b"k:v\r\n\r\n \n", line_options.clone()),
+            shown(b"k:v\r\n\r\n \n", keyed(":")),
             "Some(b\"k\") Some(b\"v\") 0\n"
         );
         expect![[r#"
@@ -294,21 +288,17 @@ mod tests {
             Some(b"k") Some(b"w") 0
             ! line 5 of the input: it has no key: write KEY:MESSAGE, or another --key-separator
         "#]]
-        .assert_eq(&shown(b"k:v\n\nk:w\n\nx\n", line_options));
+        .assert_eq(&shown(b"k:v\n\nk:w\n\nx\n", keyed(":")));
     }
 
     #[test]
     fn keys_stand_before_the_first_separator() {
-        let line_options = LineOptions {
-            key_separator: Some(b"::".to_vec()),
-            ..LineOptions::default()
-        };
         expect![[r#"
             Some(b"k") Some(b"v::w") 0
             Some(b"") Some(b"") 0
             ! line 3 of the input: it has no key: write KEY::MESSAGE, or another --key-separator
         "#]]
-        .assert_eq(&shown(b"k::v::w\n::\nbad\nk::never\n", line_options));
+        .assert_eq(&shown(b"k::v::w\n::\nbad\nk::never\n", keyed("::")));
     }
 
     #[test]
@@ -330,16 +320,7 @@ mod tests {
 
     #[test]
     fn a_slow_input_is_not_held_back() {
-        struct OneByOne(std::vec::IntoIter<u8>);
-        impl Read for OneByOne {
-            fn read(&mut self, buf: &mut [u8]) -> std::io::Result<usize> {
-                Ok(self.0.next().map_or(0, |byte| {
-                    buf[0] = byte;
-                    1
-                }))
-            }
-        }
-        let input = OneByOne(b"a\nb\n".to_vec().into_iter());
+        let input = Pieces(Cursor::new(b"a\nb\n".to_vec()), 1);
         let mut reader = Reader::open(input, LineOptions::default()).unwrap();
         assert_eq!(reader.next_chunk().unwrap().unwrap().records.len(), 1);
         assert_eq!(reader.next_chunk().unwrap().unwrap().records.len(), 1);

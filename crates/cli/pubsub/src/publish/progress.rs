@@ -14,19 +14,19 @@ use terminal::exit::{FailureContext as _, Outcome};
 
 use super::chunk::{Chunk, LineMap};
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Progress {
     map: LineMap,
     /// Whether reading stopped before the end of the input.
     has_more: bool,
     /// The length of the acknowledged prefix of the input, in messages.
-    complete: u64,
+    pub complete: u64,
     /// The acknowledged lines after that prefix.
     ahead: Ranges,
     /// The payload size of all acknowledged lines.
-    bytes: u64,
+    pub bytes: u64,
     /// The number of lines that the node acknowledged as duplicates of an earlier attempt.
-    recognised: u64,
+    pub recognised: u64,
     /// The batches in flight, by their first line.
     open: BTreeMap<u64, Arc<Ranges>>,
     acks: Option<File>,
@@ -38,14 +38,8 @@ impl Progress {
         let acks = acks_file.map(append).transpose();
         let name = acks_file.map_or_else(String::new, |path| path.display().to_string());
         Ok(Self {
-            map: LineMap::default(),
-            has_more: false,
-            complete: 0,
-            ahead: Ranges::default(),
-            bytes: 0,
-            recognised: 0,
-            open: BTreeMap::new(),
             acks: acks.while_doing(format_args!("open the --acks-file {name}"))?,
+            ..Self::default()
         })
     }
 
@@ -64,10 +58,6 @@ impl Progress {
 
     pub(super) fn withdraw(&mut self, batch: &ClosedBatch) {
         self.open.remove(&batch.lines.first());
-    }
-
-    pub(super) fn recognise(&mut self, batch: &ClosedBatch) {
-        self.recognised += batch.lines.count();
     }
 
     pub(super) fn acknowledge(&mut self, batch: &ClosedBatch) -> Outcome {
@@ -93,20 +83,8 @@ impl Progress {
         runs.try_for_each(|(first, last)| self.write(first, last))
     }
 
-    pub(super) const fn complete(&self) -> u64 {
-        self.complete
-    }
-
     pub(super) const fn lines(&self) -> u64 {
         self.complete + self.ahead.count()
-    }
-
-    pub(super) const fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    pub(super) const fn recognised(&self) -> u64 {
-        self.recognised
     }
 
     /// Returns the lines that were sent without a response, and so may or may not be stored.
@@ -195,7 +173,7 @@ mod tests {
             let batch = batch(numbers);
             progress.send(&batch);
             progress.acknowledge(&batch).unwrap();
-            (progress.complete(), progress.lines())
+            (progress.complete, progress.lines())
         };
         assert_eq!(acknowledge(&[2, 4]), (0, 2));
         assert_eq!(output(), "");
@@ -204,7 +182,7 @@ mod tests {
         assert_eq!(output(), "1 2\n");
         progress.finish().unwrap();
         assert_eq!(output(), "1 2\n4 5\n7 8\n");
-        assert_eq!((progress.bytes(), progress.uncertain().count()), (30, 0));
+        assert_eq!((progress.bytes, progress.uncertain().count()), (30, 0));
     }
 
     #[test]

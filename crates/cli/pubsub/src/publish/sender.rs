@@ -13,8 +13,7 @@ use model::TopicName;
 use serde::Serialize;
 use terminal::advice;
 use terminal::context::Context;
-use terminal::exit::{Exit, Failure, Outcome};
-use terminal::output::Table;
+use terminal::exit::{Failure, Outcome};
 use terminal::stop::StopSignal;
 use terminal::text::counted;
 use terminal::time::timestamp;
@@ -81,8 +80,8 @@ pub(super) async fn run(
     let summary = Summary {
         topic: topic.to_string(),
         lines: progress.lines(),
-        bytes: progress.bytes(),
-        recognised: progress.recognised(),
+        bytes: progress.bytes,
+        recognised: progress.recognised,
         uncertain: uncertain.count(),
         uncertain_lines: uncertain_lines.runs().collect(),
         missing: missing.count(),
@@ -90,9 +89,9 @@ pub(super) async fn run(
         unread_from: progress.unread_from(),
     };
     let unit = if args.csv { "row" } else { "line" };
-    let table = || summary.table(unit, elapsed, &uncertain_lines, &missing_lines);
-    context.out.show(&summary, table)?;
-    context.out.flush()?;
+    let text = || summary.text(unit, elapsed, &uncertain_lines, &missing_lines);
+
+    context.out.show_text(&summary, text)?;
     end
 }
 
@@ -117,12 +116,11 @@ async fn send_all(
     lines: &mut Receiver<Outcome<Chunk>>,
     progress: &mut Progress,
 ) -> Outcome {
-    let interrupted = || Err(Failure::new(Exit::Interrupted, "interrupted"));
     let mut stop = StopSignal::new()?;
     let mut interrupt = std::pin::pin!(stop.next());
     // Contacts the server only when there is something to publish.
     let first = tokio::select! {
-        _ = &mut interrupt => return interrupted(),
+        _ = &mut interrupt => return Err(Failure::interrupted()),
         first = lines.recv() => first,
     };
     let first = match first {
@@ -136,7 +134,7 @@ async fn send_all(
     progress.read(&first);
     let options = args.producer(topic, &context.client, sealing.as_ref());
     let (batcher, producer) = tokio::select! {
-        _ = &mut interrupt => return interrupted(),
+        _ = &mut interrupt => return Err(Failure::interrupted()),
         parts = options.connect_parts() => parts.map_err(|it| super::failure(topic, it))?,
     };
     let mut sender = Sender {
@@ -154,7 +152,7 @@ async fn send_all(
     };
     sender.push(first);
     let outcome = tokio::select! {
-        _ = &mut interrupt => interrupted(),
+        _ = &mut interrupt => Err(Failure::interrupted()),
         outcome = sender.run() => outcome,
     };
     if outcome.is_err() {
@@ -213,7 +211,7 @@ impl Sender<'_> {
     }
 
     fn has_capacity(&self) -> bool {
-        let lines_ahead = self.read - self.progress.complete();
+        let lines_ahead = self.read - self.progress.complete;
         self.batcher.bytes() < BYTES_AHEAD_MAX && lines_ahead < LINES_AHEAD_MAX
     }
 
@@ -266,7 +264,7 @@ impl Sender<'_> {
             Ok(receipt) => {
                 self.batcher.done(&batch);
                 if receipt.receipt.duplicate {
-                    self.progress.recognise(&batch);
+                    self.progress.recognised += batch.lines.count();
                 }
                 self.progress.acknowledge(&batch)
             }
@@ -296,35 +294,30 @@ impl Sender<'_> {
 }
 
 impl Summary {
-    fn table(&self, unit: &str, seconds: f64, uncertain: &Ranges, missing: &Ranges) -> Table {
-        let mut table = Table::default();
+    fn text(&self, unit: &str, seconds: f64, uncertain: &Ranges, missing: &Ranges) -> String {
         let place = if unit == "line" { "" } else { "lines " };
         let rate = self.lines as f64 / seconds.max(1e-6);
-        table.row([format!(
-            "published {} ({}) to {} in {seconds:.1} s ({rate:.0} {unit}s/s)",
-            counted(self.lines, unit),
-            Size(self.bytes),
-            self.topic,
-        )]);
-        if self.recognised > 0 {
-            table.row([format!(
-                "{} of them were sent again, and are stored only once",
-                self.recognised
-            )]);
+        let (published, size) = (counted(self.lines, unit), Size(self.bytes));
+        let (topic, again) = (&self.topic, self.recognised);
+        let mut text = format!(
+            "published {published} ({size}) to {topic} in {seconds:.1} s ({rate:.0} {unit}s/s)"
+        );
+        if again > 0 {
+            text += &format!("\n{again} of them were sent again, and are stored only once");
         }
         if self.uncertain > 0 {
-            table.row([format!(
-                "{} sent but not acknowledged, and maybe published: {place}{uncertain}",
-                counted(self.uncertain, &format!("more {unit}"))
-            )]);
+            let lines = counted(self.uncertain, &format!("more {unit}"));
+            text += &format!(
+                "\n{lines} sent but not acknowledged, and maybe published: {place}{uncertain}"
+            );
         }
         if self.missing > 0 {
             let lines = counted(self.missing, unit);
-            table.row([format!("{lines} not published: {place}{missing}")]);
+            text += &format!("\n{lines} not published: {place}{missing}");
         }
         if let Some(first) = self.unread_from.filter(|first| *first > 1) {
-            table.row([format!("nothing after line {} was published", first - 1)]);
+            text += &format!("\nnothing after line {} was published", first - 1);
         }
-        table
+        text
     }
 }

@@ -18,7 +18,7 @@ pub struct ReadInput {
 }
 
 /// An input that returns at most this many bytes for each read.
-struct Pieces(Cursor<Vec<u8>>, usize);
+pub(super) struct Pieces(pub Cursor<Vec<u8>>, pub usize);
 
 /// Reads an input that arrives in pieces of this size, as `hark pub` does without options.
 pub fn read_lines(input: &[u8], piece_bytes: usize) -> ReadInput {

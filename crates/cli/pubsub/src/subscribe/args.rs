@@ -195,6 +195,17 @@ impl SubscribeArgs {
         self.topics.iter().any(|it| it.name() == Some(topic))
     }
 
+    pub(super) fn named_topics(&self) -> impl Iterator<Item = TopicName> {
+        self.topics.iter().filter_map(TopicSelector::name).cloned()
+    }
+
+    pub(super) const fn no_match_notice(&self) -> &'static str {
+        match self.until {
+            Some(_) => "hark: no topic matches",
+            None => "hark: no topic matches yet; waiting for one",
+        }
+    }
+
     pub(super) fn membership(&self, group: &str) -> Membership {
         Membership {
             session_timeout: self.session_timeout.map(|span| span.0),

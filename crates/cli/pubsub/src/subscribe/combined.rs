@@ -19,7 +19,6 @@ use terminal::output::note;
 use terminal::stop::HURRY;
 use tokio::task::yield_now;
 use tokio::time::timeout;
-use wire::TopicSelector;
 use wire::cursor::{MultiCursor, Origin};
 
 use super::batches::CHUNK_BYTES;
@@ -118,14 +117,10 @@ async fn plan(subscription: &Subscription, survey: &Survey, retry: &mut Retry) -
         return Ok(Plan::Unsupported);
     };
     survey.check(&readable)?;
-    let named = args.topics.iter().filter_map(TopicSelector::name).cloned();
     let matched = readable.iter().filter_map(|it| it.parse().ok());
-    let topics: BTreeSet<TopicName> = named.chain(matched).collect();
+    let topics: BTreeSet<TopicName> = args.named_topics().chain(matched).collect();
     if topics.is_empty() && survey.outcome().is_ok() {
-        note(match args.until {
-            Some(_) => "hark: no topic matches",
-            None => "hark: no topic matches yet; waiting for one",
-        });
+        note(args.no_match_notice());
     }
     let (selection, until) = match args.until {
         Some(_) => {

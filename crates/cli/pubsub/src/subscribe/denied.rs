@@ -49,13 +49,11 @@ impl DeniedTopics {
 
     pub(super) fn insert(&mut self, topic: TopicName, bookmark: Bookmark) {
         let next_probe = Instant::now() + PROBE_INTERVAL;
-        self.0.insert(
-            topic,
-            DeniedTopic {
-                bookmark,
-                next_probe,
-            },
-        );
+        let denied = DeniedTopic {
+            bookmark,
+            next_probe,
+        };
+        self.0.insert(topic, denied);
     }
 
     pub(super) fn remove(&mut self, topic: &TopicName) -> Option<Bookmark> {

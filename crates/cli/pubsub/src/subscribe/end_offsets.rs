@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use hark_client::consumer::{Positions, Topics};
 use hark_client::{Backoff, CallError, Client, Request};
 use http_api::{GroupAnswer, TopicAnswer, UnavailableAnswer};
-use model::{ErrorCode, PartitionId, PartitionIndex, TopicId, TopicName};
-use reqwest::StatusCode;
+use model::{PartitionId, PartitionIndex, TopicId, TopicName};
 use terminal::exit::Outcome;
 use wire::cursor::Cursor;
 
@@ -66,11 +65,7 @@ impl EndOffsets {
                     "partition {} has no leader that answers, so its end is not known; try again later",
                     part.partition
                 );
-                return Err(CallError::Refused {
-                    status: StatusCode::SERVICE_UNAVAILABLE,
-                    code: ErrorCode::LeaderUnavailable.as_str().to_owned(),
-                    message,
-                });
+                return Err(CallError::leader_unavailable(message));
             };
             if start < end {
                 ends.insert(part.partition, end);

@@ -117,11 +117,9 @@ impl Runner {
             slots,
             phase: phase.subscribe(),
         };
+        let member = args.group.as_deref().map(|it| reader.membership(it, args));
         Self {
-            member: args
-                .group
-                .as_deref()
-                .map(|group| Arc::new(reader.membership(group, args))),
+            member: member.map(Arc::new),
             work: Arc::new(work),
             phase,
             jobs: args.jobs.map_or(1, usize::from),

@@ -1,5 +1,6 @@
 //! Warns when a member has no partitions because its group has more members than partitions.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hark_client::{Client, Request};
@@ -36,10 +37,7 @@ impl Idle {
         let is_idle = !is_missing
             && !self.is_silent
             && answer.generation.is_some_and(|generation| generation > 0)
-            && answer
-                .assignment
-                .as_ref()
-                .is_some_and(|held| held.is_empty());
+            && answer.assignment.as_ref().is_some_and(BTreeMap::is_empty);
         match is_idle {
             true => drop(self.since.get_or_insert_with(Instant::now)),
             false => (self.since, self.has_warned) = (None, false),
@@ -63,9 +61,8 @@ impl Idle {
         };
         let request = request.with_timeout(WARNING_DELAY);
         let described = client.ask::<GroupAnswer>(&request).await;
-        if let Some(crowd) = described
-            .ok()
-            .and_then(|it| OversubscribedTopic::of(&it, topic))
+        if let Ok(group) = described
+            && let Some(crowd) = OversubscribedTopic::of(&group, topic)
         {
             note(&format!(
                 "hark: this member has nothing to read: {crowd}\nhark: this helps: {}",
@@ -120,96 +117,53 @@ impl std::fmt::Display for OversubscribedTopic {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
-    use http_api::GroupMemberAnswer;
+    use serde_json::{Value, from_value, json};
 
     use super::*;
 
-    type Held = [(&'static str, &'static [u32])];
-
-    fn group(state: &'static str, members: &[&Held]) -> GroupAnswer {
-        let member = |held: &&Held| GroupMemberAnswer {
-            member_id: "m".to_owned(),
-            consumer: None,
-            assignment: held
-                .iter()
-                .map(|(t, p)| ((*t).to_owned(), p.to_vec()))
-                .collect(),
-            client: None,
-            last_heard: None,
-            is_shared: false,
-        };
-        GroupAnswer {
-            name: "g".to_owned(),
-            state: state.into(),
-            generation: 1,
-            members: members.iter().map(member).collect(),
-            commits: Vec::new(),
-            uncommitted: Vec::new(),
-            lag: None,
-            last_commit: None,
-            oldest_unread: None,
-            diagnosis: Vec::new(),
-            allowed: None,
-            queue: None,
-        }
-    }
-
     #[test]
     fn members_are_too_many_only_if_partitions_are_too_few() {
-        let one: &Held = &[("t", &[0])];
-        let other: &Held = &[("u", &[0])];
+        let (one, other, none) = (&json!({"t": [0]}), &json!({"u": [0]}), &json!({}));
         // While a topic changes its mode, a member's assignment lists it without partitions.
-        let waits: &Held = &[("t", &[])];
-        let cases: [(_, &[&Held], _); 6] = [
-            (
-                "stable",
-                &[one, &[]],
-                Some("'t' has 1 partition for 2 members"),
-            ),
-            (
-                "stable",
-                &[one, &[], &[], other],
-                Some("'t' has 1 partition for 3 members"),
-            ),
-            ("preparing_rebalance", &[one, &[]], None),
+        let waits = &json!({"t": []});
+        let cases: [(_, &[&Value], _); 6] = [
+            ("stable", &[one, none], Some(2)),
+            ("stable", &[one, none, none, other], Some(3)),
+            ("preparing_rebalance", &[one, none], None),
             ("stable", &[one, one], None),
             ("stable", &[one, waits], None),
-            ("stable", &[&[], &[]], None),
+            ("stable", &[none, none], None),
         ];
-        for (state, members, expected) in cases {
-            let crowd = OversubscribedTopic::of(&group(state, members), "t");
+        for (state, members, count) in cases {
+            let member = |held| json!({"member_id": "m", "assignment": held});
+            let members = Value::from_iter(members.iter().map(member));
+            let group = json!({"name": "g", "state": state, "generation": 1, "members": members, "commits": []});
+            let crowd = OversubscribedTopic::of(&from_value(group).unwrap(), "t");
+            let expected = count.map(|it| format!("'t' has 1 partition for {it} members"));
             let said = crowd.as_ref().map(ToString::to_string);
-            assert_eq!(said.as_deref(), expected, "{members:?}");
+            assert_eq!(said, expected, "{members}");
         }
     }
 
     #[test]
     fn an_idle_member_is_warned_once_after_a_delay() {
-        let answer = |generation, held: &[(&str, &[u32])]| PollAnswer {
-            records: Vec::new(),
-            gaps: Vec::new(),
-            unavailable: Vec::new(),
-            cursor: String::new(),
-            topic_ids: None,
-            generation: Some(generation),
-            assignment: Some(BTreeMap::from_iter(
-                held.iter().map(|(t, p)| ((*t).to_owned(), p.to_vec())),
-            )),
+        let answer = |generation: u32, held: Value| -> PollAnswer<'static> {
+            let answer =
+                json!({"records": [], "cursor": "", "generation": generation, "assignment": held});
+            from_value(answer).unwrap()
         };
         let mut idle = Idle::default();
-        idle.update(&answer(0, &[]), false);
+        idle.update(&answer(0, json!({})), false);
         assert_eq!(idle.due_in(), None, "the group still waits for others");
-        idle.update(&answer(1, &[]), true);
+        idle.update(&answer(1, json!({})), true);
         assert_eq!(idle.due_in(), None, "there is no topic yet");
-        idle.update(&answer(1, &[]), false);
+        idle.update(&answer(1, json!({})), false);
         assert!(idle.due_in().is_some_and(|due| !due.is_zero()));
         idle.has_warned = true;
-        idle.update(&answer(1, &[]), false);
+        idle.update(&answer(1, json!({})), false);
         assert_eq!(idle.due_in(), None);
-        idle.update(&answer(2, &[("t", &[1])]), false);
-        idle.update(&answer(3, &[]), false);
+        idle.update(&answer(2, json!({"t": [1]})), false);
+        idle.update(&answer(3, json!({})), false);
         assert!(idle.due_in().is_some());
     }
 }

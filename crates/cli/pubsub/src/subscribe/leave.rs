@@ -33,13 +33,10 @@ impl Member {
             if self.has_reader_finished(*end, close_watcher).await {
                 self.group.progress.finish();
             }
-            let (client, topics) = (&self.reader.context.client, &self.group.topics);
-            if let Some(place) = self.group.progress.uncommitted()
-                && let Err(error) = self
-                    .group
-                    .membership
-                    .commit_last(client, topics, place)
-                    .await
+            let (client, group) = (&self.reader.context.client, &self.group);
+            let membership = &group.membership;
+            if let Some(place) = group.progress.uncommitted()
+                && let Err(error) = membership.commit_last(client, &group.topics, place).await
                 && !error.is_stale_cursor()
             {
                 let of = match &self.reader.topic {

@@ -1,47 +1,29 @@
 //! Warns when a topic does not exist. The node silently waits for it, which would hide a mistyped name.
 
+use std::sync::LazyLock;
+
 use wire::cursor::Cursor;
 
-#[derive(Debug)]
-pub(super) struct MissingTopic {
-    /// The cursor that the server returns for a missing topic.
-    text: String,
-    state: State,
-}
+/// The cursor that the server returns for a missing topic.
+static AWAITING: LazyLock<String> = LazyLock::new(|| Cursor::awaiting().encode());
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
-    Unknown,
-    Missing,
-    Exists,
-}
-
-impl Default for MissingTopic {
-    fn default() -> Self {
-        Self {
-            text: Cursor::awaiting().encode(),
-            state: State::Unknown,
-        }
-    }
-}
+/// Whether the topic is missing, once a response has shown that.
+#[derive(Debug, Default)]
+pub(super) struct MissingTopic(Option<bool>);
 
 impl MissingTopic {
     /// Updates the state from a response's cursor. Returns a warning when the topic is first found missing.
     pub(super) fn update(&mut self, cursor: &str, topic: &str) -> Option<String> {
-        self.set(cursor == self.text, topic)
+        self.set(cursor == *AWAITING, topic)
     }
 
     /// Records whether the topic is missing. Returns a warning when it is first found missing.
     pub(super) fn set(&mut self, is_missing: bool, topic: &str) -> Option<String> {
-        let state = match is_missing {
-            true => State::Missing,
-            false => State::Exists,
-        };
-        match (std::mem::replace(&mut self.state, state), state) {
-            (State::Unknown, State::Missing) => Some(format!(
+        match (self.0.replace(is_missing), is_missing) {
+            (None, true) => Some(format!(
                 "hark: topic '{topic}' does not exist yet; waiting for its first message"
             )),
-            (State::Exists, State::Missing) => Some(format!(
+            (Some(false), true) => Some(format!(
                 "hark: topic '{topic}' was deleted; waiting until it exists again"
             )),
             _ => None,
@@ -49,7 +31,7 @@ impl MissingTopic {
     }
 
     pub(super) fn is_missing(&self) -> bool {
-        self.state == State::Missing
+        self.0 == Some(true)
     }
 
     pub(super) fn explanation(&self, topic: &str) -> Option<String> {

@@ -20,7 +20,6 @@ use terminal::output::note;
 use terminal::stop::HURRY;
 use terminal::text::counted;
 use tokio::time::{Instant, sleep, timeout};
-use wire::TopicSelector;
 
 use super::denied::{Bookmark, DeniedTopics, left_out, readable};
 use super::retry::initial_backoff;
@@ -50,21 +49,13 @@ struct PerTopicReaders<'a> {
 pub(super) async fn run(subscription: &Subscription) -> Outcome {
     system::raise_open_file_limit();
     let args = &subscription.args;
-    let mut topics: BTreeSet<_> = args
-        .topics
-        .iter()
-        .filter_map(TopicSelector::name)
-        .cloned()
-        .collect();
+    let mut topics = BTreeSet::from_iter(args.named_topics());
     if args.has_patterns() {
         topics.extend(matching(subscription, initial_backoff(args.retry_for)).await?);
     }
     check_count(topics.len())?;
     if topics.is_empty() {
-        note(match args.until {
-            Some(_) => "hark: no topic matches",
-            None => "hark: no topic matches yet; waiting for one",
-        });
+        note(args.no_match_notice());
     }
     let ends = stream::iter(&topics).map(|topic| subscription.ends(topic));
     let ends: Vec<Option<EndsByTopic>> = ends.buffered(CONCURRENT_DESCRIBES).try_collect().await?;
@@ -91,10 +82,7 @@ impl<'a> PerTopicReaders<'a> {
         young: &BTreeSet<TopicName>,
     ) -> Outcome<StopReason> {
         let subscription = self.subscription;
-        if let Err(end) = self
-            .while_reading(join(subscription, self.member, topics.clone()))
-            .await
-        {
+        if let Err(end) = self.join(topics.clone()).await {
             return Ok(end);
         }
         for (topic, until) in topics.into_iter().zip(ends) {
@@ -107,10 +95,8 @@ impl<'a> PerTopicReaders<'a> {
         }
         let mut pause = LIST_INTERVAL;
         while subscription.args.has_patterns() && subscription.args.until.is_none() {
-            let listed = match self
-                .while_reading(list_again(subscription, &mut pause))
-                .await
-            {
+            let listing = list_again(subscription, &mut pause);
+            let listed = match self.while_reading(listing).await {
                 Ok(listed) => listed?,
                 Err(end) => return Ok(end),
             };
@@ -130,10 +116,7 @@ impl<'a> PerTopicReaders<'a> {
             }
             check_count(self.followed.len() + new.len())?;
             let all = self.followed.union(&new).cloned().collect();
-            if let Err(end) = self
-                .while_reading(join(subscription, self.member, all))
-                .await
-            {
+            if let Err(end) = self.join(all).await {
                 return Ok(end);
             }
             for topic in new {
@@ -141,6 +124,17 @@ impl<'a> PerTopicReaders<'a> {
             }
         }
         Ok(StopReason::Complete)
+    }
+
+    /// Subscribes to all topics with one rebalance, instead of one per topic. Errors are left to the first polls to report.
+    async fn join(&mut self, topics: BTreeSet<TopicName>) -> Result<(), StopReason> {
+        let (client, member) = (&self.subscription.client, self.member);
+        let joining = async {
+            if let Some(member) = member.filter(|_| !topics.is_empty()) {
+                let _ = member.join(client, &topics).await;
+            }
+        };
+        self.while_reading(joining).await
     }
 
     fn begin(
@@ -159,11 +153,8 @@ impl<'a> PerTopicReaders<'a> {
         let stop_events = self.stop_events.another()?;
         self.followed.insert(topic.clone());
         let read = async move {
-            (
-                topic,
-                bookmark,
-                subscription.read(reader, stop_events).await,
-            )
+            let outcome = subscription.read(reader, stop_events).await;
+            (topic, bookmark, outcome)
         };
         self.readers.push(Box::pin(read));
         Ok(())
@@ -229,10 +220,10 @@ impl<'a> PerTopicReaders<'a> {
         self.failure.map_or(Ok(()), Err)?;
         match (end, subscription.output.quota.left()) {
             _ if self.stop_events.is_interrupt(end) => Err(Failure::new(Exit::Interrupted, "")),
-            (StopReason::Timeout, Some(left)) => Err(Failure::new(
-                Exit::Timeout,
-                format!("{} did not come in time", counted(left, "message")),
-            )),
+            (StopReason::Timeout, Some(left)) => Err(Failure::timeout(format!(
+                "{} did not come in time",
+                counted(left, "message")
+            ))),
             _ if !self.denied.is_empty() => Err(left_out()),
             _ => Ok(()),
         }
@@ -246,7 +237,7 @@ pub(super) fn check_count(topics: usize) -> Outcome {
     let why = format!(
         "{topics} topics match, and one command follows at most {TOPICS_MAX} (the limit is fixed)"
     );
-    Err(Failure::new(Exit::Refused, why))
+    Err(Failure::refused(why))
 }
 
 /// Returns the topics that other members may not have discovered yet. They are read from the beginning, so that this
@@ -256,10 +247,8 @@ async fn young_topics(
     topics: &BTreeSet<TopicName>,
 ) -> BTreeSet<TopicName> {
     let (args, client) = (&subscription.args, &subscription.client);
-    let group = args
-        .group
-        .as_deref()
-        .filter(|_| args.from.is_some() && args.has_patterns());
+    let may_skip = args.from.is_some() && args.has_patterns();
+    let group = args.group.as_deref().filter(|_| may_skip);
     let Some(Ok(request)) = group.map(|group| group_request(group, Request::get, &[])) else {
         return BTreeSet::new();
     };
@@ -279,17 +268,6 @@ async fn young_topics(
     young.filter_map(std::future::ready).collect().await
 }
 
-/// Subscribes to all topics with one rebalance, instead of one per topic. Errors are left to the first polls to report.
-async fn join(
-    subscription: &Subscription,
-    member: Option<&Membership>,
-    topics: BTreeSet<TopicName>,
-) {
-    if let Some(member) = member.filter(|_| !topics.is_empty()) {
-        let _ = member.join(&subscription.client, &topics).await;
-    }
-}
-
 /// Sleeps for `pause`, lists the matching topics, and adapts `pause` to the duration of that request.
 async fn list_again(
     subscription: &Subscription,
@@ -305,16 +283,12 @@ async fn list_again(
 
 /// Lists the topics that match the arguments, except the failed topic.
 async fn matching(subscription: &Subscription, backoff: Backoff) -> Outcome<BTreeSet<TopicName>> {
-    let names = names(&subscription.client, backoff).await?;
+    let mut names = names(&subscription.client, backoff).await?;
     subscription.client.discover_servers().await;
     let args = &subscription.args;
-    let names = names
-        .iter()
-        .filter(|name| args.topics.iter().any(|it| it.matches(name)));
-    let topics = names.filter_map(|name| name.parse().ok());
-    Ok(topics
-        .filter(|it| Some(it) != args.failed_topic.as_ref())
-        .collect())
+    let failed = args.failed_topic.as_ref().map(TopicName::as_str);
+    names.retain(|it| Some(it.as_str()) != failed && args.topics.iter().any(|to| to.matches(it)));
+    Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
 }
 
 async fn names(client: &Client, mut backoff: Backoff) -> Outcome<Vec<String>> {

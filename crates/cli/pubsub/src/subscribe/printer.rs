@@ -162,19 +162,16 @@ impl Printer {
         };
         let place = || format!("offset {offset} of {}", self.partition(topic, partition));
         let opened = opening.borrow_mut().open(key, message, place);
-        opened
-            .map_err(|refusal| {
-                self.refusal = Some(refusal);
-                self.quota().give_up();
-            })
-            .ok()
+        if let Err(refusal) = &opened {
+            self.refusal = Some(refusal.clone());
+            self.quota().give_up();
+        }
+        opened.ok()
     }
 
     fn write(&self, out: &mut Out, record: &RecordAnswer<'_>) -> Outcome {
-        let (style, topic) = (
-            &self.output.style,
-            record.topic.as_deref().unwrap_or(&self.topic),
-        );
+        let style = &self.output.style;
+        let topic = record.topic.as_deref().unwrap_or(&self.topic);
         match (style.json, style.names_topic && record.topic.is_none()) {
             (true, true) => out.json(&RecordWithTopic { topic, record })?,
             (true, false) => out.json(record)?,

@@ -228,12 +228,8 @@ mod tests {
         until(&[ReaderActivity::Waiting]);
         to.write_all(b"1\n").unwrap();
         let mut said = [0; 2];
-        worker
-            .stdout
-            .as_mut()
-            .unwrap()
-            .read_exact(&mut said)
-            .unwrap();
+        let output = worker.stdout.as_mut().unwrap();
+        output.read_exact(&mut said).unwrap();
         // The worker now reads the second pipe, which must not count as waiting for input.
         for _ in 0..20 {
             assert_ne!(probe(&pipe).unwrap(), ReaderActivity::Waiting);

@@ -5,10 +5,11 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use hark_client::producer::Notice;
 use hark_client::{Backoff, CallError};
 use model::ErrorCode;
-use terminal::exit::{Exit, Failure, Outcome};
-use terminal::output::note;
+use terminal::exit::{Failure, Outcome};
+use terminal::output::{note, note_producer};
 use terminal::units::Span;
 
 /// A certificate error is reported once per outage, however many topics the command reads.
@@ -61,7 +62,7 @@ impl Retry {
             Some(why) => format!("nothing could be read in time: {why}"),
             None => "no answer came in time".to_owned(),
         };
-        Failure::new(Exit::Timeout, message)
+        Failure::timeout(message)
     }
 
     /// Records that a server has responded, which enables the full retry period. Returns true the first time.
@@ -109,13 +110,13 @@ impl Retry {
         let is_new_cause = error.has_certificate_error()
             && !HAS_REPORTED_CERTIFICATE.swap(true, Ordering::Relaxed);
         if is_new_cause && self.has_warned {
-            note(&format!("hark: {error}\nhark: trying again"));
+            note_producer(Notice::Retrying(&error));
         }
         if (self.has_reached || self.is_lasting)
             && !std::mem::replace(&mut self.has_warned, true)
             && self.retrying_topics.replace(self.retrying_topics.get() + 1) == 0
         {
-            note(&format!("hark: {error}\nhark: trying again"));
+            note_producer(Notice::Retrying(&error));
         }
         if self.backoff.pause(&error).await {
             Ok(())

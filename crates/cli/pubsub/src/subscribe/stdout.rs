@@ -56,10 +56,8 @@ struct WriteProgress {
 impl StdoutWriter {
     pub(super) fn new() -> Outcome<Self> {
         let (file, is_pipe) = standard_output()?;
-        let pipe = is_pipe
-            .then(|| file.try_clone())
-            .transpose()
-            .while_doing("open standard output")?;
+        let pipe = is_pipe.then(|| file.try_clone()).transpose();
+        let pipe = pipe.while_doing("open standard output")?;
         // A capacity of one lets the next chunk be formatted while the previous one is written.
         let (chunks, to_write) = mpsc::channel(1);
         let (sender, written) = watch::channel(WriteProgress::default());
@@ -132,19 +130,14 @@ impl StdoutWriter {
         let Some(pipe) = self.pipe.clone().filter(|_| self.is_taken()) else {
             return ReaderActivity::Unknown;
         };
-        if self
-            .next_read
-            .get()
-            .is_some_and(|at| self.taken_bytes() > at)
+        if let Some(at) = self.next_read.get()
+            && self.taken_bytes() > at
         {
             // The consumer has since read lines of another topic, so it has finished this topic's lines.
             return ReaderActivity::Waiting;
         }
-        let probed = spawn_blocking(move || probe(&pipe)).await;
-        probed
-            .ok()
-            .and_then(Result::ok)
-            .unwrap_or(ReaderActivity::Unknown)
+        let probed = spawn_blocking(move || probe(&pipe).ok()).await;
+        probed.ok().flatten().unwrap_or(ReaderActivity::Unknown)
     }
 
     /// Waits until the reader blocks on the pipe again. Never returns if that cannot be observed. `since` scales the
@@ -167,10 +160,7 @@ impl StdoutWriter {
     }
 
     pub(super) fn failure(&self) -> Outcome {
-        match &self.written.borrow().failed {
-            Some(failure) => Err(failure.clone()),
-            None => Ok(()),
-        }
+        self.written.borrow().failed.clone().map_or(Ok(()), Err)
     }
 }
 

@@ -41,16 +41,13 @@ pub(super) struct Survey {
 
 impl Survey {
     pub(super) fn new(client: &Client, args: &SubscribeArgs) -> Self {
-        let (names, patterns): (Vec<_>, Vec<_>) = args
-            .topics
-            .iter()
-            .cloned()
-            .partition(|it| it.name().is_some());
+        let mut patterns = args.topics.clone();
+        patterns.retain(|it| it.name().is_none());
         let failed_topic = args.failed_topic.clone().filter(|_| !patterns.is_empty());
         let texts = args.topics.iter().map(TopicSelector::to_string);
         let texts = texts.chain(failed_topic.iter().map(|it| format!("!{it}")));
-        let named = names
-            .iter()
+        let named = args
+            .named_topics()
             .map(|it| (it.to_string(), MissingTopic::default()));
         Self {
             client: client.clone(),

@@ -10,7 +10,7 @@ use http_api::{NodeRef, PollAnswer, RecordAnswer};
 use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
-use terminal::text::counted;
+use terminal::text::{counted, joined};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use wire::cursor::Cursor;
@@ -103,8 +103,7 @@ impl TopicReader {
     }
 
     pub(super) fn partition_list(&self) -> Option<String> {
-        let numbers: Vec<String> = self.partitions.iter().map(u32::to_string).collect();
-        (!numbers.is_empty()).then(|| numbers.join(","))
+        (!self.partitions.is_empty()).then(|| joined(&self.partitions, ","))
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -235,11 +234,8 @@ impl TopicReader {
         topics: &mut Topics,
         committed: impl FnOnce() -> Option<Positions>,
     ) {
-        let is_due = self
-            .overrun
-            .take_if(|it| it.elapsed() >= OVERRUN_DELAY)
-            .is_some();
-        let Some(ends) = self.until.as_mut().filter(|it| is_due && it.0.len() > 1) else {
+        let due = self.overrun.take_if(|it| it.elapsed() >= OVERRUN_DELAY);
+        let Some(ends) = due.and(self.until.as_mut()).filter(|it| it.0.len() > 1) else {
             return;
         };
         let request = Request::group(group, Request::get, &[]).with_timeout(OVERRUN_DELAY * 3);
@@ -277,10 +273,8 @@ impl TopicReader {
         if stop_events.is_interrupt(end) {
             return Err(Failure::new(Exit::Interrupted, ""));
         }
-        let missing = self
-            .unavailable
-            .missing()
-            .or_else(|| self.retry.explanation());
+        let missing = self.unavailable.missing();
+        let missing = missing.or_else(|| self.retry.explanation());
         let to_come = match &self.survey {
             Some(survey) => survey.explanation(),
             None => self.missing_topic.explanation(self.topic.as_str()),
@@ -292,7 +286,7 @@ impl TopicReader {
                     .or(to_come)
                     .map_or_else(String::new, |it| format!("; {it}"));
                 let message = format!("{} did not come in time{cause}", counted(left, "message"));
-                Err(Failure::new(Exit::Timeout, message))
+                Err(Failure::timeout(message))
             }
             (StopReason::Timeout, None) if let Some(missing) = &missing => {
                 Err(Failure::new(Exit::Busy, missing.as_str()))

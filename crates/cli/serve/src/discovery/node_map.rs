@@ -35,9 +35,6 @@ impl NodeMap {
     pub(super) fn register(&mut self, broker: BrokerEntry) -> Result<bool, RegistryError> {
         check(&broker)?;
         let brokers = &mut self.0.brokers;
-        if brokers.contains(&broker) {
-            return Ok(false);
-        }
         let index = brokers.iter().position(|known| known.peer == broker.peer);
         // A starting node registers without an id. Keep the id that is already known.
         let known_id = index.and_then(|index| brokers.get(index)?.id);
@@ -161,6 +158,7 @@ mod tests {
 
     #[test]
     fn invalid_addresses_are_refused() {
+        let long = format!("http://{}", "h".repeat(TEXT_BYTES_MAX));
         let wrong = [
             ("", "http://h:1"),
             ("a:b:c", "http://h:1"),
@@ -171,6 +169,7 @@ mod tests {
             ("a:1", "http://h:1/?x=1"),
             ("a:1", "http://h:1/#x"),
             ("a:1", "http://user@h:1"),
+            ("a:1", &long),
         ];
         for (peer, http) in wrong {
             let broker = BrokerEntry {
@@ -184,12 +183,6 @@ mod tests {
                 "{peer} {http}"
             );
         }
-        let long = format!("http://{}", "h".repeat(TEXT_BYTES_MAX));
-        let broker = BrokerEntry {
-            http: long,
-            ..broker(None, "a:1")
-        };
-        assert!(NodeMap::default().register(broker).is_err());
     }
 
     #[test]

@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use http_api::{BrokerEntry, BrokerMap};
 use terminal::exit::{Failure, Outcome};
 use terminal::hand_written;
+use terminal::time::millis;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
@@ -34,7 +35,8 @@ impl FileRegistry {
     pub(crate) fn open(path: PathBuf) -> Outcome<Self> {
         let wrong = |why| Failure::config(format!("map of brokers {}: {why}", path.display()));
         let nodes = read(&path).map_err(wrong)?;
-        let made = fs::create_dir_all(directory(&path)).and_then(|()| write(&path, nodes.map()));
+        let directory = path.parent().map_or(Ok(()), fs::create_dir_all);
+        let made = directory.and_then(|()| write(&path, nodes.map()));
         made.map_err(|error| wrong(format!("cannot be written: {error}")))?;
         let (map, _) = watch::channel(nodes.map().clone());
         let wait = match nodes.map().brokers.is_empty() {
@@ -58,9 +60,8 @@ impl FileRegistry {
         let left = self.complete_at.saturating_duration_since(Instant::now());
         let knows_a_member = map.brokers.iter().any(|broker| broker.id.is_some());
         let is_complete = left.is_zero() || knows_a_member;
-        let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
         BrokerMap {
-            settles_in_ms: (!is_complete).then_some(left_ms),
+            settles_in_ms: (!is_complete).then(|| millis(left)),
             ..map
         }
     }
@@ -74,10 +75,10 @@ impl FileRegistry {
         if change(&mut changed)? {
             let (path, map) = (Arc::clone(&self.path), changed.map().clone());
             let written = tokio::task::spawn_blocking(move || write(&path, &map)).await;
+            let failed = |why| RegistryError::Failed(format!("cannot store the map: {why}"));
             written
-                .map_err(|error| error.to_string())
-                .and_then(|written| written.map_err(|error| error.to_string()))
-                .map_err(|why| RegistryError::Failed(format!("cannot store the map: {why}")))?;
+                .map_err(|it| failed(it.to_string()))?
+                .map_err(|it| failed(it.to_string()))?;
             *nodes = changed;
             self.map.send_replace(nodes.map().clone());
         }
@@ -107,12 +108,6 @@ fn read(path: &Path) -> Result<NodeMap, String> {
         Ok(false) => Ok(NodeMap::default()),
         _ => hand_written::read_json(path).and_then(NodeMap::restore),
     }
-}
-
-fn directory(path: &Path) -> &Path {
-    let parent = path.parent();
-    let parent = parent.filter(|parent| !parent.as_os_str().is_empty());
-    parent.unwrap_or_else(|| Path::new("."))
 }
 
 fn write(path: &Path, map: &BrokerMap) -> io::Result<()> {

@@ -7,8 +7,7 @@ use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use hark_client::{Backoff, Client, Request};
-use http_api::record_answer;
-use http_api::{PollAnswer, RecordAnswer};
+use http_api::{PollAnswer, RecordAnswer, record_answer};
 use model::{Delivered, TopicName};
 use pubsub::subscribe::EndOffsets;
 use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};

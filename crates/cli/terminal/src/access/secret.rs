@@ -1,7 +1,7 @@
 //! Reads passwords and tokens from files, pipes and the keyboard.
 
 use std::fs::File;
-use std::io::{IsTerminal as _, Read, stderr, stdin};
+use std::io::{IsTerminal as _, Read, stdin};
 use std::path::Path;
 
 use http_api::SecretText;
@@ -9,7 +9,7 @@ use model::limits::PASSWORD_BYTES_MAX;
 
 use crate::exit::{Failure, Outcome};
 use crate::output::note;
-use crate::prompt::prompt_password;
+use crate::prompt::{is_interactive, prompt_password};
 
 /// Room for a name and a password in UTF-16.
 const FILE_BYTES_MAX: u64 = 4 * PASSWORD_BYTES_MAX as u64;
@@ -18,9 +18,7 @@ const FILE_BYTES_MAX: u64 = 4 * PASSWORD_BYTES_MAX as u64;
 pub fn new_password(file: Option<&Path>) -> Outcome<SecretText> {
     let password = match file {
         Some(file) if file != "-" || !stdin().is_terminal() => read_secret(file),
-        _ if stdin().is_terminal() && stderr().is_terminal() => {
-            prompt_password("New password:", true)
-        }
+        _ if is_interactive() => prompt_password("New password:", true),
         _ => Err(Failure::usage(
             "there is no terminal to ask for the password: use --password-file FILE, or - for standard input",
         )),

@@ -11,8 +11,9 @@ use model::TopicName;
 use pubsub::group_request;
 use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
-use terminal::output::{Table, note};
+use terminal::output::note;
 use terminal::text::{counted, escaped};
+use terminal::time::millis;
 use terminal::units::Span;
 
 use super::queue_table;
@@ -130,7 +131,6 @@ pub(super) async fn messages(args: MessagesArgs, context: &mut Context) -> Outco
     context
         .out
         .show(&page, || queue_table::messages(&page.messages))?;
-    context.out.flush()?;
     if let Some(next) = &page.next {
         note(&format!("hark: continue with --after {}", escaped(next)));
     }
@@ -161,7 +161,6 @@ pub(super) async fn redrive(name: &str, mut max: Option<u64>, context: &mut Cont
     if is_complete {
         return Ok(());
     }
-    context.out.flush()?;
     let why = "the queue accepts no more messages now; run the command again when its workers have \
                finished some, or raise its --max-open";
     Err(Failure::new(Exit::Busy, why))
@@ -176,7 +175,7 @@ async fn show_settings(request: &Request, context: &mut Context) -> Outcome {
     let group: GroupAnswer = context.client.call(request).await?;
     let Some(queue) = &group.queue else {
         let why = "this group is a consumer group, and only a queue has settings";
-        return Err(Failure::new(Exit::Refused, why));
+        return Err(Failure::refused(why));
     };
     context
         .out
@@ -184,26 +183,21 @@ async fn show_settings(request: &Request, context: &mut Context) -> Outcome {
 }
 
 fn show_count(verb: &str, answer: &RedriveAnswer, context: &mut Context) -> Outcome {
-    context.out.show(answer, || {
-        let done = format!("{verb} {}", counted(answer.count, "message"));
-        let mut table = Table::default();
-        table.row([match answer.remaining {
-            0 => done,
-            remaining => format!("{done}; {} left", counted(remaining, "failed message")),
-        }]);
-        table
-    })
+    let mut line = format!("{verb} {}", counted(answer.count, "message"));
+    if answer.remaining > 0 {
+        line += &format!("; {} left", counted(answer.remaining, "failed message"));
+    }
+    context.out.show_line(answer, &line)
 }
 
 impl From<SettingsArgs> for QueueConfigRequest {
     fn from(args: SettingsArgs) -> Self {
-        let millis = |Span(time)| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let duration = |setting: Option<OrDefault<Span>>| setting.map(|it| it.0.map(millis));
+        let duration = |setting: OrDefault<Span>| setting.0.map(|span| millis(span.0));
         Self {
-            lease_ms: duration(args.lease),
+            lease_ms: args.lease.map(duration),
             max_attempts: args.max_attempts.map(|it| it.0),
-            retry_ms: duration(args.retry),
-            retry_max_ms: duration(args.retry_max),
+            retry_ms: args.retry.map(duration),
+            retry_max_ms: args.retry_max.map(duration),
             key_order: args.key_order.map(Some),
             failed_topic: args
                 .failed_topic

@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use http_api::{GroupAnswer, QueueAnswer, QueueMessageAnswer};
 use terminal::output::Table;
-use terminal::text::excerpt;
-use terminal::time::rough;
+use terminal::text::{excerpt, or_unknown};
+use terminal::time::{ago, now, rough};
 use terminal::units::Span;
-
-use super::table::{ago, or_unknown};
 
 /// The number of characters that the table of messages shows of a reason.
 const REASON_CHARS: usize = 80;
@@ -40,7 +38,7 @@ pub(super) fn summary(group: &GroupAnswer, queue: &QueueAnswer) -> Table {
     table.row(["state", state(queue)]);
     table.row(["backlog", &or_unknown(queue.backlog)]);
     if let Some(time) = group.oldest_unread {
-        table.row(["oldest unfinished", &ago(time)]);
+        table.row(["oldest unfinished", &ago(time, now())]);
     }
     for (name, count) in [
         ("ready", queue.ready),

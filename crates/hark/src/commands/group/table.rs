@@ -1,12 +1,12 @@
 //! Output tables of `hark group`.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use http_api::{GroupAnswer, GroupCommitAnswer};
 use pubsub::subscribe::OversubscribedTopic;
 use terminal::output::Table;
-use terminal::time::{now, rough};
+use terminal::text::{joined, or_dash, or_unknown};
+use terminal::time::{ago, now};
 
 pub(super) fn list(groups: &[&GroupAnswer]) -> Table {
     let mut table = Table::new(&["GROUP", "STATE", "GENERATION", "MEMBERS", "TOPICS", "LAG"]);
@@ -28,30 +28,26 @@ pub(super) fn summary(group: &GroupAnswer) -> Table {
         true => format!("{}, no members", group.state),
         false => group.state.to_string(),
     };
-    let last_commit = match group.last_commit {
-        Some(time) => ago(time),
-        None => "unknown".to_owned(),
-    };
+    let last_commit = group.last_commit.map(|time| ago(time, now()));
     let mut table = Table::new(&["GROUP", &group.name]);
     table.row(["state", &state]);
     table.row(["generation", &group.generation.to_string()]);
     table.row(["lag", &or_unknown(lag(group))]);
     if let Some(time) = group.oldest_unread {
-        table.row(["oldest unread", &ago(time)]);
+        table.row(["oldest unread", &ago(time, now())]);
     }
-    table.row(["last commit", &last_commit]);
+    table.row(["last commit", last_commit.as_deref().unwrap_or("unknown")]);
     table
 }
 
 pub(super) fn members(group: &GroupAnswer) -> Table {
     let mut table = Table::new(&["CONSUMER", "MEMBER", "CLIENT", "LAST HEARD", "PARTITIONS"]);
     for member in &group.members {
-        let text = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
         table.row([
-            text(&member.consumer),
+            or_dash(member.consumer.as_ref()),
             member.member_id.clone(),
-            text(&member.client),
-            member.last_heard.map_or_else(|| "?".to_owned(), ago),
+            or_dash(member.client.as_ref()),
+            or_unknown(member.last_heard.map(|time| ago(time, now()))),
             assigned(&member.assignment),
         ]);
     }
@@ -61,10 +57,8 @@ pub(super) fn members(group: &GroupAnswer) -> Table {
 /// Returns warnings about duplicate consumer names and idle members, each with a remedy, unless the diagnosis has them.
 pub(super) fn remarks(group: &GroupAnswer) -> Vec<String> {
     let is_new = |reason: &str| group.diagnosis.iter().all(|it| it.reason != reason);
-    let shared = group
-        .members
-        .iter()
-        .filter(|member| member.is_shared && is_new("shared_name"));
+    let members = group.members.iter();
+    let shared = members.filter(|member| member.is_shared && is_new("shared_name"));
     let shared = shared.filter_map(|member| member.consumer.as_ref()).map(|name| {
         format!("two programs use the name '{name}', so both get the same messages: give each its own name")
     });
@@ -113,32 +107,17 @@ fn lag(group: &GroupAnswer) -> Option<u64> {
     group.lag.or_else(committed)
 }
 
-pub(super) fn or_unknown(number: Option<u64>) -> String {
-    number.map_or_else(|| "?".to_owned(), |number| number.to_string())
-}
-
-pub(super) fn ago(time: i64) -> String {
-    // The node's clock may be ahead of the local clock.
-    let elapsed = u64::try_from(now().saturating_sub(time)).unwrap_or(0);
-    format!("{} ago", rough(Duration::from_millis(elapsed)))
-}
-
 fn assigned(assignment: &BTreeMap<String, Vec<u32>>) -> String {
-    let topic = |(name, partitions): (&String, &Vec<u32>)| {
-        let numbers: Vec<String> = partitions.iter().map(u32::to_string).collect();
-        format!("{name}[{}]", numbers.join(","))
-    };
-    assignment.iter().map(topic).collect::<Vec<_>>().join(" ")
+    let topic = |(name, partitions)| format!("{name}[{}]", joined(partitions, ","));
+    joined(assignment.iter().map(topic), " ")
 }
 
 fn topics(group: &GroupAnswer) -> Vec<&str> {
     let members = group.members.iter();
     let assigned = members.flat_map(|member| member.assignment.keys());
     let positions = group.commits.iter().chain(&group.uncommitted);
-    let mut topics: Vec<&str> = assigned
-        .map(String::as_str)
-        .chain(positions.map(|it| it.topic.as_str()))
-        .collect();
+    let topics = assigned.chain(positions.map(|it| &it.topic));
+    let mut topics = Vec::from_iter(topics.map(String::as_str));
     topics.sort_unstable();
     topics.dedup();
     topics

@@ -16,8 +16,8 @@ use peer::pki::CertHolder;
 use serde::Serialize;
 use terminal::advice::option;
 use terminal::context::Context;
-use terminal::exit::{Exit, Failure, Outcome};
-use terminal::output::Format;
+use terminal::exit::{Failure, Outcome};
+use terminal::text::joined;
 
 use self::settings::SharedSettings;
 
@@ -26,7 +26,7 @@ const HOST: &str = "HOST";
 const PEERS_MAX: usize = 5;
 const CLUSTER_DIR: &str = "hark-cluster";
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct AddArgs {
     /// Let the cluster choose an id that begins with these binary digits, as in 01xx [default: the
     /// lowest free id].
@@ -123,17 +123,14 @@ const OPEN_PORTS_FIRST: &str = "The nodes that run now can be reached from their
 pub(super) async fn run(args: &AddArgs, mut context: Context) -> Outcome {
     let status: StatusAnswer = context.client.call(&Request::get(&["status"])).await?;
     let plan = plan(args, &status.cluster, &Template::of(&status))?;
-    match context.out.format {
-        Format::Json => context.out.json(&plan)?,
-        Format::Table => context.out.line(&plan.text())?,
-    }
-    context.out.flush()
+    context.out.show_text(&plan, || plan.text())
 }
 
 fn plan(args: &AddArgs, cluster: &ClusterAnswer, template: &Template) -> Outcome<Plan> {
+    let full = || Failure::refused("the cluster has no free id left");
     let id = match args.site {
         Some(_) => None,
-        None => Some(free_id(cluster)?),
+        None => Some(NodeId(cluster.free_id.ok_or_else(full)?)),
     };
     let all_here = cluster.nodes.iter().all(|node| is_loopback(&node.peer));
     let is_local = all_here && args.host.as_deref().is_none_or(is_loopback);
@@ -167,11 +164,6 @@ fn plan(args: &AddArgs, cluster: &ClusterAnswer, template: &Template) -> Outcome
     })
 }
 
-fn free_id(cluster: &ClusterAnswer) -> Outcome<NodeId> {
-    let full = || Failure::new(Exit::Refused, "the cluster has no free id left");
-    cluster.free_id.map(NodeId).ok_or_else(full)
-}
-
 fn serve(
     args: &AddArgs,
     cluster: &ClusterAnswer,
@@ -197,19 +189,10 @@ fn serve(
 }
 
 fn peers(cluster: &ClusterAnswer) -> String {
-    let of = |wanted: fn(&str) -> bool| {
-        let nodes = cluster
-            .nodes
-            .iter()
-            .filter(move |node| wanted(&node.liveness));
-        let peers = nodes.map(|node| node.peer.as_str());
-        peers.filter(|peer| !peer.is_empty()).take(PEERS_MAX)
-    };
-    let alive: Vec<&str> = of(|liveness| liveness == "alive").collect();
-    match alive.is_empty() {
-        true => of(|_| true).collect::<Vec<_>>().join(","),
-        false => alive.join(","),
-    }
+    let known = || cluster.nodes.iter().filter(|node| !node.peer.is_empty());
+    let has_alive = known().any(|node| node.liveness == "alive");
+    let best = known().filter(|node| !has_alive || node.liveness == "alive");
+    joined(best.map(|node| &node.peer).take(PEERS_MAX), ",")
 }
 
 fn is_loopback(peer: &str) -> bool {
@@ -260,60 +243,24 @@ impl Plan {
 mod tests {
     use expect_test::expect;
     use http_api::NodeAnswer;
+    use terminal::exit::Exit;
 
     use super::*;
     use crate::cli::printed::{assert_works, commands};
+    use crate::commands::node::testing;
 
     fn node(id: u16, peer: &str, liveness: &'static str) -> NodeAnswer {
         NodeAnswer {
-            id,
-            name: None,
-            corner: String::new(),
-            liveness: liveness.into(),
-            since: 0,
-            round_trip_us: None,
-            version: None,
-            health: None,
-            disk: None,
-            encrypted: None,
-            controller: false,
-            role: "voter".into(),
-            state: "active".into(),
-            fenced: false,
-            neighbours: Vec::new(),
             peer: peer.to_owned(),
-            http: String::new(),
-            rack: None,
-            slot: 0,
-            incarnation: 1,
+            liveness: liveness.into(),
+            ..testing::node(id)
         }
     }
 
-    fn cluster(free_id: Option<u16>, nodes: Vec<NodeAnswer>) -> ClusterAnswer {
-        ClusterAnswer {
-            id: 0,
-            cluster: None,
-            controller: None,
-            term: 0,
-            revision: 0,
-            free_id,
-            voters_changing: false,
-            has_majority: true,
-            silent_voters: Vec::new(),
-            nodes,
-        }
-    }
-
-    fn plan(args: &AddArgs, cluster: &ClusterAnswer) -> Outcome<Plan> {
-        super::plan(args, cluster, &Template::default())
-    }
-
-    fn args() -> AddArgs {
-        AddArgs {
-            site: None,
-            host: None,
-            rack: None,
-        }
+    fn plan(args: &AddArgs, free_id: Option<u16>, nodes: Vec<NodeAnswer>) -> Outcome<Plan> {
+        let mut cluster = testing::cluster(nodes);
+        cluster.free_id = free_id;
+        super::plan(args, &cluster, &Template::default())
     }
 
     #[test]
@@ -323,7 +270,7 @@ mod tests {
             node(1, "127.0.0.1:2", "down"),
             node(2, "[::1]:3", "alive"),
         ];
-        let plan = plan(&args(), &cluster(Some(3), nodes)).unwrap();
+        let plan = plan(&AddArgs::default(), Some(3), nodes).unwrap();
         expect![[r#"
             Node 3 is free. Nothing has changed yet: the node joins when it starts.
 
@@ -340,9 +287,9 @@ mod tests {
         let nodes = vec![node(0, "a.example:7946", "down")];
         let args = AddArgs {
             rack: Some("it's b".to_owned()),
-            ..args()
+            ..AddArgs::default()
         };
-        let plan = plan(&args, &cluster(Some(100), nodes)).unwrap();
+        let plan = plan(&args, Some(100), nodes).unwrap();
         expect![[r#"
             Node 100 is free. Nothing has changed yet: the node joins when it starts.
 
@@ -362,12 +309,12 @@ mod tests {
         let nodes = || vec![node(0, "127.0.0.1:7946", "alive")];
         let elsewhere = |host: &str| AddArgs {
             host: Some(host.to_owned()),
-            ..args()
+            ..AddArgs::default()
         };
-        let there = plan(&elsewhere("10.0.0.9"), &cluster(Some(1), nodes())).unwrap();
+        let there = plan(&elsewhere("10.0.0.9"), Some(1), nodes()).unwrap();
         assert!(there.serve.contains("--advertise 10.0.0.9"), "{there:?}");
         assert_eq!(there.first, Some(OPEN_FIRST));
-        let here = plan(&elsewhere("127.0.0.1"), &cluster(Some(1), nodes())).unwrap();
+        let here = plan(&elsewhere("127.0.0.1"), Some(1), nodes()).unwrap();
         assert_eq!((here.first, here.init), (None, None));
     }
 
@@ -376,10 +323,10 @@ mod tests {
         let args = AddArgs {
             site: "01xx".parse().ok(),
             host: Some("b.example".to_owned()),
-            ..args()
+            ..AddArgs::default()
         };
         let nodes = vec![node(4, "a.example:7946", "alive")];
-        let plan = plan(&args, &cluster(None, nodes)).unwrap();
+        let plan = plan(&args, None, nodes).unwrap();
         assert_eq!(plan.id, None);
         assert_eq!(
             plan.init.as_deref(),
@@ -391,7 +338,7 @@ mod tests {
 
     #[test]
     fn a_full_cluster_says_so() {
-        let failure = plan(&args(), &cluster(None, Vec::new())).unwrap_err();
+        let failure = plan(&AddArgs::default(), None, Vec::new()).unwrap_err();
         assert_eq!(failure.exit, Exit::Refused);
     }
 }

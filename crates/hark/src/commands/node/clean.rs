@@ -87,15 +87,11 @@ pub(crate) fn run(args: CleanArgs, format: Format, data: Option<PathBuf>) -> Out
         let _lock = lock_directory(&data)?;
         delete(&data).while_doing(doing())?;
     }
-    let mut out = Out::new(format)?;
-    match (format, has_data) {
-        (Format::Json, _) => {
-            out.json(&json!({ "data": shown.to_string(), "deleted": has_data }))?;
-        }
-        (Format::Table, true) => out.line(&format!("deleted the data in {shown}"))?,
-        (Format::Table, false) => out.line(&format!("no node has data in {shown}"))?,
-    }
-    out.flush()
+    let answer = json!({ "data": shown.to_string(), "deleted": has_data });
+    Out::new(format)?.show_text(&answer, || match has_data {
+        true => format!("deleted the data in {shown}"),
+        false => format!("no node has data in {shown}"),
+    })
 }
 
 fn delete(data: &Path) -> io::Result<()> {

@@ -41,8 +41,7 @@ pub(crate) fn run(args: RecoverArgs, settings: &Settings, data: Option<PathBuf>)
         Some(cluster) => Action::Rejoin(cluster),
     };
     let mut out = Out::new(settings.format)?;
-    block_on(Box::pin(act(&data, action, args.yes, settings, &mut out)))?;
-    out.flush()
+    block_on(Box::pin(act(&data, action, args.yes, settings, &mut out)))
 }
 
 async fn act(
@@ -56,14 +55,13 @@ async fn act(
     // Prevents a node from starting on this directory.
     let _lock = lock_directory(data)?;
     let store = SqliteStore::open(&SqliteStore::path_in(data));
-    let store = store.map_err(|error| refused(&error.into()))?;
-    let survivor = StoppedNode::read(Arc::new(store)).await;
-    let survivor = survivor.map_err(|error| refused(&error))?;
+    let store = Arc::new(store.map_err(|error| refused(error.into()))?);
+    let survivor = StoppedNode::read(store).await.map_err(refused)?;
     let checked = match action {
         Action::Recover => survivor.check(),
         Action::Rejoin(cluster) => survivor.check_rejoin(cluster),
     };
-    checked.map_err(|error| refused(&error))?;
+    checked.map_err(refused)?;
     let mut answer = RecoverAnswer::of(data, &survivor);
     if out.format == Format::Table {
         out.line(&answer.text(action))?;
@@ -77,13 +75,9 @@ async fn act(
             Action::Recover => survivor.recover(random()).await,
             Action::Rejoin(cluster) => survivor.rejoin(cluster).await.map(|()| cluster),
         };
-        let cluster = cluster.map_err(|error| refused(&error))?;
-        answer.becomes = Some(cluster.to_string());
+        answer.becomes = Some(cluster.map_err(refused)?.to_string());
     }
-    match out.format {
-        Format::Json => out.json(&answer),
-        Format::Table => out.line(&answer.next_steps(action)),
-    }
+    out.show_text(&answer, || answer.next_steps(action))
 }
 
 /// Checks that both databases exist. Opening a missing one would create it, and without `hark.db` the node could not
@@ -100,11 +94,11 @@ fn check_databases_exist(data: &Path) -> Outcome {
             "{} does not exist: pass a node's data directory as --data",
             path.display()
         );
-        Err(Failure::new(Exit::Refused, why))
+        Err(Failure::refused(why))
     })
 }
 
-fn refused(error: &RecoverError) -> Failure {
+fn refused(error: RecoverError) -> Failure {
     let exit = match error {
         RecoverError::Store(_) => Exit::Failed,
         _ => Exit::Refused,

@@ -1,12 +1,10 @@
 //! Output tables of `hark node list` and `hark status`.
 
-use std::time::Duration;
-
 use http_api::{ClusterAnswer, NodeAnswer};
 use model::NodeId;
 use terminal::output::Table;
-use terminal::text::ID_DIGITS_MIN;
-use terminal::time::{now, rough};
+use terminal::text::{ID_DIGITS_MIN, joined, or_dash, yes_or_no};
+use terminal::time::{ago, now};
 use terminal::units::Size;
 
 pub(in crate::commands) fn nodes_table(cluster: &ClusterAnswer) -> Table {
@@ -59,42 +57,32 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
     header.extend(has_encryption.then_some("ENCRYPTED"));
     let mut table = Table::new(&header);
     for node in &cluster.nodes {
-        let round_trip = match node.round_trip_us {
-            _ if node.id == cluster.id => "here".to_owned(),
-            Some(micros) => round_trip(micros),
-            None => "-".to_owned(),
+        let round_trip = match node.id == cluster.id {
+            true => "here".to_owned(),
+            false => or_dash(node.round_trip_us.map(round_trip)),
         };
         let mut row = vec![
             node.id.to_string(),
             node.corner.clone(),
             node.liveness.to_string(),
-            since(node.since, now),
+            or_dash((node.since > 0).then(|| ago(node.since, now))),
             round_trip,
             role(node),
             state(node),
             disk(node),
-            node.version.clone().unwrap_or_else(|| "-".to_owned()),
+            or_dash(node.version.as_ref()),
             neighbours(node, cluster),
             node.http.clone(),
             node.peer.clone(),
-            node.rack.clone().unwrap_or_else(|| "-".to_owned()),
+            or_dash(node.rack.as_ref()),
         ];
         if has_names {
-            row.insert(1, node.name.clone().unwrap_or_else(|| "-".to_owned()));
+            row.insert(1, or_dash(node.name.as_ref()));
         }
-        row.extend(has_encryption.then(|| encrypted(node).to_owned()));
+        row.extend(has_encryption.then(|| or_dash(node.encrypted.map(yes_or_no))));
         table.row(row);
     }
     table
-}
-
-fn since(since: i64, now: i64) -> String {
-    if since <= 0 {
-        return "-".to_owned();
-    }
-    // The node's clock may be ahead of the local clock.
-    let elapsed = u64::try_from(now.saturating_sub(since)).unwrap_or(0);
-    format!("{} ago", rough(Duration::from_millis(elapsed)))
 }
 
 fn round_trip(micros: u64) -> String {
@@ -123,25 +111,14 @@ fn disk(node: &NodeAnswer) -> String {
     }
 }
 
-const fn encrypted(node: &NodeAnswer) -> &'static str {
-    match node.encrypted {
-        Some(true) => "yes",
-        Some(false) => "no",
-        None => "-",
-    }
-}
-
 fn neighbours(node: &NodeAnswer, cluster: &ClusterAnswer) -> String {
     let label = |id: &u16| {
         cluster
             .node_name(*id)
             .map_or_else(|| id.to_string(), str::to_owned)
     };
-    let labels: Vec<String> = node.neighbours.iter().map(label).collect();
-    match labels.is_empty() {
-        true => "-".to_owned(),
-        false => labels.join(","),
-    }
+    let labels = node.neighbours.iter().map(label);
+    or_dash((labels.len() > 0).then(|| joined(labels, ",")))
 }
 
 #[cfg(test)]
@@ -150,31 +127,7 @@ mod tests {
     use http_api::DiskAnswer;
 
     use super::*;
-
-    fn node(id: u16) -> NodeAnswer {
-        NodeAnswer {
-            id,
-            name: None,
-            corner: NodeId(id).binary(3).to_string(),
-            liveness: "alive".into(),
-            since: 1_000,
-            round_trip_us: Some(u64::from(id) * 1_234),
-            version: (id != 2).then(|| "0.2.0".to_owned()),
-            health: None,
-            disk: None,
-            encrypted: None,
-            controller: false,
-            role: "voter".into(),
-            state: "active".into(),
-            fenced: false,
-            neighbours: vec![id ^ 1],
-            peer: format!("10.0.0.{id}:7946"),
-            http: format!("10.0.0.{id}:7070"),
-            rack: None,
-            slot: u32::from(id),
-            incarnation: 1,
-        }
-    }
+    use crate::commands::node::testing::{self, node};
 
     fn cluster() -> ClusterAnswer {
         let controller = NodeAnswer {
@@ -200,18 +153,7 @@ mod tests {
             role: "learner".into(),
             ..node(4)
         };
-        ClusterAnswer {
-            id: 2,
-            cluster: Some("c0ffee".into()),
-            controller: Some(3),
-            term: 7,
-            revision: 42,
-            free_id: Some(0),
-            voters_changing: false,
-            has_majority: true,
-            silent_voters: Vec::new(),
-            nodes: vec![with_disk, controller, down],
-        }
+        testing::cluster(vec![with_disk, controller, down])
     }
 
     #[test]
@@ -246,11 +188,5 @@ mod tests {
             controller: none is known
             id: 2 (010)"#]]
         .assert_eq(&rows(&alone));
-    }
-
-    #[test]
-    fn a_clock_that_is_ahead_does_no_harm() {
-        assert_eq!(since(5_000, 1_000), "0s ago");
-        assert_eq!(since(i64::MAX, i64::MIN), "0s ago");
     }
 }

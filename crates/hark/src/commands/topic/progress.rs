@@ -1,17 +1,15 @@
 //! `hark topic progress`: the records that each node lacks, and the state of a change of mode or partitions.
 
-use std::time::Duration;
-
 use hark_client::Request;
 use http_api::{NodeProgressAnswer, ProgressAnswer, SwitchAnswer};
 use model::TopicName;
 use terminal::context::Context;
 use terminal::exit::Outcome;
 use terminal::output::{Format, Table};
-use terminal::text::escaped;
-use terminal::time::{rfc3339, rough};
+use terminal::text::{escaped, or_unknown, yes_or_no};
+use terminal::time::{ago, rfc3339};
 
-use super::table::{mode, or_unknown};
+use super::table::mode;
 
 pub(super) async fn show(name: &TopicName, context: &mut Context) -> Outcome {
     let request = Request::get(&["admin", "topics", name.as_str(), "progress"]);
@@ -46,7 +44,7 @@ fn nodes(progress: &ProgressAnswer) -> Table {
         table.row([
             progress.node_names.label(node.node),
             node.role.to_string(),
-            if node.reachable { "yes" } else { "no" }.to_owned(),
+            yes_or_no(node.reachable).to_owned(),
             heard(node, progress.time),
             node.logs.len().to_string(),
             behind(node),
@@ -58,10 +56,7 @@ fn nodes(progress: &ProgressAnswer) -> Table {
 fn heard(node: &NodeProgressAnswer, now: i64) -> String {
     match node.heard {
         _ if node.reachable => "now".to_owned(),
-        Some(heard) => {
-            let millis = u64::try_from(now.saturating_sub(heard)).unwrap_or(0);
-            format!("{} ago", rough(Duration::from_millis(millis)))
-        }
+        Some(heard) => ago(heard, now),
         None => "never".to_owned(),
     }
 }

@@ -31,7 +31,6 @@ pub(super) async fn list(args: &ScheduledArgs, context: &mut Context) -> Outcome
         .query_opt("after", args.after.as_ref());
     let page: ScheduledAnswer<'_> = context.client.call(&request).await?;
     context.out.show(&page, || table(&page))?;
-    context.out.flush()?;
     if let Some(next) = &page.next {
         let (total, next) = (page.total, escaped(next));
         note(&format!(
@@ -47,11 +46,7 @@ pub(super) async fn list(args: &ScheduledArgs, context: &mut Context) -> Outcome
 pub(super) async fn cancel(name: &TopicName, id: &str, context: &mut Context) -> Outcome {
     let request = Request::delete(&["topics", name.as_str(), "scheduled", "-"]).query("id", id);
     let answer: DeletedAnswer = context.client.call(&request).await?;
-    context.out.show(&answer, || {
-        let mut table = Table::default();
-        table.row([format!("cancelled {id}")]);
-        table
-    })
+    context.out.show_line(&answer, &format!("cancelled {id}"))
 }
 
 fn table(page: &ScheduledAnswer<'_>) -> Table {

@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 
 use http_api::{
     CleanupName, IntegrityName, ModeName, NodeNameMap, TopicAnswer, TopicSummary, TopicsAnswer,
+    UnavailableAnswer,
 };
 use terminal::output::Table;
-use terminal::text::escaped;
+use terminal::text::{escaped, or_dash, or_unknown};
 use terminal::time::rfc3339;
 use terminal::units::{Size, Span};
 
-pub(super) fn list(
-    TopicsAnswer {
-        topics, node_names, ..
-    }: &TopicsAnswer,
-) -> Table {
+use super::NOTES_MAX;
+
+pub(super) fn list(answer: &TopicsAnswer) -> Table {
+    let node_names = &answer.node_names;
     let mut table = Table::new(&[
         "TOPIC",
         "MODE",
@@ -27,13 +27,8 @@ pub(super) fn list(
         "ISR",
         "BEHIND",
     ]);
-    for topic in topics {
-        // A `+` marks totals that exclude unavailable partitions.
-        let more = if topic.unavailable.is_empty() {
-            ""
-        } else {
-            "+"
-        };
+    for topic in &answer.topics {
+        let more = incomplete(&topic.unavailable);
         let (in_sync, behind) = replicas_by_state(topic);
         table.row([
             topic.name.clone(),
@@ -51,26 +46,43 @@ pub(super) fn list(
     table
 }
 
+/// Returns the `+` that marks totals which exclude unavailable partitions.
+const fn incomplete(unavailable: &[UnavailableAnswer]) -> &'static str {
+    if unavailable.is_empty() { "" } else { "+" }
+}
+
 /// Returns the nodes whose replicas of a topic are all in sync, and the nodes with at least one that is not.
 fn replicas_by_state(topic: &TopicSummary) -> (Vec<u16>, Vec<u16>) {
-    let (mut in_sync, mut behind) = (BTreeSet::new(), BTreeSet::new());
+    let (mut in_sync, mut behind) = (BTreeSet::<u16>::new(), BTreeSet::new());
     for partition in &topic.placement {
-        let isr: BTreeSet<u16> = partition.isr.iter().copied().collect();
-        behind.extend(
-            partition
-                .replicas
-                .iter()
-                .copied()
-                .filter(|node| !isr.contains(node)),
-        );
+        let (replicas, isr) = (partition.replicas.iter(), &partition.isr);
+        behind.extend(replicas.filter(|node| !isr.contains(node)));
         in_sync.extend(isr);
     }
     let in_sync = in_sync.difference(&behind).copied().collect();
     (in_sync, behind.into_iter().collect())
 }
 
+/// Returns the whole output of `hark topic describe`.
+pub(super) fn description(topic: &TopicAnswer) -> String {
+    let mut parts = match topic.mode {
+        ModeName::Leader => partitions(topic).text(),
+        ModeName::Gossip => logs(topic).text(),
+    };
+    let notes = (topic.partitions.iter()).filter_map(|it| Some((it.partition, it.note.as_ref()?)));
+    for (partition, note) in notes.take(NOTES_MAX) {
+        parts += &format!("\npartition {partition}: {}", escaped(note));
+    }
+    let has_logs = topic.mode == ModeName::Gossip && !topic.partitions.is_empty();
+    let mut sections = vec![summary(topic).text(), parts];
+    sections.extend(has_logs.then(|| ABOUT_LOGS.to_owned()));
+    sections.extend((!topic.predecessors.is_empty()).then(|| predecessors(topic).text()));
+    sections.extend((!topic.publishers.is_empty()).then(|| publishers(topic).text()));
+    sections.join("\n\n")
+}
+
 /// Lists a topic's predecessors, which hold the records from before a change of mode or partition count.
-pub(super) fn predecessors(topic: &TopicAnswer) -> Table {
+fn predecessors(topic: &TopicAnswer) -> Table {
     let mut table = Table::new(&["BEFORE", "MODE", "PARTITIONS", "RECORDS", "SIZE"]);
     for predecessor in &topic.predecessors {
         table.row([
@@ -84,11 +96,11 @@ pub(super) fn predecessors(topic: &TopicAnswer) -> Table {
     table
 }
 
-pub(super) const ABOUT_LOGS: &str = "Each node writes its own log, which is a partition to readers. Offsets in \
+const ABOUT_LOGS: &str = "Each node writes its own log, which is a partition to readers. Offsets in \
     it begin at the time when the node started to write, so they are large, and they have gaps.";
 
 /// Lists the origin logs of a gossip topic, one for each node that has written to it.
-pub(super) fn logs(topic: &TopicAnswer) -> Table {
+fn logs(topic: &TopicAnswer) -> Table {
     let header = [
         "LOG",
         "WRITTEN BY",
@@ -102,9 +114,9 @@ pub(super) fn logs(topic: &TopicAnswer) -> Table {
     for log in &topic.partitions {
         table.row([
             log.partition.to_string(),
-            log.leader.map_or_else(
-                || "-".to_owned(),
-                |id| format!("node {}", topic.node_names.label(id)),
+            or_dash(
+                log.leader
+                    .map(|id| format!("node {}", topic.node_names.label(id))),
             ),
             nodes(&topic.node_names, &log.replicas),
             nodes(&topic.node_names, &log.isr),
@@ -116,7 +128,7 @@ pub(super) fn logs(topic: &TopicAnswer) -> Table {
     table
 }
 
-pub(super) fn partitions(topic: &TopicAnswer) -> Table {
+fn partitions(topic: &TopicAnswer) -> Table {
     let mut table = Table::new(&[
         "PARTITION",
         "LEADER",
@@ -136,9 +148,7 @@ pub(super) fn partitions(topic: &TopicAnswer) -> Table {
         let records = partition.records.or(counted);
         table.row([
             partition.partition.to_string(),
-            partition
-                .leader
-                .map_or_else(|| "-".to_owned(), |id| topic.node_names.label(id)),
+            or_dash(partition.leader.map(|id| topic.node_names.label(id))),
             nodes(&topic.node_names, &partition.replicas),
             nodes(&topic.node_names, &partition.isr),
             or_unknown(partition.start),
@@ -146,26 +156,19 @@ pub(super) fn partitions(topic: &TopicAnswer) -> Table {
             or_unknown(records),
             or_unknown(partition.bytes.map(Size)),
             partition.epoch.to_string(),
-            partition
-                .leader_http
-                .clone()
-                .unwrap_or_else(|| "-".to_owned()),
+            or_dash(partition.leader_http.as_ref()),
         ]);
     }
     table
 }
 
-pub(super) fn publishers(topic: &TopicAnswer) -> Table {
+fn publishers(topic: &TopicAnswer) -> Table {
     let mut table = Table::new(&["PUBLISHER", "PROGRAM", "PRODUCER", "MESSAGES", "LAST"]);
     for publisher in &topic.publishers {
-        let producer = publisher.producer_id.map(|id| id.to_string());
         table.row([
             publisher.client.clone(),
-            publisher
-                .agent
-                .as_deref()
-                .map_or_else(|| "-".to_owned(), |it| escaped(it).into_owned()),
-            producer.unwrap_or_else(|| "-".to_owned()),
+            or_dash(publisher.agent.as_ref()),
+            or_dash(publisher.producer_id),
             publisher.records.to_string(),
             rfc3339(publisher.last),
         ]);
@@ -180,19 +183,11 @@ fn nodes(names: &NodeNameMap, ids: &[u16]) -> String {
     }
 }
 
-pub(super) fn or_unknown(value: Option<impl ToString>) -> String {
-    value.map_or_else(|| "?".to_owned(), |value| value.to_string())
-}
-
 pub(super) fn summary(topic: &TopicAnswer) -> Table {
     let (own, effective) = (&topic.config, &topic.effective);
     let time = |millis| Span(std::time::Duration::from_millis(millis)).to_string();
     let size = |bytes| Size(bytes).to_string();
-    let in_sync_min = setting(
-        own.min_isr.map(u64::from),
-        effective.min_isr.map(u64::from),
-        |copies| copies.to_string(),
-    );
+    let in_sync_min = setting(own.min_isr, effective.min_isr, |it| it.to_string());
     let cleanup = match effective.cleanup {
         Some(CleanupName::Compact) => "compact",
         Some(CleanupName::Delete) | None => "delete",
@@ -236,11 +231,7 @@ pub(super) fn summary(topic: &TopicAnswer) -> Table {
     let rows = rows.into_iter().filter(|(name, _)| is_shown(name));
     rows.for_each(|(name, value)| table.row([name, &value]));
     if let Some((records, bytes)) = topic.records.zip(topic.bytes) {
-        let more = if topic.unavailable.is_empty() {
-            ""
-        } else {
-            "+"
-        };
+        let more = incomplete(&topic.unavailable);
         table.row(["records", &format!("{records}{more}")]);
         table.row(["size", &format!("{}{more}", Size(bytes))]);
     }
@@ -248,7 +239,7 @@ pub(super) fn summary(topic: &TopicAnswer) -> Table {
 }
 
 /// Formats a setting's effective value, marked as the default unless the topic overrides it.
-fn setting(own: Option<u64>, effective: Option<u64>, show: impl Fn(u64) -> String) -> String {
+fn setting<T>(own: Option<T>, effective: Option<T>, show: impl Fn(T) -> String) -> String {
     let value = effective.map_or_else(|| "no limit".to_owned(), show);
     match own {
         Some(_) => value,

@@ -20,11 +20,8 @@ impl Reader {
     pub(super) async fn start(address: SocketAddr, topic: &str, count: u32) -> Outcome<Self> {
         let client = hark_client::plain_http().tcp_nodelay(true).build();
         let url = format!("http://{address}/topics/{topic}/stream?from=latest");
-        let answer = client
-            .while_doing("follow the topic")?
-            .get(url)
-            .send()
-            .await;
+        let client = client.while_doing("follow the topic")?;
+        let answer = client.get(url).send().await;
         let answer = answer.and_then(Response::error_for_status);
         let mut stream = Stream {
             answer: answer.while_doing("follow the topic")?,
@@ -41,7 +38,7 @@ impl Reader {
         let arrivals = arrivals
             .while_doing("read every message")?
             .while_doing("read every message")??;
-        let mut times = LatencyHistogram::new();
+        let mut times = LatencyHistogram::default();
         for (published, arrived) in published.iter().zip(arrivals) {
             times.note(arrived - *published);
         }

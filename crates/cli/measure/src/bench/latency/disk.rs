@@ -23,7 +23,7 @@ impl DiskProbe {
     pub(super) fn start(mut writes: SmallWrites) -> Self {
         let (stop_sender, ended) = channel();
         let thread = spawn(move || {
-            let mut times = LatencyHistogram::new();
+            let mut times = LatencyHistogram::default();
             loop {
                 times.note_paced(writes.sample()?, EVERY);
                 if ended.recv_timeout(EVERY) != Err(RecvTimeoutError::Timeout) {

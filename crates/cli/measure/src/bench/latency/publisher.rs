@@ -43,7 +43,7 @@ impl Publisher {
     ) -> Outcome<(Vec<Instant>, LatencyHistogram)> {
         let bar = count_bar("latency", u64::from(count));
         let mut published = Vec::with_capacity(count as usize);
-        let mut times = LatencyHistogram::new();
+        let mut times = LatencyHistogram::default();
         let mut schedule = Schedule::new(self.every);
         for _ in 0..count {
             let due = schedule.next().await;

@@ -1,4 +1,3 @@
-use std::borrow::Cow;
 use std::ops::Range;
 
 use super::*;
@@ -14,6 +13,32 @@ struct Topic {
     written: ExpectedMessages,
 }
 
+/// Returns a message as a reader gets it at this partition and offset.
+fn received(
+    shape: &MessageTemplate,
+    key: &str,
+    (series, number): (Series, u64),
+    (partition, offset): (u32, u64),
+) -> RecordAnswer<'static> {
+    let message = Message {
+        series,
+        number,
+        micros: 0,
+    };
+    let value = shape.record(key.to_owned(), &message).value.unwrap();
+    RecordAnswer {
+        topic: None,
+        partition,
+        offset,
+        timestamp: 0,
+        key: Some(key.to_owned().into()),
+        message: Some(String::from_utf8(value.into()).unwrap().into()),
+        headers: Default::default(),
+        key_encoding: Default::default(),
+        message_encoding: Default::default(),
+    }
+}
+
 impl Topic {
     fn new() -> Self {
         let shape = Rc::new(MessageTemplate::new(1, PARTITIONS, 120));
@@ -27,32 +52,11 @@ impl Topic {
                 let partition = shape.partition_of(key.as_bytes()).0;
                 let series = Series { writer, partition };
                 let number = next.entry(series).or_default();
-                let message = Message {
-                    series,
-                    number: *number,
-                    micros: count,
-                };
-                *number += 1;
-                let text = |bytes: Option<bytes::Bytes>| {
-                    Some(Cow::Owned(
-                        String::from_utf8(bytes.unwrap().into()).unwrap(),
-                    ))
-                };
-                let record = shape.record(key, &message);
                 let offset = &mut ends[partition as usize];
-                written.acknowledge(series, message.number, 1, *offset);
-                records.push(RecordAnswer {
-                    topic: None,
-                    partition,
-                    offset: *offset,
-                    timestamp: 0,
-                    key: text(record.key),
-                    message: text(record.value),
-                    headers: Default::default(),
-                    key_encoding: Default::default(),
-                    message_encoding: Default::default(),
-                });
-                *offset += 1;
+                written.acknowledge(series, *number, 1, *offset);
+                let record = received(&shape, &key, (series, *number), (partition, *offset));
+                records.push(record);
+                (*number, *offset) = (*number + 1, *offset + 1);
             }
         }
         Self {
@@ -64,9 +68,17 @@ impl Topic {
 
     /// Runs the checker. Returns the count for each problem kind, and the first location of the last kind found.
     fn checked(&self) -> ([usize; 7], Option<Location>) {
+        self.read_by(ReaderKind::Live, &self.records)
+    }
+
+    fn read_by(
+        &self,
+        reader: ReaderKind,
+        records: &[RecordAnswer<'_>],
+    ) -> ([usize; 7], Option<Location>) {
         let mut findings = Findings::default();
-        let mut check = ReadChecker::new(&self.shape, ReaderKind::Live);
-        for record in &self.records {
+        let mut check = ReadChecker::new(&self.shape, reader);
+        for record in records {
             check.take(record, &mut findings);
         }
         check.finish(&self.written, &mut findings);
@@ -105,10 +117,9 @@ fn a_correct_topic_has_no_problems() {
 
 #[test]
 fn each_planted_mistake_is_found_where_it_is() {
-    for seed in SEEDS {
-        let at = place(seed);
-        let whole = Topic::new();
-        let (message, record) = (whole.say(at), whole.records[at].clone());
+    let topic = Topic::new();
+    for at in SEEDS.map(place) {
+        let (message, record) = (topic.say(at), &topic.records[at]);
         let here = Location {
             partition: record.partition,
             offset: Some(record.offset),
@@ -116,67 +127,39 @@ fn each_planted_mistake_is_found_where_it_is() {
             number: Some(message.number),
         };
 
-        let mut topic = Topic::new();
-        topic.records.remove(at);
-        let gone = Location {
-            offset: None,
-            ..here
+        let with = |mistake: &dyn Fn(&mut Vec<RecordAnswer<'static>>)| {
+            let mut records = topic.records.clone();
+            mistake(&mut records);
+            topic.read_by(ReaderKind::Live, &records)
         };
-        assert_eq!(
-            topic.checked(),
-            ([1, 0, 0, 0, 0, 0, 0], Some(gone)),
-            "lost {seed}"
-        );
+        let at_offset = |offset| Some(Location { offset, ..here });
 
-        let mut topic = Topic::new();
-        let again = RecordAnswer {
-            offset: 9_999,
-            ..record.clone()
-        };
-        topic.records.push(again);
-        let twice = Location {
-            offset: Some(9_999),
-            ..here
-        };
-        assert_eq!(
-            topic.checked(),
-            ([0, 0, 1, 0, 0, 0, 0], Some(twice)),
-            "duplicated {seed}"
-        );
+        let lost = with(&|all| drop(all.remove(at)));
+        assert_eq!(lost, ([1, 0, 0, 0, 0, 0, 0], at_offset(None)), "{at}");
 
-        let mut topic = Topic::new();
-        let next = topic.next_of_series(at);
-        topic.records.swap(at, next);
-        assert_eq!(
-            topic.checked(),
-            ([0, 0, 0, 1, 0, 0, 0], Some(here)),
-            "reordered {seed}"
-        );
+        let mut again = record.clone();
+        again.offset = 9_999;
+        let duplicated = with(&|all| all.push(again.clone()));
+        assert_eq!(duplicated, ([0, 0, 1, 0, 0, 0, 0], at_offset(Some(9_999))));
 
-        let mut topic = Topic::new();
-        topic.records[at].partition = (record.partition + 1) % PARTITIONS;
-        let elsewhere = Location {
-            partition: topic.records[at].partition,
-            ..here
-        };
-        assert_eq!(
-            topic.checked(),
-            ([0, 0, 0, 0, 1, 0, 0], Some(elsewhere)),
-            "misplaced {seed}"
-        );
+        let reordered = with(&|all| all.swap(at, topic.next_of_series(at)));
+        assert_eq!(reordered, ([0, 0, 0, 1, 0, 0, 0], Some(here)));
 
-        let mut topic = Topic::new();
-        let value = topic.records[at].message.as_mut().unwrap().to_mut();
-        *value = value.replacen('n', "m", 1);
-        let (counts, _) = topic.checked();
-        assert_eq!(counts, [1, 0, 0, 0, 0, 0, 1], "corrupted {seed}");
+        let partition = (record.partition + 1) % PARTITIONS;
+        let misplaced = with(&|all| all[at].partition = partition);
+        let elsewhere = Location { partition, ..here };
+        assert_eq!(misplaced, ([0, 0, 0, 0, 1, 0, 0], Some(elsewhere)));
+
+        let changed = record.message.as_ref().unwrap().replacen('n', "m", 1);
+        let (corrupted, _) = with(&|all| all[at].message = Some(changed.clone().into()));
+        assert_eq!(corrupted, [1, 0, 0, 0, 0, 0, 1], "{at}");
     }
 }
 
 #[test]
 fn a_receipt_that_names_another_offset_is_noticed() {
+    let mut topic = Topic::new();
     for seed in SEEDS {
-        let topic = Topic::new();
         let series = topic.say(place(seed)).series;
         let mut written = ExpectedMessages::default();
         for (at, record) in topic.records.iter().enumerate() {
@@ -184,7 +167,8 @@ fn a_receipt_that_names_another_offset_is_noticed() {
             let is_wrong = at == place(seed);
             written.acknowledge(series, number, 1, record.offset + u64::from(is_wrong));
         }
-        let (counts, place) = Topic { written, ..topic }.checked();
+        topic.written = written;
+        let (counts, place) = topic.checked();
         assert_eq!(counts, [0, 0, 0, 0, 0, 1, 0], "{seed}");
         let place = place.unwrap();
         assert_eq!(
@@ -230,18 +214,8 @@ fn gaps_fill_in_any_order_and_are_bounded() {
     let series = topic.say(0).series;
     let key = topic.records[0].key.as_deref().unwrap();
     for number in (0..10 * GAPS_MAX as u64).map(|number| 2 * number) {
-        let message = Message {
-            series,
-            number,
-            micros: 0,
-        };
-        let record = topic.shape.record(key.to_owned(), &message);
-        let value = String::from_utf8(record.value.unwrap().into()).unwrap();
-        let answer = RecordAnswer {
-            message: Some(Cow::Owned(value)),
-            ..topic.records[0].clone()
-        };
-        check.take(&answer, &mut findings);
+        let record = received(&topic.shape, key, (series, number), (series.partition, 0));
+        check.take(&record, &mut findings);
     }
     assert_eq!(check.tracks[&series].gaps.len(), GAPS_MAX);
     let mut written = ExpectedMessages::default();
@@ -272,20 +246,18 @@ fn readers_that_saw_the_same_agree() {
 #[test]
 fn groups_get_at_least_once_delivery() {
     let topic = Topic::new();
-    let mut findings = Findings::default();
-    let mut check = ReadChecker::new(&topic.shape, ReaderKind::Group);
-    for record in topic.records.iter().skip(1).chain(&topic.records[5..9]) {
-        check.take(record, &mut findings);
-    }
-    check.finish(&topic.written, &mut findings);
-    let counts = Problem::OF_READERS.map(|problem| findings.of(problem).count);
+    let records = [&topic.records[1..], &topic.records[5..9]].concat();
+    let (counts, _) = topic.read_by(ReaderKind::Group, &records);
     assert_eq!(counts, [0, 1, 0, 0, 0, 0, 0]);
 }
 
 #[test]
 fn gossip_topics_are_ordered_per_origin_log_only() {
-    let topic = Topic::new();
     let shape = Rc::new(MessageTemplate::new(1, 1, 120));
+    let series = Series {
+        writer: 1,
+        partition: 0,
+    };
     /// One writer's messages in arrival order, as (origin log, sequence number).
     type Arrivals = &'static [(u32, u64)];
     // Each case has the problem expected for its last message.
@@ -296,34 +268,12 @@ fn gossip_topics_are_ordered_per_origin_log_only() {
         (&[(1, 3), (0, 0), (1, 4), (0, 1), (0, 2)], None),
     ];
     for (come, problem) in cases {
-        let (mut check, mut findings) = (
-            ReadChecker::new(&shape, ReaderKind::Live).of_logs(),
-            Findings::default(),
-        );
+        let mut check = ReadChecker::new(&shape, ReaderKind::Live).of_logs();
+        let mut findings = Findings::default();
         for &(log, number) in come {
-            let series = Series {
-                writer: 1,
-                partition: 0,
-            };
-            let message = Message {
-                series,
-                number,
-                micros: 0,
-            };
-            let record = shape.record("k".to_owned(), &message);
-            let text = |bytes: Option<bytes::Bytes>| {
-                Some(Cow::Owned(
-                    String::from_utf8(bytes.unwrap().into()).unwrap(),
-                ))
-            };
-            let record = RecordAnswer {
-                partition: log,
-                offset: number,
-                key: text(record.key),
-                message: text(record.value),
-                ..topic.records[0].clone()
-            };
-            assert_eq!(check.take(&record, &mut findings), Some(message));
+            let record = received(&shape, "k", (series, number), (log, number));
+            let read = check.take(&record, &mut findings).unwrap();
+            assert_eq!((read.series, read.number, read.micros), (series, number, 0));
         }
         let found = Problem::OF_READERS
             .into_iter()

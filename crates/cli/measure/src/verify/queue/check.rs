@@ -97,11 +97,7 @@ impl QueueChecker {
     /// Records that an ack, a nack or a rejection is about to be sent.
     pub(super) fn release(&mut self, lease: &Lease) {
         let scope = lease.scope();
-        if self
-            .holders
-            .get(&scope)
-            .is_some_and(|it| it.0 == lease.text)
-        {
+        if self.holders.get(&scope).map(|it| &it.0) == Some(&lease.text) {
             self.holders.remove(&scope);
         }
     }

@@ -49,12 +49,8 @@ pub(super) async fn work(queue: &QueueRun<'_>, id: u32) -> Outcome {
         agenda: Vec::new(),
     };
     while !queue.is_over.get() {
-        for answer in [
-            Answer::Extend,
-            Answer::Nack,
-            Answer::GiveBack,
-            Answer::Reject,
-        ] {
+        use Answer::{Extend, GiveBack, Nack, Reject};
+        for answer in [Extend, Nack, GiveBack, Reject] {
             worker.answer(answer).await?;
         }
         // The other acks travel with the take.

@@ -40,11 +40,7 @@ impl Columns {
             names.push(name.to_owned());
         }
         if let Some((option, name)) = needed.options().find(|(_, it)| !seen.contains_key(it)) {
-            let more = if names.len() > NAMES_SHOWN_MAX {
-                ", …"
-            } else {
-                ""
-            };
+            let more = names.get(NAMES_SHOWN_MAX).map_or("", |_| ", …");
             names.truncate(NAMES_SHOWN_MAX);
             let names = names.join("', '");
             let why = format_args!(
@@ -52,11 +48,9 @@ impl Columns {
             );
             return Err(line_error(line, why));
         }
+        let last_named = names.iter().rposition(|name| !name.is_empty());
         Ok(Self {
-            named: names
-                .iter()
-                .rposition(|name| !name.is_empty())
-                .map_or(0, |at| at + 1),
+            named: last_named.map_or(0, |at| at + 1),
             is_padded: names.len() > 1 && header.fields().skip(1).all(|it| it.is_indented),
             names,
             line,
@@ -113,10 +107,8 @@ impl Columns {
         let (width, columns) = (row.width(), self.names.len());
         let is_first = self.width.is_none();
         let is_usual = *self.width.get_or_insert(width) == width;
-        let has_extra_value = row
-            .fields()
-            .skip(columns)
-            .any(|it| !it.value.trim_ascii().is_empty());
+        let mut extra = row.fields().skip(columns);
+        let has_extra_value = extra.any(|it| !it.value.trim_ascii().is_empty());
         let advice = match width {
             _ if width < self.named => "give each row all its fields, even empty ones",
             _ if width <= columns || is_usual && !has_extra_value => return Ok(()),

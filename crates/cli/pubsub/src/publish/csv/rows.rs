@@ -173,28 +173,21 @@ impl RowSplitter {
 
     /// Checks that the field consumed its value, a second quote for each quote in it, and the two around it.
     fn close_quote(&mut self, is_at_end: bool) -> Outcome {
-        let value = self
-            .row
-            .text
-            .get(self.row.field_start()..)
-            .unwrap_or_default();
+        let (_, value) = self.row.text.split_at(self.row.field_start());
         let escaped = value.len() + value.iter().filter(|byte| **byte == b'"').count();
         if self.field.ends_with_quote && self.field.bytes == escaped + 2 {
             let end = self.row.text.len() - self.field.trailing_spaces;
             self.row.text.truncate(end);
             return Ok(());
         }
-        Err(
-            self.quote_error(match is_at_end && self.field.bytes == escaped + 1 {
-                true => "is never closed; add the closing quote",
-                false if self.line > self.field.line => {
-                    "is not closed at the end of a field; add the closing quote"
-                }
-                false => {
-                    "is closed before the end of the field; within quotes, write a quote as \"\""
-                }
-            }),
-        )
+        let why = match is_at_end && self.field.bytes == escaped + 1 {
+            true => "is never closed; add the closing quote",
+            false if self.line > self.field.line => {
+                "is not closed at the end of a field; add the closing quote"
+            }
+            false => "is closed before the end of the field; within quotes, write a quote as \"\"",
+        };
+        Err(self.quote_error(why))
     }
 
     fn check_size(&self) -> Outcome {
@@ -248,13 +241,7 @@ impl Row {
 
     /// Returns true if no field has a value. A lone `""` is how a file with one column writes an empty value.
     fn is_blank(&self) -> bool {
-        let is_empty_value = matches!(
-            self.fields[..],
-            [FieldEnd {
-                is_quoted: true,
-                ..
-            }]
-        );
+        let is_empty_value = matches!(&self.fields[..], [only] if only.is_quoted);
         self.text.trim_ascii().is_empty() && !is_empty_value
     }
 

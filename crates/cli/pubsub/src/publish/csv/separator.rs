@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use model::limits::BATCH_BYTES_MAX;
-use terminal::exit::{Exit, Failure, Outcome};
+use terminal::exit::{Failure, Outcome};
 
 use super::rows::RowSplitter;
 use crate::publish::chunk::line_error;
@@ -79,7 +79,7 @@ fn choose(trials: &[Trial]) -> Outcome<u8> {
             let why = format!(
                 "the columns of the input may be separated by '{one}' or by '{other}': choose with --csv-separator"
             );
-            Err(Failure::new(Exit::Refused, why))
+            Err(Failure::refused(why))
         }
     }
 }

@@ -1,42 +1,20 @@
+use std::io::Cursor;
+
+use terminal::text::joined;
+
 use super::*;
 use crate::publish::fields::FieldNames;
 use crate::publish::testing::{read_input, read_lines};
 
-/// An input that returns these pieces in separate reads, like a terminal.
-struct PiecewiseInput(Vec<&'static [u8]>);
-
-impl Read for PiecewiseInput {
-    fn read(&mut self, room: &mut [u8]) -> std::io::Result<usize> {
-        let Some(first) = self.0.first_mut() else {
-            return Ok(0);
-        };
-        let read = first.read(room)?;
-        if first.is_empty() {
-            self.0.remove(0);
-        }
-        Ok(read)
-    }
-}
-
 /// Returns the messages joined by `|`, and the warnings and errors.
 fn published(input: &[u8], line_options: LineOptions) -> (String, String) {
-    let (mut messages, mut output) = (Vec::new(), String::new());
-    match Reader::open(std::io::Cursor::new(input.to_vec()), line_options) {
-        Err(failure) => output.push_str(&format!("! {failure}")),
-        Ok(mut reader) => {
-            while let Some(outcome) = reader.next_chunk() {
-                match outcome {
-                    Ok(chunk) => {
-                        messages.extend(chunk.records.into_iter().map(|it| it.value.unwrap()));
-                    }
-                    Err(failure) => output.push_str(&format!("! {failure}")),
-                }
-            }
-            output.push_str(&reader.warnings().join("; "));
-        }
-    }
-    let messages = messages.iter().map(|it| String::from_utf8_lossy(it));
-    (messages.collect::<Vec<_>>().join("|"), output)
+    let read = read_input(input, usize::MAX, line_options);
+    let messages = read
+        .messages
+        .iter()
+        .map(|(_, it)| String::from_utf8_lossy(it));
+    let error = read.error.map(|why| format!("! {why}")).unwrap_or_default();
+    (joined(messages, "|"), error + &read.warnings.join("; "))
 }
 
 #[test]
@@ -99,11 +77,7 @@ fn the_input_format_is_detected() {
 
 #[test]
 fn other_encodings_are_converted_or_named() {
-    let utf_16 = |text: &str| {
-        text.encode_utf16()
-            .flat_map(u16::to_le_bytes)
-            .collect::<Vec<u8>>()
-    };
+    let utf_16 = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
     let cases = [
         (utf_16("\u{feff}a\u{fc}\r\nb\r\n"), "a\u{fc}|b", "is UTF-16"),
         (utf_16("[\n1,\n2]"), "1|2", "is UTF-16"),
@@ -136,11 +110,7 @@ fn other_encodings_are_converted_or_named() {
 fn a_large_array_is_not_held_in_memory() {
     let element = format!("{{\"text\": \"{}\"}},\n", "x".repeat(1000));
     let input = format!("[\n{}{{}}]", element.repeat(2000));
-    let mut reader = Reader::open(
-        std::io::Cursor::new(input.into_bytes()),
-        LineOptions::default(),
-    )
-    .unwrap();
+    let mut reader = Reader::open(Cursor::new(input), LineOptions::default()).unwrap();
     let mut chunks = Vec::new();
     while let Some(chunk) = reader.next_chunk() {
         chunks.push(chunk.unwrap().records.len());
@@ -151,19 +121,17 @@ fn a_large_array_is_not_held_in_memory() {
 
 #[test]
 fn interactive_input_is_not_held_back() {
-    let typed: [&[u8]; 4] = [b"a\n", b"{\"a\":1}\n", b"\n", b"[1, 2]\n"];
-    for first in typed {
-        let input = PiecewiseInput(vec![first, b"next\n"]);
+    // A chain returns its parts in separate reads, like a terminal.
+    for typed in ["a\n", "{\"a\":1}\n", "\n", "[1, 2]\n", "[\n1,\n"] {
+        let (first, second) = typed.split_at(typed.find('\n').unwrap() + 1);
+        let input = first
+            .as_bytes()
+            .chain(second.as_bytes())
+            .chain(&b"2,\n"[..]);
         let mut reader = Reader::open(input, LineOptions::default()).unwrap();
-        assert_eq!(
-            reader.next_chunk().unwrap().unwrap().records.len(),
-            1,
-            "{first:?}"
-        );
+        let chunk = reader.next_chunk().unwrap().unwrap();
+        assert_eq!(chunk.records.len(), 1, "{typed:?}");
     }
-    let input = PiecewiseInput(vec![b"[\n", b"1,\n", b"2,\n"]);
-    let mut reader = Reader::open(input, LineOptions::default()).unwrap();
-    assert_eq!(reader.next_chunk().unwrap().unwrap().records.len(), 1);
 }
 
 #[test]

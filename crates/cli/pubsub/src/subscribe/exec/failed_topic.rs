@@ -128,10 +128,8 @@ impl FailedTopic {
     /// Raises the topic's size limit to the maximum, unless it has an explicit one. Returns whether the limit is now
     /// the maximum.
     async fn raise_limit(&self) -> bool {
-        let (path, highest) = (
-            ["admin", "topics", self.name.as_str()],
-            BATCH_BYTES_MAX as u64,
-        );
+        let path = ["admin", "topics", self.name.as_str()];
+        let highest = BATCH_BYTES_MAX as u64;
         let Ok(topic) = self.client.call::<TopicAnswer>(&Request::get(&path)).await else {
             return false;
         };
@@ -181,10 +179,8 @@ impl FailedTopic {
             // Under its own name, the id would make the topic refuse a second failure of this message.
             let named = |wanted: &str| of.headers.0.iter().find(|(name, _)| name == wanted);
             if let Some((_, id)) = named(ID_HEADER).or_else(|| named(FAILED_ID_HEADER)) {
-                record
-                    .headers
-                    .0
-                    .push((FAILED_ID_HEADER.to_owned(), id.clone()));
+                let header = (FAILED_ID_HEADER.to_owned(), id.clone());
+                record.headers.0.push(header);
             }
         }
         record.headers.0.extend(self.headers(of, cause, form));

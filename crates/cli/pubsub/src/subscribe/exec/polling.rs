@@ -68,23 +68,17 @@ impl Runner {
         let is_brief = !self.reader.retry.is_connected()
             || self.reader.until.is_some()
             || self.queue.is_handing_over();
+        let idle_wait = self.idle.due_in().unwrap_or(POLL_WAIT);
         let (pause, most, wait) = match &self.member {
             Some(member) if is_full => (member.heartbeat_interval(), 1, Duration::ZERO),
             _ if commit.is_some() => (self.pause, RECORDS_MAX, Duration::ZERO),
             _ if is_brief => (self.pause, RECORDS_MAX, POLL_WAIT_BRIEF),
-            _ => (
-                self.pause,
-                RECORDS_MAX,
-                self.idle.due_in().unwrap_or(POLL_WAIT),
-            ),
+            _ => (self.pause, RECORDS_MAX, idle_wait),
         };
         let never_commits = self.member.as_ref().is_some_and(|it| it.never_commits);
         let fetched = || self.fetched.clone().filter(|_| never_commits);
-        self.after = self
-            .queue
-            .after()
-            .or_else(fetched)
-            .filter(|_| !self.reads_at_commits);
+        let after = self.queue.after().or_else(fetched);
+        self.after = after.filter(|_| !self.reads_at_commits);
         let keep_alive = (self.after.is_some() && self.running > 0).then(Positions::default);
         let request = self.poll(most, wait, commit.or(keep_alive).as_ref());
         let client = self.reader.context.client.clone();

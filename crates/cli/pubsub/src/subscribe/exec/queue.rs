@@ -41,7 +41,7 @@ pub(super) enum JobEnd {
     Unfinished,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Partition {
     committed: u64,
     /// The next offset to fetch; `None` after the membership was lost.
@@ -64,10 +64,8 @@ enum State {
 impl Queue {
     pub(super) fn extend(&mut self, messages: Vec<Message>) {
         let partition = None;
-        let jobs = messages
-            .into_iter()
-            .map(|message| Job { message, partition });
-        self.waiting.extend(jobs);
+        let job = |message| Job { message, partition };
+        self.waiting.extend(messages.into_iter().map(job));
     }
 
     /// Adds a group poll's response, whose positions list the member's partitions. Returns the number of new messages.
@@ -85,7 +83,7 @@ impl Queue {
             firsts.entry(*id).or_insert(message.offset);
         }
         for (id, next) in places {
-            let partition = self.partitions.entry(id).or_insert_with(Partition::new);
+            let partition = self.partitions.entry(id).or_default();
             partition.advance(firsts.get(&id).copied(), next);
         }
         self.drop_closed();
@@ -238,16 +236,6 @@ impl Queue {
 }
 
 impl Partition {
-    const fn new() -> Self {
-        Self {
-            committed: 0,
-            fetched: None,
-            open: BTreeMap::new(),
-            is_revoked: false,
-            handover_end: 0,
-        }
-    }
-
     /// Applies a response whose first message is at `first` and whose cursor is at `next`.
     fn advance(&mut self, first: Option<u64>, next: u64) {
         if self.fetched.is_none() {

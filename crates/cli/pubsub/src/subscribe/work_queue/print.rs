@@ -95,19 +95,11 @@ impl QueuePrinter {
         self.source.cancel_take().await;
         let reader = &mut self.source.reader;
         let is_queued = std::mem::take(reader.context.out.kept()).is_empty();
-        if self.printed == 0
-            || !is_queued
-            || !matches!(
-                timeout(FLUSH_TIMEOUT, reader.stdout.taken()).await,
-                Ok(Ok(()))
-            )
-        {
+        let taken = timeout(FLUSH_TIMEOUT, reader.stdout.taken());
+        if self.printed == 0 || !is_queued || taken.await != Ok(Ok(())) {
             return;
         }
-        if !matches!(
-            timeout(ANSWER_TIMEOUT, self.acknowledge()).await,
-            Ok(Ok(()))
-        ) {
+        if timeout(ANSWER_TIMEOUT, self.acknowledge()).await != Ok(Ok(())) {
             note("hark: the last messages were not acknowledged, and may be delivered again");
         }
     }

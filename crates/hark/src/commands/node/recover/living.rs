@@ -7,7 +7,7 @@ use control::StoppedNode;
 use futures_util::future::join_all;
 use hark_client::{Access, CallError, Client, Request};
 use http_api::{HealthAnswer, StatusAnswer};
-use terminal::exit::{Exit, Failure, Outcome};
+use terminal::exit::{Failure, Outcome};
 use terminal::output;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -43,7 +43,7 @@ pub(super) async fn check(survivor: &StoppedNode, access: &Access) -> Outcome {
                      give --ca FILE",
                     node.id
                 );
-                return Err(Failure::new(Exit::Refused, why));
+                return Err(Failure::refused(why));
             }
         };
         if let Some(proof) = proof {
@@ -52,7 +52,7 @@ pub(super) async fn check(survivor: &StoppedNode, access: &Access) -> Outcome {
                  needs no recovery. Start this node with `hark serve`",
                 node.id
             );
-            return Err(Failure::new(Exit::Refused, why));
+            return Err(Failure::refused(why));
         }
         output::note(&format!(
             "node {} at {there} still runs; stop it before the recovery",

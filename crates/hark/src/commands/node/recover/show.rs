@@ -7,7 +7,7 @@ use control::StoppedNode;
 use model::{ClusterId, NodeId};
 use serde::Serialize;
 use terminal::output::Table;
-use terminal::text::{ID_DIGITS_MIN, counted};
+use terminal::text::{ID_DIGITS_MIN, counted, yes_or_no};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
@@ -93,19 +93,17 @@ impl RecoverAnswer {
     fn summary_table(&self) -> Table {
         let id = NodeId(self.id);
         let name = format!("{id} ({})", id.binary(ID_DIGITS_MIN));
-        let last = self.last_entry.as_ref().map_or_else(
-            || "none".to_owned(),
-            |last| {
-                format!(
-                    "term {}, leader {}, position {}",
-                    last.term, last.leader, last.position
-                )
-            },
-        );
-        let agreed = self.agreed.map_or_else(
-            || "nothing, as far as this node knows".to_owned(),
-            |agreed| format!("up to position {agreed} at least"),
-        );
+        let last = match &self.last_entry {
+            Some(it) => format!(
+                "term {}, leader {}, position {}",
+                it.term, it.leader, it.position
+            ),
+            None => "none".to_owned(),
+        };
+        let agreed = match self.agreed {
+            Some(agreed) => format!("up to position {agreed} at least"),
+            None => "nothing, as far as this node knows".to_owned(),
+        };
         let topics = counted(self.topics as u64, "topic");
         let mut table = Table::new(&["NODE", &name]);
         table.row(["data", &self.data]);
@@ -121,7 +119,7 @@ impl RecoverAnswer {
         for node in &self.nodes {
             table.row([
                 node.id.to_string(),
-                if node.votes { "yes" } else { "no" }.to_owned(),
+                yes_or_no(node.votes).to_owned(),
                 node.partitions.to_string(),
                 node.http.clone(),
                 node.peer.clone(),

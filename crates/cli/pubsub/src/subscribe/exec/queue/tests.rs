@@ -24,11 +24,11 @@ impl Worker {
 
     fn fetch(&mut self, first: u64, keys: &str) -> usize {
         let end = first + keys.len() as u64;
-        self.queue.fetch(messages(first, keys), &at(&[(0, end)]))
+        self.queue.fetch(messages(first, keys), &at(PARTITION, end))
     }
 
     fn revoke(&mut self) {
-        self.queue.fetch(Vec::new(), &at(&[]));
+        self.queue.fetch(Vec::new(), &Positions::default());
     }
 
     fn start_by(&mut self, start: impl Fn(&mut Queue) -> Option<Job>, count: usize) -> Vec<u64> {
@@ -74,36 +74,24 @@ fn messages(first: u64, keys: &str) -> Vec<(PartitionId, Message)> {
     messages.map(|it| (PARTITION, it)).collect()
 }
 
-fn at(positions: &[(u32, u64)]) -> Positions {
-    let place = |&(index, next)| {
-        let index = PartitionIndex(index);
-        (
-            PartitionId { index, ..PARTITION },
-            Offset::new(next).unwrap(),
-        )
-    };
-    positions.iter().map(place).collect()
+fn at(partition: PartitionId, next: u64) -> Positions {
+    Positions::from_iter([(partition, Offset::new(next).unwrap())])
 }
 
 /// Returns a message with the key `a` at offset 0 of another topic, and the position after it.
 fn in_other_topic(name: Option<&'static str>) -> (Vec<(PartitionId, Message)>, Positions) {
     let topic = TopicId::from_bytes([8; 16]);
-    let (id, mut message) = (
-        PartitionId { topic, ..PARTITION },
-        messages(0, "a").remove(0).1,
-    );
+    let (id, mut message) = messages(0, "a").remove(0);
+    let id = PartitionId { topic, ..id };
     message.topic = name.map(Into::into);
-    (
-        vec![(id, message)],
-        Positions::from_iter([(id, Offset::new(1).unwrap())]),
-    )
+    (vec![(id, message)], at(id, 1))
 }
 
 #[test]
 fn topics_share_neither_keys_nor_commits() {
     let mut worker = Worker::with("a");
     let (messages, other) = in_other_topic(Some("other"));
-    let both = at(&[(0, 1)]).iter().chain(other.iter()).collect();
+    let both = at(PARTITION, 1).iter().chain(other.iter()).collect();
     worker.queue.fetch(messages, &both);
     assert_eq!(worker.start(1), [0]);
     let second = worker.queue.start(1).unwrap();
@@ -141,7 +129,7 @@ fn a_revoked_partition_is_finished_up_to_its_last_started_message() {
     assert_eq!(worker.start(9), [0, 2]);
     worker.revoke();
     worker.finish(2);
-    assert_eq!(worker.queue.after(), Some(at(&[(0, 3)])));
+    assert_eq!(worker.queue.after(), Some(at(PARTITION, 3)));
     assert!(worker.start(9).is_empty() && !worker.queue.has_handover_commit());
     worker.finish(0);
     assert_eq!(worker.start(9), [1]);
