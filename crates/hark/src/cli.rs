@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn the_command_line_passes_the_assertions_of_clap() {
         Cli::command().debug_assert();
     }
 

@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn the_message_shows_where_in_the_file() {
+    fn an_error_in_the_configuration_file_gives_its_line_and_column() {
         let failure = load("[serve]\nretnetion = '7d'\n", ClientOptions::default()).unwrap_err();
         let (_, after_path) = failure.message.split_once(": ").unwrap();
         let (place, _) = after_path.split_once(", `http`").unwrap();

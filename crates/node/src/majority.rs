@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn more_than_half_must_answer() {
+    fn a_majority_needs_more_than_half_of_the_voters_to_answer() {
         // Voters, controller, silent voters, expected majority.
         let cases: [(&[u16], _, &[u16], _); 8] = [
             (&[], None, &[], true),

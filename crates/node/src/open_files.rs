@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_leave_the_store_what_it_needs() {
+    fn the_open_file_limit_is_divided_between_clients_and_segments() {
         let rows = [
             (64, 16, 4),
             (96, 16, 4),

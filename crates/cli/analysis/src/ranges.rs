@@ -60,7 +60,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_behaves_like_a_set(added in proptest::collection::vec((0_u64..60, 0_u64..9), 0..30)) {
+        fn ranges_hold_the_same_numbers_as_a_set(added in proptest::collection::vec((0_u64..60, 0_u64..9), 0..30)) {
             let (mut ranges, mut set) = (Ranges::default(), BTreeSet::new());
             for (first, count) in added {
                 let new = (first..first + count).filter(|number| set.insert(*number)).count();

@@ -191,7 +191,7 @@ fn reading(run: u32, came: ReceivedRanges, end: Option<u64>) -> Vec<Event> {
 }
 
 #[test]
-fn only_what_was_checked_is_called_correct() {
+fn the_verdict_is_correct_only_if_the_logs_prove_it() {
     let whole = || reading(2, &[(0, 0, 100)], Some(20));
     let too_many = || reading(2, &[(0, 0, 110)], Some(20));
     let mut gave_up = sending();
@@ -271,7 +271,7 @@ fn outages_count_once_and_belong_to_the_preceding_fault() {
 }
 
 #[test]
-fn a_long_run_has_long_steps_and_loses_no_message_in_them() {
+fn the_timeline_of_a_long_run_has_wider_steps_and_counts_every_message() {
     let mut log = vec![start(1, "t")];
     log.extend((0..3600).map(|second| batch(second, 1000 * (1 + second % 100))));
     log.push(end(3600));

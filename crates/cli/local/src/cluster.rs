@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn the_directory_of_a_node_is_refused() {
+    fn a_local_cluster_is_not_created_in_the_data_directory_of_a_node() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(files::data_directory::NODE_LOCK), "").unwrap();
         let refused = LocalCluster::open_or_create(dir.path(), None, None, Vec::new()).unwrap_err();

@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_withheld_variables_exist() {
+    fn every_variable_withheld_from_local_nodes_is_one_that_serve_reads() {
         let known = serve_variables::all();
         for name in PER_NODE.iter().chain(&[TLS_ONLY]) {
             assert!(known.iter().any(|known| known == name), "{name}");

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_are_named_with_the_reason() {
+    fn the_warning_lists_the_unavailable_partitions_and_the_reason() {
         let many: Vec<u32> = (0..20).collect();
         let cases: [(&[u32], &str); 4] = [
             (&[3], "partition 3: why"),

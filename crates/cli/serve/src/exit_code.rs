@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_comes_first_and_works_in_a_shell() {
+    fn a_refused_start_advises_a_shell_quoted_export_command_first() {
         let parent = tempfile::tempdir().unwrap();
         let data = parent.path().join("it's mine");
         std::fs::create_dir(&data).unwrap();

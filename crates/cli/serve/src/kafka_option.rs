@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_node_without_an_http_address_has_a_default() {
+    fn kafka_listens_by_default_only_if_no_http_address_is_given() {
         let too_many = "a:1 ".repeat(LISTENERS_MAX + 1);
         let cases = [
             ("", false, Some("localhost:9092")),

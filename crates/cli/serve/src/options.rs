@@ -337,7 +337,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_commands_know_every_variable() {
+    fn the_shared_list_of_serve_variables_matches_the_options() {
         let serve = ServeOptions::augment_args(clap::Command::new("serve"));
         let names = serve
             .get_arguments()

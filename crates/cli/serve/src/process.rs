@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_of_both_families_are_parsed() {
+    fn listening_ipv4_and_ipv6_sockets_are_parsed_from_proc_net() {
         let cases = [
             ("0100007F:1B9E", "0A", Some("127.0.0.1:7070")),
             (

@@ -238,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_two_logins_the_one_with_the_higher_origin_is_chosen() {
+    fn credentials_from_the_source_with_higher_precedence_are_chosen() {
         use {Method::*, Origin::*};
         let origins = [File, Environment, CommandLine];
         let sources = [Password, TokenFile].map(|it| origins.map(|at| (at, it)));

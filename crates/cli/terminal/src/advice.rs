@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_client_commands_are_adapted() {
+    fn connection_options_are_added_only_to_client_commands_in_advice() {
         for (text, expected) in [
             ("see `hark node list`", "see `hark -x node list`"),
             (

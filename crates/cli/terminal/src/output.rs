@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cell_may_have_any_length() {
+    fn a_table_shows_a_very_long_cell_in_full() {
         let (mut table, long) = (Table::default(), "7".repeat(70_000));
         table.row(["a", "b"]);
         table.row(["missing", &long]);
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_are_aligned_and_cells_are_harmless() {
+    fn a_table_aligns_columns_and_escapes_control_characters() {
         let mut table = Table::new(&["NAME", "PARTITIONS"]);
         table.row(["orders", "8"]);
         table.row(["a\u{1b}[2J", "12"]);

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_a_position_unless_all_names_are_ids() {
+    fn a_node_id_is_the_rank_of_its_name_unless_all_names_are_ids() {
         let by_name = r#"{"B": ["b", 2], "A": ["a", 1], "C10": ["c", 3], "7": ["d", 4]}"#;
         let by_id = r#"{"011": ["b", 2], "000": ["a", 1], "5": ["c", 3]}"#;
         let cases = [
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_read_as_people_write_them() {
+    fn an_address_may_be_a_string_or_a_pair_of_host_and_port() {
         let text = r#"{"A": ["a", "1"], "B": ["b", 2.0], "C": "c:3", "D": "d", "E": ["::1", 5]}"#;
         let addresses = joined(file(text).addresses(), " ");
         assert_eq!(addresses, "a:1 b:2 c:3 d:7946 [::1]:5");
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn the_message_names_the_file() {
+    fn the_error_for_a_missing_peers_file_names_the_file() {
         let failure = PeersFile::read(Path::new("/nowhere/peers.json")).unwrap_err();
         let start = "peers file /nowhere/peers.json: ";
         assert!(failure.message.starts_with(start), "{failure}");

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lengths_show_their_two_largest_units() {
+    fn a_rough_duration_shows_its_two_largest_units() {
         let cases = [
             (0, "0s"),
             (59, "59s"),

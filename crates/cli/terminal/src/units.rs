@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations() {
+    fn a_duration_is_a_whole_number_with_an_optional_unit() {
         let cases = [
             ("500ms", Some(500)),
             ("30s", Some(30_000)),
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes() {
+    fn a_size_is_a_whole_number_with_an_optional_decimal_or_binary_unit() {
         let cases = [
             ("0", Some(0)),
             ("1024", Some(1024)),

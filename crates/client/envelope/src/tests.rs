@@ -17,7 +17,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
-    fn each_recipient_opens_each_message_alone(
+    fn every_recipient_can_open_every_message_independently(
         count in 1..=RECIPIENTS_MAX,
         records in vec((option::of(vec(any::<u8>(), 0..20)), vec(any::<u8>(), 0..300)), 1..4),
     ) {
@@ -54,7 +54,7 @@ fn tampering_truncation_and_a_wrong_record_key_are_detected() {
 }
 
 #[test]
-fn no_key_and_nonce_are_used_twice() {
+fn equal_messages_never_have_the_same_ciphertext() {
     let recipients = recipients(&keys(1));
     let mut encrypted = std::collections::BTreeSet::new();
     for _ in 0..3 {
@@ -126,7 +126,7 @@ fn key_files_tolerate_formatting_and_detect_typos() {
 
 /// The vectors come from an independent implementation.
 #[test]
-fn the_test_vectors_hold() {
+fn the_documented_test_vectors_match_the_implementation() {
     let vectors = include_str!("../../../../docs/sealed-vectors.json");
     let vectors: Value = serde_json::from_str(vectors).unwrap();
     let bytes = |hex: &Value| -> Option<Vec<u8>> {

@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn any_unknown_object_ends_a_stream_as_not_found() {
+    fn a_stream_error_whose_code_starts_with_unknown_has_status_404() {
         for (code, status) in [("unknown_topic", 404), ("unknown_new", 404), ("new", 500)] {
             let body = serde_json::json!({"code": code, "message": ""}).to_string();
             let error = CallError::ended(serde_json::from_str(&body).unwrap());

@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn runs_grow_at_both_ends_and_join() {
+    fn adjacent_numbers_merge_into_runs_in_any_order() {
         let mut ranges = Ranges::default();
         for number in [5, 6, 1, 3, 2, 9, 8] {
             ranges.insert(number);

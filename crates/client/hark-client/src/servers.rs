@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_proxy_is_left_only_for_nodes_that_have_answered() {
+    fn the_client_fails_over_from_a_proxy_only_to_nodes_that_have_answered() {
         let mut servers = servers(&["proxy:1"]);
         servers.learn(CLUSTER, plain(["b:1", "c:1"]));
         servers.mark_as_proxy(&at("proxy:1"));
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn many_requests_that_fail_in_turn_visit_every_server() {
+    fn consecutive_failures_rotate_through_all_servers() {
         let mut servers = servers(&["a:1", "b:1", "c:1"]);
         let mut visited = Vec::new();
         for _ in 0..4 {

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_without_end_is_refused() {
+    fn an_unterminated_line_is_refused_at_the_size_limit() {
         let mut parser = Parser::with_limit(400);
         let piece = [b'x'; 100];
         for _ in 0..4 {

@@ -335,7 +335,7 @@ mod tests {
     use crate::testing::{client_of, serve};
 
     #[tokio::test]
-    async fn an_answer_is_sent_again_before_the_usual_timeout() {
+    async fn an_unanswered_acknowledgement_is_resent_before_the_request_timeout() {
         let mut unanswered = None;
         let server = serve(move |request| match unanswered {
             None => unanswered = Some(request),

@@ -189,7 +189,7 @@ fn every_option_that_is_named_exists() {
 }
 
 #[test]
-fn mistakes_are_found() {
+fn the_check_of_documented_commands_rejects_invalid_ones() {
     for (line, is_prose, is_wrong) in [
         ("hark sub news --from 1h # comment", false, false),
         ("hark node remove ID --yes", false, false),

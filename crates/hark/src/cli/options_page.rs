@@ -20,7 +20,7 @@ variable over its key in the [settings file](command-line.md#settings). The key 
 ";
 
 #[test]
-fn the_page_is_current() {
+fn the_options_page_matches_the_command_line() {
     expect_file!["../../../../docs/options.md"].assert_eq(&page());
 }
 

@@ -158,7 +158,7 @@ fn every_command_that_is_mentioned_exists() {
 }
 
 #[test]
-fn faults_are_found() {
+fn the_check_of_printed_commands_rejects_unknown_commands_and_flags() {
     let cases = [
         ("hark serve --id 3", None),
         ("hark node remove {id} --yes", None),

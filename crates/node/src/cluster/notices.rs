@@ -97,7 +97,7 @@ mod tests {
     type Observation<'a> = (u64, &'a [u16], &'a [u16], bool, Vec<Notice>);
 
     #[test]
-    fn each_change_is_logged_once() {
+    fn each_change_of_cluster_health_is_logged_once() {
         let mut notices = HealthLog::default();
         let (one, two) = (NodeId(1), NodeId(2));
         let observations: [Observation<'_>; 10] = [

@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_stay_as_released() {
+    fn join_messages_keep_their_released_encoding() {
         let (who, address) = (candidate(Some(5)), "a:1".parse::<PeerAddress>().unwrap());
         let (stage, known) = (Stage::Founding, vec![address.clone()]);
         let with_head = |rest: &[u8]| [&[1][..], &[7; 16], &[1, 0, 5], rest].concat();

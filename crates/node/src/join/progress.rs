@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_blocking_condition_is_described() {
+    async fn a_joining_node_says_what_it_waits_for() {
         let voters: BTreeSet<RaftId> = [1, 3, 5].map(|id| RaftId::new(NodeId(id), 0)).into();
         let progress = JoinProgress::default();
         let waits = || progress.waits_for(NodeId(1), &voters);

@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_ends_the_search() {
+    async fn the_search_for_a_cluster_fails_when_a_member_refuses_the_node() {
         let network = Arc::new(Network {
             refuses: Some(Refusal::Removed(NodeId(1))),
             ..Network::default()

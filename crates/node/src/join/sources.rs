@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_stands_for_addresses_of_one_family() {
+    fn a_host_name_resolves_to_sorted_addresses_of_one_family_preferring_ipv4() {
         let cases: [(&[&str], &[&str]); 3] = [
             (&["[::1]:1", "127.0.0.1:1"], &["127.0.0.1:1"]),
             (&["[::1]:1", "[::2]:1"], &["[::1]:1", "[::2]:1"]),

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn every_changed_byte_is_noticed_and_so_is_another_run() {
+    fn a_message_with_a_changed_byte_or_from_another_run_is_not_accepted() {
         let shape = MessageTemplate::new(7, 6, SIZE_MIN);
         let record = shape.record("key".to_owned(), &MESSAGE);
         let (key, value) = text(&record);

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_message_gets_its_cause() {
+    fn the_error_says_why_a_message_has_no_usable_field() {
         let cases: [(&[u8], &str); 9] = [
             (br#"{"id":null}"#, "'id' is null"),
             (br#"{"id":[1]}"#, "'id' is an array"),

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_and_values_come_out_without_white_space() {
+    fn array_elements_and_top_level_values_become_compact_messages() {
         let cases: [(&str, &[&str]); 10] = [
             ("", &[]),
             ("[\n]\n", &[]),

@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_stand_before_the_first_separator() {
+    fn the_key_is_the_text_before_the_first_separator() {
         expect![[r#"
             Some(b"k") Some(b"v::w") 0
             Some(b"") Some(b"") 0

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_grows_without_gaps_until_the_end() {
+    fn the_acknowledgement_file_lists_lines_after_a_gap_only_at_the_end() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("acks");
         let mut progress = Progress::new(Some(&path)).unwrap();
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn every_line_is_safe_uncertain_or_missing() {
+    fn the_summary_counts_every_line_as_safe_uncertain_or_missing() {
         let mut progress = Progress::new(None).unwrap();
         progress.read(&vec![Record::default(); 12].into());
         let [safe, later, lost, refused] = [&[1, 2][..], &[5, 8], &[3, 6], &[4, 9]].map(batch);

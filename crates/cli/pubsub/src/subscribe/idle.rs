@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_are_too_many_only_if_partitions_are_too_few() {
+    fn a_group_has_surplus_members_only_if_they_outnumber_its_partitions() {
         let (one, other, none) = (&json!({"t": [0]}), &json!({"u": [0]}), &json!({}));
         // While a topic changes its mode, a member's assignment lists it without partitions.
         let waits = &json!({"t": []});

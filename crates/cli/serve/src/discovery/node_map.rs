@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_map_of_the_highest_version_can_change() {
+    fn a_map_at_the_maximum_version_still_accepts_changes() {
         let map = BrokerMap {
             version: u64::MAX,
             brokers: vec![broker(None, "a:1")],

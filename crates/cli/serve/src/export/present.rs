@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn duplicates_are_matched_once_each() {
+    fn each_existing_message_matches_at_most_one_exported_copy() {
         let delivered = |text: &'static str, offset: u64, time: i64| Delivered {
             partition: PartitionIndex(3),
             offset: Offset::new(offset).unwrap(),

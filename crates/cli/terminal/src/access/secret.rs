@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_is_read_as_people_save_it() {
+    fn a_secret_file_may_have_a_byte_order_mark_blank_lines_or_utf_16() {
         let utf_16 = Vec::from_iter(
             "\u{feff}pä ss\r\n"
                 .encode_utf16()

@@ -83,7 +83,7 @@ fn bytes_are_counted_until_they_are_acknowledged() {
 }
 
 #[test]
-fn records_without_a_key_are_spread() {
+fn records_without_a_key_are_spread_over_the_partitions() {
     let mut batcher = Batcher::new(SETTINGS, None);
     for line in 1..=6 {
         batcher.push(line, &record(None, 10)).unwrap();
@@ -103,7 +103,7 @@ fn records_without_a_key_are_spread() {
 }
 
 #[test]
-fn a_fixed_partition_takes_everything() {
+fn all_records_go_to_a_fixed_partition_whatever_their_key() {
     let mut batcher = Batcher::new(SETTINGS, Some(PartitionIndex(3)));
     batcher.push(1, &record(Some("a"), 1)).unwrap();
     batcher.push(2, &record(None, 1)).unwrap();

@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_line_describes_the_batches() {
+    fn a_fetch_response_is_split_into_its_json_head_and_the_batch_bytes() {
         let body =
             b"{\"batches\":[{\"partition\":1,\"from\":2,\"bytes\":3}],\"cursor\":\"c\"}\n\nab";
         let FetchedBatches { head, unread, .. } =

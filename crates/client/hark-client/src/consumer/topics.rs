@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_id_that_was_replaced_is_obsolete() {
+    fn a_topic_id_is_obsolete_only_if_its_name_now_has_another_id() {
         let mut topics = parse(&[("a", 1), ("b", 2), ("c", 3)], &cursor(&[]));
         let obsolete = topics.update(parse(&[("a", 1), ("b", 4)], &cursor(&[])));
         assert_eq!(obsolete, [id(2)].into());

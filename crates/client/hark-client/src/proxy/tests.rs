@@ -83,7 +83,7 @@ async fn reads_are_retried_and_changes_only_if_they_were_not_forwarded() {
 }
 
 #[tokio::test]
-async fn an_unknown_outcome_outlasts_later_attempts() {
+async fn a_write_reports_an_unknown_outcome_even_if_its_retry_is_refused() {
     for (method, is_unknown) in [
         (Request::patch as fn(&[&str]) -> _, true),
         (Request::get, false),
@@ -96,7 +96,7 @@ async fn an_unknown_outcome_outlasts_later_attempts() {
 }
 
 #[tokio::test]
-async fn permanent_answers_are_explained_and_not_retried() {
+async fn web_pages_and_redirects_from_a_proxy_are_explained_and_not_retried() {
     let html = "content-type: Text/HTML; charset=utf-8\r\n";
     let sign_in = "location: https://ann:secret@sso.example/in?state=secret\r\n";
     let rows = [

@@ -143,7 +143,7 @@ fn no_unknown_argument_repeats_a_secret() {
 }
 
 #[test]
-fn the_lists_name_real_arguments_and_all_files_of_secrets() {
+fn the_argument_lists_name_existing_arguments_and_cover_all_secret_files() {
     let mut root = Cli::command();
     root.build();
     let commands = leaves(&root);

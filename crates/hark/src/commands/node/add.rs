@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn on_one_machine_any_free_port_will_do() {
+    fn a_node_added_to_a_loopback_cluster_is_started_on_free_ports() {
         let nodes = vec![
             node(0, "127.0.0.1:1", "alive"),
             node(1, "127.0.0.1:2", "down"),
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn beyond_one_machine_it_needs_a_certificate_and_a_name() {
+    fn a_node_added_on_another_machine_needs_a_certificate_and_a_host_name() {
         let nodes = vec![node(0, "a.example:7946", "down")];
         let args = AddArgs {
             rack: Some("it's b".to_owned()),
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_within_one_machine_must_be_opened_before_it_grows() {
+    fn a_loopback_cluster_must_become_reachable_before_another_host_joins() {
         let nodes = || vec![node(0, "127.0.0.1:7946", "alive")];
         let elsewhere = |host: &str| AddArgs {
             host: Some(host.to_owned()),
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn within_a_site_the_cluster_chooses() {
+    fn with_a_site_the_cluster_chooses_the_node_id() {
         let args = AddArgs {
             site: "01xx".parse().ok(),
             host: Some("b.example".to_owned()),
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_cluster_says_so() {
+    fn adding_a_node_is_refused_if_no_id_is_free() {
         let failure = plan(&AddArgs::default(), None, Vec::new()).unwrap_err();
         assert_eq!(failure.exit, Exit::Refused);
     }

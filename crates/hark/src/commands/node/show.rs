@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn each_node_has_its_row() {
+    fn the_node_table_has_one_row_for_each_node() {
         expect![[r#"
             ID  CORNER  LIVENESS  SINCE      RTT     ROLE        STATE             DISK           VERSION  NEIGHBOURS  HTTP           PEER           RACK
             2   010     alive     1m 5s ago  here    voter       active            5.00 GiB free  -        3           10.0.0.2:7070  10.0.0.2:7946  -
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_has_its_rows() {
+    fn the_cluster_summary_shows_the_cluster_the_controller_and_the_node_id() {
         let rows = |cluster: &ClusterAnswer| {
             let rows = cluster_rows(cluster).map(|(name, value)| format!("{name}: {value}"));
             rows.join("\n")

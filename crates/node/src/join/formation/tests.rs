@@ -112,7 +112,7 @@ fn probed(n: u8) -> Input {
 }
 
 #[test]
-fn a_lone_node_founds_at_once() {
+fn a_node_without_peers_founds_a_cluster_at_once() {
     for list in [listed(&[]), listed(&[2])] {
         check(
             RULES,
@@ -142,7 +142,7 @@ fn a_dns_name_with_only_this_node_does_not_allow_founding() {
 }
 
 #[test]
-fn the_lowest_founds_when_all_have_answered() {
+fn the_node_with_the_lowest_id_founds_the_cluster_once_all_have_answered() {
     check(
         RULES,
         vec![listed(&[2, 3, 4]), unjoined(3), unjoined(4)],

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batches_make_up_the_rate() {
+    fn batch_size_and_interval_give_the_requested_byte_rate() {
         for (rate, messages) in [(100, 1), (51_200, 1), (20_000_000, 390), (u64::MAX, 16_384)] {
             let batch = Batch::new("other", rate);
             assert_eq!(batch.bytes, messages * 1024, "{rate}");

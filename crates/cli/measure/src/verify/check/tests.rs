@@ -116,7 +116,7 @@ fn a_correct_topic_has_no_problems() {
 }
 
 #[test]
-fn each_planted_mistake_is_found_where_it_is() {
+fn each_injected_fault_is_reported_at_its_location() {
     let topic = Topic::new();
     for at in SEEDS.map(place) {
         let (message, record) = (topic.say(at), &topic.records[at]);
@@ -225,7 +225,7 @@ fn gaps_fill_in_any_order_and_are_bounded() {
 }
 
 #[test]
-fn readers_that_saw_the_same_agree() {
+fn two_readers_differ_only_if_they_read_different_records() {
     let topic = Topic::new();
     let read = |records: &[RecordAnswer<'_>]| {
         let mut check = ReadChecker::new(&topic.shape, ReaderKind::AtEnd);

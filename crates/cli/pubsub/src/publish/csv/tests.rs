@@ -137,7 +137,7 @@ const REFUSED: [(&[u8], usize, &str); 14] = [
 ];
 
 #[test]
-fn a_doubtful_row_is_refused_after_those_before_it() {
+fn a_malformed_row_is_refused_after_the_earlier_rows_are_returned() {
     for (input, rows, expected) in REFUSED {
         let read = read(input);
         assert_eq!(read.messages.len(), rows, "{read:?}");
@@ -170,7 +170,7 @@ fn unusual_input_gets_a_warning() {
 }
 
 #[test]
-fn memory_is_bounded() {
+fn an_endless_row_is_refused_instead_of_buffered() {
     let endless = |start: &'static [u8], byte| {
         let options = LineOptions {
             is_csv: true,
@@ -205,7 +205,7 @@ proptest! {
     }
 
     #[test]
-    fn written_values_are_read_back(
+    fn quoted_values_round_trip(
         rows in prop::collection::vec(["[ a,;\t\"\r\n\\\\ü]{0,6}", "[ a,;\t\"\r\n]{0,3}x"], 0..6),
         separator in "[,;\t]",
         end in "\r|\n|\r\n",

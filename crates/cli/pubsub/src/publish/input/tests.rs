@@ -76,7 +76,7 @@ fn the_input_format_is_detected() {
 }
 
 #[test]
-fn other_encodings_are_converted_or_named() {
+fn utf_16_is_converted_and_invalid_utf_8_is_reported() {
     let utf_16 = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
     let cases = [
         (utf_16("\u{feff}a\u{fc}\r\nb\r\n"), "a\u{fc}|b", "is UTF-16"),

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tail_is_trimmed_text_that_ends_like_the_output() {
+    fn the_tail_of_stderr_is_trimmed_and_has_no_leading_invalid_bytes() {
         assert_eq!(text(b"\xbc no such user\n"), "no such user");
         let invalid = [b"a".as_slice(), &[0xff; TAIL_BYTES - 4], b"end"].concat();
         assert_eq!(text(&invalid), "end");

@@ -28,7 +28,7 @@ fn bursts(times: &[u64]) -> (Progress, Instant, Vec<usize>) {
 }
 
 #[test]
-fn a_burst_is_finished_when_the_next_is_taken() {
+fn a_burst_can_be_committed_only_once_the_next_is_taken() {
     let (mut progress, _, _) = bursts(&[0]);
     assert_eq!(progress.uncommitted(), None);
     progress.offer(place(2), Instant::now());
@@ -42,13 +42,13 @@ fn a_burst_is_finished_when_the_next_is_taken() {
 }
 
 #[test]
-fn a_quick_reader_gets_more_at_once() {
+fn the_burst_size_doubles_for_a_fast_reader_and_resets_after_a_slow_burst() {
     assert_eq!(bursts(&[0, 1, 1, 1, 20, 1]).2, [1, 2, 4, 8, 1, 2]);
     assert_eq!(bursts(&[1; 30]).2.last(), Some(&BURST_MAX));
 }
 
 #[test]
-fn the_last_message_goes_alone() {
+fn the_last_message_of_a_batch_is_a_burst_of_its_own() {
     let (progress, ..) = bursts(&[0, 1, 1]);
     let cases = [(1, 1), (2, 1), (4, 3), (5, 4), (100, 4)];
     for (count, expected) in cases {

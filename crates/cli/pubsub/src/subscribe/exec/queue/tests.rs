@@ -173,7 +173,7 @@ fn a_shutdown_runs_only_overtaken_messages() {
 }
 
 #[test]
-fn no_message_beyond_the_window_overtakes() {
+fn a_message_beyond_the_window_is_not_started_early() {
     let mut worker = Worker::with("aab");
     assert_eq!(worker.start_by(|queue| queue.start(1), 9), [0]);
 }
