@@ -19,29 +19,13 @@ mod sharded;
 mod stalls;
 mod switching;
 
-use std::process::Output;
-
 use serde_json::Value;
 
-use crate::DEADLINE;
-use crate::fixtures::{Node, command};
-
-fn hark_on(servers: &str, arguments: &[&str]) -> Output {
-    let mut hark = command();
-    hark.args(["--server", servers]).args(arguments);
-    hark.output().unwrap()
-}
-
-pub(crate) fn hark_ok(servers: &str, arguments: &[&str]) -> String {
-    let output = hark_on(servers, arguments);
-    let complaints = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{arguments:?}: {complaints}");
-    String::from_utf8(output.stdout).unwrap()
-}
+use crate::fixtures::Node;
 
 async fn create_topic(member: &Node, name: &str, partitions: u32) {
     let target = format!("/admin/topics?name={name}&partitions={partitions}");
-    crate::until("a topic is made", DEADLINE, async || {
+    crate::until("a topic is made", async || {
         member.post(&target, None).await.is_ok() || has_topic(member, name).await
     })
     .await;

@@ -4,7 +4,7 @@ use test_support::allow_open_files;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::fixtures::Node;
+use crate::fixtures::{Node, http, single, single_limited};
 use crate::{DEADLINE, until};
 
 const SLOW_CLIENTS: u64 = 10_000;
@@ -16,7 +16,7 @@ async fn ten_thousand_slow_clients() {
     if !allow_open_files(SLOW_CLIENTS + 1_000) {
         return;
     }
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
+    let (_dir, node) = single(&[]).await;
     let mut slow = Vec::new();
     for _ in 0..SLOW_CLIENTS {
         let mut stream = TcpStream::connect(node.http).await.unwrap();
@@ -41,18 +41,16 @@ async fn ten_thousand_slow_clients() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_do_not_exhaust_the_file_descriptors_of_the_store() {
     const FILES: u32 = 96;
-    let (_dir, mut node) = crate::fixtures::single(&[], Some(&format!("ulimit -n {FILES}")))
-        .await
-        .unwrap();
+    let (_dir, mut node) = single_limited(&format!("ulimit -n {FILES}")).await;
     // This client keeps reusing its first connection.
-    let client = hark_client::plain_http().build().unwrap();
+    let client = http();
     assert!(publishes_to(&client, &node, "first").await);
     let mut held = Vec::new();
     for _ in 0..3 * FILES {
         held.push(TcpStream::connect(node.http).await.unwrap());
     }
     // Retry: a full node closes a connection without a response unless its first bytes arrive promptly.
-    until("a new client is refused", DEADLINE, async || {
+    until("a new client is refused", async || {
         let answer = response_to(&node, b"GET /status HTTP/1.1\r\n\r\n").await;
         answer.contains("too_many_connections")
     })
@@ -64,16 +62,13 @@ async fn connections_do_not_exhaust_the_file_descriptors_of_the_store() {
         .collect();
     // Retry: if the pooled connection is still busy, the client opens a new one, which is rejected.
     for topic in &topics {
-        until(topic, DEADLINE, async || {
-            publishes_to(&client, &node, topic).await
-        })
-        .await;
+        until(topic, async || publishes_to(&client, &node, topic).await).await;
     }
     for topic in &topics {
-        until(topic, DEADLINE, async || reads(&client, &node, topic).await).await;
+        until(topic, async || reads(&client, &node, topic).await).await;
     }
     drop(held);
-    until("the node takes new clients again", DEADLINE, async || {
+    until("the node takes new clients again", async || {
         publishes(&node).await
     })
     .await;
@@ -105,12 +100,7 @@ async fn reads(client: &reqwest::Client, node: &Node, topic: &str) -> bool {
 }
 
 async fn publishes(node: &Node) -> bool {
-    publishes_to(
-        &hark_client::plain_http().build().unwrap(),
-        node,
-        "still-here",
-    )
-    .await
+    publishes_to(&http(), node, "still-here").await
 }
 
 async fn publishes_to(client: &reqwest::Client, node: &Node, topic: &str) -> bool {

@@ -3,12 +3,13 @@
 
 use std::path::Path;
 use std::process::Stdio;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use test_support::{has_programs, program};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
-use crate::fixtures::{Cluster, Net, command};
+use crate::fixtures::{Cluster, Net};
 
 const CONSOLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../doors/console");
 /// Set in the process that [`isolate`] starts.
@@ -60,25 +61,17 @@ async fn run(test: &str, nodes: u8) -> Result<()> {
         }
         _ => None,
     };
-    // The tests with several nodes are about failures.
-    let mut cluster = Cluster::new(nodes.into())?.with_failure_timeout(None);
-    // Nodes that do not listen on loopback need certificates.
-    let secrets = cluster.path("secrets");
-    if net.is_some() {
-        let mut init = command();
-        init.args(["init", "--nodes", &nodes.to_string(), "--dir"]);
-        ensure!(init.arg(&secrets).output()?.status.success(), "hark init");
+    let mut cluster = Cluster::new(nodes.into()).with_options(&["--rebalance-delay", "0s"]);
+    for (node, name) in cluster.nodes.iter_mut().zip(NAMES) {
+        node.options(["--node-name", name]);
     }
-    for ((n, node), name) in (0..).zip(&mut cluster.nodes).zip(NAMES) {
-        node.options(["--node-name", name, "--rebalance-delay", "0s"]);
-        if let Some(net) = &net {
-            net.attach(n, node);
-            let own = secrets.join(format!("node-{n}"));
-            node.options(["--cluster-dir", &own.display().to_string()]);
-        }
+    if let Some(net) = &net {
+        cluster = cluster.in_network(net);
     }
-    cluster.introduce();
-    cluster.up().await?;
+    let mut cluster = cluster
+        .with_failure_timeout(Duration::from_millis(300))
+        .started()
+        .await;
     drive(test, &mut cluster, net.as_ref()).await
 }
 

@@ -6,12 +6,11 @@ mod worker;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::DEADLINE;
-use crate::fixtures::Node;
+use crate::fixtures::{Node, Process, single};
 use crate::until;
 
 const ROUND: usize = 120;
@@ -23,15 +22,8 @@ struct Example {
 }
 
 struct Consumer {
-    child: Child,
+    process: Process,
     output: PathBuf,
-}
-
-impl Drop for Consumer {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 fn root() -> PathBuf {
@@ -75,11 +67,12 @@ impl Example {
             .stdout(File::create(&output).unwrap())
             .spawn()
             .unwrap();
-        Consumer { child, output }
+        let process = Process(child);
+        Consumer { process, output }
     }
 
     async fn check(&self, python: &Path) {
-        let (dir, mut node) = crate::fixtures::single(&[], None).await.unwrap();
+        let (dir, mut node) = single(&[]).await;
         let topic = self.name(["news", "jobs"]);
         let group = format!("/admin/groups/{}", self.name(["mail", "workers"]));
         let new = json!({"name": topic, "partitions": 2});
@@ -92,10 +85,7 @@ impl Example {
         };
         let wait_for = async |node: &Node, what: &str, is_reached: fn(Value) -> bool| {
             let what = format!("{}: {what}", self.page.display());
-            until(&what, DEADLINE, async || {
-                node.get(&group).await.is_ok_and(is_reached)
-            })
-            .await;
+            until(&what, async || node.get(&group).await.is_ok_and(is_reached)).await;
         };
         let is_shared =
             |group: Value| group["state"] == "stable" && group["members"][1].is_object();
@@ -103,7 +93,7 @@ impl Example {
 
         publish(&node, 0).await;
         let mut consumers = vec![self.start(python, &node, dir.path().join("a"))];
-        until("the first works", DEADLINE, async || {
+        until("the first works", async || {
             !processed(&consumers).is_empty()
         })
         .await;
@@ -127,7 +117,7 @@ impl Example {
             BTreeSet::from_iter(0..5 * ROUND)
         );
         for consumer in &mut consumers {
-            assert_eq!(consumer.child.try_wait().unwrap(), None);
+            assert_eq!(consumer.process.0.try_wait().unwrap(), None);
         }
     }
 }

@@ -4,13 +4,29 @@
 mod cluster;
 mod memory;
 mod net;
+mod publisher;
+mod run;
 mod subscriber;
 mod text;
 
-pub(crate) use cluster::{Cluster, command, node, single};
+pub(crate) use cluster::{Cluster, command, node, single, single_limited};
 pub(crate) use harness::{Node, Process, Signal};
 pub(crate) use memory::MemoryGroup;
 pub(crate) use net::Net;
-pub(crate) use subscriber::{ReceivedRecords, by_group, by_sse};
+pub(crate) use publisher::Publisher;
+pub(crate) use run::{Run, run};
+pub(crate) use subscriber::Subscriber;
 pub(crate) use test_support::free_port;
-pub(crate) use text::{Line, dependency_sources};
+pub(crate) use text::{Line, source_lines};
+
+pub(crate) fn http() -> reqwest::Client {
+    hark_client::plain_http().build().unwrap()
+}
+
+/// Returns the sum of the end offsets of a topic's partitions.
+pub(crate) async fn published(node: &Node, topic: &str) -> usize {
+    let topic = node.get(&format!("/admin/topics/{topic}")).await.unwrap();
+    let partitions = topic["partitions"].as_array().unwrap().iter();
+    let sum: u64 = partitions.map(|it| it["end"].as_u64().unwrap()).sum();
+    sum.try_into().unwrap()
+}

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use test_support::{FileSystem, fill_disk, on_small_disk};
 
 use crate::fixtures::{Cluster, Node};
-use crate::{DEADLINE, until};
+use crate::until;
 
 const KEPT: usize = 100;
 
@@ -54,7 +54,7 @@ fn check_full_disk(file_system: FileSystem, store: &str, test: &str) {
 /// Checks that a node survives a full disk, restarts on it after a crash or a clean stop, and accepts writes once a
 /// topic is deleted.
 async fn alone(root: &Path, file_system: FileSystem, store: &str) {
-    let mut node = crate::fixtures::node(&root.join("data")).unwrap();
+    let mut node = crate::fixtures::node(&root.join("data"));
     node.options(["--store", store]);
     node.up().await.unwrap();
     for _ in 0..KEPT {
@@ -63,7 +63,7 @@ async fn alone(root: &Path, file_system: FileSystem, store: &str) {
     let large = "x".repeat(900_000);
     while publish(&node, "large", &large).await.is_ok() {}
     fill_disk(&root.join("other"));
-    until("small records are refused", DEADLINE, async || {
+    until("small records are refused", async || {
         let refused = publish(&node, "large", "x").await;
         refused.is_err_and(|error| error.to_string().contains("disk_full"))
     })
@@ -82,7 +82,7 @@ async fn alone(root: &Path, file_system: FileSystem, store: &str) {
     assert_eq!(count(&node, "kept").await, KEPT);
     let deleted = node.ask(Method::DELETE, "/admin/topics/large", None).await;
     deleted.unwrap();
-    until("records are taken again", DEADLINE, async || {
+    until("records are taken again", async || {
         publish(&node, "kept", "x").await.is_ok()
     })
     .await;
@@ -94,8 +94,8 @@ async fn alone(root: &Path, file_system: FileSystem, store: &str) {
 
 /// Checks that a node with a full disk keeps running and applying catalog changes.
 async fn in_a_cluster(root: &Path) {
-    let cluster = Cluster::form(2).await.unwrap();
-    let mut third = crate::fixtures::node(&root.join("third")).unwrap();
+    let cluster = Cluster::form(2).await;
+    let mut third = crate::fixtures::node(&root.join("third"));
     third.options(["--peers".to_owned(), cluster.peers()]);
     third.up().await.unwrap();
     fill_disk(&root.join("other"));
@@ -104,7 +104,7 @@ async fn in_a_cluster(root: &Path) {
         let node = cluster.any().unwrap();
         node.post("/admin/topics", Some(topic)).await.unwrap();
     }
-    until("the third node knows all topics", DEADLINE, async || {
+    until("the third node knows all topics", async || {
         let topics = third.get("/admin/topics").await.unwrap();
         topics["topics"].as_array().map(Vec::len) >= Some(50)
     })

@@ -18,6 +18,7 @@ use grpc_api::{
     SubscribeResponse, UnsubscribeRequest,
 };
 use serde_json::json;
+use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -25,10 +26,15 @@ use tonic::transport::Endpoint;
 use tonic::{Code, Streaming};
 
 pub(crate) use self::client::{Hark, code_of, message};
-use crate::DEADLINE;
-use crate::fixtures::Node;
+use crate::fixtures::{Node, single};
 use crate::login::Secured;
-use crate::until;
+use crate::{DEADLINE, until};
+
+async fn start() -> (TempDir, Node, Hark) {
+    let (dir, node) = single(&[]).await;
+    let hark = Hark::of(&node);
+    (dir, node, hark)
+}
 
 async fn create(node: &Node, topic: serde_json::Value) {
     node.post("/admin/topics", Some(topic)).await.unwrap();
@@ -108,8 +114,7 @@ async fn commit(hark: &Hark, consumer: &str, cursor: String) -> Result<Done, ton
 
 #[tokio::test]
 async fn a_message_comes_back_as_it_was_through_grpc_and_http() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
-    let hark = Hark::of(&node);
+    let (_dir, node, hark) = start().await;
     let mut live = hark.subscribe(follow("t", "")).await;
     assert!(
         next(&mut live).await.records.is_empty(),
@@ -175,7 +180,7 @@ async fn a_message_comes_back_as_it_was_through_grpc_and_http() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_with_an_id_is_stored_once() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
+    let (_dir, node) = single(&[]).await;
     let with_id = |id: &str, text: &str| PublishRequest {
         id: id.to_owned(),
         ..message("t", text)
@@ -199,7 +204,7 @@ async fn a_message_with_an_id_is_stored_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_keeps_its_order_and_a_bad_message_fails_alone() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
+    let (_dir, node) = single(&[]).await;
     create(
         &node,
         json!({"name": "t", "partitions": 3, "config": {"max_message_bytes": 2000}}),
@@ -270,9 +275,7 @@ async fn a_stream_keeps_its_order_and_a_bad_message_fails_alone() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_messages_pass_and_larger_ones_are_refused() {
-    let (_dir, node) = crate::fixtures::single(&["--max-message-bytes", "16MiB"], None)
-        .await
-        .unwrap();
+    let (_dir, node) = single(&["--max-message-bytes", "16MiB"]).await;
     let (hark, large) = (
         Hark::of(&node),
         Vec::from_iter((0..15_u32 << 20).map(|n| (n % 251) as u8)),
@@ -310,7 +313,7 @@ async fn large_messages_pass_and_larger_ones_are_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_reader_delays_nobody_stays_in_its_group_and_misses_nothing() {
     const COUNT: usize = 20_000;
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
+    let (_dir, node) = single(&[]).await;
     create(&node, json!({"name": "t"})).await;
     // All streams share one connection, whose flow-control window exceeds the sum of the slow streams' windows.
     let endpoint = Endpoint::from_shared(node.url())
@@ -343,7 +346,7 @@ async fn a_slow_reader_delays_nobody_stays_in_its_group_and_misses_nothing() {
             .unwrap()
     };
     let stalled = heard().await;
-    until("it is heard after its timeout", DEADLINE, async || {
+    until("it is heard after its timeout", async || {
         heard().await > stalled + 4000
     })
     .await;
@@ -365,7 +368,7 @@ async fn a_slow_reader_delays_nobody_stays_in_its_group_and_misses_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_shares_partitions_and_continues_at_its_commits() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
+    let (_dir, node) = single(&[]).await;
     create(&node, json!({"name": "t", "partitions": 2})).await;
     let hark = Hark::of(&node);
     let mut streams = [
@@ -410,8 +413,7 @@ async fn a_group_shares_partitions_and_continues_at_its_commits() {
 
 #[tokio::test]
 async fn members_read_without_committing_over_both_protocols() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
-    let hark = Hark::of(&node);
+    let (_dir, node, hark) = start().await;
     hark.publish(message("t", "0")).await.unwrap();
     let looking = SubscribeRequest {
         commit: Some(false),

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 use crate::DEADLINE;
-use crate::fixtures;
+use crate::fixtures::{self, single};
 use crate::login::Secured;
 
 /// Fails the test if the future hangs, and fails to compile if it is not `Send`.
@@ -23,7 +23,7 @@ async fn soon<T>(future: impl Future<Output = T> + Send) -> T {
 }
 
 async fn start() -> (TempDir, fixtures::Node, Client) {
-    let (dir, node) = fixtures::single(&[], None).await.unwrap();
+    let (dir, node) = single(&[]).await;
     let client = soon(Client::connect(&node.url())).await.unwrap();
     (dir, node, client)
 }
@@ -355,7 +355,7 @@ async fn a_member_commits_and_closes_after_its_topic_was_deleted() {
 
 #[tokio::test]
 async fn clients_fail_over_when_their_only_configured_node_is_killed() {
-    let mut cluster = fixtures::Cluster::form(3).await.unwrap();
+    let mut cluster = fixtures::Cluster::form(3).await;
     let client = Client::connect(&cluster.node(0).url()).await.unwrap();
     let producer = create(&client, 3).await;
     let mut alone = from_start(&client).subscribe().await.unwrap();
@@ -410,7 +410,7 @@ async fn a_member_sends_heartbeats_while_an_error_waits_for_recv() {
 
 #[tokio::test]
 async fn consumers_that_start_at_the_end_wait_for_every_leader() {
-    let mut cluster = fixtures::Cluster::form(3).await.unwrap();
+    let mut cluster = fixtures::Cluster::form(3).await;
     let client = Client::connect(&cluster.node(0).url()).await.unwrap();
     let topic = NewTopic {
         name: "t".to_owned(),

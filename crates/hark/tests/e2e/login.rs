@@ -12,16 +12,12 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use self::secured::run;
-pub(crate) use self::secured::{PASSWORD, Run, Secured};
-use crate::fixtures::{Cluster, Process};
-use crate::{DEADLINE, until};
+pub(crate) use self::secured::{PASSWORD, Secured};
+use crate::fixtures::{Cluster, Process, http, run};
+use crate::until;
 
 async fn publish(node: &crate::fixtures::Node, login: Option<(&str, &str)>) -> u16 {
-    let request = hark_client::plain_http()
-        .build()
-        .unwrap()
-        .post(node.url() + "/publish");
+    let request = http().post(node.url() + "/publish");
     let request = match login {
         Some((user, password)) => request.basic_auth(user, Some(password)),
         None => request,
@@ -86,7 +82,7 @@ async fn a_node_can_require_logins_from_its_first_start() {
     std::fs::write(&file, "\u{feff}root:pass:word\r\n").unwrap();
     let other = Secured::start(&["--first-user-file", &file]).await;
     assert_eq!(publish(&other.node, None).await, 401);
-    until("the user is there", DEADLINE, async || {
+    until("the user is there", async || {
         other.admin("user list").ok().contains("root")
     })
     .await;
@@ -96,16 +92,13 @@ async fn a_node_can_require_logins_from_its_first_start() {
 #[tokio::test]
 async fn an_open_node_that_others_can_reach_says_so() {
     let dir = tempfile::tempdir().unwrap();
-    let mut node = crate::fixtures::node(&dir.path().join("node")).unwrap();
+    let mut node = crate::fixtures::node(&dir.path().join("node"));
     node.http.set_ip([0, 0, 0, 0].into());
     node.up().await.unwrap();
     let (status, warning) = (node.status().await.unwrap(), "there is no login");
     assert_eq!(status.login.as_deref(), Some("off"));
     assert!(status.warnings[0].contains(warning));
-    until("it warns", DEADLINE, async || {
-        node.printed().contains(warning)
-    })
-    .await;
+    until("it warns", async || node.printed().contains(warning)).await;
     assert!(run(&node.url(), "status").output().2.contains(warning));
 }
 
@@ -142,7 +135,7 @@ async fn guessing_is_slowed_down_for_the_guesser_only() {
         .iter()
         .map(|guess| publish(&it.node, Some(("alice", guess))));
     let others = async {
-        until("guessing has begun", DEADLINE, async || {
+        until("guessing has begun", async || {
             it.all_files().matches("login failed").count() > 10
         })
         .await;
@@ -162,8 +155,8 @@ async fn guessing_is_slowed_down_for_the_guesser_only() {
 /// This user may not read `/status`, from which commands normally discover the other nodes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_with_few_rights_logs_in_everywhere_and_survives_its_node() {
-    let mut cluster = Cluster::form(3).await.unwrap();
-    let urls = Vec::from_iter(cluster.nodes.iter().map(crate::fixtures::Node::url));
+    let mut cluster = Cluster::form(3).await;
+    let urls = cluster.urls();
     run(&urls[0], "topic create t --replication-factor 3").ok();
     run(&urls[0], "acl allow app read,write t --group g").ok();
     run(&urls[0], "user add app --password-file -")
@@ -177,32 +170,28 @@ async fn a_user_with_few_rights_logs_in_everywhere_and_survives_its_node() {
     let mut reader = app(0, "sub t --from earliest --group g").command;
     let _reader = Process::start(&mut reader, Some(&printed)).unwrap();
     let has = |text: &str| std::fs::read_to_string(&printed).unwrap().contains(text);
-    until("it reads", DEADLINE, async || has("before")).await;
+    until("it reads", async || has("before")).await;
     cluster.node(0).kill();
     app(1, "pub t after").ok();
-    until("it reads through another node", DEADLINE, async || {
-        has("after")
-    })
-    .await;
+    until("it reads through another node", async || has("after")).await;
 }
 
 /// Returns the status of an anonymous read, or 0 if the node does not respond.
 async fn anonymous_status(node: &crate::fixtures::Node) -> u16 {
-    let http = hark_client::plain_http().build().unwrap();
-    let request = http.get(node.url() + "/admin/topics");
+    let request = http().get(node.url() + "/admin/topics");
     let answer = request.timeout(Duration::from_secs(2)).send().await;
     answer.map_or(0, |it| it.status().as_u16())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_missed_the_first_user_lets_no_anonymous_client_in() {
-    let mut cluster = Cluster::form(5).await.unwrap();
+    let mut cluster = Cluster::form(5).await;
     let url = cluster.nodes[0].url();
     cluster.node(4).stop().await.unwrap();
     run(&url, "user add app --admin --password-file -")
         .input(PASSWORD)
         .ok();
-    until("node 1 requires a login", DEADLINE, async || {
+    until("node 1 requires a login", async || {
         anonymous_status(&cluster.nodes[1]).await == 401
     })
     .await;
@@ -213,7 +202,7 @@ async fn a_node_that_missed_the_first_user_lets_no_anonymous_client_in() {
     }
     cluster.node(4).start().unwrap();
     let log = cluster.nodes[4].data.join("logs");
-    until("node 4 notices", DEADLINE, async || {
+    until("node 4 notices", async || {
         assert_ne!(anonymous_status(&cluster.nodes[4]).await, 200);
         let mut files = std::fs::read_dir(&log).unwrap();
         files.any(|file| {
@@ -225,7 +214,7 @@ async fn a_node_that_missed_the_first_user_lets_no_anonymous_client_in() {
     for node in [0, 2, 3] {
         cluster.node(node).start().unwrap();
     }
-    until("node 4 requires a login", DEADLINE, async || {
+    until("node 4 requires a login", async || {
         let status = anonymous_status(&cluster.nodes[4]).await;
         assert_ne!(status, 200);
         status == 401
@@ -236,14 +225,14 @@ async fn a_node_that_missed_the_first_user_lets_no_anonymous_client_in() {
 /// A node that lost the change in a crash would accept the old password again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_of_a_user_outlasts_a_crash() {
-    let mut cluster = Cluster::form(3).await.unwrap();
+    let mut cluster = Cluster::form(3).await;
     let url = cluster.nodes[0].url();
     run(&url, "acl allow app read,write t").ok();
     run(&url, "user add app --admin --password-file -")
         .input(PASSWORD)
         .ok();
 
-    let http = hark_client::plain_http().build().unwrap();
+    let http = http();
     let changed = http
         .patch(url + "/admin/users/app")
         .basic_auth("app", Some(PASSWORD))
@@ -254,7 +243,7 @@ async fn a_change_of_a_user_outlasts_a_crash() {
     for node in 0..3 {
         cluster.node(node).start().unwrap();
         let mut status = 0;
-        until("it answers, though alone", DEADLINE, async || {
+        until("it answers, though alone", async || {
             let asked = http.get(cluster.nodes[node].url() + "/whoami");
             let answer = asked.basic_auth("app", Some(PASSWORD)).send().await;
             status = answer.map_or(0, |it| it.status().as_u16());

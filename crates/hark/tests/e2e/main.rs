@@ -28,13 +28,10 @@ use std::time::{Duration, Instant};
 const DEADLINE: Duration = Duration::from_secs(180);
 
 /// Polls `condition` until it holds, without blocking the test's other tasks.
-async fn until(what: &str, deadline: Duration, mut condition: impl AsyncFnMut() -> bool) {
+async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let started = Instant::now();
     while !condition().await {
-        assert!(
-            started.elapsed() < deadline,
-            "{what}: not within {deadline:?}"
-        );
+        assert!(started.elapsed() < DEADLINE, "{what}: timed out");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use wire::{BatchBuilder, Compression};
 
 use crate::DEADLINE;
-use crate::fixtures::{MemoryGroup, Node};
+use crate::fixtures::{MemoryGroup, Node, http, single_limited};
 
 const LIMIT: u64 = 512 << 20;
 const CLIENTS: usize = 60;
@@ -121,7 +121,7 @@ async fn small_node() -> Option<(Option<MemoryGroup>, TempDir, Node)> {
         || format!("ulimit -v {}", 2 * LIMIT / 1024),
         MemoryGroup::join,
     );
-    let (dir, node) = crate::fixtures::single(&[], Some(&limit)).await.unwrap();
+    let (dir, node) = single_limited(&limit).await;
     Some((group, dir, node))
 }
 
@@ -130,7 +130,7 @@ async fn fill_with_small_records(node: &Node) {
     let create = "/admin/topics?name=small&partitions=64";
     node.post(create, None).await.unwrap();
     let line = |key| format!("{{\"key\":\"{key}\",\"message\":\"{key:050}\"}}\n");
-    let client = hark_client::plain_http().build().unwrap();
+    let client = http();
     let request = client.post(format!("{}/topics/small/records", node.url()));
     let request = request.header("content-type", "application/x-ndjson");
     let answer = request
@@ -140,7 +140,7 @@ async fn fill_with_small_records(node: &Node) {
 }
 
 async fn prepare(node: &Node) {
-    let client = hark_client::plain_http().build().unwrap();
+    let client = http();
     let send = async |path: &str, body: Vec<u8>| {
         let request = client.post(format!("{}{path}", node.url())).body(body);
         let answer = request.send().await.unwrap();
@@ -244,7 +244,7 @@ async fn send_slowly(mut stream: TcpStream) {
 }
 
 async fn publish_quietly(node: &Node) -> Duration {
-    let client = hark_client::plain_http().build().unwrap();
+    let client = http();
     let url = format!("{}/publish", node.url());
     let mut times = Vec::new();
     for _ in 0..SMALL_PUBLISHES {

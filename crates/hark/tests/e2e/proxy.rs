@@ -7,9 +7,8 @@ mod clients;
 use std::net::SocketAddr;
 
 use self::clients::{ProxyClient, Transport};
-use crate::DEADLINE;
-use crate::fixtures::{Process, free_port};
-use crate::login::{PASSWORD, Run, Secured};
+use crate::fixtures::{Process, Run, free_port};
+use crate::login::{PASSWORD, Secured};
 use crate::until;
 
 #[derive(Debug, Clone, Copy)]
@@ -37,7 +36,7 @@ async fn check(proxy: Proxy) {
     it.admin("topic create t").ok();
     let front = ProxyClient::new(loopback(), it.path("pki/ca.crt"));
     let _proxy = proxy.start(&it, front.address);
-    until("the proxy forwards", DEADLINE, async || {
+    until("the proxy forwards", async || {
         front.get("/readyz").await == Some(200)
     })
     .await;
@@ -53,7 +52,7 @@ async fn clients_have_their_own_address(it: &Secured, front: &ProxyClient) {
     for (host, transport) in (11..).zip(Transport::ALL) {
         let intruder = front.intruder([127, 0, 0, host].into());
         let logged = format!("login failed client=127.0.0.{host} ");
-        until(&logged, DEADLINE, async || {
+        until(&logged, async || {
             let ended = intruder.follow(transport, &mut None, &mut |_| {}).await;
             assert!(ended.is_err(), "{transport:?}");
             it.all_files().contains(&logged)
@@ -87,7 +86,7 @@ async fn readers_and_publishers_outlast_a_restart(it: &mut Secured, front: &Prox
     let readers = Transport::ALL.map(|transport| front.keep_following(transport));
     let _member = start(it, "sub t --group g", "member");
     let all_have = async |it: &Secured, expected: &[&str]| {
-        until(&format!("all have {expected:?}"), DEADLINE, async || {
+        until(&format!("all have {expected:?}"), async || {
             let last = expected.last().unwrap();
             readers.iter().all(|reader| *reader.borrow() == expected)
                 && printed(it, "member").lines().any(|line| line == *last)
@@ -99,16 +98,14 @@ async fn readers_and_publishers_outlast_a_restart(it: &mut Secured, front: &Prox
 
     it.node.stop().await.unwrap();
     let _publisher = start(it, "pub t second", "publisher");
-    until(
-        "the publisher meets the proxy's error",
-        DEADLINE,
-        async || printed(it, "publisher").contains("answered 50"),
-    )
+    until("the publisher meets the proxy's error", async || {
+        printed(it, "publisher").contains("answered 50")
+    })
     .await;
     it.node.up().await.unwrap();
     all_have(it, &["first", "second"]).await;
 
-    until("gRPC publishes", DEADLINE, async || {
+    until("gRPC publishes", async || {
         front.publish_by_grpc("third").await.is_ok()
     })
     .await;

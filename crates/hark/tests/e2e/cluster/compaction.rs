@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::{DEADLINE, hark_ok};
-use crate::crash_recovery::{finished, publish};
-use crate::fixtures::{Cluster, Line, Node, dependency_sources};
+use crate::fixtures::{Cluster, Line, Node, Publisher, run, source_lines};
 use crate::until;
 
 const TOPIC: &str = "table";
@@ -14,36 +12,20 @@ const LINES: usize = 50_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_replica_gets_the_newest_value_of_each_key() {
-    let lines = dependency_sources(LINES).unwrap();
-    let mut cluster = Cluster::new(3).unwrap();
-    let peers = cluster.peers();
-    for (id, member) in cluster.nodes.iter_mut().enumerate() {
-        let id = id.to_string();
-        member.options([
-            "--id",
-            &id,
-            "--peers",
-            &peers,
-            "--retention-interval",
-            "200ms",
-        ]);
-    }
-    cluster.up().await.unwrap();
+    let lines = source_lines(LINES);
+    let cluster = Cluster::new(3).with_options(&["--retention-interval", "200ms"]);
+    let mut cluster = cluster.started().await;
     let servers = cluster.servers();
-    let create = ["topic", "create", TOPIC, "--partitions", "1", "--rf", "3"];
-    let compact = ["--cleanup", "compact", "--segment-bytes", "64KiB"];
-    hark_ok(&servers, &[&create[..], &compact].concat());
+    let create = "topic create table -p 1 --rf 3 --cleanup compact --segment-bytes 64KiB";
+    run(&servers, create).ok();
     cluster.node(2).kill();
-    let (publisher, allow) = publish(&servers, TOPIC, lines.clone());
-    allow.send(lines.len()).unwrap();
-    drop(allow);
-    finished(publisher).await;
+    Publisher::start(&servers, TOPIC, &lines).finish().await;
 
     let written: usize = lines
         .iter()
         .map(|line| line.key.len() + line.text.len())
         .sum();
-    until("it is compacted", DEADLINE, async || {
+    until("it is compacted", async || {
         let target = format!("/admin/topics/{TOPIC}");
         let topic = cluster.nodes[0].get(&target).await.unwrap();
         let bytes = topic["partitions"][0]["bytes"].as_u64();
@@ -51,24 +33,25 @@ async fn a_restarted_replica_gets_the_newest_value_of_each_key() {
     })
     .await;
     cluster.node(2).up().await.unwrap();
-    until("all copies are in sync", DEADLINE, async || {
+    until("all copies are in sync", async || {
         let target = format!("/replicas/{TOPIC}");
         let replicas = cluster.nodes[0].get(&target).await.unwrap();
         replicas["partitions"][0]["isr"].as_array().unwrap().len() == 3
     })
     .await;
+    let newest = newest(&lines);
     for node in 0..3 {
         // Each replica compacts on its own, and a follower learns the high watermark after the leader.
         let what = format!("node {node} is compacted and has the newest values");
-        until(&what, DEADLINE, async || {
+        until(&what, async || {
             let (table, count) = read(&cluster.nodes[node], node).await;
-            table == newest(&lines) && count < LINES
+            table == newest && count < LINES
         })
         .await;
     }
     let line = &lines[LINES / 2];
-    let last = hark_ok(&servers, &["last", TOPIC, "--key", &line.key]);
-    assert_eq!(last.trim_end_matches('\n'), newest(&lines)[&line.key]);
+    let last = run(&servers, &format!("last {TOPIC} --key {}", line.key)).ok();
+    assert_eq!(last.trim_end_matches('\n'), newest[&line.key]);
 }
 
 fn newest(lines: &[Line]) -> BTreeMap<String, String> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use super::{DEADLINE, create_topic, has_topic};
+use super::{create_topic, has_topic};
 use crate::fixtures::{Cluster, Signal};
 use crate::until;
 
@@ -11,10 +11,8 @@ const PAUSE_DURATION: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn there_is_one_controller_whatever_happens_to_it() {
-    let cluster = Cluster::new(5)
-        .unwrap()
-        .with_failure_timeout(Some(PAUSE_DURATION / 2));
-    let mut cluster = cluster.started().await.unwrap();
+    let cluster = Cluster::new(5).with_failure_timeout(PAUSE_DURATION / 2);
+    let mut cluster = cluster.started().await;
     let first = cluster.agreed().await.unwrap();
     create_topic(cluster.node((first + 1) % 5), "before", 5).await;
 
@@ -29,7 +27,7 @@ async fn there_is_one_controller_whatever_happens_to_it() {
         assert!(has_topic(member, "before").await);
     }
     // The highest id takes over once that node has been stable for 30 s.
-    until("the highest id leads", DEADLINE, async || {
+    until("the highest id leads", async || {
         cluster.agreed().await.unwrap() == 4
     })
     .await;
@@ -69,7 +67,7 @@ async fn pause_and_resume(cluster: &mut Cluster, victim: usize) {
 async fn another_leads(cluster: &mut Cluster, victim: usize) {
     for id in others(victim) {
         let member = cluster.node(id);
-        until("another one leads", DEADLINE, async || {
+        until("another one leads", async || {
             let status = member.status().await.unwrap();
             let controller = status.cluster.controller.map(usize::from);
             controller.is_some_and(|controller| controller != victim)

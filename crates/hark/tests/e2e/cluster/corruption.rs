@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{DEADLINE, hark_ok, leaders};
-use crate::fixtures::Cluster;
+use super::leaders;
+use crate::fixtures::{Cluster, run};
 use crate::until;
 
 const TOPIC: &str = "notes";
@@ -13,16 +13,11 @@ const MIDDLE: &[u8] = b"note 1000";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn corrupted_records_are_repaired_from_another_replica() {
-    let mut cluster = Cluster::form(3).await.unwrap();
+    let mut cluster = Cluster::form(3).await;
     let servers = cluster.servers();
-    hark_ok(&servers, &["topic", "create", TOPIC, "--rf", "3"]);
+    run(&servers, &format!("topic create {TOPIC} --rf 3")).ok();
     let lines: Vec<String> = (0..LINES).map(|line| format!("note {line}")).collect();
-    let input = cluster.path("notes");
-    fs::write(&input, lines.join("\n")).unwrap();
-    let mut publish = crate::fixtures::command();
-    publish.args(["--server", &servers, "pub", TOPIC]);
-    publish.stdin(fs::File::open(&input).unwrap());
-    assert!(publish.status().unwrap().success());
+    run(&servers, "pub notes").input(&lines.join("\n")).ok();
 
     let damaged = leaders(cluster.any().unwrap(), TOPIC).await[0];
     let node = cluster.node(damaged);
@@ -37,13 +32,11 @@ async fn corrupted_records_are_repaired_from_another_replica() {
     assert_eq!(segments_with(&node.data, MIDDLE), []);
     node.up().await.unwrap();
 
-    let (url, node) = (node.url(), damaged.to_string());
-    let read = ["--prefer-replica", &node, "--from", "earliest", "--count"];
-    let count = LINES.to_string();
-    let arguments = [&["sub", TOPIC], read.as_slice(), &[&count]].concat();
-    assert_eq!(hark_ok(&url, &arguments).lines().collect::<Vec<_>>(), lines);
+    let read = format!("sub {TOPIC} --prefer-replica {damaged} --from earliest --count {LINES}");
+    let read = run(&node.url(), &read).ok();
+    assert_eq!(Vec::from_iter(read.lines()), lines);
     let data = &cluster.node(damaged).data;
-    until("the file is what it was", DEADLINE, async || {
+    until("the file is what it was", async || {
         segments_with(data, MIDDLE) == found
     })
     .await;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
 
-use crate::fixtures::Cluster;
+use crate::fixtures::{Cluster, http};
 
 const NODES: usize = 3;
 /// A gossip topic with one replica.
@@ -96,15 +96,11 @@ const FORM: Headers = &[
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn foreign_pages_change_nothing() {
-    // Bootstrap on the highest id. Otherwise that node would become controller after 30 s and change the state.
-    let mut cluster = Cluster::new(NODES).unwrap();
-    cluster.introduce();
-    cluster.node(NODES - 1).options(["--bootstrap"]);
-    cluster.node(NODES - 1).up().await.unwrap();
-    cluster.up().await.unwrap();
+    // A new controller would change the state.
+    let cluster = Cluster::new(NODES).started_with_stable_controller().await;
     let cursor = prepare(&cluster).await;
     let member = cluster.any().unwrap();
-    let client = hark_client::plain_http().build().unwrap();
+    let client = http();
     let table = client.get(member.url()).send().await.unwrap();
     let table = table.text().await.unwrap();
     let description = member.get("/openapi.json").await.unwrap();

@@ -1,17 +1,18 @@
 //! Cluster formation by peers file, by discovery service, and with certificates.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use super::{DEADLINE, create_topic};
-use crate::fixtures::{Cluster, Node, Process, command, free_port};
+use super::create_topic;
+use crate::fixtures::{Cluster, Process, command, free_port};
 use crate::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn by_a_peers_file() {
-    let mut cluster = Cluster::new(3).unwrap();
+    let mut cluster = Cluster::new(3);
     let file = cluster.path("peers.json");
     let names = ["A", "B", "C"];
     let places = cluster.nodes.iter().zip(names).map(|(member, name)| {
@@ -37,14 +38,11 @@ async fn by_a_peers_file() {
 /// restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn by_a_discovery_service() {
-    let mut cluster = Cluster::new(3).unwrap();
+    let mut cluster = Cluster::new(3);
     let address = format!("127.0.0.1:{}", free_port().unwrap());
     let discovery = discovery(&cluster, &address);
     let url = format!("http://{address}");
-    until("the service answers", DEADLINE, async || {
-        known(&url).await.is_some()
-    })
-    .await;
+    until("the service answers", async || known(&url).await.is_some()).await;
     for member in &mut cluster.nodes {
         member.options(["--discovery", &url]);
         member.start().unwrap();
@@ -52,11 +50,13 @@ async fn by_a_discovery_service() {
     for member in &mut cluster.nodes {
         member.ready().await.unwrap();
     }
-    let order = by_id(&cluster).await;
-    let members = std::mem::take(&mut cluster.nodes);
-    cluster.nodes = sorted(members, &order);
+    let mut by_id = BTreeMap::new();
+    for member in cluster.nodes.drain(..) {
+        by_id.insert(member.status().await.unwrap().cluster.id, member);
+    }
+    cluster.nodes.extend(by_id.into_values());
     cluster.agreed().await.unwrap();
-    until("all are registered with their ids", DEADLINE, async || {
+    until("all are registered with their ids", async || {
         known(&url).await == Some(3)
     })
     .await;
@@ -68,7 +68,7 @@ async fn by_a_discovery_service() {
     cluster.agreed().await.unwrap();
 
     let _discovery = self::discovery(&cluster, &address);
-    until("the service knows what it knew", DEADLINE, async || {
+    until("the service knows what it knew", async || {
         known(&url).await == Some(3)
     })
     .await;
@@ -77,36 +77,23 @@ async fn by_a_discovery_service() {
 /// A node without the certificates and the key from `hark init` cannot join.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_certificates() {
-    let mut cluster = Cluster::new(3).unwrap();
-    let secrets = cluster.path("secrets");
-    let init = command()
-        .args(["init", "--nodes", "4", "--dir"])
-        .arg(&secrets)
-        .output()
-        .unwrap();
-    assert!(init.status.success(), "{init:?}");
+    let mut cluster = Cluster::new(3).with_certificates().started().await;
     let peers = cluster.peers();
-    for (id, member) in cluster.nodes.iter_mut().enumerate() {
-        let own = secrets.join(format!("node-{id}"));
-        member.options(["--id", &id.to_string(), "--peers", &peers]);
-        member.options(["--cluster-dir", own.to_str().unwrap()]);
-    }
-    cluster.up().await.unwrap();
     create_topic(cluster.node(0), "sealed", 3).await;
 
-    let mut without = crate::fixtures::node(&cluster.path("without")).unwrap();
+    let mut without = crate::fixtures::node(&cluster.path("without"));
     without.options(["--id", "3", "--peers", &peers]);
     without.start().unwrap();
     // A node cannot register under an id that its certificate does not name.
-    let mut false_one = crate::fixtures::node(&cluster.path("false")).unwrap();
-    let another = secrets.join("node-3");
+    let mut false_one = crate::fixtures::node(&cluster.path("false"));
+    let another = cluster.path("secrets/node-3");
     false_one.options(["--id", "5", "--peers", &peers]);
     false_one.options(["--cluster-dir", another.to_str().unwrap()]);
     let (code, printed) = false_one.refused().await.unwrap();
     assert!([5, 78].contains(&code), "{code}: {printed}");
     assert!(printed.contains("certificate"), "{printed}");
 
-    until("the one without says that it waits", DEADLINE, async || {
+    until("the one without says that it waits", async || {
         without.printed().contains("waiting for")
     })
     .await;
@@ -131,25 +118,5 @@ async fn known(url: &str) -> Option<usize> {
     let answer = client.build().unwrap().get(format!("{url}/brokers")).send();
     let map: Value = answer.await.ok()?.json().await.ok()?;
     let brokers = map["brokers"].as_array()?;
-    Some(
-        brokers
-            .iter()
-            .filter(|broker| broker["id"].is_u64())
-            .count(),
-    )
-}
-
-async fn by_id(cluster: &Cluster) -> Vec<usize> {
-    let mut ids = Vec::new();
-    for member in &cluster.nodes {
-        let status = member.get("/status").await.unwrap();
-        ids.push(usize::try_from(status["id"].as_u64().unwrap()).unwrap());
-    }
-    ids
-}
-
-fn sorted(members: Vec<Node>, ids: &[usize]) -> Vec<Node> {
-    let mut pairs: Vec<(usize, Node)> = ids.iter().copied().zip(members).collect();
-    pairs.sort_by_key(|(id, _)| *id);
-    pairs.into_iter().map(|(_, member)| member).collect()
+    Some(brokers.iter().filter(|it| it["id"].is_u64()).count())
 }

@@ -14,8 +14,8 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::partition::{MINORITY, NODES, cluster, each_cut, net};
-use super::{DEADLINE, hark_ok};
-use crate::fixtures::{Net, Node};
+use crate::DEADLINE;
+use crate::fixtures::{Net, Node, run};
 
 const TOPIC: &str = "news";
 const CUT: Duration = Duration::from_secs(10);
@@ -27,12 +27,12 @@ type Messages = BTreeMap<usize, Vec<u64>>;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_sides_of_a_partition_accept_messages_and_all_are_delivered_once() {
     let Some(net) = net() else { return };
-    let mut cluster = cluster(&net);
-    cluster.up().await.unwrap();
-    hark_ok(
+    let mut cluster = cluster(&net).await;
+    run(
         &cluster.servers(),
-        &["topic", "create", TOPIC, "--mode", "gossip"],
-    );
+        &format!("topic create {TOPIC} --mode gossip"),
+    )
+    .ok();
 
     let publishing = Arc::new(Publishing::default());
     let members: Vec<Arc<Node>> = cluster.nodes.drain(..).map(Arc::new).collect();
@@ -70,12 +70,12 @@ async fn both_sides_of_a_partition_accept_messages_and_all_are_delivered_once() 
         .iter()
         .flat_map(|(id, all)| all.iter().map(|number| (*id, *number)));
     let everything: BTreeSet<_> = everything.collect();
-    crate::until("the group has everything", DEADLINE, async || {
+    crate::until("the group has everything", async || {
         everything.is_subset(&group.seen.lock().unwrap())
     })
     .await;
     of_group.iter().for_each(JoinHandle::abort);
-    let read_by = group.read_by.each_ref().map(|it| it.load(Ordering::SeqCst));
+    let read_by = load(&group.read_by);
     for (id, reader) in readers.into_iter().enumerate() {
         assert_eq!(reader.await.unwrap(), expected, "the reader at node {id}");
     }
@@ -90,16 +90,11 @@ async fn both_sides_of_a_partition_accept_messages_and_all_are_delivered_once() 
 async fn cut_for_a_while(net: &Net, publishing: &Publishing, group: &Group) {
     each_cut(|from, to| net.cut(from, to).unwrap());
     sleep(CUT / 2).await;
-    let before = group.read_by.each_ref().map(|it| it.load(Ordering::SeqCst));
-    let accepted = || {
-        publishing
-            .accepted
-            .each_ref()
-            .map(|it| it.load(Ordering::SeqCst))
-    };
+    let before = load(&group.read_by);
+    let accepted = || load(&publishing.accepted);
     let earlier = accepted();
     sleep(CUT / 2).await;
-    crate::until("every node accepts messages", DEADLINE, async || {
+    crate::until("every node accepts messages", async || {
         accepted()
             .iter()
             .zip(earlier)
@@ -108,7 +103,7 @@ async fn cut_for_a_while(net: &Net, publishing: &Publishing, group: &Group) {
     .await;
     for (side, is_minor) in [("minority", true), ("majority", false)] {
         let what = format!("the group advances in the {side}");
-        crate::until(&what, DEADLINE, async || {
+        crate::until(&what, async || {
             let half = (0..NODES).filter(|id| MINORITY.contains(id) == is_minor);
             half.map(usize::from)
                 .any(|id| group.read_by[id].load(Ordering::SeqCst) > before[id])
@@ -116,6 +111,10 @@ async fn cut_for_a_while(net: &Net, publishing: &Publishing, group: &Group) {
         .await;
     }
     each_cut(|from, to| net.heal(from, to).unwrap());
+}
+
+fn load(counters: &[AtomicUsize; NODES as usize]) -> [usize; NODES as usize] {
+    counters.each_ref().map(|it| it.load(Ordering::SeqCst))
 }
 
 #[derive(Default)]

@@ -3,17 +3,15 @@
 use std::fs;
 use std::path::Path;
 
-use reqwest::Method;
-
-use super::{DEADLINE, create_topic, create_unreplicated_topic, hark_ok, hark_on};
-use crate::fixtures::Cluster;
+use super::{create_topic, create_unreplicated_topic};
+use crate::fixtures::{Cluster, run};
 use crate::until;
 
 const REFUSED: i32 = 5;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_process_with_a_wrong_identity_is_rejected_with_a_reason() {
-    let mut cluster = Cluster::form(3).await.unwrap();
+    let mut cluster = Cluster::form(3).await;
     let peers = cluster.peers();
 
     the_same_directory_twice(&mut cluster).await;
@@ -37,7 +35,7 @@ async fn a_process_with_a_wrong_identity_is_rejected_with_a_reason() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
-    let mut cluster = Cluster::form(3).await.unwrap();
+    let mut cluster = Cluster::form(3).await;
     let peers = cluster.peers();
     create_unreplicated_topic(cluster.node(0), "kept", 6).await;
 
@@ -47,12 +45,11 @@ async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
     let wiped = cluster.node(2).refused().await.unwrap();
     assert_eq!(wiped.0, REFUSED, "{}", wiped.1);
     assert!(wiped.1.contains("hark node replace 2"), "{}", wiped.1);
-    let lossy = ["node", "replace", "2", "--yes"];
+    let lossy = "node replace 2 --yes";
     fenced(&cluster, 2).await;
-    let kept = hark_on(&cluster.servers(), &lossy);
-    assert_eq!(kept.status.code(), Some(REFUSED), "it holds partitions");
-    let accepted = [&lossy[..], &["--lose-partitions"]].concat();
-    hark_ok(&cluster.servers(), &accepted);
+    let (code, ..) = run(&cluster.servers(), lossy).output();
+    assert_eq!(code, REFUSED, "it holds partitions");
+    run(&cluster.servers(), &format!("{lossy} --lose-partitions")).ok();
     start_again(&mut cluster, 2).await;
     let forgotten = refused_at(&old, &["--peers", &peers]).await;
     assert!(forgotten.contains("hark node replace 2"), "{forgotten}");
@@ -60,10 +57,7 @@ async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
     cluster.node(1).kill();
     let data = cluster.node(1).data.clone();
     fenced(&cluster, 1).await;
-    hark_ok(
-        &cluster.servers(),
-        &["node", "remove", "1", "--yes", "--lose-partitions"],
-    );
+    run(&cluster.servers(), "node remove 1 --yes --lose-partitions").ok();
     let removed = refused_at(&data, &["--peers", &peers]).await;
     assert!(removed.contains("removed from the cluster"), "{removed}");
     let again = refused(&cluster, "again", &["--id", "1", "--peers", &peers]).await;
@@ -73,7 +67,7 @@ async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
 /// In a single-node cluster, the copy is its own controller, so no other node can reject it as a duplicate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_of_a_running_single_node_is_rejected() {
-    let mut cluster = Cluster::new(1).unwrap();
+    let mut cluster = Cluster::new(1);
     let original = cluster.node(0);
     original.up().await.unwrap();
     create_topic(original, "t", 1).await;
@@ -119,7 +113,7 @@ async fn a_copy_that_is_older(cluster: &mut Cluster, peers: &str) {
 
 async fn a_node_of_another_cluster(cluster: &Cluster, peers: &str) {
     let data = cluster.path("foreign");
-    let mut foreign = crate::fixtures::node(&data).unwrap();
+    let mut foreign = crate::fixtures::node(&data);
     foreign.options(["--id", "7"]);
     foreign.up().await.unwrap();
     foreign.stop().await.unwrap();
@@ -134,7 +128,7 @@ async fn refused(cluster: &Cluster, name: &str, options: &[&str]) -> String {
 }
 
 async fn refused_at(data: &Path, options: &[&str]) -> String {
-    let mut member = crate::fixtures::node(data).unwrap();
+    let mut member = crate::fixtures::node(data);
     member.options(options.iter().copied());
     let before = member.printed();
     let (code, printed) = member.refused().await.unwrap();
@@ -149,13 +143,8 @@ async fn start_again(cluster: &mut Cluster, id: usize) {
 }
 
 async fn fenced(cluster: &Cluster, id: usize) {
-    until("it is fenced", DEADLINE, async || {
-        let nodes = cluster
-            .any()
-            .unwrap()
-            .ask(Method::GET, "/admin/nodes", None)
-            .await
-            .unwrap();
+    until("it is fenced", async || {
+        let nodes = cluster.any().unwrap().get("/admin/nodes").await.unwrap();
         nodes["nodes"][id]["fenced"] == true
     })
     .await;

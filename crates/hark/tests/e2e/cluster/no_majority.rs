@@ -3,8 +3,8 @@
 use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
 
-use super::{DEADLINE, create_unreplicated_topic, hark_ok, leaders};
-use crate::fixtures::{Cluster, Node};
+use super::{create_unreplicated_topic, leaders};
+use crate::fixtures::{Cluster, Node, http, run};
 use crate::until;
 
 const FIRST: usize = 1;
@@ -14,7 +14,7 @@ async fn a_node_without_a_majority_serves_reads_and_only_gossip_writes() {
     if !test_support::resolves_localhost() {
         return;
     }
-    let mut cluster = Cluster::form(3).await.unwrap();
+    let mut cluster = Cluster::form(3).await;
     create_unreplicated_topic(cluster.node(FIRST), "t", 12).await;
     let led = leaders(cluster.node(FIRST), "t").await;
     let own = led.iter().position(|leader| *leader == FIRST);
@@ -22,7 +22,7 @@ async fn a_node_without_a_majority_serves_reads_and_only_gossip_writes() {
     let first = cluster.node(FIRST);
     first.post("/publish", Some(record.clone())).await.unwrap();
     let servers = first.url();
-    hark_ok(&servers, &["topic", "create", "news", "--mode", "gossip"]);
+    run(&servers, "topic create news --mode gossip").ok();
     // A follower learns that a Raft entry is committed only with the next entry, so append more.
     for _ in 0..2 {
         first.post("/admin/nodes/0/activate", None).await.unwrap();
@@ -35,10 +35,7 @@ async fn a_node_without_a_majority_serves_reads_and_only_gossip_writes() {
     // The node no longer recognizes its own address in the peer list, so it contacts itself.
     first.options(["--advertise", "localhost"]);
     first.start().unwrap();
-    until("it answers", DEADLINE, async || {
-        first.get("/healthz").await.is_ok()
-    })
-    .await;
+    until("it answers", async || first.get("/healthz").await.is_ok()).await;
     let waits_for = "a majority of the voters: node 0, node 2";
     let status = first.get("/status").await.unwrap();
     assert_eq!(status["waits_for"], waits_for, "{status}");
@@ -64,7 +61,7 @@ async fn a_node_without_a_majority_serves_reads_and_only_gossip_writes() {
         let message = refusal["message"].as_str().unwrap();
         assert!(message.contains(waits_for), "{target}: {message}");
     }
-    hark_ok(&servers, &["pub", "news", "alone"]);
+    run(&servers, "pub news alone").ok();
     let polled = first.get("/poll?topic=news&from=earliest").await.unwrap();
     assert_eq!(polled["records"][0]["message"], "alone", "{polled}");
     // Commits fail too, whether the coordinator is this node or not yet known.
@@ -85,10 +82,7 @@ async fn a_node_without_a_majority_serves_reads_and_only_gossip_writes() {
 }
 
 async fn refused(member: &Node, method: Method, target: &str, body: Option<Value>) -> (u16, Value) {
-    let request = hark_client::plain_http()
-        .build()
-        .unwrap()
-        .request(method, format!("{}{target}", member.url()));
+    let request = http().request(method, member.url() + target);
     let request = body.iter().fold(request, RequestBuilder::json);
     let answer = request.send().await.unwrap();
     let code = answer.status().as_u16();

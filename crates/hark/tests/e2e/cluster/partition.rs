@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::{DEADLINE, create_topic, has_topic};
-use crate::fixtures::{Cluster, Net, command};
+use super::{create_topic, has_topic};
+use crate::fixtures::{Cluster, Net};
 use crate::until;
 
 pub(super) const NODES: u8 = 5;
@@ -15,22 +15,17 @@ pub(super) const MINORITY: [u8; 2] = [3, 4];
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_majority_makes_progress_and_the_minority_catches_up() {
     let Some(net) = net() else { return };
-    let mut cluster = cluster(&net);
-    cluster.up().await.unwrap();
+    let mut cluster = cluster(&net).await;
     create_topic(cluster.node(0), "before", 10).await;
     one_link_is_cut(&net, &mut cluster).await;
 
     each_cut(|from, to| net.cut(from, to).unwrap());
     let cut = Instant::now();
     let majority: BTreeSet<usize> = (0..3).collect();
-    until(
-        "the majority has a controller of its own",
-        DEADLINE,
-        async || {
-            let agreed = cluster.agreed_among(&majority).await;
-            majority.contains(&agreed.unwrap())
-        },
-    )
+    until("the majority has a controller of its own", async || {
+        let agreed = cluster.agreed_among(&majority).await;
+        majority.contains(&agreed.unwrap())
+    })
     .await;
     eprintln!("the majority agrees {:?} after the cut", cut.elapsed());
     create_topic(cluster.node(0), "majority", 5).await;
@@ -51,7 +46,7 @@ async fn the_majority_makes_progress_and_the_minority_catches_up() {
     cluster.agreed().await.unwrap();
     eprintln!("all agree {:?} after the cut is healed", healed.elapsed());
     for member in &cluster.nodes {
-        until("it knows what was decided", DEADLINE, async || {
+        until("it knows what was decided", async || {
             has_topic(member, "before").await && has_topic(member, "majority").await
         })
         .await;
@@ -67,37 +62,33 @@ async fn one_link_is_cut(net: &Net, cluster: &mut Cluster) {
     let controller = u8::try_from(cluster.agreed().await.unwrap()).unwrap();
     let other = (controller + 1) % NODES;
     let links = [(controller, other), (other, controller)];
-    links
-        .iter()
-        .for_each(|(from, to)| net.cut(*from, *to).unwrap());
+    for (from, to) in links {
+        net.cut(from, to).unwrap();
+    }
     let cut = Instant::now();
     create_topic(cluster.node(other.into()), "around", 5).await;
     for id in [controller, other] {
-        until(
-            "it takes messages for all partitions",
-            DEADLINE,
-            async || {
-                let member = cluster.nodes.get(usize::from(id)).unwrap();
-                let mut all = true;
-                for partition in 0..5 {
-                    let body = json!({"topic": "around", "partition": partition, "message": "x"});
-                    all &= member.post("/publish", Some(body)).await.is_ok();
-                }
-                all
-            },
-        )
+        until("it takes messages for all partitions", async || {
+            let member = cluster.nodes.get(usize::from(id)).unwrap();
+            let mut all = true;
+            for partition in 0..5 {
+                let body = json!({"topic": "around", "partition": partition, "message": "x"});
+                all &= member.post("/publish", Some(body)).await.is_ok();
+            }
+            all
+        })
         .await;
     }
-    until("the statistics show the relay", DEADLINE, async || {
+    until("the statistics show the relay", async || {
         let member = cluster.nodes.get(usize::from(other)).unwrap();
         let stats = member.get("/admin/stats").await.unwrap();
         stats["unavailable"].is_null() && stats.to_string().contains(r#""relayed":true"#)
     })
     .await;
     eprintln!("publishing resumed {:?} after a link is cut", cut.elapsed());
-    links
-        .iter()
-        .for_each(|(from, to)| net.heal(*from, *to).unwrap());
+    for (from, to) in links {
+        net.heal(from, to).unwrap();
+    }
     cluster.agreed().await.unwrap();
 }
 
@@ -107,25 +98,9 @@ pub(super) fn net() -> Option<Net> {
     Net::new(NODES).map_err(skip).ok()
 }
 
-/// Configures five nodes. They need certificates, because they do not listen on loopback.
-pub(super) fn cluster(net: &Net) -> Cluster {
-    let mut cluster = Cluster::new(NODES.into())
-        .unwrap()
-        .with_failure_timeout(Some(Duration::from_secs(2)));
-    let secrets = cluster.path("secrets");
-    let init = command()
-        .args(["init", "--nodes", &NODES.to_string(), "--dir"])
-        .arg(&secrets)
-        .output()
-        .unwrap();
-    assert!(init.status.success(), "{init:?}");
-    for (n, node) in (0..).zip(&mut cluster.nodes) {
-        net.attach(n, node);
-        let own = secrets.join(format!("node-{n}"));
-        node.options(["--cluster-dir", own.to_str().unwrap()]);
-    }
-    cluster.introduce();
-    cluster
+pub(super) async fn cluster(net: &Net) -> Cluster {
+    let cluster = Cluster::new(NODES.into()).with_failure_timeout(Duration::from_secs(2));
+    cluster.in_network(net).started().await
 }
 
 pub(super) fn each_cut(change: impl Fn(u8, u8)) {

@@ -2,8 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{DEADLINE, hark_ok};
-use crate::fixtures::{Cluster, Node};
+use crate::fixtures::{Cluster, Node, run};
 use crate::until;
 
 const PROGRESS: &str = "/admin/topics/news/progress";
@@ -17,7 +16,7 @@ fn each(list: &Value, field: &str) -> Value {
 }
 
 async fn until_converged(node: &Node) {
-    until("the topic converges", DEADLINE, async || {
+    until("the topic converges", async || {
         node.get(PROGRESS)
             .await
             .is_ok_and(|it| it["converged"] == true)
@@ -27,9 +26,9 @@ async fn until_converged(node: &Node) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_node_falls_behind_and_converges() {
-    let mut cluster = Cluster::form(3).await.unwrap();
+    let mut cluster = Cluster::form(3).await;
     let server = cluster.node(0).url();
-    hark_ok(&server, &["topic", "create", "news", "--mode", "gossip"]);
+    run(&server, "topic create news --mode gossip").ok();
     let message = || Some(json!({"topic": "news", "message": "m"}));
     for node in &cluster.nodes {
         until_converged(node).await;
@@ -56,7 +55,7 @@ async fn a_killed_node_falls_behind_and_converges() {
     );
     let stats = first.get("/admin/stats").await.unwrap();
     assert_eq!(each(&stats["unavailable"], "node"), json!([2]));
-    let table = hark_ok(&server, &["topic", "progress", "news"]);
+    let table = run(&server, "topic progress news").ok();
     assert!(
         table.contains("not converged") && table.contains(" ago"),
         "{table}"
@@ -67,9 +66,9 @@ async fn a_killed_node_falls_behind_and_converges() {
     until_converged(first).await;
     // The change needs a controller, which the killed node may have been.
     cluster.agreed().await.unwrap();
-    hark_ok(&server, &["topic", "mode", "news", "leader"]);
-    until("the change is done", DEADLINE, async || {
-        let table = hark_ok(&server, &["topic", "progress", "news"]);
+    run(&server, "topic mode news leader").ok();
+    until("the change is done", async || {
+        let table = run(&server, "topic progress news").ok();
         table.contains("from gossip to leader mode") && table.contains("is done")
     })
     .await;

@@ -1,16 +1,11 @@
 //! Provisional topics: in a two-node cluster, the learner creates gossip topics while the only voter is down.
 
-use super::{DEADLINE, hark_ok, hark_on};
-use crate::fixtures::Cluster;
+use crate::fixtures::{Cluster, run};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_topics_of_both_brokers_merge() {
-    let mut cluster = Cluster::new(2).unwrap();
-    for node in &mut cluster.nodes {
-        node.options(["--default-mode", "gossip"]);
-    }
-    cluster.introduce();
-    cluster.up().await.unwrap();
+    let cluster = Cluster::new(2).with_options(&["--default-mode", "gossip"]);
+    let mut cluster = cluster.started().await;
     let voter = cluster.agreed().await.unwrap();
     let other = 1 - voter;
     let urls = [cluster.node(voter).url(), cluster.node(other).url()];
@@ -18,24 +13,23 @@ async fn new_topics_of_both_brokers_merge() {
 
     cluster.node(voter).kill();
     for topic in ["alone", "both", "taken"] {
-        hark_ok(at_other, &["pub", topic, "one"]);
-        let read = ["sub", topic, "--from", "earliest", "-n", "1", "-t", "30"];
-        assert_eq!(hark_ok(at_other, &read), "one\n");
+        run(at_other, &format!("pub {topic} one")).ok();
+        let read = format!("sub {topic} --from earliest -n 1 -t 30");
+        assert_eq!(run(at_other, &read).ok(), "one\n");
     }
-    let in_group = ["sub", "alone", "--group", "g", "-n", "1", "-t", "30"];
-    assert_eq!(hark_ok(at_other, &in_group), "one\n");
+    assert_eq!(run(at_other, "sub alone -g g -n 1 -t 30").ok(), "one\n");
 
     cluster.node(other).kill();
     cluster.node(voter).up().await.unwrap();
-    hark_ok(at_voter, &["pub", "both", "two"]);
-    hark_ok(at_voter, &["topic", "create", "taken", "--mode", "leader"]);
+    run(at_voter, "pub both two").ok();
+    run(at_voter, "topic create taken --mode leader").ok();
 
     cluster.node(other).up().await.unwrap();
     for (topic, expected) in [("alone", "one"), ("both", "one two"), ("taken", "one")] {
         for url in &urls {
-            crate::until(topic, DEADLINE, async || {
-                let read = hark_on(url, &["sub", topic, "--from", "earliest", "--until", "end"]);
-                let read = String::from_utf8_lossy(&read.stdout);
+            crate::until(topic, async || {
+                let read = format!("sub {topic} --from earliest --until end");
+                let (_, read, _) = run(url, &read).output();
                 let mut lines: Vec<_> = read.lines().collect();
                 lines.sort_unstable();
                 lines.join(" ") == expected

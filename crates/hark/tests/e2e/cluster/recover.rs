@@ -5,22 +5,22 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::{DEADLINE, create_topic, create_unreplicated_topic, hark_ok, has_topic, leaders};
-use crate::fixtures::{Cluster, Node, command};
+use super::{create_topic, create_unreplicated_topic, has_topic, leaders};
+use crate::fixtures::{Cluster, Node, command, run};
 use crate::until;
 
 const REFUSED: i32 = 5;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_only_survivor_of_three_recovers_and_accepts_new_nodes() {
-    let mut cluster = Cluster::form(3).await.unwrap();
+    let mut cluster = Cluster::form(3).await;
     create_unreplicated_topic(cluster.node(1), "t", 12).await;
     let record = record_of(cluster.node(1), 1, "before").await;
     let data = cluster.node(1).data.clone();
     let running = recover(&data, &["--yes"]);
     assert!(is_refused(&running, "in use"), "{running:?}");
     cluster.node(1).stop().await.unwrap();
-    until("the others agree without it", DEADLINE, async || {
+    until("the others agree without it", async || {
         is_refused(&recover(&data, &["--yes"]), "needs no recovery")
     })
     .await;
@@ -45,14 +45,8 @@ async fn the_only_survivor_of_three_recovers_and_accepts_new_nodes() {
 
     let server = survivor.url();
     for id in [0, 2] {
-        let replace = [
-            "node",
-            "replace",
-            &id.to_string(),
-            "--yes",
-            "--lose-partitions",
-        ];
-        hark_ok(&server, &replace);
+        let replace = format!("node replace {id} --yes --lose-partitions");
+        run(&server, &replace).ok();
         cluster.node(id).up().await.unwrap();
     }
     cluster.formed().await.unwrap();
@@ -63,7 +57,7 @@ async fn the_only_survivor_of_three_recovers_and_accepts_new_nodes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_survivor_keeps_its_records_and_needs_an_explicit_rejoin() {
-    let mut cluster = Cluster::form(5).await.unwrap();
+    let mut cluster = Cluster::form(5).await;
     create_unreplicated_topic(cluster.node(1), "t", 20).await;
     let record = record_of(cluster.node(3), 3, "kept").await;
     for member in &mut cluster.nodes {
@@ -105,11 +99,11 @@ async fn another_survivor_keeps_its_records_and_needs_an_explicit_rejoin() {
     assert_eq!(receipt["offset"], 1, "{receipt}");
 
     // The old data directory of a replaced node cannot rejoin.
-    let replace = ["node", "replace", "4", "--yes", "--lose-partitions"];
-    hark_ok(&cluster.node(1).url(), &replace);
+    let replace = "node replace 4 --yes --lose-partitions";
+    run(&cluster.node(1).url(), replace).ok();
     let (code, printed) = recover(&old, &["--yes", "--rejoin", recovered]);
     assert_eq!(code, 0, "{printed}");
-    let mut late = crate::fixtures::node(&old).unwrap();
+    let mut late = crate::fixtures::node(&old);
     late.options(["--peers", &cluster.node(1).peer.to_string()]);
     let (code, printed) = late.refused().await.unwrap();
     assert!(

@@ -2,9 +2,7 @@
 
 use serde_json::json;
 
-use super::{DEADLINE, hark_ok};
-use crate::crash_recovery::{expected, finished, per_key, publish};
-use crate::fixtures::{Cluster, Node, ReceivedRecords, by_sse, dependency_sources};
+use crate::fixtures::{Cluster, Node, Publisher, Subscriber, run, source_lines};
 use crate::until;
 
 const TOPIC: &str = "sources";
@@ -13,43 +11,24 @@ const VICTIM: usize = 1;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_acknowledged_line_outlives_its_leader() {
-    let lines = dependency_sources(50_000).unwrap();
-    let mut cluster = Cluster::form(3).await.unwrap();
+    let lines = source_lines(50_000);
+    let mut cluster = Cluster::form(3).await;
     let servers = cluster.servers();
-    let create = ["topic", "create", TOPIC, "--partitions", "8", "--rf", "3"];
-    hark_ok(&servers, &create);
-    let seen = [
-        ReceivedRecords::default(),
-        ReceivedRecords::default(),
-        ReceivedRecords::default(),
-    ];
-    let readers: Vec<_> = [0, 2, 2]
-        .into_iter()
-        .zip(&seen)
-        .map(|(node, seen)| {
-            let url = cluster.node(node).url();
-            tokio::spawn(by_sse(url, TOPIC, seen.clone()))
-        })
-        .collect();
-    let (publisher, allow) = publish(&servers, TOPIC, lines.clone());
-    allow.send(lines.len() / 2).unwrap();
-    until("half of it is under way", DEADLINE, async || {
-        seen[0].len() > 1000
-    })
-    .await;
+    run(&servers, "topic create sources --partitions 8 --rf 3").ok();
+    let readers = [0, 2, 2].map(|id| Subscriber::by_sse(&cluster.nodes[id], TOPIC));
+
+    let publisher = Publisher::start(&servers, TOPIC, &lines);
+    publisher.release(lines.len() / 2);
+    readers[0].until_received(1000).await;
     cluster.node(VICTIM).kill();
-    allow.send(lines.len()).unwrap();
-    drop(allow);
-    finished(publisher).await;
-    for seen in &seen {
-        until("all is read", DEADLINE, async || seen.len() >= lines.len()).await;
-        assert_eq!(per_key(seen), expected(&lines));
+    publisher.finish().await;
+    for reader in readers {
+        reader.assert_receives(&lines).await;
     }
-    readers.iter().for_each(tokio::task::JoinHandle::abort);
 
     cluster.node(VICTIM).up().await.unwrap();
     let member = cluster.node(0);
-    until("all copies are in sync again", DEADLINE, async || {
+    until("all copies are in sync again", async || {
         in_sync(member).await == 3
     })
     .await;
@@ -60,12 +39,11 @@ async fn every_acknowledged_line_outlives_its_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_partitions_accept_records_after_the_death_of_any_node() {
-    let mut cluster = Cluster::form(3).await.unwrap();
-    let create = ["topic", "create", TOPIC, "--partitions", "6", "--rf", "3"];
-    hark_ok(&cluster.servers(), &create);
+    let mut cluster = Cluster::form(3).await;
+    run(&cluster.servers(), "topic create sources -p 6 --rf 3").ok();
     for victim in 0..3 {
         let member = cluster.node((victim + 1) % 3);
-        until("all copies are in sync", DEADLINE, async || {
+        until("all copies are in sync", async || {
             in_sync(member).await == 3
         })
         .await;
@@ -74,7 +52,7 @@ async fn all_partitions_accept_records_after_the_death_of_any_node() {
         for partition in 0..6 {
             let message = json!({ "topic": TOPIC, "partition": partition, "message": "x" });
             let member = cluster.node((victim + 1) % 3);
-            until("a record is taken", DEADLINE, async || {
+            until("a record is taken", async || {
                 member.post("/publish", Some(message.clone())).await.is_ok()
             })
             .await;

@@ -16,7 +16,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn admin_calls_stay_available_during_a_rolling_restart() {
-    let mut cluster = Cluster::form(5).await.unwrap();
+    let mut cluster = Cluster::form(5).await;
     create_topic(cluster.node(0), "changed", 5).await;
     let done = Arc::new(AtomicBool::new(false));
     let urls = cluster.urls();

@@ -1,6 +1,6 @@
 //! Every node serves all partitions of a topic that is spread over three nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use futures_util::StreamExt as _;
 use serde_json::{Value, json};
@@ -8,22 +8,19 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::client_async;
 use tokio_tungstenite::tungstenite::Message;
 
-use super::{DEADLINE, hark_ok, hark_on, leaders};
-use crate::fixtures::{Cluster, Node, ReceivedRecords, by_group, by_sse};
-use crate::until;
+use super::leaders;
+use crate::fixtures::{Cluster, Node, Subscriber, published, run};
+use crate::{DEADLINE, until};
 
 const TOPIC: &str = "orders";
-const MESSAGES: u64 = 120;
+const MESSAGES: usize = 120;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_answers_for_every_partition() {
-    let mut cluster = Cluster::form(3).await.unwrap();
+    let mut cluster = Cluster::form(3).await;
     let servers = cluster.servers();
-    let four = hark_on(&servers, &["topic", "create", TOPIC, "--rf", "4"]);
-    let why = String::from_utf8_lossy(&four.stderr).into_owned();
-    assert_eq!(four.status.code(), Some(5), "{why}");
-    assert!(why.contains("replication factor 4"), "{why}");
-    hark_ok(&servers, &["topic", "create", TOPIC, "--partitions", "12"]);
+    run(&servers, "topic create orders --rf 4").fails(5, "replication factor 4");
+    run(&servers, &format!("topic create {TOPIC} --partitions 12")).ok();
     let leaders = leaders(cluster.node(1), TOPIC).await;
     assert_eq!(leaders.len(), 12);
     for id in 0..3 {
@@ -32,7 +29,7 @@ async fn every_node_answers_for_every_partition() {
     }
 
     for n in 0..MESSAGES {
-        let member = cluster.node(usize::try_from(n % 3).unwrap());
+        let member = cluster.node(n % 3);
         let message = json!({ "topic": TOPIC, "message": n.to_string(), "key": n.to_string() });
         let receipt = member.post("/publish", Some(message)).await.unwrap();
         assert_eq!(receipt["copies"], 3, "{receipt}");
@@ -40,49 +37,26 @@ async fn every_node_answers_for_every_partition() {
     for member in &cluster.nodes {
         assert_eq!(polled(member).await, all(), "by poll");
         assert_eq!(from_socket(member).await, all(), "by WebSocket");
-        assert_eq!(from_events(member).await, all(), "by server-sent events");
-        let topic = member.get(&format!("/admin/topics/{TOPIC}")).await.unwrap();
-        let ends = topic["partitions"].as_array().unwrap().iter();
-        let ends: u64 = ends
-            .map(|partition| partition["end"].as_u64().unwrap())
-            .sum();
-        assert_eq!(ends, MESSAGES, "{topic}");
+        let events = Subscriber::by_sse(member, TOPIC);
+        assert_eq!(received(&events).await, all(), "by server-sent events");
+        assert_eq!(published(member, TOPIC).await, MESSAGES);
     }
-    one_group_through_all(&mut cluster).await;
+    one_group_through_all(&cluster).await;
 }
 
-async fn one_group_through_all(cluster: &mut Cluster) {
-    let (seen, names) = (ReceivedRecords::default(), ["first", "second", "third"]);
-    let members = cluster.nodes.iter().zip(names);
-    let members: Vec<_> = members
-        .map(|(member, name)| {
-            let (url, seen) = (member.url(), seen.clone());
-            tokio::spawn(by_group(url, TOPIC, "billing", name, seen))
+async fn one_group_through_all(cluster: &Cluster) {
+    let group = Subscriber::by_group(&Vec::from_iter(&cluster.nodes), TOPIC);
+    assert_eq!(received(&group).await, all(), "by a group");
+    for member in &cluster.nodes {
+        until("the group's progress is seen everywhere", async || {
+            let group = member.get("/admin/groups/readers").await;
+            group.is_ok_and(|group| lag(&group) == Some(0))
         })
-        .collect();
-    until("the group has everything", DEADLINE, async || {
-        let messages = seen.positions().into_values().map(|(_, message)| message);
-        messages.collect::<BTreeSet<String>>() == all()
-    })
-    .await;
-    for id in 0..3 {
-        let member = cluster.node(id);
-        until(
-            "the group's progress is seen everywhere",
-            DEADLINE,
-            async || {
-                let group = member.get("/admin/groups/billing").await;
-                group.is_ok_and(|group| lag(&group) == Some(0))
-            },
-        )
         .await;
         let groups = member.get("/admin/groups").await.unwrap();
-        assert!(groups.to_string().contains("billing"), "{groups}");
+        assert!(groups.to_string().contains("readers"), "{groups}");
     }
-    for member in members {
-        assert!(!member.is_finished(), "{:?}", member.await);
-        member.abort();
-    }
+    group.until_received(MESSAGES).await;
 }
 
 fn lag(group: &Value) -> Option<u64> {
@@ -127,14 +101,7 @@ async fn from_socket(member: &Node) -> BTreeSet<String> {
     found
 }
 
-async fn from_events(member: &Node) -> BTreeSet<String> {
-    let seen = ReceivedRecords::default();
-    let events = tokio::spawn(by_sse(member.url(), TOPIC, seen.clone()));
-    until("all events", DEADLINE, async || seen.len() >= all().len()).await;
-    events.abort();
-    let positions: BTreeMap<_, _> = seen.positions();
-    positions
-        .into_values()
-        .map(|(_, message)| message)
-        .collect()
+async fn received(subscriber: &Subscriber) -> BTreeSet<String> {
+    let lines = subscriber.lines(MESSAGES).await;
+    lines.into_iter().map(|line| line.text).collect()
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{DEADLINE, hark_ok, leaders};
-use crate::fixtures::{Cluster, Node, Signal};
+use super::leaders;
+use crate::fixtures::{Cluster, Node, Signal, run};
 use crate::until;
 
 /// Longer than the default timeouts of Raft, gossip and the in-sync set.
@@ -14,15 +14,9 @@ const PAUSE: Duration = Duration::from_secs(6);
 /// Starts three nodes, each of which leads one partition of `t`. Returns the cluster and its controller, which is the
 /// highest id and so has no reason to hand over.
 async fn cluster(timeout: Duration) -> (Cluster, usize) {
-    let mut cluster = Cluster::new(3).unwrap().with_failure_timeout(Some(timeout));
-    cluster.introduce();
-    cluster.node(2).options(["--bootstrap"]);
-    cluster.node(2).up().await.unwrap();
-    cluster.up().await.unwrap();
-    hark_ok(
-        &cluster.servers(),
-        &["topic", "create", "t", "--partitions", "3"],
-    );
+    let cluster = Cluster::new(3).with_failure_timeout(timeout);
+    let mut cluster = cluster.started_with_stable_controller().await;
+    run(&cluster.servers(), "topic create t --partitions 3").ok();
     publish_to_all(cluster.node(0)).await;
     let controller = cluster.agreed().await.unwrap();
     (cluster, controller)
@@ -31,7 +25,7 @@ async fn cluster(timeout: Duration) -> (Cluster, usize) {
 async fn publish_to_all(node: &Node) {
     for partition in 0..3 {
         let message = json!({"topic": "t", "partition": partition, "message": "m"});
-        until("a message is accepted", DEADLINE, async || {
+        until("a message is accepted", async || {
             node.post("/publish", Some(message.clone())).await.is_ok()
         })
         .await;
@@ -49,7 +43,7 @@ async fn versions(node: &Node) -> (u64, u64) {
 
 async fn until_failed_over(cluster: &mut Cluster, victim: usize) {
     let other = cluster.node((victim + 1) % 3);
-    until("the node is down and fenced", DEADLINE, async || {
+    until("the node is down and fenced", async || {
         let node = &other.status().await.unwrap().cluster.nodes[victim];
         node.fenced && node.liveness == "down"
     })

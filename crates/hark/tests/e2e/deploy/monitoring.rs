@@ -149,15 +149,11 @@ fn faults_of_real_nodes_raise_their_alerts_and_each_panel_has_figures() {
 /// Starts three nodes whose certificate expires in a week.
 fn cluster(shell: &Shell) -> Cluster {
     shell.ok("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 7 -subj /CN=localhost -keyout key -out cert");
-    let mut cluster = Cluster::new(3).unwrap().with_failure_timeout(None);
-    cluster.introduce();
+
     let [cert, key] = ["cert", "key"].map(|name| shell.path(name).display().to_string());
-    for node in &mut cluster.nodes {
-        node.options(["--tls-cert", &cert, "--tls-key", &key]);
-    }
+    let cluster = Cluster::new(3).with_options(&["--tls-cert", &cert, "--tls-key", &key]);
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    runtime.block_on(cluster.up()).unwrap();
-    cluster
+    runtime.block_on(cluster.started())
 }
 
 fn prometheus(shell: &mut Shell, cluster: &Cluster) -> Process {

@@ -9,13 +9,9 @@ fn the_page_has_its_plots_and_what_users_type_stays_text() {
     let Some(mut shell) = Shell::with(&["chromium"]) else {
         return;
     };
-    shell.set(
-        "HARK_HTTP",
-        format!("127.0.0.1:{}", crate::fixtures::free_port().unwrap()),
-    );
-    shell.set("HARK_SERVER", shell.ok("echo $HARK_HTTP"));
+
     shell.set("MARKUP", MARKUP);
-    let _node = shell.begin("hark serve --peer-address 127.0.0.1:0 >log 2>&1");
+    let _node = shell.begin_node();
     shell.ok(r#"hark ready -t 1m
         hark pub t "message $MARKUP" --key "key $MARKUP"
         hark load t -n 500 -r 1000 --key "$MARKUP" --message "$MARKUP" --log '<b>send.log'

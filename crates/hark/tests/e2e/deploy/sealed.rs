@@ -10,12 +10,7 @@ fn python_and_hark_open_each_others_messages() {
     let Some(mut shell) = shell.and_then(|it| it.probed("Python with cryptography", probe)) else {
         return;
     };
-    shell.set(
-        "HARK_HTTP",
-        format!("127.0.0.1:{}", crate::fixtures::free_port().unwrap()),
-    );
-    shell.set("HARK_SERVER", shell.ok("echo $HARK_HTTP"));
-    let _node = shell.begin("hark serve --peer-address 127.0.0.1:0 >log 2>&1");
+    let _node = shell.begin_node();
     let opened = shell.ok(r#"sealed() { "$ROOT"/target/python/bin/python "$ROOT"/docs/examples/sealed.py "$@"; }
         { hark ready -t 1m; hark key new; hark key new other.key; } >/dev/null
         printf 'from Python' | sealed seal hark.key.pub k | curl -fsS "$HARK_HTTP/topics/t/records?key=k" --data-binary @- >/dev/null

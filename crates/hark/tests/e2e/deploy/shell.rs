@@ -8,7 +8,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use test_support::{has_programs, passes_probe, program, search_path};
 
-use crate::fixtures::Process;
+use crate::fixtures::{Process, free_port};
 
 pub(crate) const HARK: &str = env!("CARGO_BIN_EXE_hark");
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -129,6 +129,14 @@ impl Shell {
     #[track_caller]
     pub(crate) fn until(&self, script: &str) {
         until(script, || Some(self.run(script)).filter(|it| it.code != 0));
+    }
+
+    /// Starts a single node, which later commands find in `$HARK_SERVER`.
+    pub(crate) fn begin_node(&mut self) -> Process {
+        let address = format!("127.0.0.1:{}", free_port().unwrap());
+        self.set("HARK_HTTP", &address);
+        self.set("HARK_SERVER", &address);
+        self.begin("hark serve --peer-address 127.0.0.1:0 >log 2>&1")
     }
 
     /// Starts `hark verify`, and waits for its first acknowledged write.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use super::{examples, processed, root};
-use crate::DEADLINE;
+use crate::fixtures::single;
 use crate::until;
 
 const JOBS: usize = 30;
@@ -16,7 +16,7 @@ async fn the_worker_finishes_every_job() {
     if !test_support::has_programs(&[python.to_str().unwrap()]) {
         return;
     }
-    let (dir, mut node) = crate::fixtures::single(&[], None).await.unwrap();
+    let (dir, mut node) = single(&[]).await;
     let jobs = (0..JOBS).map(|n| n.to_string());
     for message in jobs.chain(["not JSON".to_owned()]) {
         let message = json!({"topic": "jobs", "message": message});
@@ -33,20 +33,17 @@ async fn the_worker_finishes_every_job() {
     let code = example.code.clone();
     example.code = code.replace("    print(job", "    time.sleep(3600); print(job");
     let stuck = example.start(python, &node, dir.path().join("stuck"));
-    until("a job has begun", DEADLINE, async || {
+    until("a job has begun", async || {
         queue(&node).await["leased"] == 1
     })
     .await;
     drop(stuck);
     example.code = code;
     let workers = ["a", "b"].map(|name| example.start(python, &node, dir.path().join(name)));
-    until("the others work", DEADLINE, async || {
-        !processed(&workers).is_empty()
-    })
-    .await;
+    until("the others work", async || !processed(&workers).is_empty()).await;
     node.kill();
     node.up().await.unwrap();
-    until("all jobs have ended", DEADLINE, async || {
+    until("all jobs have ended", async || {
         let queue = queue(&node).await;
         queue["totals"]["acked"] == JOBS && queue["failed"] == 1
     })

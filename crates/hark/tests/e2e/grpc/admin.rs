@@ -3,7 +3,8 @@
 use grpc_api::*;
 use tonic::Code;
 
-use super::{Hark, code_of, commit, follow, member, message, records};
+use super::{Hark, code_of, commit, follow, member, message, records, start};
+use crate::fixtures::single;
 
 fn named(topic: &str) -> TopicRequest {
     let topic = topic.to_owned();
@@ -12,9 +13,7 @@ fn named(topic: &str) -> TopicRequest {
 
 #[tokio::test]
 async fn answers_have_names_placement_and_totals() {
-    let (_dir, node) = crate::fixtures::single(&["--node-name", "A"], None)
-        .await
-        .unwrap();
+    let (_dir, node) = single(&["--node-name", "A"]).await;
     let hark = Hark::of(&node);
     hark.publish(message("t", "first")).await.unwrap();
     let changes = ConfigureTopicRequest {
@@ -44,8 +43,7 @@ async fn answers_have_names_placement_and_totals() {
 
 #[tokio::test]
 async fn topics_are_created_changed_and_deleted() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
-    let hark = Hark::of(&node);
+    let (_dir, node, hark) = start().await;
     let new = CreateTopicRequest {
         name: "t".to_owned(),
         partitions: Some(2),
@@ -114,7 +112,7 @@ async fn topics_are_created_changed_and_deleted() {
 
 #[tokio::test]
 async fn groups_are_described_reset_and_deleted() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
+    let (_dir, node) = single(&[]).await;
     let (hark, group) = (Hark::of(&node), || "g".to_owned());
     hark.publish(message("t", "m")).await.unwrap();
     let (_, cursor) = records(&mut hark.subscribe(follow("t", "earliest")).await, 1).await;
@@ -149,8 +147,7 @@ async fn groups_are_described_reset_and_deleted() {
 
 #[tokio::test]
 async fn bad_subscriptions_get_the_codes_of_http() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
-    let hark = Hark::of(&node);
+    let (_dir, _node, hark) = start().await;
     hark.publish(message("t", "m")).await.unwrap();
     let subscriptions = [
         (follow("", ""), "invalid_topic_name"),
@@ -207,8 +204,7 @@ async fn bad_subscriptions_get_the_codes_of_http() {
 
 #[tokio::test]
 async fn bad_publishes_get_the_codes_of_http_and_write_nothing() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
-    let hark = Hark::of(&node);
+    let (_dir, node, hark) = start().await;
     let publishes = [
         (
             PublishRequest {

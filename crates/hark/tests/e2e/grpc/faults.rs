@@ -7,13 +7,13 @@ use grpc_api::publish_response::Outcome;
 use serde_json::json;
 use tonic::Code;
 
-use super::{DEADLINE, Hark, code_of, create, follow, message, next, number};
+use super::{Hark, code_of, create, follow, message, next, number, start};
 use crate::fixtures::{Cluster, Signal};
 use crate::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_killed_and_nothing_acknowledged_is_lost_or_read_twice() {
-    let mut cluster = Cluster::form(3).await.unwrap();
+    let mut cluster = Cluster::form(3).await;
     create(
         cluster.node(0),
         json!({"name": "t", "replication_factor": 3}),
@@ -22,7 +22,7 @@ async fn a_node_is_killed_and_nothing_acknowledged_is_lost_or_read_twice() {
     let partition = async |cluster: &Cluster| {
         cluster.any().unwrap().get("/replicas/t").await.unwrap()["partitions"][0].clone()
     };
-    until("it has its copies", DEADLINE, async || {
+    until("it has its copies", async || {
         partition(&cluster).await["isr"].as_array().unwrap().len() == 3
     })
     .await;
@@ -51,7 +51,7 @@ async fn a_node_is_killed_and_nothing_acknowledged_is_lost_or_read_twice() {
         cursor = response.unwrap();
     }
 
-    until("another node leads", DEADLINE, async || {
+    until("another node leads", async || {
         other
             .publish(message("t", usize::MAX.to_string()))
             .await
@@ -78,8 +78,7 @@ async fn a_node_is_killed_and_nothing_acknowledged_is_lost_or_read_twice() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopping_node_acknowledges_every_stored_message() {
-    let (_dir, mut node) = crate::fixtures::single(&[], None).await.unwrap();
-    let hark = Hark::of(&node);
+    let (_dir, mut node, hark) = start().await;
     let mut reader = hark.subscribe(follow("quiet", "")).await;
     next(&mut reader).await;
     let endless = tokio_stream::iter((0..).map(|n: usize| message("t", n.to_string())));

@@ -2,7 +2,7 @@
 
 use grpc_api::{Record, SubscribeRequest};
 
-use super::{Hark, commit, follow, member, message, next, records};
+use super::{commit, follow, member, message, next, records, start};
 
 fn topics(records: &[Record]) -> Vec<&str> {
     let mut topics = Vec::from_iter(records.iter().map(|it| it.topic.as_str()));
@@ -12,8 +12,7 @@ fn topics(records: &[Record]) -> Vec<&str> {
 
 #[tokio::test]
 async fn streams_follow_patterns_alone_and_in_a_group() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
-    let hark = Hark::of(&node);
+    let (_dir, _node, hark) = start().await;
     hark.publish(message("t.old", "1")).await.unwrap();
     let list = SubscribeRequest {
         topics: vec!["t.*".to_owned(), "audit".to_owned()],

@@ -14,7 +14,9 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::Code;
 
-use super::{DEADLINE, Hark, code_of, commit, follow, member, message, next, records};
+use super::{Hark, code_of, commit, follow, member, message, next, records, start};
+use crate::DEADLINE;
+use crate::fixtures::single;
 
 const PUBLISH: &str = "POST /hark.v1.Hark/Publish";
 const PUBLISH_STREAM: &str = "POST /hark.v1.Hark/PublishStream";
@@ -75,7 +77,7 @@ async fn data(response: &mut Response<RecvStream>) -> Bytes {
 #[tokio::test]
 async fn malformed_calls_get_the_status_of_the_specification() {
     use Code::{Internal, ResourceExhausted, Unimplemented};
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
+    let (_dir, node) = single(&[]).await;
     let client = RawClient::of(&node).await;
     let request = message("t", "m").encode_to_vec();
     let valid = framed(0, &request);
@@ -147,8 +149,7 @@ async fn malformed_calls_get_the_status_of_the_specification() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thousand_subscriptions_leave_room_for_a_publish() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
-    let hark = Hark::of(&node);
+    let (_dir, _node, hark) = start().await;
     hark.publish(message("t", "first")).await.unwrap();
     let subscribed = join_all((0..1000).map(|_| hark.try_subscribe(follow("t", "1"))));
     let mut streams = Vec::new();
@@ -168,8 +169,7 @@ async fn a_thousand_subscriptions_leave_room_for_a_publish() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn streaming_calls_beyond_the_limit_wait_while_others_end() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
-    let hark = Hark::of(&node);
+    let (_dir, _node, hark) = start().await;
     hark.publish(message("t", "m")).await.unwrap();
     let read_one = async || records(&mut hark.subscribe(follow("t", "earliest")).await, 1).await;
     let all = timeout(DEADLINE, join_all((0..500).map(|_| read_one()))).await;
@@ -180,8 +180,7 @@ async fn streaming_calls_beyond_the_limit_wait_while_others_end() {
 /// invalid, so each is received and decoded, but none is written.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_large_messages_on_one_channel_all_find_memory() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
-    let hark = Hark::of(&node);
+    let (_dir, _node, hark) = start().await;
     let large = message("no topic", vec![0; 900_000]);
     let published = join_all((0..500).map(|_| hark.publish(large.clone())));
     for outcome in timeout(DEADLINE, published).await.unwrap() {
@@ -192,7 +191,7 @@ async fn many_large_messages_on_one_channel_all_find_memory() {
 /// This test is slow: it waits for one full heartbeat interval.
 #[tokio::test]
 async fn idle_streams_send_heartbeats_that_older_programs_can_handle() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
+    let (_dir, node) = single(&[]).await;
     let (hark, client) = (Hark::of(&node), RawClient::of(&node).await);
     hark.publish(message("t", "m")).await.unwrap();
     let (mut plain, mut sender) = client.call(PUBLISH_STREAM, b"", false).await;

@@ -15,10 +15,9 @@ use tonic::transport::Endpoint;
 use tonic::{Code, Status, Streaming};
 
 use super::client::{Hark, code_of, message};
-use super::publish_all;
-use crate::DEADLINE;
+use super::{publish_all, start};
 use crate::login::Secured;
-use crate::until;
+use crate::{DEADLINE, until};
 
 const HOUR_MS: Option<u64> = Some(3_600_000);
 const ACK: Verdict = Verdict::Ack(Ack {});
@@ -92,8 +91,7 @@ async fn records(stream: &mut Streaming<WorkResponse>, count: usize) -> Vec<Leas
 
 #[tokio::test]
 async fn messages_are_taken_answered_listed_and_redriven() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
-    let hark = Hark::of(&node);
+    let (_dir, _node, hark) = start().await;
     publish_all(&hark, ["a", "b", "c"].map(|it| message("t", it)).into()).await;
     let create = CreateQueueRequest {
         name: "g".to_owned(),
@@ -192,8 +190,7 @@ async fn administer(hark: &Hark) {
 
 #[tokio::test]
 async fn a_stream_leases_only_its_credit_and_answers_while_a_take_waits() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
-    let hark = Hark::of(&node);
+    let (_dir, _node, hark) = start().await;
     publish_all(&hark, vec![message("t", "m"); 5]).await;
     let (send, mut responses) = open(&hark).await;
     send.send(work(2, Vec::new())).await.unwrap();
@@ -211,7 +208,7 @@ async fn a_stream_leases_only_its_credit_and_answers_while_a_take_waits() {
 
     send.send(work(u32::MAX, Vec::new())).await.unwrap();
     let rest = records(&mut responses, 3).await;
-    until("a take waits", DEADLINE, async || {
+    until("a take waits", async || {
         describe(&hark).await.waiting_takes == 1
     })
     .await;
@@ -235,13 +232,12 @@ async fn a_stream_leases_only_its_credit_and_answers_while_a_take_waits() {
 
 #[tokio::test]
 async fn acks_with_credit_get_one_response_and_never_wait_for_messages() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
-    let hark = Hark::of(&node);
+    let (_dir, _node, hark) = start().await;
     publish_all(&hark, vec![message("t", "m"); 2]).await;
     let (send, mut responses) = open(&hark).await;
     send.send(work(1, Vec::new())).await.unwrap();
     let mut lease = records(&mut responses, 1).await.remove(0).lease;
-    until("the queue has read ahead", DEADLINE, async || {
+    until("the queue has read ahead", async || {
         describe(&hark).await.ready == 1
     })
     .await;
@@ -264,8 +260,7 @@ async fn acks_with_credit_get_one_response_and_never_wait_for_messages() {
 
 #[tokio::test]
 async fn an_invalid_request_ends_a_stream_after_the_earlier_results() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
-    let hark = Hark::of(&node);
+    let (_dir, _node, hark) = start().await;
     for invalid in [
         WorkRequest {
             group: "other".to_owned(),

@@ -4,13 +4,12 @@ use grpc_api::{
     CancelScheduledRequest, Done, ListScheduledRequest, ListScheduledResponse, PublishRequest,
 };
 
-use super::client::{Hark, message};
-use super::publish_all;
+use super::client::message;
+use super::{publish_all, start};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_are_scheduled_listed_and_cancelled() {
-    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
-    let hark = Hark::of(&node);
+    let (_dir, _node, hark) = start().await;
     let delayed = |id: &str, delay_ms| PublishRequest {
         id: id.to_owned(),
         delay_ms: Some(delay_ms),

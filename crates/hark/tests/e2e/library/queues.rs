@@ -67,7 +67,7 @@ async fn a_worker_gives_each_kind_of_answer() {
 
 #[tokio::test]
 async fn a_worker_keeps_its_leases_when_its_only_configured_node_is_killed() {
-    let mut cluster = fixtures::Cluster::form(3).await.unwrap();
+    let mut cluster = fixtures::Cluster::form(3).await;
     let client = Client::connect(&cluster.node(0).url()).await.unwrap();
     publish(&create(&client, 1).await, 0..20).await;
     let worker = client.worker("t", "q").lease(HOUR);

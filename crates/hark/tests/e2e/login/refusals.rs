@@ -17,8 +17,8 @@ use tokio_tungstenite::tungstenite::Error as SocketError;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
+use super::Secured;
 use super::secured::PASSWORD;
-use super::{DEADLINE, Secured};
 use crate::grpc::{Hark, code_of, message};
 use crate::until;
 
@@ -92,7 +92,7 @@ async fn every_door_gives_the_same_answer() {
         serde_json::from_str(&it.admin("topic describe t --output json").ok()).unwrap();
     let accepted = rows.iter().filter(|(_, expected)| *expected == ACCEPTED);
     assert_eq!(stored["partitions"][0]["end"], 4 * accepted.count());
-    until("a refused certificate is logged", DEADLINE, async || {
+    until("a refused certificate is logged", async || {
         it.all_files().contains("certificate is refused")
     })
     .await;
@@ -132,7 +132,7 @@ async fn check_doors(it: &Secured, credentials: Credentials<'_>, expected: &str)
     let after = before + if is_refused { 3 } else { 0 };
     // The node counts a refused certificate after it has sent the TLS alert.
     let what = format!("each failure of {credentials:?} is counted once");
-    until(&what, DEADLINE, async || it.logins_failed().await == after).await;
+    until(&what, async || it.logins_failed().await == after).await;
 }
 
 fn issue(it: &Secured, dir: &str, authority: &Authority, user: &str, years: (i32, i32)) {

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use peer::pki::{Authority, CertHolder, ClientPortHolder};
 
-use super::secured::{PASSWORD, Run, run};
-use super::{DEADLINE, Secured};
-use crate::fixtures::Process;
+use super::Secured;
+use super::secured::PASSWORD;
+use crate::fixtures::{Process, Run, http, run};
 use crate::until;
 
 const SERVER: &str = "pki/server-node.example";
@@ -26,12 +26,7 @@ impl Reader {
 
     async fn prints(&self, text: &str) {
         let has = async || fs::read_to_string(&self.printed).unwrap().contains(text);
-        until(
-            &format!("{} has '{text}'", self.printed.display()),
-            DEADLINE,
-            has,
-        )
-        .await;
+        until(&format!("{} has '{text}'", self.printed.display()), has).await;
     }
 }
 
@@ -64,7 +59,7 @@ async fn a_server_certificate_is_short_enough_for_apple_and_can_be_renewed() {
         ]
     );
     let has_loaded = async || it.all_files().contains("loaded the changed files");
-    until("the node uses it", DEADLINE, has_loaded).await;
+    until("the node uses it", has_loaded).await;
     it.hark("status").ok();
     it.hark("init --dir pki --hosts more.example --renew")
         .fails(1, "to renew");
@@ -197,7 +192,7 @@ async fn an_expired_certificate_for_other_nodes_is_in_the_status_and_the_metrics
         matches!(&warnings[..], [only] if only.starts_with(expected)),
         "{warnings:?}"
     );
-    let http = hark_client::plain_http().build().unwrap();
+    let http = http();
     let metrics = http.get(other.node.url() + "/metrics").send().await;
     let metrics = metrics.unwrap().text().await.unwrap();
     assert!(metrics.contains("hark_tls_certificate_expiry_timestamp_seconds 978307200\n"));

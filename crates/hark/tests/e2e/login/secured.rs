@@ -1,13 +1,10 @@
 //! A node with certificates from `hark init`, and helpers to run commands against it.
 
-use std::io::Write as _;
 use std::path::Path;
-use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
-use super::DEADLINE;
-use crate::fixtures::Node;
+use crate::fixtures::{Node, Run, run};
 use crate::until;
 
 pub(crate) const PASSWORD: &str = "correct horse";
@@ -17,16 +14,11 @@ pub(crate) struct Secured {
     dir: TempDir,
 }
 
-pub(crate) struct Run {
-    pub(crate) command: Command,
-    input: String,
-}
-
 impl Secured {
     /// Starts a node without users, and issues client certificates for alice and bob.
     pub(crate) async fn start(options: &[&str]) -> Self {
         let dir = test_support::memory_dir().unwrap();
-        let node = crate::fixtures::node(&dir.path().join("node")).unwrap();
+        let node = crate::fixtures::node(&dir.path().join("node"));
         let mut it = Self { node, dir };
         it.hark("init --hosts node.example --users alice,bob --dir pki")
             .ok();
@@ -43,7 +35,7 @@ impl Secured {
         ]);
         it.node.options(options.iter().copied());
         it.node.start().unwrap();
-        until("the node serves", DEADLINE, async || {
+        until("the node serves", async || {
             it.node.printed().contains("listens on")
         })
         .await;
@@ -109,58 +101,5 @@ fn text_below(path: &Path) -> String {
             String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned()
         }
         Err(_) => String::new(),
-    }
-}
-
-pub(crate) fn run(server: &str, words: &str) -> Run {
-    let mut command = crate::fixtures::command();
-    command.env("HARK_SERVER", server).args(words.split(' '));
-    let input = String::new();
-    Run { command, input }
-}
-
-impl Run {
-    pub(crate) fn env(mut self, name: &str, value: &str) -> Self {
-        self.command.env(name, value);
-        self
-    }
-
-    pub(crate) fn login(self, user: &str, password: &str) -> Self {
-        self.env("HARK_USER", user).env("HARK_PASSWORD", password)
-    }
-
-    pub(crate) fn input(self, text: &str) -> Self {
-        let input = text.to_owned();
-        Self { input, ..self }
-    }
-
-    pub(crate) fn output(mut self) -> (i32, String, String) {
-        let command = self.command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
-        // A command that exits early closes the pipe; its output explains why.
-        drop(child.stdin.take().unwrap().write_all(self.input.as_bytes()));
-        let ended = child.wait_with_output().unwrap();
-        let text = |bytes| String::from_utf8(bytes).unwrap();
-        (
-            ended.status.code().unwrap(),
-            text(ended.stdout),
-            text(ended.stderr),
-        )
-    }
-
-    #[track_caller]
-    pub(crate) fn ok(self) -> String {
-        let (code, printed, warned) = self.output();
-        assert_eq!(code, 0, "{warned}");
-        printed
-    }
-
-    #[track_caller]
-    pub(crate) fn fails(self, expected: i32, text: &str) {
-        let (code, _, warned) = self.output();
-        assert!(
-            code == expected && warned.contains(text),
-            "{code}: {warned}"
-        );
     }
 }

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 
 use super::secured::PASSWORD;
-use super::{DEADLINE, Secured, publish};
+use super::{Secured, publish};
 use crate::until;
 
 #[tokio::test]
@@ -60,7 +60,7 @@ async fn only_a_trusted_proxy_names_the_client() {
         assert_eq!(ask(host).send().await.unwrap().status(), status);
         let wrong = ask(host).basic_auth("alice", Some("wrong")).send().await;
         assert_eq!(wrong.unwrap().status(), 401);
-        until(logged, DEADLINE, async || {
+        until(logged, async || {
             it.all_files().contains(&format!("client={logged} "))
         })
         .await;

@@ -1,29 +1,25 @@
 //! A node that was down when a token was revoked.
 
-use super::DEADLINE;
-use super::secured::{PASSWORD, run};
-use crate::fixtures::Cluster;
-use crate::until;
+use super::secured::PASSWORD;
+use crate::fixtures::{Cluster, http, run};
+use crate::{DEADLINE, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_node_refuses_a_token_that_was_revoked_meanwhile() {
-    let mut cluster = Cluster::form(3).await.unwrap();
+    let mut cluster = Cluster::form(3).await;
     let (url, returning) = (cluster.nodes[1].url(), cluster.nodes[0].url());
     run(&url, "user add root --admin --password-file -")
         .input(PASSWORD)
         .ok();
     let root = |words: &str| run(&url, words).login("root", PASSWORD).ok();
-    let http = hark_client::plain_http().build().unwrap();
+    let http = http();
     let status = async |token: &str| {
         let request = http.get(format!("{returning}/topics")).bearer_auth(token);
         request.send().await.map_or(0, |it| it.status().as_u16())
     };
     for _ in 0..3 {
         let token = root("token add ci");
-        until("it works", DEADLINE, async || {
-            status(token.trim()).await == 200
-        })
-        .await;
+        until("it works", async || status(token.trim()).await == 200).await;
         cluster.node(0).stop().await.unwrap();
         root("token revoke ci");
         cluster.node(0).start().unwrap();

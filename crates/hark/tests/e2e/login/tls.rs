@@ -8,8 +8,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::secured::run;
-use super::{DEADLINE, Secured};
+use super::Secured;
+use crate::fixtures::run;
 use crate::until;
 
 async fn connect(it: &Secured) -> TlsStream<TcpStream> {
@@ -25,7 +25,7 @@ async fn connect(it: &Secured) -> TlsStream<TcpStream> {
 
 async fn polls_waiting(it: &Secured, count: u64) {
     let waiting = async || it.node.status().await.unwrap().counters.polls_waiting == count;
-    until("so many polls wait", DEADLINE, waiting).await;
+    until("so many polls wait", waiting).await;
 }
 
 #[tokio::test]
@@ -42,13 +42,13 @@ async fn new_certificates_are_used_without_a_restart() {
         std::fs::rename(from, to).unwrap();
     };
     replace("server.crt");
-    until("it sees half of them", DEADLINE, async || {
+    until("it sees half of them", async || {
         it.all_files().contains("keeping the old ones")
     })
     .await;
     it.hark("status").ok();
     replace("server.key");
-    until("it has both", DEADLINE, async || by_next().output().0 == 0).await;
+    until("it has both", async || by_next().output().0 == 0).await;
 
     open.write_all(b"GET /healthz HTTP/1.0\r\n\r\n")
         .await
