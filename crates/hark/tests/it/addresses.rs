@@ -5,9 +5,8 @@ use std::net::{TcpListener, UdpSocket};
 use std::process::Command;
 
 use serde_json::Value;
-use test_support::eventually;
 
-use crate::support::{Node, Running, TIMEOUT, hark, node, run};
+use crate::support::{Node, Running, hark, node, run, until};
 
 #[derive(Debug, Clone, Copy)]
 enum Source {
@@ -45,24 +44,24 @@ fn every_address_may_have_a_host_name() {
     }
     for source in [Source::Options, Source::Environment, Source::File] {
         let dir = test_support::memory_dir().unwrap();
-        let command = |args: &[&str], table, settings: &[(&str, &str)]| {
+        let command = |args: &str, table, settings: &[(&str, &str)]| {
             let mut command = hark(args);
             command.args(["--output", "json"]).current_dir(dir.path());
             with(source, command, table, settings)
         };
-        let mut discovery = command(&["discovery"], "serve", &[]);
+        let mut discovery = command("discovery", "serve", &[]);
         let discovery = Running::start(match source {
             Source::Options => discovery.args(["--listen", "localhost:0"]),
             _ => discovery.env("HARK_DISCOVERY_LISTEN", "localhost:0"),
         });
-        eventually("it listens", TIMEOUT, || !discovery.lines().is_empty());
+        until("it listens", || !discovery.lines().is_empty());
         let listening: Value = serde_json::from_str(&discovery.lines()[0]).unwrap();
         let url = format!("http://{}", named(&listening["address"]));
 
         let own = [("http", "localhost:0"), ("peer-address", "localhost:0")];
         let serve = |data, more: &[(&str, &str)]| {
             let settings = [&own, more].concat();
-            Node::spawn(command(&["serve", "--data", data], "serve", &settings))
+            Node::spawn(command(&format!("serve --data {data}"), "serve", &settings))
         };
         let first = serve("first", &[]);
         let (http, peer) = (
@@ -79,8 +78,8 @@ fn every_address_may_have_a_host_name() {
         assert_eq!(second.banner["cluster"], first.banner["cluster"]);
         assert_eq!(first.banner["peer"], peer);
 
-        run(&mut command(&["ready"], "serve", &[("http", &http)])).exits(0);
-        let status = run(&mut command(&["status"], "client", &[("server", &http)])).exits(0);
+        run(&mut command("ready", "serve", &[("http", &http)])).exits(0);
+        let status = run(&mut command("status", "client", &[("server", &http)])).exits(0);
         status.prints(&format!("\"{http}\""));
     }
 }
@@ -114,7 +113,7 @@ fn systemd_retries_an_unavailable_address_but_not_invalid_settings() {
         ("HARK_CLUSTER_DIR", "/nowhere", 78, "cluster-dir"),
     ];
     for (variable, value, code, cause) in cases {
-        for args in [&["serve", "--check"][..], &["serve"]] {
+        for args in ["serve --check", "serve"] {
             let data = test_support::memory_dir().unwrap();
             let mut serve = hark(args);
             serve.env("HARK_DATA", data.path());
@@ -131,7 +130,7 @@ fn settings_are_checked_beside_a_running_node() {
     let check = |variable: &str, value: &str| {
         let mut check = hark(&["serve", "--check", &node.pid().to_string()]);
         check.env("HARK_DATA", dir.path().join("data"));
-        check.env("HARK_HTTP", node.banner["address"].as_str().unwrap());
+        check.env("HARK_HTTP", node.address());
         run(check.env(variable, value))
     };
     check("HARK_RETENTION", "1d").exits(0).prints("valid");

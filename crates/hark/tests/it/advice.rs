@@ -16,7 +16,7 @@ use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
-use crate::support::{Answer, Node, hark, run};
+use crate::support::{Answer, FAILURE_TIMEOUT, Node, hark, run};
 
 struct Shell {
     directory: TempDir,
@@ -26,7 +26,7 @@ struct Shell {
 impl Shell {
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let program = hark(&[]).get_program().to_owned();
+        let program = hark("").get_program().to_owned();
         symlink(program, directory.path().join("hark")).unwrap();
         Self {
             directory,
@@ -49,7 +49,7 @@ impl Shell {
     fn command(&self, line: &str) -> Command {
         let mut shell = Command::new("sh");
         // Ignore the developer's own settings.
-        for (name, value) in hark(&[]).get_envs() {
+        for (name, value) in hark("").get_envs() {
             match value {
                 Some(value) => shell.env(name, value),
                 None => shell.env_remove(name),
@@ -70,12 +70,12 @@ impl Shell {
 
     fn node(&self, line: &str) -> Node {
         let mut command = self.command(&format!("exec {line}"));
-        command.envs([("HARK_OUTPUT", "json"), crate::support::FAILURE_TIMEOUT]);
+        command.envs([("HARK_OUTPUT", "json"), FAILURE_TIMEOUT]);
         Node::spawn(command)
     }
 
     fn starts(&self, line: &str) {
-        stop(self.node(line));
+        self.node(line).stop();
     }
 
     fn ok(&self, line: &str) -> String {
@@ -117,11 +117,6 @@ fn http_as(host: &str, url: &str, method: &str, target: &str, body: &[u8]) -> St
         .write_all(&[head.as_bytes(), body].concat())
         .unwrap();
     read_to_string(&mut connection).unwrap()
-}
-
-fn stop(node: Node) {
-    node.signal("TERM");
-    assert_eq!(node.wait().0, Some(0));
 }
 
 fn serve(data: &str) -> String {

@@ -41,12 +41,12 @@ fn the_program_runs_with_a_preloaded_library() {
     compile.args(["-shared", "-fPIC", "preload.c", "-o"]);
     run(compile.arg(&library).current_dir(&dir)).exits(0);
 
-    let version = run(hark(&["--version"]).env("LD_PRELOAD", &library)).exits(0);
+    let version = run(hark("--version").env("LD_PRELOAD", &library)).exits(0);
     version.warns("preloaded");
 
-    let mut serve = hark(&SERVE.split(' ').collect::<Vec<_>>());
+    let mut serve = hark(SERVE);
     serve.env("LD_PRELOAD", &library).current_dir(&dir);
-    Node::spawn(serve).ok(&["pub", "news", "hello"]);
+    Node::spawn(serve).ok("pub news hello");
 }
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -62,7 +62,7 @@ fn a_node_with_limited_memory_uses_one_arena_unless_the_operator_decides() {
         serve.args(["-c", &script, env!("CARGO_BIN_EXE_hark")]);
         serve.current_dir(&dir);
         let node = Node::spawn(serve);
-        node.ok(&["pub", "news", "hello"]);
+        node.ok("pub news hello");
 
         let pid = fs::read_to_string(dir.path().join("pid")).unwrap();
         let environment = fs::read(format!("/proc/{}/environ", pid.trim())).unwrap();

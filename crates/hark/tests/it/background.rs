@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::support::{Node, run};
+use crate::support::{Node, Signal, run};
 
 fn in_background(directory: &Path, words: &str) -> Command {
     let mut shell = Command::new("/bin/sh");
@@ -20,17 +20,17 @@ fn in_background(directory: &Path, words: &str) -> Command {
 fn a_node_survives_a_hangup_and_stops_on_request() {
     let directory = tempfile::tempdir().unwrap();
     let hark = |words: &str| in_background(directory.path(), words);
-    for stop in ["TERM", "INT"] {
+    for (signal, stop) in [(Signal::TERM, "TERM"), (Signal::INT, "INT")] {
         let serve = "--output json serve --http 127.0.0.1:0 --peer-address 127.0.0.1:0";
         let node = Node::spawn(hark(serve));
         let client = |words: &str| run(&mut hark(&format!("--server {} {words}", node.url)));
-        node.signal("HUP");
-        node.signal("QUIT");
+        node.signal(Signal::HUP);
+        node.signal(Signal::QUIT);
         client(&format!("pub news {stop}")).exits(0);
         client("sub news --from earliest --until end")
             .exits(0)
             .prints(stop);
-        node.signal(stop);
+        node.signal(signal);
         assert_eq!(node.wait().0, Some(0), "{stop}");
     }
 }

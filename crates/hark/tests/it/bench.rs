@@ -6,21 +6,13 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::reading::until;
-use crate::support::{Process, hark, run, signal, unreachable_url};
+use crate::support::{Process, Signal, hark, run, signal, unreachable_url, until};
 
-fn measured(args: &[&str]) -> Vec<(String, f64)> {
+fn measured(args: &str) -> Vec<(String, f64)> {
     let directory = tempfile::tempdir().unwrap();
     let json = directory.path().join("results.json");
-    let mut command = hark(&["bench"]);
-    command.args(args).args(["--limits-for", "20ms"]);
-    command
-        .arg("--dir")
-        .arg(directory.path())
-        .arg("--json")
-        .arg(&json);
-    let answer = run(&mut command);
-    assert_eq!(answer.code, Some(0), "{args:?}: {answer:?}");
+    let mut command = hark(&format!("bench {args} --limits-for 20ms --json"));
+    run(command.arg(&json).arg("--dir").arg(directory.path())).exits(0);
     let left: Vec<_> = fs::read_dir(directory.path()).unwrap().collect();
     assert_eq!(left.len(), 1, "only the results stay: {left:?}");
     let report: Value = serde_json::from_slice(&fs::read(json).unwrap()).unwrap();
@@ -39,7 +31,7 @@ fn measured(args: &[&str]) -> Vec<(String, f64)> {
 #[test]
 fn a_server_from_the_environment_is_ignored() {
     let directory = tempfile::tempdir().unwrap();
-    let mut command = hark(&["bench", "http", "--bytes", "1MB", "--limits-for", "20ms"]);
+    let mut command = hark("bench http --bytes 1MB --limits-for 20ms");
     command.env("HARK_SERVER", unreachable_url());
     let answer = run(command.arg("--dir").arg(directory.path())).exits(0);
     answer.warns("from HARK_SERVER");
@@ -57,79 +49,53 @@ fn a_server_that_would_not_be_measured_is_refused() {
         ("http --server https://127.0.0.1:1", 78, "without TLS"),
         ("http --server 127.0.0.1:1,127.0.0.1:2", 78, "one node"),
     ] {
-        run(hark(&["bench"]).args(line.split(' ')))
-            .exits(code)
-            .warns(cause);
+        let answer = run(&mut hark(&format!("bench {line}")));
+        answer.exits(code).warns(cause);
     }
 }
 
 #[test]
 fn empty_workloads_are_rejected() {
-    let cases: [&[&str]; 6] = [
-        &["produce", "--partitions", "0"],
-        &["produce", "--bytes", "0"],
-        &["latency", "--count", "0"],
-        &["idle", "--rounds", "0"],
-        &["partitions", "--records", "0"],
-        &["disk", "--limits-for", "0"],
+    let cases = [
+        "produce --partitions 0",
+        "produce --bytes 0",
+        "latency --count 0",
+        "idle --rounds 0",
+        "partitions --records 0",
+        "disk --limits-for 0",
     ];
     for args in cases {
-        let answer = run(hark(&["bench"]).args(args));
-        assert_eq!(answer.code, Some(2), "{args:?}: {answer:?}");
-        assert!(answer.stderr.contains(args[1]), "{args:?}: {answer:?}");
+        let answer = run(&mut hark(&format!("bench {args}"))).exits(2);
+        answer.warns(args.split(' ').nth(1).unwrap());
     }
 }
 
 #[test]
 fn every_measurement_gives_results_beside_the_limits_of_the_machine() {
-    let cases: [(&[&str], &str); 13] = [
-        (&["disk"], "machine: memory copy"),
+    let cases = [
+        ("disk", "machine: memory copy"),
+        ("produce --bytes 4MB --partitions 3", "its slowest tenth"),
+        ("consume --bytes 4MB --bursts 2", "read the tail"),
+        ("partitions --bytes 1MB --many 20", "to 20 partition(s)"),
+        ("http --bytes 4MB", "publish NDJSON over HTTP"),
+        ("latency --count 20", "publish over HTTP, p99"),
         (
-            &["produce", "--bytes", "4MB", "--partitions", "3"],
-            "its slowest tenth",
-        ),
-        (
-            &["consume", "--bytes", "4MB", "--bursts", "2"],
-            "read the tail",
-        ),
-        (
-            &["partitions", "--bytes", "1MB", "--many", "20"],
-            "to 20 partition(s)",
-        ),
-        (&["http", "--bytes", "4MB"], "publish NDJSON over HTTP"),
-        (&["latency", "--count", "20"], "publish over HTTP, p99"),
-        (
-            &["latency", "--count=200", "--every=1ms", "--beside=1MB"],
+            "latency --count=200 --every=1ms --beside=1MB",
             "another client, to another topic",
         ),
         (
-            &[
-                "latency",
-                "--count=20",
-                "--nodes=2",
-                "--mode=gossip",
-                "--store=sqlite",
-                "--delivery",
-            ],
+            "latency --count=20 --nodes=2 --mode=gossip --store=sqlite --delivery",
             "publish to delivery, p99",
         ),
+        ("idle --count 30 --rounds 2", "one publish reaches all, p99"),
+        ("start --bytes 4MB --unsettled 2MB", "after a kill"),
         (
-            &["idle", "--count", "30", "--rounds", "2"],
-            "one publish reaches all, p99",
-        ),
-        (
-            &["start", "--bytes", "4MB", "--unsettled", "2MB"],
-            "after a kill",
-        ),
-        (
-            &[
-                "cluster", "--nodes", "1", "--topics", "20", "--rounds", "1", "--idle", "200ms",
-            ],
+            "cluster --nodes 1 --topics 20 --rounds 1 --idle 200ms",
             "16 at a time",
         ),
-        (&["failover", "--rounds", "1"], "leader killed"),
+        ("failover --rounds 1", "leader killed"),
         (
-            &["grow", "--nodes", "2", "--topics", "5", "--bytes", "10MB"],
+            "grow --nodes 2 --topics 5 --bytes 10MB",
             "until 5 topics have all copies in sync",
         ),
     ];
@@ -162,44 +128,39 @@ fn holds(directory: &Path, name: &str) -> bool {
 #[test]
 fn a_measurement_that_is_ended_leaves_no_nodes_and_no_data() {
     // Each case: the arguments, a file that exists once the benchmark runs, and the number of processes.
-    let cases: [(&[&str], &str, usize); 3] = [
-        (&["disk", "--limits-for=1h"], "limit", 1),
+    let cases = [
+        ("disk --limits-for=1h", "limit", 1),
         (
-            &["produce", "--bytes=1000GB", "--limits-for=20ms"],
+            "produce --bytes=1000GB --limits-for=20ms",
             "00000000.journal",
             1,
         ),
         (
-            &[
-                "latency",
-                "--count=1000000",
-                "--nodes=2",
-                "--limits-for=20ms",
-            ],
+            "latency --count=1000000 --nodes=2 --limits-for=20ms",
             "journal",
             3,
         ),
     ];
     for (args, file, processes) in cases {
-        for name in ["INT", "TERM", "HUP"] {
+        for stop in [Signal::INT, Signal::TERM, Signal::HUP] {
             let directory = tempfile::tempdir().unwrap();
-            let mut command = hark(&["bench"]);
-            command.args(args).arg("--dir").arg(directory.path());
+            let mut command = hark(&format!("bench {args}"));
+            command.arg("--dir").arg(directory.path());
             let bench = Process(command.stderr(Stdio::null()).spawn().unwrap());
             until("it measures", || {
                 holds(directory.path(), file) && processes_with(directory.path()) == processes
             });
-            signal(&bench.0, name);
+            signal(&bench.0, stop);
             until("all have ended", || processes_with(directory.path()) == 0);
             let left = fs::read_dir(directory.path()).unwrap().count();
-            assert_eq!(left, 0, "{args:?}, {name}");
+            assert_eq!(left, 0, "{args}, {stop:?}");
         }
     }
 }
 
 #[test]
 fn a_file_for_results_that_cannot_be_written_is_refused_before_measuring() {
-    let mut command = hark(&["bench", "disk", "--limits-for=1h", "--json=no/such.json"]);
+    let mut command = hark("bench disk --limits-for=1h --json=no/such.json");
     let answer = run(&mut command).exits(78);
     answer.warns("no/such.json: no such directory");
 }

@@ -2,77 +2,57 @@
 
 use serde_json::Value;
 
-use crate::support::{Node, node, run, run_with_input};
+use crate::support::{Node, node, piped, run, run_with_input, unreachable_url};
 
 #[test]
 fn topics_are_made_shown_changed_and_deleted() {
     let (_data, node) = node();
-    node.ok(&[
-        "topic",
-        "create",
-        "orders",
-        "--partitions",
-        "3",
-        "--retention",
-        "7d",
-    ]);
-    let topic = node.json(&["topic", "describe", "orders"]);
+    node.ok("topic create orders --partitions 3 --retention 7d");
+    let topic = node.json("topic describe orders");
     assert_eq!(topic["partitions"].as_array().unwrap().len(), 3);
     assert_eq!(topic["config"]["retention_ms"], 604_800_000);
 
-    let shown = node.ok(&["topic", "config", "orders", "--segment-bytes", "1MiB"]);
+    let shown = node.ok("topic config orders --segment-bytes 1MiB");
     assert!(shown.contains("segment-bytes      1.00 MiB"), "{shown}");
     assert!(shown.contains("retention          7d"), "{shown}");
-    let shown = node.ok(&["topic", "config", "orders", "--retention", "default"]);
+    let shown = node.ok("topic config orders --retention default");
     assert!(
         shown.contains("retention          no limit (default)"),
         "{shown}"
     );
 
-    let shown = node.ok(&["topic", "config", "orders", "--cleanup", "compact"]);
+    let shown = node.ok("topic config orders --cleanup compact");
     assert!(shown.contains("cleanup            compact"), "{shown}");
 
-    let list = node.ok(&["topic", "list"]);
+    let list = node.ok("topic list");
     assert!(
         list.starts_with("TOPIC") && list.contains("orders"),
         "{list}"
     );
     for (text, total) in [("RDER", 1), ("other", 0)] {
-        let list = node.json(&["topic", "list", "--contains", text]);
+        let list = node.json(&format!("topic list --contains {text}"));
         assert_eq!(list["total"], total);
     }
-    node.ok(&["topic", "delete", "orders", "--yes"]);
-    assert_eq!(
-        node.json(&["topic", "list"])["topics"],
-        Value::Array(vec![])
-    );
+    node.ok("topic delete orders --yes");
+    assert_eq!(node.json("topic list")["topics"], Value::Array(vec![]));
 }
 
 #[test]
 fn what_does_not_exist_ends_with_4_and_a_conflict_with_5() {
     let (_data, node) = node();
-    node.ok(&["topic", "create", "there"]);
-    let cases: [(&[&str], i32, &str); 7] = [
-        (&["topic", "describe", "gone"], 4, "unknown_topic"),
-        (&["topic", "delete", "gone", "--yes"], 4, "unknown_topic"),
-        (&["topic", "config", "gone"], 4, "unknown_topic"),
-        (&["group", "describe", "gone"], 4, "unknown_group"),
-        (
-            &["pub", "there", "m", "--partition", "7"],
-            4,
-            "unknown_partition",
-        ),
-        (&["topic", "create", "there"], 5, "topic_exists"),
-        (
-            &["topic", "create", "t", "--partitions", "0"],
-            5,
-            "invalid_partitions",
-        ),
+    node.ok("topic create there");
+    let cases = [
+        ("topic describe gone", 4, "unknown_topic"),
+        ("topic delete gone --yes", 4, "unknown_topic"),
+        ("topic config gone", 4, "unknown_topic"),
+        ("group describe gone", 4, "unknown_group"),
+        ("pub there m --partition 7", 4, "unknown_partition"),
+        ("topic create there", 5, "topic_exists"),
+        ("topic create t --partitions 0", 5, "invalid_partitions"),
     ];
     for (args, code, name) in cases {
-        let answer = run(&mut node.hark(args));
-        assert_eq!(answer.code, Some(code), "{args:?}: {answer:?}");
-        assert!(answer.stderr.contains(name), "{args:?}: {answer:?}");
+        let answer = node.run(args).exits(code);
+        answer.warns(name);
         assert_eq!(answer.stdout, "", "{args:?}");
     }
 }
@@ -80,15 +60,10 @@ fn what_does_not_exist_ends_with_4_and_a_conflict_with_5() {
 #[test]
 fn one_message_goes_in_and_comes_out() {
     let (_data, node) = node();
-    let receipt = node.ok(&[
-        "pub", "t", "hello", "--key", "k", "-H", "a=1", "-H", "b=x=y",
-    ]);
+    let receipt = node.ok("pub t hello --key k -H a=1 -H b=x=y");
     assert_eq!(receipt, "published to t, partition 0, offset 0\n");
-    assert_eq!(
-        node.ok(&["sub", "t", "--from", "earliest", "-n", "1"]),
-        "hello\n"
-    );
-    let json = node.ok(&["sub", "t", "--from", "0", "-n", "1", "--json"]);
+    assert_eq!(node.ok("sub t --from earliest -n 1"), "hello\n");
+    let json = node.ok("sub t --from 0 -n 1 --json");
     let record: Value = serde_json::from_str(&json).unwrap();
     assert_eq!(record["message"], "hello");
     assert_eq!(record["key"], "k");
@@ -98,32 +73,29 @@ fn one_message_goes_in_and_comes_out() {
 #[test]
 fn the_newest_message_is_shown_of_all_or_of_a_key() {
     let (_data, node) = node();
-    node.ok(&["topic", "create", "t"]);
+    node.ok("topic create t");
     for (key, message) in [("a b&c", "1"), ("a b&c", "2"), ("d", "3")] {
         node.ok(&["pub", "t", message, "--key", key]);
     }
-    assert_eq!(node.ok(&["last", "t"]), "3\n");
+    assert_eq!(node.ok("last t"), "3\n");
     assert_eq!(node.ok(&["last", "t", "--key", "a b&c"]), "2\n");
-    let json = node.json(&["last", "t", "--key", "d"]);
+    let json = node.json("last t --key d");
     assert_eq!((&json["message"], &json["key"]), (&"3".into(), &"d".into()));
-    let answer = run(&mut node.hark(&["last", "t", "--key", "e"])).exits(4);
+    let answer = node.run("last t --key e").exits(4);
     answer.warns("no message with the key 'e'");
 }
 
 #[test]
 fn a_number_below_zero_is_a_message() {
     let (_data, node) = node();
-    node.ok(&["pub", "t", "-5"]);
-    assert_eq!(
-        node.ok(&["sub", "t", "--from", "earliest", "-n", "1"]),
-        "-5\n"
-    );
+    node.ok("pub t -5");
+    assert_eq!(node.ok("sub t --from earliest -n 1"), "-5\n");
 }
 
 #[test]
 fn lines_go_in_and_come_out_in_order_per_key() {
     let (data, node) = node();
-    node.ok(&["topic", "create", "lines", "--partitions", "4"]);
+    node.ok("topic create lines --partitions 4");
     let input: String = (0..5000)
         .map(|n| format!("key{}\tline {n}\n", n % 7))
         .collect();
@@ -140,19 +112,9 @@ fn lines_go_in_and_come_out_in_order_per_key() {
         "{acks}"
     );
 
-    let read = [
-        "sub",
-        "lines",
-        "--from",
-        "earliest",
-        "-n",
-        "5000",
-        "--key-separator",
-        "\\t",
-    ];
-    for group in [None, Some("readers")] {
-        let with_group = group.map_or(vec![], |group| vec!["--group", group]);
-        let output = node.ok(&[&read[..], &with_group].concat());
+    for group in ["", "--group readers"] {
+        let read = "sub lines --from earliest -n 5000 --key-separator \\t";
+        let output = node.ok(&format!("{read} {group}"));
         assert_eq!(by_key(&output), by_key(&input), "{group:?}");
     }
 }
@@ -169,12 +131,12 @@ fn by_key(text: &str) -> std::collections::BTreeMap<&str, Vec<&str>> {
 #[test]
 fn a_rejected_line_is_named_and_earlier_lines_are_stored() {
     let (_data, node) = node();
-    let mut publish = node.hark(&["pub", "t", "--key-separator", ":"]);
+    let mut publish = node.hark("pub t --key-separator :");
     let answer = run_with_input(&mut publish, "a:1\nb:2\nnothing\nc:3\n").exits(5);
     answer.warns("line 3");
     assert!(answer.stdout.starts_with("published 2 lines"), "{answer:?}");
 
-    let mut publish = node.hark(&["pub", "t"]);
+    let mut publish = node.hark("pub t");
     let large = "x".repeat(2 << 20);
     let answer = run_with_input(&mut publish, &format!("small\n{large}\nsmall\n")).exits(5);
     assert!(answer.stderr.contains("line 2"), "{}", answer.stderr);
@@ -186,7 +148,7 @@ fn a_failed_publish_lists_the_missing_lines() {
     let (_data, node) = node();
     let large = "x".repeat(2 << 20);
     let input = format!("six by\n{large}\nthree\nfour\n");
-    let mut publish = node.hark(&["pub", "t", "--output", "json"]);
+    let mut publish = node.hark("pub t --output json");
     let answer = run_with_input(&mut publish, &input);
     assert_eq!(answer.code, Some(5), "{}", answer.stderr);
     let summary: Value = serde_json::from_str(&answer.stdout).unwrap();
@@ -194,7 +156,7 @@ fn a_failed_publish_lists_the_missing_lines() {
         "uncertain": 0, "uncertain_lines": [], "missing": 3, "missing_lines": [[2, 4]]});
     assert_eq!(summary, expected);
 
-    let answer = run_with_input(&mut node.hark(&["pub", "t"]), &input);
+    let answer = node.run_with_input("pub t", &input);
     let printed = answer.stdout.lines().collect::<Vec<_>>();
     assert!(
         printed[0].starts_with("published 1 line (6 B) to t"),
@@ -210,13 +172,13 @@ fn a_file_is_one_message() {
     let text = "\u{feff}one\r\ntwo\r\n";
     std::fs::write(&path, text).unwrap();
     node.ok(&["pub", "t", "--file", path.to_str().unwrap(), "--key", "k"]);
-    run_with_input(&mut node.hark(&["pub", "t", "--file", "-"]), text).exits(0);
+    node.run_with_input("pub t --file -", text).exits(0);
     for from in ["0", "1"] {
-        let json = node.ok(&["sub", "t", "--from", from, "-n", "1", "--json"]);
+        let json = node.ok(&format!("sub t --from {from} -n 1 --json"));
         let record: Value = serde_json::from_str(&json).unwrap();
         assert_eq!(record["message"], text);
     }
-    let answer = run(&mut node.hark(&["pub", "t", "--file", "/nowhere/message"])).exits(1);
+    let answer = node.run("pub t --file /nowhere/message").exits(1);
     answer.warns("/nowhere/message");
 }
 
@@ -232,8 +194,8 @@ fn a_message_of_one_mebibyte_fits() {
 #[test]
 fn a_message_larger_than_the_topic_takes_is_refused() {
     let (_data, node) = node();
-    node.ok(&["topic", "create", "t", "--max-message-bytes", "200B"]);
-    let answer = run(&mut node.hark(&["pub", "t", &"x".repeat(200)])).exits(5);
+    node.ok("topic create t --max-message-bytes 200B");
+    let answer = node.run(&["pub", "t", &"x".repeat(200)]).exits(5);
     answer.warns("message_too_large");
     node.ok(&["pub", "t", &"x".repeat(100)]);
 }
@@ -241,9 +203,9 @@ fn a_message_larger_than_the_topic_takes_is_refused() {
 #[test]
 fn an_unknown_topic_is_not_made_where_that_is_switched_off() {
     let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), &["--no-auto-create-topics"]);
-    for args in [&["pub", "t", "m"][..], &["pub", "t"]] {
-        let answer = run_with_input(&mut node.hark(args), "line\n").exits(4);
+    let node = Node::start(data.path(), "--no-auto-create-topics");
+    for args in ["pub t m", "pub t"] {
+        let answer = node.run_with_input(args, "line\n").exits(4);
         answer.warns("unknown_topic");
     }
 }
@@ -251,17 +213,11 @@ fn an_unknown_topic_is_not_made_where_that_is_switched_off() {
 #[test]
 fn bytes_that_are_no_text_survive() {
     let (_data, node) = node();
-    let mut publish = node.hark(&["pub", "t"]);
-    publish
-        .stdin(std::process::Stdio::piped())
-        .stdout(std::process::Stdio::null());
-    let mut child = publish.spawn().unwrap();
+    let mut publish = node.hark("pub t");
+    let mut child = piped(&mut publish);
     std::io::Write::write_all(&mut child.stdin.take().unwrap(), b"\xff\x00\xfe\n").unwrap();
     assert!(child.wait().unwrap().success());
-    let output = node
-        .hark(&["sub", "t", "--from", "earliest", "-n", "1"])
-        .output()
-        .unwrap();
+    let output = node.hark("sub t --from earliest -n 1").output().unwrap();
     assert_eq!(output.stdout, b"\xff\x00\xfe\n");
 }
 
@@ -269,53 +225,53 @@ fn bytes_that_are_no_text_survive() {
 fn a_group_resumes_at_its_commit_and_can_be_reset() {
     let (_data, node) = node();
     for message in ["one", "two", "three"] {
-        node.ok(&["pub", "t", message]);
+        node.ok(&format!("pub t {message}"));
     }
-    let read = |count: &str| node.ok(&["sub", "t", "--group", "g", "-n", count, "-t", "20"]);
+    let read = |count: &str| node.ok(&format!("sub t --group g -n {count} -t 20"));
     assert_eq!(read("2"), "one\ntwo\n");
     assert_eq!(read("1"), "three\n");
 
-    let group = node.json(&["group", "describe", "g"]);
+    let group = node.json("group describe g");
     assert_eq!(group["commits"][0]["offset"], 3);
     assert_eq!(group["members"], Value::Array(vec![]), "it has left");
-    assert!(node.ok(&["group", "list"]).contains("empty"));
+    assert!(node.ok("group list").contains("empty"));
     for (option, text, total) in [
         ("--topic", "t", 1),
         ("--topic", "u", 0),
         ("--contains", "x", 0),
     ] {
-        assert_eq!(node.json(&["group", "list", option, text])["total"], total);
+        assert_eq!(
+            node.json(&format!("group list {option} {text}"))["total"],
+            total
+        );
     }
-    node.ok(&["group", "reset", "g", "t", "--from", "1"]);
-    let shown = node.ok(&["group", "describe", "g"]);
+    node.ok("group reset g t --from 1");
+    let shown = node.ok("group describe g");
     let is_diagnosed = shown.contains("oldest unread") && shown.contains("but no members");
     assert!(is_diagnosed, "{shown}");
     assert_eq!(read("1"), "two\n");
-    node.ok(&["group", "delete", "g"]);
-    assert_eq!(
-        run(&mut node.hark(&["group", "describe", "g"])).code,
-        Some(4)
-    );
+    node.ok("group delete g");
+    node.run("group describe g").exits(4);
 }
 
 #[test]
 fn a_timeout_before_the_count_exits_with_7() {
     let (_data, node) = node();
-    node.ok(&["pub", "t", "only"]);
+    node.ok("pub t only");
     for group in [&[][..], &["--group", "g"]] {
         let args = [
             &["sub", "t", "--from", "earliest", "-n", "2", "-t", "4s"],
             group,
         ]
         .concat();
-        let answer = run(&mut node.hark(&args));
+        let answer = node.run(&args);
         assert_eq!(
             (answer.code, answer.stdout.as_str()),
             (Some(7), "only\n"),
             "{answer:?}"
         );
     }
-    let answer = run(&mut node.hark(&["sub", "t", "--from", "earliest", "-t", "4s"]));
+    let answer = node.run("sub t --from earliest -t 4s");
     assert_eq!(
         (answer.code, answer.stdout.as_str()),
         (Some(0), "only\n"),
@@ -326,27 +282,24 @@ fn a_timeout_before_the_count_exits_with_7() {
 #[test]
 fn an_unreachable_server_is_skipped() {
     let (_data, node) = node();
-    let servers = format!("{},{}", crate::support::unreachable_url(), node.url);
-    run(node
-        .hark(&["topic", "create", "t"])
-        .env("HARK_SERVER", servers))
-    .exits(0);
+    let servers = format!("{},{}", unreachable_url(), node.url);
+    run(node.hark("topic create t").env("HARK_SERVER", servers)).exits(0);
 }
 
 #[test]
 fn status_shows_the_node() {
     let (_data, node) = node();
-    let status = node.ok(&["status"]);
+    let status = node.ok("status");
     for word in ["NODE", "health", "ok", "store", "log"] {
         assert!(status.contains(word), "{status}");
     }
-    assert_eq!(node.json(&["status"])["node"], "node");
+    assert_eq!(node.json("status")["node"], "node");
 }
 
 #[test]
 fn an_automatically_created_topic_is_reported() {
     let (_data, node) = node();
-    let publish = |input: &str| run_with_input(&mut node.hark(&["pub", "ordres"]), input);
+    let publish = |input: &str| node.run_with_input("pub ordres", input);
     let first = publish("one\n");
     let says = "created topic 'ordres' with 1 partition";
     first.warns(says);

@@ -4,38 +4,17 @@ use std::io::{BufReader, Read as _, Write as _, read_to_string};
 use std::process::{Child, ChildStdout, Stdio};
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
-use test_support::eventually;
 
-use crate::support::{Node, Process, TIMEOUT, lines, next_line, run, until_acknowledged};
+use crate::support::{
+    Node, Process, Signal, cluster, hark, lines, next_line, run, unreachable_url, until,
+    until_acknowledged,
+};
 
 const HALF: usize = 1000;
 
-pub(crate) fn cluster() -> (TempDir, Vec<Node>) {
-    cluster_with(&[])
-}
-
-pub(crate) fn cluster_with(options: &[&str]) -> (TempDir, Vec<Node>) {
-    let directory = test_support::memory_dir().unwrap();
-    let mut nodes: Vec<Node> = Vec::new();
-    for name in ["d0", "d1", "d2"] {
-        let peer = nodes.first().map(|first| first.banner["peer"].clone());
-        let mut options = [options, &["--peer-address", "127.0.0.1:0"]].concat();
-        if let Some(peer) = &peer {
-            options.extend(["--peers", peer.as_str().unwrap()]);
-        }
-        nodes.push(Node::start(&directory.path().join(name), &options));
-    }
-    (directory, nodes)
-}
-
-fn id(node: &Node) -> u64 {
-    node.banner["id"].as_u64().unwrap()
-}
-
 fn leader_and_other<'a>(nodes: &'a [Node], topic: &str) -> (&'a Node, &'a Node) {
-    let described = nodes[0].json(&["topic", "describe", topic]);
-    let leads = |node: &&Node| described["partitions"][0]["leader"] == id(node);
+    let described = nodes[0].json(&format!("topic describe {topic}"));
+    let leads = |node: &&Node| described["partitions"][0]["leader"] == node.id();
     let leader = nodes.iter().find(leads).unwrap();
     let other = nodes.iter().rfind(|node| !leads(node)).unwrap();
     (leader, other)
@@ -52,7 +31,7 @@ fn start(node: &Node, args: &[&str]) -> (Process, BufReader<ChildStdout>) {
 #[test]
 fn clients_fail_over_when_their_only_configured_server_dies() {
     let (directory, nodes) = cluster();
-    nodes[0].ok(&["topic", "create", "t"]);
+    nodes[0].ok("topic create t");
     let (leader, other) = leader_and_other(&nodes, "t");
     let (acks, count) = (directory.path().join("acks"), (2 * HALF).to_string());
     let follow = ["sub", "t", "--from", "earliest", "-n", &count, "-t", "60"];
@@ -65,7 +44,7 @@ fn clients_fail_over_when_their_only_configured_server_dies() {
     until_acknowledged(&acks, HALF);
     // The consumer discovers the other nodes before it prints its first message.
     let mut messages = next_line(&mut read);
-    other.signal("KILL");
+    other.signal(Signal::KILL);
     input.write_all(lines(HALF..2 * HALF).as_bytes()).unwrap();
     drop(input);
 
@@ -78,7 +57,7 @@ fn clients_fail_over_when_their_only_configured_server_dies() {
     read.read_to_string(&mut messages).unwrap();
     assert!(follower.0.wait().unwrap().success());
     assert_eq!(messages, lines(0..2 * HALF));
-    let described = leader.json(&["topic", "describe", "t"]);
+    let described = leader.json("topic describe t");
     assert_eq!(
         described["partitions"][0]["end"],
         2 * HALF,
@@ -89,15 +68,15 @@ fn clients_fail_over_when_their_only_configured_server_dies() {
 #[test]
 fn a_dead_server_is_skipped_in_both_list_forms() {
     let (_directory, nodes) = cluster();
-    eventually("the second node knows the third", TIMEOUT, || {
-        nodes[1].json(&["status"])["nodes"][2].is_object()
+    until("the second node knows the third", || {
+        nodes[1].json("status")["nodes"][2].is_object()
     });
-    let unreachable_url = crate::support::unreachable_url();
+    let unreachable_url = unreachable_url();
     let together = format!("{unreachable_url},{}", nodes[2].url);
     let one_by_one = ["--server", &unreachable_url, "--server", &nodes[1].url];
     for servers in [&["--server", together.as_str()][..], &one_by_one] {
         let args = [&["status", "--output", "json"], servers].concat();
-        let answer = run(&mut crate::support::hark(&args)).exits(0);
+        let answer = run(&mut hark(&args)).exits(0);
         let status: Value = serde_json::from_str(&answer.stdout).unwrap();
         assert_eq!(status["nodes"].as_array().unwrap().len(), 3, "{status}");
     }
@@ -105,9 +84,9 @@ fn a_dead_server_is_skipped_in_both_list_forms() {
 
 /// Waits until every node reports a controller, and all nodes as live voters.
 pub(crate) fn until_formed(nodes: &[Node]) {
-    eventually("all see all alive and voting", TIMEOUT, || {
+    until("all see all alive and voting", || {
         nodes.iter().all(|node| {
-            let cluster = node.json(&["node", "list"]);
+            let cluster = node.json("node list");
             let seen = cluster["nodes"].as_array().unwrap();
             let whole = |node: &&Value| node["liveness"] == "alive" && node["role"] == "voter";
             !cluster["controller"].is_null() && seen.iter().filter(whole).count() == nodes.len()
@@ -119,22 +98,22 @@ pub(crate) fn until_formed(nodes: &[Node]) {
 fn nodes_are_listed_and_a_new_one_is_explained() {
     let (_directory, nodes) = cluster();
     until_formed(&nodes);
-    let list = nodes[1].ok(&["node", "list"]);
-    let status = nodes[1].ok(&["status"]);
+    let list = nodes[1].ok("node list");
+    let status = nodes[1].ok("status");
     for word in ["CORNER", "NEIGHBOURS", "010", "controller", "voter", "here"] {
         assert!(list.contains(word), "{word}: {list}");
         assert!(status.contains(word), "{word}: {status}");
     }
-    let controller = |node: &Node, args: &[&str]| node.json(args)["controller"].clone();
+    let controller = |node: &Node, args: &str| node.json(args)["controller"].clone();
     assert_eq!(
-        controller(&nodes[1], &["status"]),
-        controller(&nodes[0], &["node", "list"])
+        controller(&nodes[1], "status"),
+        controller(&nodes[0], "node list")
     );
 
-    let plan = nodes[0].json(&["node", "add", "--rack", "r"]);
+    let plan = nodes[0].json("node add --rack r");
     assert_eq!((&plan["id"], &plan["changed"]), (&json!(3), &json!(false)));
     let serve = plan["serve"].as_str().unwrap();
-    let peer = nodes[0].banner["peer"].as_str().unwrap();
+    let peer = nodes[0].peer();
     for word in ["--id 3 ", "--rack r", peer] {
         assert!(serve.contains(word), "{word}: {serve}");
     }
@@ -143,14 +122,14 @@ fn nodes_are_listed_and_a_new_one_is_explained() {
 #[test]
 fn a_drained_node_gets_nothing_new_and_can_be_removed_once_it_has_nothing() {
     let (_directory, mut nodes) = cluster();
-    let drained = nodes[0].json(&["node", "drain", "010"]);
+    let drained = nodes[0].json("node drain 010");
     assert_eq!(drained["nodes"][2]["state"], "draining");
-    eventually("the second node knows of the drain", TIMEOUT, || {
-        nodes[1].json(&["node", "list"])["nodes"][2]["state"] == "draining"
+    until("the second node knows of the drain", || {
+        nodes[1].json("node list")["nodes"][2]["state"] == "draining"
     });
-    nodes[1].ok(&["topic", "create", "t", "--partitions", "12", "--rf", "1"]);
+    nodes[1].ok("topic create t --partitions 12 --rf 1");
     let held = |id: u64| {
-        let described = nodes[0].json(&["topic", "describe", "t"]);
+        let described = nodes[0].json("topic describe t");
         let partitions = described["partitions"].as_array().unwrap().clone();
         // While a partition moves, it lists both nodes.
         let replicas = partitions
@@ -159,50 +138,45 @@ fn a_drained_node_gets_nothing_new_and_can_be_removed_once_it_has_nothing() {
         replicas.filter(|it| **it == id).count()
     };
     assert!(held(0) > 0 && held(1) > 0 && held(2) == 0);
-    let shown = nodes[2].ok(&["topic", "describe", "t"]);
+    let shown = nodes[2].ok("topic describe t");
     let http = nodes[1].url.strip_prefix("http://").unwrap();
     assert!(shown.contains("LEADER") && shown.contains(http), "{shown}");
-    let active = nodes[0].json(&["node", "activate", "2"]);
+    let active = nodes[0].json("node activate 2");
     assert_eq!(active["nodes"][2]["state"], "active");
-    eventually("it gets its share", TIMEOUT, || held(2) > 0);
+    until("it gets its share", || held(2) > 0);
 
-    let refused: [(&[&str], &str); 2] = [
-        (&["node", "replace", "2", "--yes"], "node_in_use"),
-        (&["node", "remove", "1", "--yes"], "stop it first"),
+    let refused = [
+        ("node replace 2 --yes", "node_in_use"),
+        ("node remove 1 --yes", "stop it first"),
     ];
     for (args, says) in refused {
-        let answer = run(&mut nodes[0].hark(args)).exits(5);
+        let answer = nodes[0].run(args).exits(5);
         answer.warns(says);
     }
     // Gossip messages that the node accepts before and after the drain must survive its removal.
-    nodes[0].ok(&["topic", "create", "g", "--mode", "gossip"]);
-    nodes[2].ok(&["pub", "g", "before"]);
-    nodes[0].json(&["node", "drain", "2"]);
-    nodes[2].ok(&["pub", "g", "after"]);
-    eventually("it has nothing more", TIMEOUT, || held(2) == 0);
-    let gone = nodes.pop().unwrap();
-    gone.signal("TERM");
-    assert_eq!(gone.wait().0, Some(0));
-    let cluster = nodes[0].json(&["node", "remove", "2", "--yes"]);
+    nodes[0].ok("topic create g --mode gossip");
+    nodes[2].ok("pub g before");
+    nodes[0].json("node drain 2");
+    nodes[2].ok("pub g after");
+    until("it has nothing more", || held(2) == 0);
+    nodes.pop().unwrap().stop();
+    let cluster = nodes[0].json("node remove 2 --yes");
     assert_eq!(cluster["nodes"].as_array().unwrap().len(), 2);
-    eventually("both messages reach the second node", TIMEOUT, || {
-        let read = nodes[1].ok(&["sub", "g", "--from", "earliest", "--until", "end"]);
+    until("both messages reach the second node", || {
+        let read = nodes[1].ok("sub g --from earliest --until end");
         read.contains("before") && read.contains("after")
     });
-    let added = nodes[0].json(&["node", "add"]);
+    let added = nodes[0].json("node add");
     assert_eq!(added["id"], 3, "a removed id never comes back");
-    assert_eq!(
-        run(&mut nodes[0].hark(&["node", "drain", "2"])).code,
-        Some(4)
-    );
+    nodes[0].run("node drain 2").exits(4);
 }
 
 #[test]
 fn a_node_that_is_removed_while_it_runs_ends_and_says_why() {
     let (_directory, mut nodes) = cluster();
     until_formed(&nodes);
-    nodes[0].ok(&["node", "drain", "2"]);
-    nodes[0].ok(&["node", "remove", "2", "--yes"]);
+    nodes[0].ok("node drain 2");
+    nodes[0].ok("node remove 2 --yes");
     let (code, printed) = nodes.pop().unwrap().complaint();
     assert_eq!(code, Some(5), "{printed}");
     assert!(printed.contains("was removed"), "{printed}");
@@ -211,18 +185,18 @@ fn a_node_that_is_removed_while_it_runs_ends_and_says_why() {
 #[test]
 fn a_killed_node_can_be_replaced_once_it_is_detected() {
     let (_directory, nodes) = cluster();
-    nodes[0].ok(&["topic", "create", "g", "--mode", "gossip"]);
+    nodes[0].ok("topic create g --mode gossip");
     let replace = ["node", "replace", "2", "--lose-partitions", "--yes"];
-    let refused = run(&mut nodes[0].hark(&replace)).exits(5);
+    let refused = nodes[0].run(&replace).exits(5);
     let says = "stop it first, and try again in a few seconds";
     refused.warns(says);
-    nodes[2].signal("KILL");
+    nodes[2].signal(Signal::KILL);
     // The node may have accepted messages that no other node has.
-    eventually("its removal needs a confirmation", TIMEOUT, || {
-        let refused = run(&mut nodes[0].hark(&["node", "remove", "2", "--yes"])).exits(5);
+    until("its removal needs a confirmation", || {
+        let refused = nodes[0].run("node remove 2 --yes").exits(5);
         refused.stderr.contains("accept their loss")
     });
-    eventually("the node is given up", TIMEOUT, || {
-        run(&mut nodes[0].hark(&replace)).code == Some(0)
+    until("the node is given up", || {
+        nodes[0].run(&replace).code == Some(0)
     });
 }

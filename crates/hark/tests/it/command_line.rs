@@ -4,7 +4,7 @@ use crate::support::{hark, run, run_with_input, unreachable_url};
 
 #[test]
 fn no_subcommand_prints_the_help() {
-    let answer = run(&mut hark(&[]));
+    let answer = run(&mut hark(""));
     assert_eq!((answer.code, answer.stderr.as_str()), (Some(0), ""));
     answer.prints("Usage: hark");
     answer.prints("Exit codes:");
@@ -12,25 +12,24 @@ fn no_subcommand_prints_the_help() {
 
 #[test]
 fn a_wrong_command_line_ends_with_2() {
-    let cases: [&[&str]; 14] = [
-        &["frobnicate"],
-        &["sub", "t", "--count", "0"],
-        &["serve", "--http", "nowhere"],
-        &["serve", "--store", "tape"],
-        &["topic", "create", "no/slash"],
-        &["topic", "create", "t", "--retention", "soon"],
-        &["sub", "t", "--consumer", "c"],
-        &["pub", "t", "m", "--header", "nothing"],
-        &["pub"],
-        &["topic", "delete", "precious"],
-        &["node", "drain", "a/b"],
-        &["node", "remove", "3"],
-        &["node", "replace", "3", "--lose-partitions"],
-        &["node", "add", "--site", "1x0"],
+    let cases = [
+        "frobnicate",
+        "sub t --count 0",
+        "serve --http nowhere",
+        "serve --store tape",
+        "topic create no/slash",
+        "topic create t --retention soon",
+        "sub t --consumer c",
+        "pub t m --header nothing",
+        "pub",
+        "topic delete precious",
+        "node drain a/b",
+        "node remove 3",
+        "node replace 3 --lose-partitions",
+        "node add --site 1x0",
     ];
     for args in cases {
-        let answer = run(&mut hark(args));
-        assert_eq!(answer.code, Some(2), "{args:?}: {answer:?}");
+        let answer = run(&mut hark(args)).exits(2);
         assert_eq!(answer.stdout, "", "{args:?}");
         assert!(!answer.stderr.is_empty(), "{args:?}");
     }
@@ -38,7 +37,7 @@ fn a_wrong_command_line_ends_with_2() {
 
 #[test]
 fn an_invalid_address_gets_a_valid_example() {
-    let answer = run(&mut hark(&["serve", "--http", "7070"]));
+    let answer = run(&mut hark("serve --http 7070"));
     answer.warns("127.0.0.1:7070");
 }
 
@@ -46,7 +45,7 @@ fn an_invalid_address_gets_a_valid_example() {
 fn boolean_variables_accept_the_usual_spellings() {
     let server = unreachable_url();
     for (value, code) in [("1", 3), ("true", 3), ("no", 3), ("perhaps", 2)] {
-        let mut command = hark(&["sub", "t", "--server", &server]);
+        let mut command = hark(&format!("sub t --server {server}"));
         let answer = run(command.env("HARK_SUB_JSON", value));
         assert_eq!(answer.code, Some(code), "{value}: {answer:?}");
     }
@@ -54,14 +53,11 @@ fn boolean_variables_accept_the_usual_spellings() {
 
 #[test]
 fn a_deletion_must_be_confirmed() {
-    let cases: [(&[&str], &str); 3] = [
+    let cases = [
+        ("topic delete precious", "hark topic delete precious --yes"),
+        ("node remove 011", "hark node remove 3 --yes"),
         (
-            &["topic", "delete", "precious"],
-            "hark topic delete precious --yes",
-        ),
-        (&["node", "remove", "011"], "hark node remove 3 --yes"),
-        (
-            &["node", "replace", "3", "--lose-partitions"],
+            "node replace 3 --lose-partitions",
             "hark node replace 3 --lose-partitions --yes",
         ),
     ];
@@ -74,7 +70,7 @@ fn a_deletion_must_be_confirmed() {
 #[test]
 fn completions_know_the_commands() {
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
-        let answer = run(&mut hark(&["completions", shell]));
+        let answer = run(&mut hark(&format!("completions {shell}")));
         assert_eq!(answer.code, Some(0), "{shell}");
         for word in ["serve", "completions", "retention"] {
             assert!(answer.stdout.contains(word), "{shell}: {word}");
@@ -85,16 +81,16 @@ fn completions_know_the_commands() {
 #[test]
 fn without_a_server_it_ends_with_3_and_says_what_to_do() {
     let server = unreachable_url();
-    let cases: [&[&str]; 9] = [
-        &["status"],
-        &["verify"],
-        &["node", "list"],
-        &["node", "drain", "0"],
-        &["topic", "list"],
-        &["group", "list"],
-        &["pub", "t", "m"],
-        &["sub", "t"],
-        &["sub", "t", "--group", "g"],
+    let cases = [
+        "status",
+        "verify",
+        "node list",
+        "node drain 0",
+        "topic list",
+        "group list",
+        "pub t m",
+        "sub t",
+        "sub t --group g",
     ];
     for args in cases {
         let answer = run(hark(args).env("HARK_SERVER", &server));
@@ -102,12 +98,12 @@ fn without_a_server_it_ends_with_3_and_says_what_to_do() {
         answer.warns(&server);
         answer.warns("hark serve");
     }
-    run_with_input(hark(&["pub", "t"]).env("HARK_SERVER", &server), "line\n").exits(3);
+    run_with_input(hark("pub t").env("HARK_SERVER", &server), "line\n").exits(3);
 }
 
 #[test]
 fn a_closed_pipe_is_no_failure() {
-    let mut child = hark(&["completions", "bash"]);
+    let mut child = hark("completions bash");
     let mut child = child.stdout(std::process::Stdio::piped()).spawn().unwrap();
     drop(child.stdout.take());
     assert_eq!(child.wait().unwrap().code(), Some(0));

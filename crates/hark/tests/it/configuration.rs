@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
-use crate::support::{Answer, Node, hark, hark_serve, run, unreachable_url};
+use crate::support::{Answer, FAILURE_TIMEOUT, Node, hark, hark_serve, run, unreachable_url};
 
 fn directory_with(file: &str) -> (TempDir, PathBuf) {
     let directory = test_support::memory_dir().unwrap();
@@ -16,9 +16,9 @@ fn directory_with(file: &str) -> (TempDir, PathBuf) {
 }
 
 fn serve(directory: &Path, config: &Path) -> Answer {
-    let mut command = hark_serve(&[]);
+    let mut command = hark_serve("");
     run(command
-        .env_remove(crate::support::FAILURE_TIMEOUT.0)
+        .env_remove(FAILURE_TIMEOUT.0)
         .arg("--config")
         .arg(config)
         .arg("--data")
@@ -51,8 +51,8 @@ fn a_wrong_file_ends_with_78_and_names_file_and_key() {
         let (directory, config) = directory_with(file);
         let answer = serve(directory.path(), &config);
         assert_eq!(answer.code, Some(78), "{file}: {answer:?}");
-        assert!(answer.stderr.contains(named), "{file}: {answer:?}");
-        assert!(answer.stderr.contains("hark.toml"), "{file}: {answer:?}");
+        answer.warns(named);
+        answer.warns("hark.toml");
     }
 }
 
@@ -60,51 +60,34 @@ fn a_wrong_file_ends_with_78_and_names_file_and_key() {
 #[test]
 fn an_empty_variable_counts_as_unset() {
     let mut command = hark(&["--server", &unreachable_url(), "pub", "t", "m"]);
-    for name in [
-        "CONFIG",
-        "SERVER",
-        "OUTPUT",
-        "PUB_ACKS",
-        "PUB_RAW",
-        "PUB_RETRY_FOR",
-    ] {
+    for name in "CONFIG SERVER OUTPUT PUB_ACKS PUB_RAW PUB_RETRY_FOR".split(' ') {
         command.env(format!("HARK_{name}"), "");
     }
     let answer = run(&mut command);
     assert_eq!(answer.code, Some(3), "no server is reachable: {answer:?}");
     let directory = test_support::memory_dir().unwrap();
-    let mut command = hark(&["--output", "json", "serve", "--http", "127.0.0.1:0"]);
-    for name in [
-        "ADVERTISE",
-        "ID",
-        "PEERS",
-        "RACK",
-        "RETENTION",
-        "BOOTSTRAP",
-        "SITE",
-    ] {
+    let mut command = hark("--output json serve --http 127.0.0.1:0");
+    for name in "ADVERTISE ID PEERS RACK RETENTION BOOTSTRAP SITE".split(' ') {
         command.env(format!("HARK_{name}"), "");
     }
-    Node::spawn({
-        command.arg("--data").arg(directory.path());
-        command
-    });
+    command.arg("--data").arg(directory.path());
+    Node::spawn(command);
 }
 
 #[test]
 fn numbers_in_the_file_need_no_quotes() {
     let (directory, config) = directory_with("[serve]\nid = 100\nrack = 7\nnode-name = 3\n");
-    let mut command = hark(&["--output", "json", "serve", "--http", "127.0.0.1:0"]);
+    let mut command = hark("--output json serve --http 127.0.0.1:0");
     command.arg("--config").arg(config);
     command.arg("--data").arg(directory.path().join("data"));
     let node = Node::spawn(command);
     assert_eq!(node.banner["id"], 100);
-    assert_eq!(node.json(&["node", "list"])["nodes"][0]["rack"], "7");
+    assert_eq!(node.json("node list")["nodes"][0]["rack"], "7");
 }
 
 #[test]
 fn an_absent_file_ends_with_78() {
-    let answer = run(&mut hark(&["--config", "/nowhere/hark.toml", "status"])).exits(78);
+    let answer = run(&mut hark("--config /nowhere/hark.toml status")).exits(78);
     answer.warns("/nowhere/hark.toml");
 }
 
@@ -122,7 +105,7 @@ fn options_win_over_the_environment_and_that_over_the_file() {
         (unreachable_url(), unreachable_url(), unreachable_url());
     let (_directory, config) = directory_with(&format!("[client]\nserver = '{by_file}'\n"));
     let asked = |option: bool, environment: bool| {
-        let mut command = hark(&["status"]);
+        let mut command = hark("status");
         command.arg("--config").arg(&config);
         if option {
             command.args(["--server", &by_option]);
@@ -144,18 +127,14 @@ fn a_node_takes_its_settings_in_the_same_order() {
          [client]\noutput = 'json'\n",
     );
     let started = |node_name: Option<&str>, option: &[&str]| {
-        let mut command = hark(&["serve"]);
+        let mut command = hark("serve");
         command
             .env("HARK_CONFIG", &config)
             .arg("--data")
             .arg(directory.path().join("data"));
-        if let Some(name) = node_name {
-            command.env("HARK_NODE_NAME", name);
-        }
-        let node = Node::spawn({
-            command.args(option);
-            command
-        });
+        command.envs(node_name.map(|name| ("HARK_NODE_NAME", name)));
+        command.args(option);
+        let node = Node::spawn(command);
         (node.banner["node"].clone(), node.banner["store"].clone())
     };
     assert_eq!(started(None, &[]), ("by-file".into(), "sqlite".into()));
@@ -171,18 +150,15 @@ fn a_node_takes_its_settings_in_the_same_order() {
 #[test]
 fn a_key_is_given_once_and_never_as_an_argument() {
     let directory = test_support::memory_dir().unwrap();
-    let mut command = hark_serve(&["--encryption-key-file", "keys"]);
+    let mut command = hark_serve("--encryption-key-file keys");
     command
         .arg("--data")
         .arg(directory.path().join("data"))
         .env("HARK_STORAGE_KEY", "00".repeat(32));
     let answer = run(&mut command).exits(78);
     answer.warns("HARK_STORAGE_KEY");
-    assert!(
-        !run(&mut hark(&["serve", "--help"]))
-            .stdout
-            .contains("--storage-key")
-    );
+    let help = run(&mut hark("serve --help")).stdout;
+    assert!(!help.contains("--storage-key"));
 }
 
 fn secret(path: &Path, text: &str) {
@@ -195,7 +171,7 @@ fn a_bad_key_is_noticed_before_anything_is_written() {
     let directory = test_support::memory_dir().unwrap();
     let (keys, data) = (directory.path().join("keys"), directory.path().join("data"));
     secret(&keys, "1:secret");
-    let mut command = hark_serve(&[]);
+    let mut command = hark_serve("");
     command.arg("--data").arg(&data);
     let answer = run(command.arg("--encryption-key-file").arg(&keys)).exits(78);
     answer.warns("line 1");

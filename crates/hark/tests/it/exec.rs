@@ -1,27 +1,26 @@
 //! `hark sub --exec`: runs a command for each message, and commits the message if the command succeeds.
 
 use std::fs;
-use std::io::{BufReader, Read as _};
+use std::io::{BufReader, read_to_string};
 use std::path::Path;
 use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::reading::until;
-use crate::support::{Answer, Node, Process, next_line, node, run, run_with_input, signal};
+use crate::support::{Answer, Node, Process, Signal, next_line, node, run, signal, until};
 
-fn publish(node: &Node, options: &[&str], lines: &str) {
-    let args = [&["pub", "jobs"], options].concat();
-    run_with_input(&mut node.hark(&args), lines).exits(0);
+fn publish(node: &Node, options: &str, lines: &str) {
+    let publish = format!("pub jobs {options}");
+    node.run_with_input(&publish, lines).exits(0);
 }
 
-fn exec(node: &Node, directory: &Path, command: &str, options: &[&str]) -> Answer {
-    let args = ["sub", "jobs", "--group", "g", "--exec", command];
-    run(node.hark(&[&args, options].concat()).current_dir(directory))
+fn exec(node: &Node, directory: &Path, command: &str, options: &str) -> Answer {
+    let mut sub = node.hark(&format!("sub jobs --group g {options} --exec"));
+    run(sub.arg(command).current_dir(directory))
 }
 
 fn committed(node: &Node) -> Option<u64> {
-    let group = node.json(&["group", "describe", "g"]);
+    let group = node.json("group describe g");
     assert_eq!(group["members"], Value::Array(Vec::new()), "it has left");
     group["commits"][0]["offset"].as_u64()
 }
@@ -33,19 +32,13 @@ fn a_command_gets_the_bytes_and_the_place_of_its_message() {
     let bytes = b"\0 $(touch wrong)\n\xff\n";
     fs::write(directory.join("message"), bytes).unwrap();
     let file = directory.join("message");
-    let options = ["--key", "a b;'$(touch wrong)", "--header", "h=1"];
-    node.ok(&[
-        &["pub", "jobs", "--file", file.to_str().unwrap()],
-        &options[..],
-    ]
-    .concat());
+    let mut publish = node.hark("pub jobs --header h=1 --file");
+    run(publish.arg(file).args(["--key", "a b;'$(touch wrong)"])).exits(0);
     let command = "cat > got; printf '%s\\n' \"$HARK_TOPIC\" $HARK_PARTITION $HARK_OFFSET \"$HARK_KEY\" \
                    \"$HARK_HEADERS\" $HARK_ATTEMPT; echo told >&2";
-    for group in [&[][..], &["--group", "g"]] {
-        let args = [
-            "sub", "jobs", "--from", "earliest", "-n", "1", "--exec", command,
-        ];
-        let answer = run(node.hark(&[&args, group].concat()).current_dir(directory));
+    for group in ["", "--group g"] {
+        let mut sub = node.hark(&format!("sub jobs --from earliest -n 1 {group} --exec"));
+        let answer = run(sub.arg(command).current_dir(directory));
         let expected = "jobs\n0\n0\na b;'$(touch wrong)\n{\"h\":\"1\"}\n1\n";
         let (code, stdout, stderr) = (answer.code, answer.stdout, answer.stderr);
         assert_eq!((code, &*stdout, &*stderr), (Some(0), expected, "told\n"));
@@ -60,40 +53,36 @@ fn a_command_gets_the_bytes_and_the_place_of_its_message() {
 #[test]
 fn an_empty_command_is_refused() {
     let (directory, node) = node();
-    publish(&node, &[], "1\n2\n");
+    publish(&node, "", "1\n2\n");
     for command in ["", " "] {
-        let answer = exec(&node, directory.path(), command, &["--until", "end"]).exits(2);
+        let answer = exec(&node, directory.path(), command, "--until end").exits(2);
         answer.warns("--exec");
     }
-    let kept = node.ok(&["sub", "jobs", "--group", "g", "-n", "2"]);
+    let kept = node.ok("sub jobs --group g -n 2");
     assert_eq!(kept, "1\n2\n");
 }
 
 #[test]
 fn a_failing_message_goes_to_the_failed_topic_or_stops_the_consumer() {
     let (directory, node) = node();
-    publish(
-        &node,
-        &["--key", "k", "--header", "h=1"],
-        "good\nbad\nlast\n",
-    );
+    publish(&node, "--key k --header h=1", "good\nbad\nlast\n");
     let command = "read -r job; echo $job; [ $job != bad ] || exit 3";
-    let answer = exec(&node, directory.path(), command, &["--retries", "0"]);
+    let answer = exec(&node, directory.path(), command, "--retries 0");
     assert_eq!((answer.code, &*answer.stdout), (Some(1), "good\nbad\n"));
     for word in ["offset 1", "ended with 3", "--failed-topic"] {
         assert!(answer.stderr.contains(word), "{word}: {answer:?}");
     }
     assert_eq!(committed(&node), Some(1));
 
-    let options = ["--retries", "1", "--failed-topic", "dead", "--until", "end"];
-    let answer = exec(&node, directory.path(), command, &options);
+    let options = "--retries 1 --failed-topic dead --until end";
+    let answer = exec(&node, directory.path(), command, options);
     assert_eq!(
         (answer.code, &*answer.stdout),
         (Some(0), "bad\nbad\nlast\n"),
         "{answer:?}"
     );
     assert_eq!(committed(&node), Some(3));
-    let dead = node.json(&["sub", "dead", "--from", "earliest", "--until", "end"]);
+    let dead = node.json("sub dead --from earliest --until end");
     assert_eq!(
         (&dead["message"], &dead["key"]),
         (&"bad".into(), &"k".into())
@@ -114,51 +103,32 @@ fn a_failing_message_goes_to_the_failed_topic_or_stops_the_consumer() {
 #[test]
 fn a_command_may_wait_for_its_topic() {
     let (directory, node) = node();
-    for group in [&[][..], &["--group", "g"]] {
-        let topic = format!("later{}", group.len());
-        let args = ["sub", topic.as_str(), "-n", "1", "--exec", "cat"];
-        let mut sub = node.hark(&[&args, group].concat());
+    for (topic, group) in [("alone", ""), ("shared", "--group g")] {
+        let mut sub = node.hark(&format!("sub {topic} -n 1 --exec cat {group}"));
         let sub = sub.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut sub = Process(sub.current_dir(directory.path()).spawn().unwrap());
         let mut errors = BufReader::new(sub.0.stderr.take().unwrap());
         let line = next_line(&mut errors);
         assert!(line.contains("does not exist yet"), "{line}");
-        node.ok(&["pub", &topic, "first"]);
-        let mut printed = String::new();
-        sub.0
-            .stdout
-            .take()
-            .unwrap()
-            .read_to_string(&mut printed)
-            .unwrap();
-        assert_eq!(
-            (printed.as_str(), sub.0.wait().unwrap().code()),
-            ("first", Some(0))
-        );
+        node.ok(&format!("pub {topic} first"));
+        let printed = read_to_string(sub.0.stdout.take().unwrap()).unwrap();
+        assert_eq!(printed, "first");
+        assert_eq!(sub.0.wait().unwrap().code(), Some(0));
     }
 }
 
 #[test]
 fn commands_run_at_once_but_not_for_the_same_key() {
     let (directory, node) = node();
-    publish(&node, &["--key-separator", ":"], "a:1\nb:2\na:3\nb:4\n");
+    publish(&node, "--key-separator :", "a:1\nb:2\na:3\nb:4\n");
     // Each command waits until a command for the other key has started, which proves that they run concurrently.
     let command = "read -r n; touch $HARK_KEY; i=0; while [ ! -e a ] || [ ! -e b ]; do \
                    i=$((i+1)); [ $i -lt 400 ] || exit 1; sleep 0.01; done; echo $HARK_KEY$n";
-    let options = ["--jobs", "4", "--retries", "0", "--until", "end"];
-    let answer = exec(&node, directory.path(), command, &options).exits(0);
-    for key in ["a", "b"] {
-        let of_key: Vec<_> = answer
-            .stdout
-            .lines()
-            .filter(|line| line.starts_with(key))
-            .collect();
-        let expected = if key == "a" {
-            ["a1", "a3"]
-        } else {
-            ["b2", "b4"]
-        };
-        assert_eq!(of_key, expected);
+    let options = "--jobs 4 --retries 0 --until end";
+    let answer = exec(&node, directory.path(), command, options).exits(0);
+    for (key, expected) in [("a", ["a1", "a3"]), ("b", ["b2", "b4"])] {
+        let of_key = answer.stdout.lines().filter(|line| line.starts_with(key));
+        assert_eq!(Vec::from_iter(of_key), expected);
     }
     assert_eq!(committed(&node), Some(4));
 }
@@ -166,26 +136,17 @@ fn commands_run_at_once_but_not_for_the_same_key() {
 #[test]
 fn a_signal_lets_the_command_finish_and_begins_no_other() {
     let (directory, node) = node();
-    publish(&node, &[], "1\n2\n3\n");
+    publish(&node, "", "1\n2\n3\n");
     // The command outlasts the session timeout.
     let command = "read -r n; touch begun; sleep 3.5; echo $n >> done";
-    let args = [
-        "sub",
-        "jobs",
-        "--group",
-        "g",
-        "--session-timeout",
-        "3s",
-        "--exec",
-        command,
-    ];
-    let mut sub = node.hark(&args);
+    let mut sub = node.hark("sub jobs --group g --session-timeout 3s --exec");
+    sub.arg(command);
     let sub = sub.current_dir(directory.path()).stderr(Stdio::piped());
     let mut sub = Process(sub.spawn().unwrap());
     until("the command runs", || {
         directory.path().join("begun").exists()
     });
-    signal(&sub.0, "TERM");
+    signal(&sub.0, Signal::TERM);
     assert_eq!(sub.0.wait().unwrap().code(), Some(0));
     assert_eq!(
         fs::read_to_string(directory.path().join("done")).unwrap(),
@@ -215,7 +176,7 @@ fn a_command_that_uses_the_terminal_fails_with_a_reason() {
         return;
     }
     let (_directory, node) = node();
-    publish(&node, &[], "1\n");
+    publish(&node, "", "1\n");
     for job in ["read -r word </dev/tty", "stty -echo </dev/tty; true"] {
         let sub = "\"$HARK\" sub jobs -f earliest -n 1 -t 20 --retries 0 --exec \"$JOB\"";
         let mut terminal = test_support::program("script");
@@ -233,9 +194,9 @@ fn a_command_that_uses_the_terminal_fails_with_a_reason() {
 #[test]
 fn a_reader_without_a_group_runs_the_messages_from_before_and_after_a_change_in_order() {
     let (_directory, node) = node();
-    publish(&node, &["--key", "k"], "1\n2\n3\n4\n");
-    node.ok(&["topic", "config", "jobs", "--partitions", "3"]);
-    publish(&node, &["--key", "k"], "5\n6\n");
+    publish(&node, "--key k", "1\n2\n3\n4\n");
+    node.ok("topic config jobs --partitions 3");
+    publish(&node, "--key k", "5\n6\n");
     let args = ["sub", "jobs", "-f", "earliest", "--until", "end", "-j", "3"];
     let printed = node.ok(&[&args[..], &["--exec", "sleep 0.1; cat"]].concat());
     assert_eq!(printed, "123456");
@@ -244,12 +205,12 @@ fn a_reader_without_a_group_runs_the_messages_from_before_and_after_a_change_in_
 #[test]
 fn messages_that_were_overtaken_run_before_the_member_leaves() {
     let (directory, node) = node();
-    publish(&node, &["--key-separator", ":"], "a:1\na:2\nb:3\na:4\n");
+    publish(&node, "--key-separator :", "a:1\na:2\nb:3\na:4\n");
     // The first message's command finishes only after the third has signalled `hark sub` to stop.
     let command = "read -r n; echo $n; case $n in \
                    1) until [ -e stopped ]; do sleep 0.02; done; sleep 0.5;; \
                    3) kill $PPID; touch stopped;; esac";
-    let answer = exec(&node, directory.path(), command, &["--jobs", "2"]).exits(0);
+    let answer = exec(&node, directory.path(), command, "--jobs 2").exits(0);
     let mut ran = Vec::from_iter(answer.stdout.lines());
     ran.sort_unstable();
     assert_eq!((ran, committed(&node)), (vec!["1", "2", "3"], Some(3)));

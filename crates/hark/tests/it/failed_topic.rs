@@ -13,7 +13,7 @@ fn publish(node: &Node, topic: &str, bad: &Value) {
 
 /// Runs a worker that accepts only the good message, and asserts that it processes that message.
 fn work(node: &Node, directory: &Path, topic: &str, failed: &str, options: &[&str]) -> Answer {
-    let mut sub = node.hark(&["sub", topic, "--group", "g", "--until", "end"]);
+    let mut sub = node.hark(&format!("sub {topic} --group g --until end"));
     sub.args(["--retries", "0", "--failed-topic", failed]);
     sub.args(["--exec", "grep -ax good"]).args(options);
     let answer = run(sub.current_dir(directory)).exits(0);
@@ -22,7 +22,7 @@ fn work(node: &Node, directory: &Path, topic: &str, failed: &str, options: &[&st
 }
 
 fn only_record(node: &Node, topic: &str) -> Value {
-    node.json(&["sub", topic, "--from", "earliest", "--until", "end"])
+    node.json(&format!("sub {topic} --from earliest --until end"))
 }
 
 fn many_headers(count: usize) -> Value {
@@ -66,13 +66,9 @@ fn a_message_is_set_aside_with_as_much_as_fits() {
     ];
     for (number, (options, bad, omitted)) in cases.into_iter().enumerate() {
         let (topic, failed) = (format!("t{number}"), format!("failed{number}"));
-        node.ok(&["topic", "create", &topic, "--max-message-bytes", "2MiB"]);
+        node.ok(&format!("topic create {topic} --max-message-bytes 2MiB"));
         if !options.is_empty() {
-            node.ok(&Vec::from_iter(
-                ["topic", "create", &failed]
-                    .into_iter()
-                    .chain(options.split(' ')),
-            ));
+            node.ok(&format!("topic create {failed} {options}"));
         }
         publish(&node, &topic, &bad);
         work(&node, directory.path(), &topic, &failed, &[]);
@@ -96,7 +92,7 @@ fn the_smallest_topic_gets_a_reference() {
     let long = "n".repeat(249);
     let cut = format!("{}*/0/0", "n".repeat(51));
     for (failed, topic, expected) in [("a", "jobs", "jobs/0/0"), ("b", &long, &cut)] {
-        node.ok(&["topic", "create", failed, "--max-message-bytes", "128"]);
+        node.ok(&format!("topic create {failed} --max-message-bytes 128"));
         publish(&node, topic, &json!({"message": "bad"}));
         work(&node, directory.path(), topic, failed, &[]).warns(topic);
         assert_eq!(only_record(&node, failed)["message"], expected);
@@ -106,20 +102,15 @@ fn the_smallest_topic_gets_a_reference() {
 #[test]
 fn a_user_who_may_only_write_to_the_failed_topic_continues() {
     let (directory, node) = node();
-    node.ok(&["topic", "create", "jobs", "--max-message-bytes", "2MiB"]);
-    node.ok(&["topic", "create", "failed"]);
+    node.ok("topic create jobs --max-message-bytes 2MiB");
+    node.ok("topic create failed");
     publish(&node, "jobs", &json!({"message": "x".repeat(1_500_000)}));
-    for words in [
-        "acl allow anonymous read * --group *",
-        "acl allow anonymous write failed",
-        "user add root --admin --no-password",
-    ] {
-        let mut admin = node.hark(&Vec::from_iter(words.split(' ')));
-        run(admin.env("HARK_TOKEN_FILE", directory.path().join("data/admin.token"))).exits(0);
-    }
+    node.admin("acl allow anonymous read * --group *");
+    node.admin("acl allow anonymous write failed");
+    node.admin("user add root --admin --no-password");
     // An error that a smaller record cannot avoid stops the command, even with a topic pattern.
     let words = "sub j* -f earliest --retries 0 --failed-topic forbidden --exec false";
-    let refused = run(&mut node.hark(&Vec::from_iter(words.split(' ')))).exits(77);
+    let refused = node.run(words).exits(77);
     refused.warns("cannot set offset 0");
     work(&node, directory.path(), "jobs", "failed", &[]).warns("without its message");
     let record = only_record(&node, "failed");
@@ -130,7 +121,7 @@ fn a_user_who_may_only_write_to_the_failed_topic_continues() {
 fn a_message_that_cannot_be_opened_is_set_aside_sealed() {
     let (directory, node) = node();
     let hark = |words: &str| {
-        let mut command = node.hark(&Vec::from_iter(words.split(' ')));
+        let mut command = node.hark(words);
         run(command.current_dir(directory.path())).exits(0).stdout
     };
     hark("key new ours");
@@ -148,6 +139,6 @@ fn a_message_that_cannot_be_opened_is_set_aside_sealed() {
     answer.warns("sealed for other keys");
     let read = hark("sub failed -f earliest --until end --open theirs --unopened show");
     assert_eq!(read, "secret\nplain\n");
-    let last = node.json(&["last", "failed"]);
+    let last = node.json("last failed");
     assert_eq!(last["headers"]["hark-failed-unopened"], "it is not sealed");
 }

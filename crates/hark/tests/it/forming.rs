@@ -7,64 +7,47 @@ use std::path::Path;
 use std::process::Stdio;
 
 use serde_json::{Value, json};
-use test_support::eventually;
 
 use crate::http;
-use crate::support::{Node, Process, TIMEOUT, free_address, hark, hark_serve, next_line, run};
+use crate::support::{
+    Node, Process, Signal, free_address, hark, hark_serve, next_line, run, until,
+};
 
 pub(crate) fn free(count: usize) -> Vec<SocketAddr> {
     (0..count).map(|_| free_address()).collect()
 }
 
-/// Starts one node per option list. They start concurrently, because none is ready until the cluster forms.
-fn together(directory: &Path, options: &[Vec<String>]) -> Vec<Node> {
+/// Starts one node per string of options, in `directory`. They start concurrently, because none is ready until the cluster forms.
+fn together(directory: &Path, options: &[String]) -> Vec<Node> {
     std::thread::scope(|scope| {
-        let starts: Vec<_> = (0..)
-            .zip(options)
-            .map(|(n, options)| {
-                scope.spawn(move || {
-                    let options: Vec<&str> = options.iter().map(String::as_str).collect();
-                    Node::start(&directory.join(format!("d{n}")), &options)
-                })
-            })
-            .collect();
-        starts
-            .into_iter()
-            .map(|start| start.join().unwrap())
-            .collect()
+        let starts = options.iter().enumerate().map(|(n, options)| {
+            let mut serve = hark_serve(&format!("--output json --data d{n} {options}"));
+            serve.current_dir(directory);
+            scope.spawn(|| Node::spawn(serve))
+        });
+        let starts = Vec::from_iter(starts).into_iter();
+        starts.map(|start| start.join().unwrap()).collect()
     })
-}
-
-fn strings(words: &[&str]) -> Vec<String> {
-    words.iter().map(|word| (*word).to_owned()).collect()
 }
 
 /// Asserts that the nodes are in one cluster with exactly one founder, and returns their ids.
 fn check_one_cluster(nodes: &[Node]) -> Vec<u64> {
-    let of = |key: &str| {
-        nodes
-            .iter()
-            .map(|node| node.banner[key].clone())
-            .collect::<Vec<Value>>()
-    };
+    let of = |key: &str| Vec::from_iter(nodes.iter().map(|node| &node.banner[key]));
     let clusters = of("cluster");
     assert!(
         clusters.iter().all(|cluster| *cluster == clusters[0]),
         "{clusters:?}"
     );
-    let founders = of("entry")
-        .iter()
-        .filter(|entry| *entry == "founded")
-        .count();
+    let founders = of("entry").iter().filter(|it| **it == "founded").count();
     assert_eq!(founders, 1, "{:?}", of("entry"));
-    of("id").iter().map(|id| id.as_u64().unwrap()).collect()
+    nodes.iter().map(Node::id).collect()
 }
 
 fn check_one_system(nodes: &[Node]) {
     let (first, last) = (&nodes[0], &nodes[nodes.len() - 1]);
-    first.ok(&["topic", "create", "t", "--partitions", "6"]);
-    first.ok(&["pub", "t", "hello"]);
-    let read = last.ok(&["sub", "t", "--from", "earliest", "--count", "1"]);
+    first.ok("topic create t --partitions 6");
+    first.ok("pub t hello");
+    let read = last.ok("sub t --from earliest --count 1");
     assert_eq!(read, "hello\n");
 }
 
@@ -79,59 +62,40 @@ fn three_with_one_file_form_a_cluster_and_come_back_to_it() {
         .collect();
     let file = directory.path().join("peers.json");
     fs::write(&file, Value::Object(map).to_string()).unwrap();
-    let options = ["C", "A", "B"]
-        .map(|name| strings(&["--peers-file", file.to_str().unwrap(), "--id", name]));
+    let options = ["C", "A", "B"].map(|name| format!("--peers-file peers.json --id {name}"));
     let nodes = together(directory.path(), &options);
     assert_eq!(check_one_cluster(&nodes), [2, 0, 1]);
     assert_eq!(nodes[1].banner["peer"], addresses[0].to_string());
     check_one_system(&nodes);
     let cluster = nodes[0].banner["cluster"].clone();
     for node in &nodes {
-        node.signal("TERM");
+        node.signal(Signal::TERM);
     }
     for node in nodes {
         assert_eq!(node.wait().0, Some(0));
     }
     // Restart without peers file or ids: both are stored in the data directories.
-    let again = together(
-        directory.path(),
-        &addresses_of(&[addresses[2], addresses[0], addresses[1]]),
-    );
+    let options = [2, 0, 1].map(|n| format!("--peer-address {}", addresses[n]));
+    let again = together(directory.path(), &options);
     for node in &again {
         assert_eq!(node.banner["entry"], "resumed");
         assert_eq!(node.banner["cluster"], cluster);
     }
-    let read = again[0].ok(&["sub", "t", "--from", "earliest", "--count", "1"]);
+    let read = again[0].ok("sub t --from earliest --count 1");
     assert_eq!(read, "hello\n");
-}
-
-fn addresses_of(addresses: &[SocketAddr]) -> Vec<Vec<String>> {
-    let options = |address: &SocketAddr| strings(&["--peer-address", &address.to_string()]);
-    addresses.iter().map(options).collect()
 }
 
 /// Every stored peer address is stale; one current address in `--peers` is enough to find all nodes.
 #[test]
 fn a_cluster_that_starts_again_at_other_addresses_finds_itself() {
     let directory = test_support::memory_dir().unwrap();
-    let addresses = free(6);
-    let (old, new) = addresses.split_at(3);
-    let peers = old
-        .iter()
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join(",");
-    let mut options = addresses_of(old);
-    for options in &mut options {
-        options.extend(strings(&["--peers", &peers]));
-    }
+    let [old, new] = [(); 2].map(|()| [(); 3].map(|()| free_address().to_string()));
+    let peers = old.join(",");
+    let options = old.map(|own| format!("--peer-address {own} --peers {peers}"));
     let nodes = together(directory.path(), &options);
     check_one_cluster(&nodes);
     drop(nodes);
-    let mut options = addresses_of(new);
-    for options in &mut options {
-        options.extend(strings(&["--peers", &new[0].to_string()]));
-    }
+    let options = [0, 1, 2].map(|n| format!("--peer-address {} --peers {}", new[n], new[0]));
     for node in together(directory.path(), &options) {
         assert_eq!(node.banner["entry"], "resumed");
         assert_eq!(node.banner["nodes"], 3);
@@ -142,21 +106,16 @@ fn a_cluster_that_starts_again_at_other_addresses_finds_itself() {
 #[test]
 fn a_moved_voter_finds_its_moved_learner() {
     let directory = test_support::memory_dir().unwrap();
-    let addresses = free(4);
+    let [old_voter, old_other, voter, other] = [(); 4].map(|()| free_address());
     let start = |n: usize, at: SocketAddr, peer: SocketAddr| {
-        let (at, peer) = (at.to_string(), peer.to_string());
-        let options = ["--peer-address", &at, "--peers", &peer, "--bootstrap"];
-        let options = if n == 0 { &options[..] } else { &options[..4] };
-        Node::start(&directory.path().join(format!("d{n}")), options)
+        let bootstrap = if n == 0 { "--bootstrap" } else { "" };
+        let options = format!("--peer-address {at} --peers {peer} {bootstrap}");
+        Node::start(&directory.path().join(format!("d{n}")), &options)
     };
-    let [old_voter, old_other, voter, other] = addresses[..] else {
-        unreachable!("four were asked for");
-    };
-    let nodes = [
+    drop([
         start(0, old_voter, old_other),
         start(1, old_other, old_voter),
-    ];
-    drop(nodes);
+    ]);
     let _voter = start(0, voter, other);
     let found = start(1, other, other);
     assert_eq!(found.banner["entry"], "resumed");
@@ -167,38 +126,33 @@ fn a_moved_voter_finds_its_moved_learner() {
 fn a_node_with_a_wrong_identity_is_refused_with_what_to_do() {
     let directory = test_support::memory_dir().unwrap();
     let at = |name: &str| directory.path().join(name);
-    let address = free(1)[0].to_string();
-    let first = Node::start(&at("first"), &["--id", "5", "--peer-address", &address]);
+    let address = free_address().to_string();
+    let first = Node::start(&at("first"), &format!("--id 5 --peer-address {address}"));
     let peers = ["--peers", &address, "--peer-address", "127.0.0.1:0"];
     let second = Node::start(&at("second"), &peers);
-    assert_eq!(
-        (&first.banner["id"], &second.banner["id"]),
-        (&json!(5), &json!(0))
-    );
+    assert_eq!((first.id(), second.id()), (5, 0));
 
     let refused = |data: &str, options: &[&str], says: &str| {
-        let mut command = hark_serve(&["--log-level", "error"]);
-        let answer = run(command
+        let mut command = hark_serve("--log-level error");
+        command
             .args(options)
             .args(peers)
             .arg("--data")
-            .arg(at(data)));
-        assert_eq!(answer.code, Some(5), "{data}: {answer:?}");
-        assert!(answer.stderr.contains(says), "{data}: {answer:?}");
+            .arg(at(data));
+        run(&mut command).exits(5).warns(says);
     };
     refused("other", &["--id", "5"], "choose another --id");
-    second.ok(&["topic", "create", "kept", "--mode", "gossip"]);
+    second.ok("topic create kept --mode gossip");
     second.ok(&["pub", "kept", "a message"]);
     copy(&at("second"), &at("copy"));
     refused("copy", &[], "is running already");
-    second.signal("TERM");
-    assert_eq!(second.wait().0, Some(0));
+    second.stop();
     refused("second", &["--id", "7"], "belongs to node 0");
     // Restarting the original records a new boot id in the cluster, which the copied directory lacks.
     let _second = Node::start(&at("second"), &peers);
     refused("copy", &[], "old copy");
     // The first command in the message is the advice, and works as printed.
-    let mut again = hark_serve(&["--log-level", "error"]);
+    let mut again = hark_serve("--log-level error");
     let advised = run(again.args(peers).arg("--data").arg(at("copy"))).stderr;
     let command = advised.split('`').nth(1).unwrap();
     let arguments: Vec<&str> = command.split(' ').collect();
@@ -206,7 +160,7 @@ fn a_node_with_a_wrong_identity_is_refused_with_what_to_do() {
     let exported = run(&mut hark(&arguments[1..]));
     exported.prints("a message");
 
-    let alone = Node::start(&at("alone"), &["--peer-address", "127.0.0.1:0"]);
+    let alone = Node::start(&at("alone"), "--peer-address 127.0.0.1:0");
     drop(alone);
     refused("alone", &["--id", "0"], "belongs to cluster");
 }
@@ -223,25 +177,11 @@ fn copy(from: &Path, to: &Path) {
 #[test]
 fn a_node_names_its_missing_peers_and_bootstraps_on_request() {
     let directory = test_support::memory_dir().unwrap();
-    let addresses: Vec<String> = free(3).iter().map(ToString::to_string).collect();
-    let [silent, own, other] = &addresses[..] else {
-        panic!("three were asked for");
-    };
-    let peers = format!("{silent},{other}");
-    let mut command = hark(&["--output", "json", "serve", "--http", "127.0.0.1:0"]);
-    command
-        .args([
-            "--log-level",
-            "error",
-            "--peers",
-            &peers,
-            "--peer-address",
-            own,
-            "--data",
-        ])
-        .arg(directory.path().join("waits"))
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
+    let [silent, own, other] = &[(); 3].map(|()| free_address().to_string());
+    let options = format!("--output json --peers {silent},{other} --peer-address {own}");
+    let mut command = hark_serve(&format!("{options} --log-level error --data"));
+    command.arg(directory.path().join("waits"));
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = Process(command.spawn().unwrap());
     let mut stderr = BufReader::new(child.0.stderr.take().unwrap());
     let printed = next_line(&mut stderr);
@@ -272,14 +212,14 @@ fn a_discovery_service_brings_nodes_together_and_forgets_nothing() {
     assert_eq!(pushed(&listener)["brokers"], json!([watcher]));
     unregister(&url, "192.0.2.1:1");
 
-    let options = vec![strings(&["--discovery", &url, "--peer-address", "127.0.0.1:0"]); 3];
+    let options = vec![format!("--discovery {url} --peer-address 127.0.0.1:0"); 3];
     let nodes = together(directory.path(), &options);
     let mut ids = check_one_cluster(&nodes);
     ids.sort_unstable();
     assert_eq!(ids, [0, 1, 2]);
     check_one_system(&nodes);
     let known = || -> Value { serde_json::from_slice(&fs::read(&map).unwrap()).unwrap() };
-    eventually("all have registered with their ids", TIMEOUT, || {
+    until("all have registered with their ids", || {
         let map = known();
         let brokers = map["brokers"].as_array().unwrap();
         brokers.len() == 3 && brokers.iter().all(|broker| broker["id"].is_u64())
@@ -356,51 +296,27 @@ fn certificates_of_one_authority_make_a_cluster_and_others_do_not() {
     for part in ["node-3", "node-5", "ca.key offline"] {
         answer.prints(part);
     }
-    assert_eq!(init(&certificates, &["--ids", "5"]).code, Some(5));
-    assert_eq!(init(&certificates, &["--ids", "5,101"]).code, Some(2));
-    assert_eq!(init(&certificates, &[]).code, Some(2));
-    assert_eq!(
-        init(&directory.path().join("others"), &["--any"]).code,
-        Some(0)
-    );
+    init(&certificates, &["--ids", "5"]).exits(5);
+    init(&certificates, &["--ids", "5,101"]).exits(2);
+    init(&certificates, &[]).exits(2);
+    init(&directory.path().join("others"), &["--any"]).exits(0);
 
-    let addresses: Vec<String> = free(2).iter().map(ToString::to_string).collect();
-    let peers = addresses.join(",");
-    let options: Vec<Vec<String>> = [("3", "node-3"), ("5", "node-5")]
-        .iter()
-        .zip(&addresses)
-        .map(|((id, dir), address)| {
-            let dir = certificates.join(dir);
-            let dir = dir.to_str().unwrap();
-            strings(&[
-                "--id",
-                id,
-                "--cluster-dir",
-                dir,
-                "--peer-address",
-                address,
-                "--peers",
-                &peers,
-            ])
-        })
-        .collect();
+    let addresses = free(2);
+    let peers = format!("{},{}", addresses[0], addresses[1]);
+    let options = [(3, addresses[0]), (5, addresses[1])].map(|(id, own)| {
+        format!("--id {id} --cluster-dir made/node-{id} --peer-address {own} --peers {peers}")
+    });
     let nodes = together(directory.path(), &options);
     assert_eq!(check_one_cluster(&nodes), [3, 5]);
     assert_eq!(nodes[0].banner["protected"], json!(true));
     check_one_system(&nodes);
 
     // A certificate that names another node.
-    let mut command = hark_serve(&["--peer-address", "127.0.0.1:0"]);
-    let node_3 = certificates.join("node-3");
-    command.args([
-        "--id",
-        "7",
-        "--peers",
-        &peers,
-        "--cluster-dir",
-        node_3.to_str().unwrap(),
-    ]);
-    let answer = run(command.arg("--data").arg(directory.path().join("thief"))).exits(5);
+    let mut command = hark_serve(&format!(
+        "--peer-address 127.0.0.1:0 --id 7 --peers {peers}"
+    ));
+    command.args(["--cluster-dir", "made/node-3", "--data", "thief"]);
+    let answer = run(command.current_dir(directory.path())).exits(5);
     answer.warns("not that of node 7");
 }
 
@@ -408,20 +324,8 @@ fn certificates_of_one_authority_make_a_cluster_and_others_do_not() {
 fn a_new_node_takes_the_id_in_its_certificate() {
     let directory = test_support::memory_dir().unwrap();
     let certificates = directory.path().join("made");
-    run(&mut hark(&[
-        "init",
-        "--nodes",
-        "3",
-        "--dir",
-        certificates.to_str().unwrap(),
-    ]))
-    .exits(0);
-    let certified = |id: u16| {
-        certificates
-            .join(format!("node-{id}"))
-            .display()
-            .to_string()
-    };
+    run(hark("init --nodes 3 --dir").arg(&certificates)).exits(0);
+    let certified = |id: u16| format!("{}/node-{id}", certificates.display());
     let start = |id: u16, more: &[&str]| {
         let certified = certified(id);
         let options = ["--cluster-dir", &certified, "--peer-address", "127.0.0.1:0"];
@@ -430,11 +334,11 @@ fn a_new_node_takes_the_id_in_its_certificate() {
     };
     let founder = start(1, &[]);
     assert_eq!(founder.banner["id"], 1);
-    let joined = start(0, &["--peers", founder.banner["peer"].as_str().unwrap()]);
+    let joined = start(0, &["--peers", founder.peer()]);
     assert_eq!(check_one_cluster(&[founder, joined]), [1, 0]);
 
     // With an id that its certificate does not name, the node could never connect to a peer.
-    let mut command = hark_serve(&["--peer-address"]);
+    let mut command = hark_serve("--peer-address");
     command.args(["127.0.0.1:0", "--id", "0", "--cluster-dir", &certified(2)]);
     let refused = run(command.arg("--data").arg(directory.path().join("other"))).exits(5);
     refused.warns("hark init --dir DIR --ids 0");
@@ -443,18 +347,16 @@ fn a_new_node_takes_the_id_in_its_certificate() {
 #[test]
 fn a_node_that_others_reach_wants_certificates() {
     let directory = test_support::memory_dir().unwrap();
-    let cases: [(&[&str], &str); 3] = [
-        (&["--peer-address", "0.0.0.0:0"], "--advertise"),
+    let cases = [
+        ("--peer-address 0.0.0.0:0", "--advertise"),
         (
-            &["--peer-address", "0.0.0.0:0", "--advertise", "127.0.0.1"],
+            "--peer-address 0.0.0.0:0 --advertise 127.0.0.1",
             "hark init",
         ),
-        (&["--cluster-dir", "/nowhere"], "cluster-dir"),
+        ("--cluster-dir /nowhere", "cluster-dir"),
     ];
     for (options, says) in cases {
-        let mut command = hark_serve(&[]);
-        let answer = run(command.args(options).arg("--data").arg(directory.path()));
-        assert_eq!(answer.code, Some(78), "{options:?}: {answer:?}");
-        assert!(answer.stderr.contains(says), "{options:?}: {answer:?}");
+        let answer = run(hark_serve(options).arg("--data").arg(directory.path()));
+        answer.exits(78).warns(says);
     }
 }

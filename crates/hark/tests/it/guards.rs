@@ -5,7 +5,7 @@ use std::io::BufReader;
 use std::net::{SocketAddr, UdpSocket};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::Stdio;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,10 +15,9 @@ use peer::membership::{
     Gossip, GossipOptions, MemberId, MemberSyncClient, Membership as _, RegisteredMember,
     SwimTimings,
 };
-use test_support::eventually;
 
-use crate::forming::{discovery, free};
-use crate::support::{Node, Process, TIMEOUT, hark, hark_serve, next_line, run};
+use crate::forming::discovery;
+use crate::support::{Node, Process, free_address, hark, hark_serve, next_line, piped, run, until};
 
 struct NoCalls;
 
@@ -52,7 +51,7 @@ fn forge_gossip(cluster: &str, to: [&Node; 2]) -> Gossip {
     // Register the targets as nodes 1 and 2, because a node does not gossip to its own id.
     let registered = |(id, node): (u16, &Node)| RegisteredMember {
         id: NodeId(id),
-        address: node.banner["peer"].as_str().unwrap().to_owned(),
+        address: node.peer().to_owned(),
         process: (Incarnation(1), BootId::from_bytes([1; 16])),
     };
     gossip.set_member_list((1..).zip(to).map(registered).collect());
@@ -63,45 +62,31 @@ fn forge_gossip(cluster: &str, to: [&Node; 2]) -> Gossip {
 fn gossip_of_a_later_incarnation_stops_no_node() {
     let directory = test_support::memory_dir().unwrap();
     let data = directory.path().join("d0");
-    let first = Node::start(&data, &["--id", "0", "--peer-address", "127.0.0.1:0"]);
-    let peers = first.banner["peer"].as_str().unwrap().to_owned();
-    let options = [
-        "--id",
-        "1",
-        "--peer-address",
-        "127.0.0.1:0",
-        "--peers",
-        &peers,
-    ];
+    let first = Node::start(&data, "--id 0 --peer-address 127.0.0.1:0");
+    let options = format!("--id 1 --peers {}", first.peer());
     let second = Node::start(&directory.path().join("d1"), &options);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let _inside = runtime.enter();
     let _liar = forge_gossip(first.banner["cluster"].as_str().unwrap(), [&first, &second]);
     let log = fs::read_dir(data.join("logs")).unwrap().next().unwrap();
     let log = log.unwrap().path();
-    eventually("the node has heard it", TIMEOUT, || {
+    until("the node has heard it", || {
         let printed = fs::read_to_string(&log).unwrap();
         printed.contains("gossip says that another process was registered as this node")
     });
-    first.ok(&["topic", "create", "t", "--partitions", "2"]);
+    first.ok("topic create t --partitions 2");
     first.ok(&["pub", "t", "still here"]);
-    eventually("the other node sees it", TIMEOUT, || {
-        let status = second.json(&["status"]);
+    until("the other node sees it", || {
+        let status = second.json("status");
         let nodes = status["nodes"].as_array().unwrap();
         nodes.iter().all(|node| node["liveness"] == "alive")
     });
 }
 
 fn first_stderr_line(data: &Path, options: &[&str]) -> (Process, String) {
-    let mut command = hark_serve(&["--log-level", "error"]);
+    let mut command = hark_serve("--log-level error");
     command.args(options).arg("--data").arg(data);
-    let mut child = Process(
-        command
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap(),
-    );
+    let mut child = Process(piped(&mut command));
     let mut stderr = BufReader::new(child.0.stderr.take().unwrap());
     let printed = next_line(&mut stderr);
     (child, printed)
@@ -111,13 +96,13 @@ fn first_stderr_line(data: &Path, options: &[&str]) -> (Process, String) {
 fn a_node_with_a_wrong_key_founds_no_cluster_of_its_own() {
     let directory = test_support::memory_dir().unwrap();
     let certificates = directory.path().join("made");
-    run(hark(&["init", "--nodes", "2", "--dir"]).arg(&certificates)).exits(0);
+    run(hark("init --nodes 2 --dir").arg(&certificates)).exits(0);
     let [right, wrong] = ["node-0", "node-1"].map(|name| certificates.join(name));
     fs::write(wrong.join("cluster.key"), "ab".repeat(32)).unwrap();
     let [right, wrong] = [right, wrong].map(|path| path.display().to_string());
     let options = ["--cluster-dir", &right, "--peer-address", "127.0.0.1:0"];
     let member = Node::start(&directory.path().join("d0"), &options);
-    let peer = member.banner["peer"].as_str().unwrap();
+    let peer = member.peer();
     let options = [
         "--cluster-dir",
         &wrong,
@@ -145,12 +130,12 @@ fn a_node_with_a_wrong_key_founds_no_cluster_of_its_own() {
 fn a_discovery_service_that_lost_its_map_leads_to_the_cluster_all_the_same() {
     let directory = test_support::memory_dir().unwrap();
     let map = directory.path().join("brokers.json");
-    let address: SocketAddr = free(1)[0];
+    let address: SocketAddr = free_address();
     let (service, url) = discovery(&map, &address.to_string());
     let options = ["--discovery", &url, "--peer-address", "127.0.0.1:0"];
     let first = Node::start(&directory.path().join("d0"), &options);
     assert_eq!(first.banner["entry"], "founded");
-    eventually("it is known as a member", TIMEOUT, || {
+    until("it is known as a member", || {
         fs::read_to_string(&map).unwrap().contains("\"id\": 0")
     });
     drop(service);
@@ -168,7 +153,7 @@ fn a_data_directory_is_private_or_causes_a_warning() {
     let data = directory.path().join("data");
     fs::create_dir(&data).unwrap();
     fs::set_permissions(&data, Permissions::from_mode(0o755)).unwrap();
-    drop(Node::start(&data, &[]));
+    drop(Node::start(&data, ""));
     assert_eq!(mode(&data), 0o700);
     assert_eq!(mode(&data.join("control.db")), 0o600);
     // The operator may have opened the directory on purpose, so the node only warns.
@@ -180,10 +165,10 @@ fn a_data_directory_is_private_or_causes_a_warning() {
     let certificates = directory.path().join("made");
     fs::create_dir(&certificates).unwrap();
     fs::set_permissions(&certificates, Permissions::from_mode(0o755)).unwrap();
-    let init = run(hark(&["init", "--any", "--dir"]).arg(&certificates));
+    let init = run(hark("init --any --dir").arg(&certificates));
     assert_eq!((init.code, init.stderr.as_str()), (Some(0), ""));
     assert_eq!(mode(&certificates), 0o700);
     fs::set_permissions(&certificates, Permissions::from_mode(0o755)).unwrap();
-    let init = run(hark(&["init", "--ids", "3", "--dir"]).arg(&certificates));
+    let init = run(hark("init --ids 3 --dir").arg(&certificates));
     init.warns("run chmod 700");
 }

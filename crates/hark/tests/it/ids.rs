@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::support::{node, run, run_with_input};
+use crate::support::{node, run};
 
 const READ: [&str; 4] = ["--from", "earliest", "--until", "end"];
 
@@ -12,13 +12,14 @@ fn a_second_run_with_the_same_ids_stores_nothing() {
     let publish = ["pub", "t", "one", "--id", "a", "-H", "h=v", "--key", "k"];
     assert_eq!(node.json(&publish)["duplicate"], Value::Null);
     assert!(node.ok(&publish).starts_with("already published to t"));
-    let other = run(&mut node.hark(&["pub", "t", "two", "--id", "a"])).exits(5);
+    let other = node.run("pub t two --id a").exits(5);
     other.warns("id_reused");
-    run_with_input(&mut node.hark(&["pub", "t", "--id", "b"]), "x\n").warns("--id-field");
+    node.run_with_input("pub t --id b", "x\n")
+        .warns("--id-field");
 
     let lines = "{\"n\":1}\n{\"n\":2}\n{\"n\":1}\n{\"n\":3}\n";
     for _ in 0..2 {
-        run_with_input(&mut node.hark(&["pub", "t", "--id-field", "n"]), lines).exits(0);
+        node.run_with_input("pub t --id-field n", lines).exits(0);
     }
     let stored = node.ok(&[&["sub", "t"][..], &READ].concat());
     assert_eq!(stored, "one\n{\"n\":1}\n{\"n\":2}\n{\"n\":3}\n");
@@ -27,9 +28,9 @@ fn a_second_run_with_the_same_ids_stores_nothing() {
 #[test]
 fn each_failure_of_a_message_with_an_id_reaches_the_failed_topic() {
     let (_directory, node) = node();
-    node.ok(&["pub", "jobs", "bad", "--id", "a"]);
+    node.ok("pub jobs bad --id a");
     for group in ["one", "two"] {
-        let mut sub = node.hark(&["sub", "jobs", "--group", group, "--retries", "0"]);
+        let mut sub = node.hark(&format!("sub jobs --group {group} --retries 0"));
         run(sub
             .args(READ)
             .args(["--failed-topic", "failed", "--exec", "false"]))

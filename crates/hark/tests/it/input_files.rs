@@ -15,7 +15,7 @@ const PEOPLE_AS_JSON: &str = concat!(
 );
 
 fn command(node: &Node, line: &str) -> Command {
-    node.hark(&Vec::from_iter(line.split(' ')))
+    node.hark(line)
 }
 
 fn stored(node: &Node, options: &str) -> String {
@@ -121,7 +121,7 @@ fn a_refused_line_is_named_after_blank_lines_with_any_line_end() {
 #[test]
 fn an_oversized_message_is_named_by_its_line() {
     let (_data, node) = node();
-    node.ok(&["topic", "create", "t", "--max-message-bytes", "500B"]);
+    node.ok("topic create t --max-message-bytes 500B");
     let large = "x".repeat(600);
     for (options, input) in [
         ("--csv", format!("a\n\n1\n{large}\n2\n")),

@@ -2,12 +2,9 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::path::Path;
-
-use test_support::eventually;
 
 use crate::forming::free;
-use crate::support::{Node, Running, TIMEOUT, hark, hark_serve, run};
+use crate::support::{Node, Running, TIMEOUT, hark, hark_serve, run, until};
 
 /// A `Metadata` request of version 1, for no topic.
 const METADATA: &[u8] = b"\0\0\0\x0e\0\x03\0\x01\0\0\0\x07\xff\xff\0\0\0\0";
@@ -43,7 +40,7 @@ pub(crate) fn brokers(address: &str) -> Vec<String> {
 /// Waits until the node knows the addresses of these brokers.
 fn until_brokers(address: &str, expected: &[&str]) {
     let what = format!("{address} names {expected:?}");
-    eventually(&what, TIMEOUT, || brokers(address) == expected);
+    until(&what, || brokers(address) == expected);
 }
 
 #[track_caller]
@@ -53,14 +50,6 @@ fn assert_closed_silently(address: &str) {
     assert_eq!(String::from_utf8_lossy(&received), "");
     let error = read.err().map(|error| error.kind());
     assert!(error.is_none_or(|it| it == std::io::ErrorKind::ConnectionReset));
-}
-
-fn start(data: &Path, options: &str) -> Node {
-    Node::start(data, &Vec::from_iter(options.split(' ')))
-}
-
-fn main_port(node: &Node) -> &str {
-    node.banner["address"].as_str().unwrap()
 }
 
 fn extra_port(node: &Node, index: usize) -> &str {
@@ -82,22 +71,22 @@ fn a_single_node_names_the_address_that_the_client_used() {
     } else {
         "127.0.0.1"
     };
-    for bound in [main_port(&node), extra_port(&node, 0)] {
+    for bound in [node.address(), extra_port(&node, 0)] {
         let used = bound.replace("0.0.0.0", host);
         assert_eq!(brokers(&used), [shown(&used)]);
     }
     assert_eq!(brokers(extra_port(&node, 1)), ["::1 19092"]);
     let first = extra_port(&node, 0).replace("0.0.0.0", "127.0.0.1");
     assert_eq!(node.banner["kafka"], first);
-    assert!(node.ok(&["status"]).contains(&first));
+    assert!(node.ok("status").contains(&first));
 }
 
 #[test]
 fn an_extra_port_that_other_machines_can_reach_causes_a_warning() {
     let data = test_support::memory_dir().unwrap();
-    let node = start(data.path(), "--kafka 0.0.0.0:0 --advertise-http public:1");
-    run(&mut node.hark(&["status"])).warns("there is no login");
-    assert_eq!(brokers(main_port(&node)), ["public 1"]);
+    let node = Node::start(data.path(), "--kafka 0.0.0.0:0 --advertise-http public:1");
+    node.run("status").warns("there is no login");
+    assert_eq!(brokers(node.address()), ["public 1"]);
 }
 
 #[test]
@@ -107,13 +96,12 @@ fn a_node_starts_without_a_port_that_is_taken() {
     let taken = other.local_addr().unwrap();
     run(hark_serve(&["--check", "--kafka", &taken.to_string(), "--data"]).arg(data.path()))
         .exits(0);
-    let node = start(data.path(), &format!("--kafka {taken}=a:1"));
+    let node = Node::start(data.path(), &format!("--kafka {taken}=a:1"));
     let warning = format!("warning: {taken} is in use");
-    run(&mut node.hark(&["status"])).exits(0).warns(&warning);
-    assert_eq!(node.banner["kafka"], main_port(&node));
-    assert_eq!(brokers(main_port(&node)), [shown(main_port(&node))]);
-    node.signal("TERM");
-    assert!(node.complaint().1.contains(&warning));
+    node.run("status").exits(0).warns(&warning);
+    assert_eq!(node.banner["kafka"], node.address());
+    assert_eq!(brokers(node.address()), [shown(node.address())]);
+    assert!(node.stop().contains(&warning));
 }
 
 /// `hark fleet` checks nodes in this way. The kernel lists the IPv4 port first.
@@ -123,15 +111,8 @@ fn a_check_by_process_id_finds_the_client_port() {
     let data = test_support::memory_dir().unwrap();
     let has_ipv6 = TcpListener::bind("[::1]:0").is_ok();
     let http = if has_ipv6 { "[::1]:0" } else { "127.0.0.1:0" };
-    let node = Node::start_at(http, data.path(), &["--kafka=127.0.0.1:0"]);
-    run(&mut hark(&[
-        "ready",
-        "-t",
-        "30s",
-        "--pid",
-        &node.pid().to_string(),
-    ]))
-    .exits(0);
+    let node = Node::start_at(http, data.path(), "--kafka=127.0.0.1:0");
+    run(&mut hark(&format!("ready -t 30s --pid {}", node.pid()))).exits(0);
 }
 
 #[test]
@@ -145,7 +126,7 @@ fn the_settings_file_takes_one_port_or_a_list() {
     for (setting, variable, expected) in cases {
         let dir = test_support::memory_dir().unwrap();
         std::fs::write(dir.path().join("hark.toml"), format!("[serve]\n{setting}")).unwrap();
-        let mut serve = hark_serve(&["--peer-address=127.0.0.1:0", "--output=json"]);
+        let mut serve = hark_serve("--peer-address=127.0.0.1:0 --output=json");
         serve.current_dir(dir.path()).arg("--config=hark.toml");
         serve.envs(variable.map(|value| ("HARK_KAFKA", value)));
         let node = Node::spawn(serve);
@@ -157,28 +138,27 @@ fn the_settings_file_takes_one_port_or_a_list() {
 #[test]
 fn a_cluster_names_client_ports_unless_nodes_advertise_other_addresses() {
     let data = test_support::memory_dir().unwrap();
-    let a = start(
+    let a = Node::start(
         &data.path().join("a"),
         "--kafka 127.0.0.1:0 --kafka 127.0.0.1:0=a:1 --kafka 127.0.0.1:0=tunnel:4",
     );
-    let peers = format!("--peers {}", a.banner["peer"].as_str().unwrap());
-    let b = start(
+    let peers = format!("--peers {}", a.peer());
+    let b = Node::start(
         &data.path().join("b"),
         &format!("{peers} --kafka 127.0.0.1:0,127.0.0.1:0=b:2,127.0.0.1:0=tunnel:4"),
     );
-    let c = start(&data.path().join("c"), &peers);
-    let main = [&a, &b, &c].map(|node| shown(main_port(node)));
+    let c = Node::start(&data.path().join("c"), &peers);
+    let main = [&a, &b, &c].map(|node| shown(node.address()));
     let main = main.each_ref().map(String::as_str);
     for node in [&a, &b] {
         until_brokers(extra_port(node, 1), &["a 1", "b 2", main[2]]);
         assert_eq!(brokers(extra_port(node, 0)), main);
         assert_eq!(brokers(extra_port(node, 2)), ["tunnel 4", main[2]]);
-        assert_eq!(brokers(main_port(node)), main);
+        assert_eq!(brokers(node.address()), main);
     }
 
-    c.signal("TERM");
-    c.wait();
-    let _c = start(
+    c.stop();
+    let _c = Node::start(
         &data.path().join("c"),
         &format!("{peers} --kafka 127.0.0.1:0,127.0.0.1:0=c:3"),
     );
@@ -188,8 +168,8 @@ fn a_cluster_names_client_ports_unless_nodes_advertise_other_addresses() {
 #[test]
 fn plain_text_is_closed_silently_if_tls_is_required() {
     let dir = test_support::memory_dir().unwrap();
-    run(hark(&["init", "--hosts", "localhost"]).current_dir(dir.path())).exits(0);
-    let mut serve = hark_serve(&["--peer-address=127.0.0.1:0", "--output=json"]);
+    run(hark("init --hosts localhost").current_dir(dir.path())).exits(0);
+    let mut serve = hark_serve("--peer-address=127.0.0.1:0 --output=json");
     serve.current_dir(dir.path()).args([
         "--kafka=127.0.0.1:0",
         "--tls-only",
@@ -197,7 +177,7 @@ fn plain_text_is_closed_silently_if_tls_is_required() {
         "--tls-key=hark-cluster/server-localhost/server.key",
     ]);
     let node = Node::spawn(serve);
-    assert_closed_silently(main_port(&node));
+    assert_closed_silently(node.address());
     assert_closed_silently(extra_port(&node, 0));
 }
 
@@ -205,15 +185,13 @@ fn plain_text_is_closed_silently_if_tls_is_required() {
 fn a_node_that_waits_for_its_peers_reports_topics_without_a_leader() {
     let data = test_support::memory_dir().unwrap();
     let addresses = Vec::from_iter(free(3).iter().map(ToString::to_string));
-    let mut serve = hark(&["serve", "--peer-address=127.0.0.1:0"]);
+    let mut serve = hark("serve --peer-address=127.0.0.1:0");
     for (option, address) in ["--http", "--kafka", "--peers"].iter().zip(&addresses) {
         serve.args([option, &**address]);
     }
     let _node = Running::start(serve.arg("--data").arg(data.path()));
     for address in &addresses[..2] {
-        eventually("it listens", TIMEOUT, || {
-            TcpStream::connect(address).is_ok()
-        });
+        until("it listens", || TcpStream::connect(address).is_ok());
         let mut stream = TcpStream::connect(address).unwrap();
         // Metadata of version 1, for the topic `t`.
         let request = b"\0\0\0\x11\0\x03\0\x01\0\0\0\x07\xff\xff\0\0\0\x01\0\x01t";

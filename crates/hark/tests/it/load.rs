@@ -5,13 +5,13 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
-use test_support::eventually;
 
-use crate::cluster_commands::cluster;
-use crate::support::{Node, TIMEOUT, finish, node, piped, run, signal, unreachable_url};
+use crate::support::{
+    Node, Signal, cluster, finish, node, piped, run, signal, unreachable_url, until,
+};
 
 fn command(node: &Node, dir: &Path, words: &str) -> Command {
-    let mut command = node.hark(&Vec::from_iter(words.split_whitespace()));
+    let mut command = node.hark(words);
     command.current_dir(dir);
     command
 }
@@ -29,15 +29,15 @@ fn column(report: &Value, table: &str, field: &str) -> Vec<Value> {
 
 fn until_logged(log: &Path, event: &str) {
     let has = || fs::read_to_string(log).is_ok_and(|text| text.contains(event));
-    eventually(event, TIMEOUT, has);
+    until(event, has);
 }
 
 #[test]
 fn senders_at_all_nodes_send_the_count_in_both_modes_and_the_log_tells_the_same() {
     let (dir, nodes) = cluster();
     let (node, dir) = (&nodes[0], dir.path());
-    node.ok(&["topic", "create", "led", "-p", "4"]);
-    node.ok(&["topic", "create", "gossiped", "--mode", "gossip"]);
+    node.ok("topic create led -p 4");
+    node.ok("topic create gossiped --mode gossip");
     for topic in ["led", "gossiped"] {
         let words =
             format!("load {topic} -n 1000 -s 3 --receivers 2 --size 200B -m hello --log log");
@@ -52,7 +52,7 @@ fn senders_at_all_nodes_send_the_count_in_both_modes_and_the_log_tells_the_same(
             [334, 333, 333, 334, 333, 333]
         );
         assert_eq!(report(node, dir, "analyze log", 0), analysis);
-        let messages = node.ok(&["sub", topic, "-f", "earliest", "-n", "1000", "-t", "60"]);
+        let messages = node.ok(&format!("sub {topic} -f earliest -n 1000 -t 60"));
         assert!(
             messages
                 .lines()
@@ -64,18 +64,18 @@ fn senders_at_all_nodes_send_the_count_in_both_modes_and_the_log_tells_the_same(
 #[test]
 fn messages_go_through_the_named_node() {
     let (dir, nodes) = cluster();
-    nodes[0].ok(&["topic", "create", "t", "--mode", "gossip"]);
+    nodes[0].ok("topic create t --mode gossip");
     let analysis = report(&nodes[1], dir.path(), "load t -n 2 -s 2", 0);
     assert_eq!(column(&analysis, "senders", "node"), ["node 1", "node 2"]);
     for (topic, options) in [("one", ""), ("all", "-s 3 --no-spread")] {
-        nodes[2].ok(&["topic", "create", topic, "--mode", "gossip"]);
+        nodes[2].ok(&format!("topic create {topic} --mode gossip"));
         report(
             &nodes[2],
             dir.path(),
             &format!("load {topic} -n 9 {options}"),
             0,
         );
-        let described = nodes[2].json(&["topic", "describe", topic]);
+        let described = nodes[2].json(&format!("topic describe {topic}"));
         assert_eq!(column(&described, "partitions", "leader"), [2], "{topic}");
     }
 }
@@ -112,7 +112,7 @@ fn logs_of_several_processes_are_compared() {
     assert_eq!(both["verdict"], "correct");
 
     // Duplicate one message, corrupt one, and delete the oldest records.
-    let last = node.ok(&["last", "t", "--json"]);
+    let last = node.ok("last t --json");
     let last: Value = serde_json::from_str(&last).unwrap();
     let (key, message) = (
         last["key"].as_str().unwrap(),
@@ -138,11 +138,11 @@ fn a_pause_of_the_node_is_a_time_without_service_and_an_interrupt_still_reports(
     let (dir, log) = (dir.path(), dir.path().join("log"));
     let load = piped(&mut command(&node, dir, "load -d 1h -r 500 --log log"));
     until_logged(&log, "acknowledged");
-    node.signal("STOP");
+    node.signal(Signal::STOP);
     // This sleep is the duration of the fault.
     std::thread::sleep(std::time::Duration::from_secs(1));
-    node.signal("CONT");
-    signal(&load, "INT");
+    node.signal(Signal::CONT);
+    signal(&load, Signal::INT);
     finish(load).exits(130).prints("Correct");
     let analysis = report(&node, dir, "analyze log", 0);
     assert!(

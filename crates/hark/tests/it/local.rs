@@ -4,10 +4,8 @@ use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use test_support::eventually;
-
 use crate::kafka_ports::brokers;
-use crate::support::{Answer, FAILURE_TIMEOUT, Node, TIMEOUT, hark, run};
+use crate::support::{Answer, FAILURE_TIMEOUT, Node, hark, run, until};
 
 /// The offset from a node's HTTP port to its peer port.
 const PEER_PORTS_ABOVE: u16 = 876;
@@ -17,18 +15,18 @@ const BLOCK_PORTS: u16 = 12;
 pub(crate) struct Local<'a>(pub(crate) &'a Path);
 
 impl Local<'_> {
-    pub(crate) fn run(&self, arguments: &[&str]) -> Answer {
-        let mut command = hark(&["local"]);
+    pub(crate) fn run(&self, arguments: &str) -> Answer {
+        let mut command = hark(&format!("local {arguments}"));
         // Tests run concurrently, so none may take the usual port.
         command.env("HARK_KAFKA", "127.0.0.1:0");
         command.envs([FAILURE_TIMEOUT]);
-        run(command.args(arguments).arg("--dir").arg(self.0))
+        run(command.arg("--dir").arg(self.0))
     }
 }
 
 impl Drop for Local<'_> {
     fn drop(&mut self) {
-        self.run(&["down"]);
+        self.run("down");
     }
 }
 
@@ -56,9 +54,7 @@ fn a_formed_cluster_survives_the_loss_of_its_first_node() {
     let directory = test_support::memory_dir().unwrap();
     let local = Local(directory.path());
     let base = free_base(3);
-    let up = local
-        .run(&["up", "--base-port", &base.to_string()])
-        .exits(0);
+    let up = local.run(&format!("up --base-port {base}")).exits(0);
     up.prints("3 nodes, formed in");
     let down = format!("hark local down --dir {}", directory.path().display());
     up.prints(&down);
@@ -66,11 +62,11 @@ fn a_formed_cluster_survives_the_loss_of_its_first_node() {
     let (kafka, _) = kafka.split_once(".\n").unwrap();
     let http_ports = [0, 1, 2].map(|id| format!("127.0.0.1 {}", base + id));
     assert_eq!(brokers(kafka), http_ports);
-    local.run(&["status"]).prints(kafka);
-    local.run(&["kill", "0"]).exits(0);
+    local.run("status").prints(kafka);
+    local.run("kill 0").exits(0);
     let server = format!("127.0.0.1:{}", base + 1);
-    eventually("the remaining nodes create a topic", TIMEOUT, || {
-        let created = run(&mut hark(&["--server", &server, "topic", "create", "t"]));
+    until("the remaining nodes create a topic", || {
+        let created = run(&mut hark(&format!("--server {server} topic create t")));
         // An attempt that reported failure may still have created the topic.
         created.code == Some(0) || created.stderr.contains("exists already")
     });
@@ -81,15 +77,13 @@ fn a_cluster_starts_again_without_a_removed_node() {
     let directory = test_support::memory_dir().unwrap();
     let local = Local(directory.path());
     let base = free_base(2).to_string();
-    let up = ["up", "--nodes", "2", "--base-port", &base];
+    let up = format!("up --nodes 2 --base-port {base}");
     local.run(&up).exits(0);
     let server = format!("127.0.0.1:{base}");
-    let node = |args: &[&str]| run(hark(&["--server", &server, "node"]).args(args));
-    assert_eq!(node(&["drain", "1"]).code, Some(0));
-    eventually("it is removed", TIMEOUT, || {
-        node(&["remove", "1", "--yes"]).code == Some(0)
-    });
-    assert_eq!(local.run(&["down"]).code, Some(0));
+    let node = |args: &str| run(&mut hark(&format!("--server {server} node {args}")));
+    node("drain 1").exits(0);
+    until("it is removed", || node("remove 1 --yes").code == Some(0));
+    local.run("down").exits(0);
     let again = local.run(&up).exits(0);
     again.warns("node 1 was removed");
     again.prints("1 node, formed");
@@ -101,20 +95,20 @@ fn a_node_that_ends_at_its_start_says_why() {
     let local = Local(directory.path());
     let base = free_base(1);
     local
-        .run(&["up", "--nodes", "1", "--base-port", &base.to_string()])
+        .run(&format!("up --nodes 1 --base-port {base}"))
         .exits(0);
-    local.run(&["stop", "0"]).exits(0);
+    local.run("stop 0").exits(0);
     // Another node on the same port must not be mistaken for node 0.
     let other = Node::start_at(
         &format!("127.0.0.1:{base}"),
         &directory.path().join("other"),
-        &[],
+        "",
     );
-    let start = local.run(&["start", "0"]).exits(1);
+    let start = local.run("start 0").exits(1);
     start.warns("is in use");
     drop(other);
     let _taken = UdpSocket::bind(("127.0.0.1", base + PEER_PORTS_ABOVE)).unwrap();
-    let start = local.run(&["start", "0"]).exits(1);
+    let start = local.run("start 0").exits(1);
     start.warns("is in use");
 }
 
@@ -125,7 +119,7 @@ fn no_setting_of_serve_is_dropped_silently() {
     let (config, base) = (directory.path().join("hark.toml"), free_base(1).to_string());
     let up = |settings: &str, variables: &[(&str, &str)]| {
         std::fs::write(&config, format!("[serve]\n{settings}")).unwrap();
-        let mut up = hark(&["local", "up", "--nodes", "1", "--base-port", &base]);
+        let mut up = hark(&format!("local up --nodes 1 --base-port {base}"));
         up.arg("--dir").arg(local.0).arg("--config").arg(&config);
         up.env("HARK_KAFKA", "off");
         run(up.envs(variables.iter().copied()))
@@ -145,17 +139,11 @@ fn no_setting_of_serve_is_dropped_silently() {
     let started = up("retention = '1d'\ntls-only = false", &variables).exits(0);
     started.warns("ignoring HARK_RACK:");
     started.warns("ignoring retention in [serve]");
-    run(&mut hark(&[
-        "--server",
-        &format!("127.0.0.1:{base}"),
-        "topic",
-        "list",
-    ]))
-    .exits(77);
+    run(&mut hark(&format!("--server 127.0.0.1:{base} topic list"))).exits(77);
 
-    local.run(&["stop", "0"]).exits(0);
+    local.run("stop 0").exits(0);
     local
-        .run(&["start", "0"])
+        .run("start 0")
         .exits(0)
         .warns("starts without HARK_REQUIRE_LOGIN");
 }
@@ -166,7 +154,7 @@ fn a_fleet_names_the_settings_that_do_not_reach_its_nodes() {
     let file = directory.path().join("fleet.toml");
     let text = "env.HARK_TLS_ONLY = true\n[hosts.service]\n[hosts.process]\ndir = 'hark'";
     std::fs::write(&file, text).unwrap();
-    let mut start = hark(&["fleet", "start", "--dry-run", "--file"]);
+    let mut start = hark("fleet start --dry-run --file");
     let answer = run(start.arg(&file).env("HARK_RETENTION", "1d")).exits(0);
     answer.warns("ignoring HARK_TLS_ONLY in env on service:");
     answer.warns("ignoring HARK_RETENTION:");

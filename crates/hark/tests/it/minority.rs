@@ -4,26 +4,25 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_support::eventually;
 
-use crate::cluster_commands::{cluster, until_formed};
-use crate::support::{Node, TIMEOUT, run};
+use crate::cluster_commands::until_formed;
+use crate::support::{Node, Signal, cluster, until};
 
 /// Starts three voters with a six-partition topic `t`, kills two, and returns the survivor once it has noticed.
 fn survivor() -> (TempDir, Node) {
     let (directory, mut nodes) = cluster();
     until_formed(&nodes);
-    eventually("it has run for a while", TIMEOUT, || {
-        nodes[0].json(&["status"])["uptime_ms"].as_u64() > Some(4_000)
+    until("it has run for a while", || {
+        nodes[0].json("status")["uptime_ms"].as_u64() > Some(4_000)
     });
     // With one replica each, the survivor's partitions stay writable.
-    nodes[0].ok(&["topic", "create", "t", "--partitions", "6", "--rf", "1"]);
+    nodes[0].ok("topic create t --partitions 6 --rf 1");
     let survivor = nodes.remove(0);
     for dead in &nodes {
-        dead.signal("KILL");
+        dead.signal(Signal::KILL);
     }
-    eventually("it sees that no majority answers", TIMEOUT, || {
-        run(&mut survivor.hark(&["status"])).code == Some(8)
+    until("it sees that no majority answers", || {
+        survivor.run("status").code == Some(8)
     });
     (directory, survivor)
 }
@@ -31,7 +30,7 @@ fn survivor() -> (TempDir, Node) {
 #[test]
 fn a_node_without_a_majority_says_so_and_what_to_do() {
     let (_directory, node) = survivor();
-    let status = run(&mut node.hark(&["--output", "json", "status"]));
+    let status = node.run("--output json status");
     let status: Value = serde_json::from_str(&status.stdout).unwrap();
     assert_eq!(status["has_majority"], false);
     assert_eq!(status["silent_voters"], json!([1, 2]));
@@ -44,9 +43,9 @@ fn a_node_without_a_majority_says_so_and_what_to_do() {
     let readyz = format!("{}/readyz", node.url);
     let ready = crate::http::get(&readyz);
     assert!(ready.body.contains("cluster_unavailable"), "{ready:?}");
-    let shown = run(&mut node.hark(&["status"]));
+    let shown = node.run("status");
     assert_eq!((shown.code, shown.stderr.as_str()), (Some(8), ""));
-    let refused = run(&mut node.hark(&["topic", "create", "u"])).exits(6);
+    let refused = node.run("topic create u").exits(6);
     for printed in [&shown.stdout, &refused.stderr] {
         for words in [
             "nodes 1 and 2 are down",
@@ -62,24 +61,15 @@ fn a_node_without_a_majority_says_so_and_what_to_do() {
 #[test]
 fn partitions_led_by_the_survivor_still_accept_publishes() {
     let (_directory, node) = survivor();
-    let topic = node.json(&["topic", "describe", "t"]);
+    let topic = node.json("topic describe t");
     let partitions = topic["partitions"].as_array().unwrap();
     let led = partitions.iter().find(|it| it["leader"] == 0).unwrap();
     let led = led["partition"].to_string();
-    let publish = [
-        "pub",
-        "t",
-        "hello",
-        "--retry-for",
-        "2s",
-        "--partition",
-        &led,
-    ];
-    run(&mut node.hark(&publish)).exits(0);
+    node.ok(&format!("pub t hello --retry-for 2s --partition {led}"));
 
     // Creating a topic is impossible, and must fail promptly.
     let begun = Instant::now();
-    let refused = run(&mut node.hark(&["pub", "u", "hello", "--retry-for", "2s"])).exits(6);
+    let refused = node.run("pub u hello --retry-for 2s").exits(6);
     refused.warns("nodes 1 and 2 are down");
     assert!(begun.elapsed() < Duration::from_secs(10), "{refused:?}");
 }

@@ -2,31 +2,15 @@
 
 use serde_json::json;
 use tempfile::TempDir;
-use test_support::eventually;
 
-use crate::support::{Node, TIMEOUT, lines, node, run, run_with_input};
+use crate::support::{Node, Signal, cluster_with, lines, node, until};
 
 /// Starts the nodes A, B and C, with the ids 0 to 2.
 pub(crate) fn cluster() -> (TempDir, Vec<Node>) {
-    let (directory, mut nodes) = (test_support::memory_dir().unwrap(), Vec::<Node>::new());
-    for (id, name) in [("0", "A"), ("1", "B"), ("2", "C")] {
-        let peer = nodes.first().map(|first| first.banner["peer"].clone());
-        let mut options = vec![
-            "--id",
-            id,
-            "--node-name",
-            name,
-            "--peer-address",
-            "127.0.0.1:0",
-        ];
-        if let Some(peer) = &peer {
-            options.extend(["--peers", peer.as_str().unwrap()]);
-        }
-        nodes.push(Node::start(&directory.path().join(name), &options));
-    }
+    let (directory, nodes) = cluster_with("--node-name {name}");
     for node in &nodes {
-        eventually("all names are known", TIMEOUT, || {
-            let cluster = node.json(&["node", "list"]);
+        until("all names are known", || {
+            let cluster = node.json("node list");
             [0, 1, 2].map(|id| cluster["nodes"][id]["name"].clone()) == ["A", "B", "C"]
         });
     }
@@ -45,94 +29,58 @@ fn row(table: &str, first: &str) -> Vec<String> {
 fn names_are_listed_and_accepted() {
     let (_directory, nodes) = cluster();
     let [a, b, c] = &nodes[..] else { panic!() };
-    a.ok(&["topic", "create", "chat", "--partitions", "3", "--rf", "3"]);
-    a.ok(&["pub", "chat", "hello"]);
-    assert_eq!(
-        b.ok(&["subscribe", "news"]),
-        "node B is subscribed to news\n"
-    );
-    b.ok(&["subscribe", "chat"]);
-    b.ok(&["subscribe", "chat", "--node", "c"]);
-    eventually("the subscriptions are listed", TIMEOUT, || {
-        a.ok(&["subscribers"]) == "chat: [B, C]\nnews: [B]\n"
+    a.ok("topic create chat --partitions 3 --rf 3");
+    a.ok("pub chat hello");
+    assert_eq!(b.ok("subscribe news"), "node B is subscribed to news\n");
+    b.ok("subscribe chat");
+    b.ok("subscribe chat --node c");
+    until("the subscriptions are listed", || {
+        a.ok("subscribers") == "chat: [B, C]\nnews: [B]\n"
     });
-    assert_eq!(
-        b.json(&["status"])["subscriptions"],
-        json!(["chat", "news"])
-    );
-    a.ok(&["unsubscribe", "chat", "--node", "B"]);
-    assert_eq!(a.json(&["subscribers"])["topics"][0]["names"], json!(["C"]));
+    assert_eq!(b.json("status")["subscriptions"], json!(["chat", "news"]));
+    a.ok("unsubscribe chat --node B");
+    assert_eq!(a.json("subscribers")["topics"][0]["names"], json!(["C"]));
 
-    eventually("the topic list shows the replicas", TIMEOUT, || {
-        row(&a.ok(&["topic", "list"]), "chat").ends_with(&["A,B,C".into(), "-".into()])
+    until("the topic list shows the replicas", || {
+        row(&a.ok("topic list"), "chat").ends_with(&["A,B,C".into(), "-".into()])
     });
-    let leader = row(&a.ok(&["topic", "describe", "chat"]), "0").remove(1);
+    let leader = row(&a.ok("topic describe chat"), "0").remove(1);
     assert!(["A", "B", "C"].contains(&leader.as_str()), "{leader}");
-    let read = [
-        "sub",
-        "chat",
-        "--from",
-        "earliest",
-        "-n",
-        "1",
-        "-t",
-        "30",
-        "--prefer-replica",
-    ];
-    assert_eq!(a.ok(&[&read[..], &["B"]].concat()), "hello\n");
-    check_unknown_nodes(a, &read);
-    run(&mut a.hark(&["node", "remove", "B", "--yes"])).warns("node 1 (B) is running");
+    let read = "sub chat --from earliest -n 1 -t 30 --prefer-replica";
+    assert_eq!(a.ok(&format!("{read} B")), "hello\n");
+    check_unknown_nodes(a, read);
+    a.run("node remove B --yes").warns("node 1 (B) is running");
 
-    assert_eq!(
-        a.json(&["node", "drain", "B"])["nodes"][1]["state"],
-        "draining"
-    );
-    assert_eq!(
-        a.json(&["node", "activate", "B"])["nodes"][1]["state"],
-        "active"
-    );
-    run(&mut a.hark(&["node", "remove", "C"]))
-        .exits(2)
-        .warns("node remove C --yes");
-    c.signal("KILL");
-    eventually(
-        "the description names the node that is down",
-        TIMEOUT,
-        || {
-            a.ok(&["topic", "describe", "chat"])
-                .contains("node 2 (C) is down")
-        },
-    );
-    eventually("its replicas are behind", TIMEOUT, || {
-        row(&a.ok(&["topic", "list"]), "chat").ends_with(&["C".into()])
+    assert_eq!(a.json("node drain B")["nodes"][1]["state"], "draining");
+    assert_eq!(a.json("node activate B")["nodes"][1]["state"], "active");
+    a.run("node remove C").exits(2).warns("node remove C --yes");
+    c.signal(Signal::KILL);
+    until("the description names the node that is down", || {
+        a.ok("topic describe chat").contains("node 2 (C) is down")
     });
-    assert_eq!(row(&a.ok(&["node", "list"]), "2")[1], "C");
-    assert_eq!(a.ok(&["subscribers"]), "chat: [C]\nnews: [B]\n");
+    until("its replicas are behind", || {
+        row(&a.ok("topic list"), "chat").ends_with(&["C".into()])
+    });
+    assert_eq!(row(&a.ok("node list"), "2")[1], "C");
+    assert_eq!(a.ok("subscribers"), "chat: [C]\nnews: [B]\n");
 }
 
 /// Checks that commands refuse an unknown name or id. `read` is a subscriber's command that ends with an option for a node.
-fn check_unknown_nodes(node: &Node, read: &[&str]) {
-    for command in [
-        &[read, &["E"]].concat()[..],
-        &["node", "drain", "E"],
-        &["subscribe", "chat", "--node", "E"],
-        &["load", "chat", "--node", "E"],
-        &[read, &["7"]].concat(),
-        &[read, &["7", "--group", "g"]].concat(),
-        &["subscribe", "chat", "--node", "7"],
-        &["load", "chat", "--node", "7"],
+fn check_unknown_nodes(node: &Node, read: &str) {
+    for (command, code) in [
+        (&*format!("{read} E"), 5),
+        ("node drain E", 5),
+        ("subscribe chat --node E", 5),
+        ("load chat --node E", 5),
+        (&format!("{read} 7"), 5),
+        (&format!("{read} 7 --group g"), 5),
+        ("subscribe chat --node 7", 5),
+        ("load chat --node 7", 5),
+        ("node drain 7", 4),
+        ("node remove 7 --yes", 4),
     ] {
-        run(&mut node.hark(command))
-            .exits(5)
-            .warns("the nodes are A (0), B (1), C (2)");
-    }
-    for command in [
-        &["node", "drain", "7"][..],
-        &["node", "remove", "7", "--yes"],
-    ] {
-        run(&mut node.hark(command))
-            .exits(4)
-            .warns("the nodes are A (0), B (1), C (2)");
+        let refused = node.run(command).exits(code);
+        refused.warns("the nodes are A (0), B (1), C (2)");
     }
 }
 
@@ -140,24 +88,24 @@ fn check_unknown_nodes(node: &Node, read: &[&str]) {
 fn a_read_is_not_listed_as_a_subscription() {
     let (_directory, nodes) = cluster();
     let [a, b, c] = &nodes[..] else { panic!() };
-    a.ok(&["topic", "create", "chat", "--mode", "gossip"]);
-    a.ok(&["pub", "chat", "hello"]);
-    a.ok(&["sub", "chat", "--from", "earliest", "-n", "1"]);
-    b.ok(&["subscribe", "chat"]);
-    eventually("another node lists both", TIMEOUT, || {
-        c.ok(&["subscribers"]) == "chat: [B]; read recently on A\n"
+    a.ok("topic create chat --mode gossip");
+    a.ok("pub chat hello");
+    a.ok("sub chat --from earliest -n 1");
+    b.ok("subscribe chat");
+    until("another node lists both", || {
+        c.ok("subscribers") == "chat: [B]; read recently on A\n"
     });
-    let listed = &c.json(&["subscribers"])["topics"][0];
+    let listed = &c.json("subscribers")["topics"][0];
     assert_eq!(
         [&listed["nodes"], &listed["subscribed"], &listed["readers"]],
         [&json!([0, 1]), &json!([1]), &json!([0])]
     );
-    assert_eq!(a.json(&["status"])["recent_reads"], json!(["chat"]));
-    assert_eq!(row(&a.ok(&["status"]), "subscriptions")[1], "none");
+    assert_eq!(a.json("status")["recent_reads"], json!(["chat"]));
+    assert_eq!(row(&a.ok("status"), "subscriptions")[1], "none");
 
-    a.ok(&["subscribe", "chat"]);
-    a.ok(&["unsubscribe", "chat", "--node", "B"]);
-    assert_eq!(a.ok(&["subscribers"]), "chat: [A]\n");
+    a.ok("subscribe chat");
+    a.ok("unsubscribe chat --node B");
+    assert_eq!(a.ok("subscribers"), "chat: [A]\n");
 }
 
 #[test]
@@ -165,7 +113,7 @@ fn load_sends_through_a_named_node_and_reports_show_names() {
     let (directory, nodes) = cluster();
     let log = directory.path().join("load.log");
     let log = log.to_str().unwrap();
-    nodes[0].ok(&["topic", "create", "t", "--mode", "gossip"]);
+    nodes[0].ok("topic create t --mode gossip");
     let report = nodes[0].ok(&[
         "load", "t", "-n", "9", "-s", "2", "--node", "c", "--log", log,
     ]);
@@ -174,12 +122,12 @@ fn load_sends_through_a_named_node_and_reports_show_names() {
     assert_eq!(nodes[0].ok(&["analyze", log]), report);
     let sender = &nodes[0].json(&["analyze", log])["senders"][0];
     assert_eq!([&sender["node"], &sender["node_name"]], ["node 2", "C"]);
-    let logs = &nodes[0].json(&["topic", "describe", "t"])["partitions"];
+    let logs = &nodes[0].json("topic describe t")["partitions"];
     assert_eq!((&logs[0]["leader"], &logs[1]), (&json!(2), &json!(null)));
 
-    let report = nodes[1].ok(&["load", "t", "-n", "1", "--no-spread"]);
+    let report = nodes[1].ok("load t -n 1 --no-spread");
     assert!(report.contains("receiver 0 (node B)"), "{report}");
-    let report = nodes[0].ok(&["verify", "--duration", "1s"]);
+    let report = nodes[0].ok("verify --duration 1s");
     assert!(
         report.contains("node 0 (A), node 1 (B), node 2 (C)"),
         "{report}"
@@ -191,28 +139,28 @@ fn every_log_names_the_nodes_of_a_failover() {
     let (directory, nodes) = cluster();
     // A failover needs a majority without the leader, so the change of the voters must be complete.
     for node in &nodes {
-        eventually("all nodes are voters", TIMEOUT, || {
-            let cluster = node.json(&["node", "list"]);
+        until("all nodes are voters", || {
+            let cluster = node.json("node list");
             cluster["voters_changing"] != true
                 && (0..3).all(|id| cluster["nodes"][id]["role"] == "voter")
         });
     }
-    nodes[0].ok(&["topic", "create", "sports", "--rf", "2"]);
+    nodes[0].ok("topic create sports --rf 2");
     let mut partition = json!(null);
-    eventually("both replicas are in sync", TIMEOUT, || {
-        partition = nodes[0].json(&["topic", "describe", "sports"])["partitions"][0].take();
+    until("both replicas are in sync", || {
+        partition = nodes[0].json("topic describe sports")["partitions"][0].take();
         ["replicas", "isr"].map(|it| partition[it].as_array().unwrap().len()) == [2, 2]
     });
     let [from, to] =
         [0, 1].map(|at| usize::try_from(partition["replicas"][at].as_u64().unwrap()).unwrap());
     assert_eq!(partition["leader"], from);
     let names = ["A", "B", "C"];
-    nodes[from].signal("KILL");
+    nodes[from].signal(Signal::KILL);
     let taken = format!("failover: node {to} ({}) takes over", names[to]);
     let lost = format!("from node {from} ({}), which is down", names[from]);
-    for name in names.into_iter().filter(|name| *name != names[from]) {
-        let log = directory.path().join(format!("{name}/logs/{name}.log"));
-        eventually(&format!("{name} logs the failover"), TIMEOUT, || {
+    for (id, name) in names.into_iter().enumerate().filter(|(id, _)| *id != from) {
+        let log = directory.path().join(format!("d{id}/logs/{name}.log"));
+        until(&format!("{name} logs the failover"), || {
             let text = std::fs::read_to_string(&log).unwrap();
             let is_it = |line: &str| {
                 [&taken, &lost, "sports/0"]
@@ -227,25 +175,17 @@ fn every_log_names_the_nodes_of_a_failover() {
 #[test]
 fn a_topic_keeps_its_totals_when_partitions_or_mode_change() {
     let (_directory, node) = node();
-    run_with_input(&mut node.hark(&["pub", "news"]), &lines(0..100)).exits(0);
-    let first = node.json(&["topic", "describe", "news"]);
-    let changes: [&[&str]; 2] = [
-        &["topic", "config", "news", "--partitions", "2"],
-        &["topic", "mode", "news", "gossip"],
-    ];
+    node.run_with_input("pub news", &lines(0..100)).exits(0);
+    let first = node.json("topic describe news");
+    let changes = ["topic config news --partitions 2", "topic mode news gossip"];
     for change in changes {
-        run(&mut node.hark(change))
-            .exits(0)
-            .warns("offsets of news jump");
+        node.run(change).exits(0).warns("offsets of news jump");
         assert_eq!(
-            run(&mut node.hark(change)).exits(0).stderr,
+            node.run(change).exits(0).stderr,
             "",
             "a repeat changes nothing"
         );
-        let (list, described) = (
-            node.json(&["topic", "list"]),
-            node.json(&["topic", "describe", "news"]),
-        );
+        let (list, described) = (node.json("topic list"), node.json("topic describe news"));
         for topic in [&list["topics"][0], &described] {
             assert_eq!(
                 (&topic["records"], &topic["created"]),
@@ -259,7 +199,7 @@ fn a_topic_keeps_its_totals_when_partitions_or_mode_change() {
         assert_eq!(described["publishers"][0]["records"], 100);
     }
     assert_eq!(
-        row(&node.ok(&["topic", "describe", "news"]), "records"),
+        row(&node.ok("topic describe news"), "records"),
         ["records", "100"]
     );
 }

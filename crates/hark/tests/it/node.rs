@@ -4,16 +4,15 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
 use serde_json::json;
-use test_support::eventually;
 
 use crate::support::{
-    Node, Process, TIMEOUT, hark, hark_serve, node, run, signal, unreachable_url,
+    Node, Process, Signal, hark, hark_serve, node, run, signal, unreachable_url, until,
 };
 
 #[test]
 fn the_banner_says_where_it_is_and_what_to_type() {
     let data = tempfile::tempdir().unwrap();
-    let mut command = hark_serve(&["--log-level", "error"]);
+    let mut command = hark_serve("--log-level error");
     command
         .arg("--data")
         .arg(data.path())
@@ -39,19 +38,19 @@ fn the_banner_says_where_it_is_and_what_to_type() {
 #[test]
 fn a_second_process_on_the_same_directory_is_refused() {
     let (data, first) = node();
-    let mut second = hark_serve(&[]);
+    let mut second = hark_serve("");
     let answer = run(second.arg("--data").arg(data.path().join("data"))).exits(5);
     answer.warns("in use by another process");
     answer.warns("--data");
-    assert_eq!(first.json(&["status"])["health"], "ok");
+    assert_eq!(first.json("status")["health"], "ok");
 }
 
 #[test]
 fn an_address_in_use_is_refused() {
     let (_data, first) = node();
     let other = tempfile::tempdir().unwrap();
-    let address = first.banner["address"].as_str().unwrap();
-    let mut second = hark(&["serve", "--http", address]);
+    let address = first.address();
+    let mut second = hark(&format!("serve --http {address}"));
     let answer = run(second.arg("--data").arg(other.path())).exits(5);
     answer.warns(address);
 }
@@ -62,11 +61,11 @@ fn a_node_starts_before_its_own_name_is_known() {
     let data = tempfile::tempdir().unwrap();
     // This label is too long for DNS, so the lookup fails without a query.
     let name = "a".repeat(64);
-    let node = Node::start(data.path(), &["--advertise", &name]);
-    assert!(node.banner["peer"].as_str().unwrap().starts_with(&name));
-    node.ok(&["pub", "t", "m"]);
+    let node = Node::start(data.path(), &format!("--advertise {name}"));
+    assert!(node.peer().starts_with(&name));
+    node.ok("pub t m");
     let log = data.path().join("logs/node.log");
-    eventually("the lookup failure is logged", TIMEOUT, || {
+    until("the lookup failure is logged", || {
         let log = fs::read_to_string(&log).unwrap();
         log.contains("cannot be looked up here")
     });
@@ -75,19 +74,15 @@ fn a_node_starts_before_its_own_name_is_known() {
 #[test]
 fn a_signal_stops_the_node_gracefully_and_nothing_is_lost() {
     let (data, first) = node();
-    first.ok(&["pub", "t", "kept"]);
-    for signal in ["TERM", "INT"] {
-        let node = Node::start(&data.path().join(signal), &[]);
+    first.ok("pub t kept");
+    for (name, signal) in [("term", Signal::TERM), ("int", Signal::INT)] {
+        let node = Node::start(&data.path().join(name), "");
         node.signal(signal);
-        assert_eq!(node.wait(), (Some(0), String::new()), "{signal}");
+        assert_eq!(node.wait(), (Some(0), String::new()), "{name}");
     }
-    first.signal("TERM");
-    assert_eq!(first.wait().0, Some(0));
-    let again = Node::start(&data.path().join("data"), &[]);
-    assert_eq!(
-        again.ok(&["sub", "t", "--from", "earliest", "--count", "1"]),
-        "kept\n"
-    );
+    first.stop();
+    let again = Node::start(&data.path().join("data"), "");
+    assert_eq!(again.ok("sub t --from earliest --count 1"), "kept\n");
 }
 
 /// Startup hangs here, because the `ENGINE` file is a FIFO without a writer.
@@ -99,20 +94,18 @@ fn a_signal_aborts_a_hanging_startup() {
         .status();
     assert!(created.unwrap().success());
     let address = unreachable_url().replace("http://", "");
-    let mut command = hark(&["serve", "--http", &address]);
+    let mut command = hark(&format!("serve --http {address}"));
     command
         .arg("--data")
         .arg(data.path())
         .stderr(std::process::Stdio::null());
     let mut child = Process(command.spawn().unwrap());
-    eventually("it starts", TIMEOUT, || {
-        data.path().join("control.db").exists()
-    });
+    until("it starts", || data.path().join("control.db").exists());
     let early = std::net::TcpStream::connect(&address);
     assert!(early.is_err(), "a client is not left waiting");
-    signal(&child.0, "TERM");
+    signal(&child.0, Signal::TERM);
     let mut ended = None;
-    eventually("it ends", TIMEOUT, || {
+    until("it ends", || {
         ended = child.0.try_wait().unwrap();
         ended.is_some()
     });
@@ -122,8 +115,8 @@ fn a_signal_aborts_a_hanging_startup() {
 #[test]
 fn the_engine_of_a_directory_does_not_change() {
     let data = tempfile::tempdir().unwrap();
-    drop(Node::start(data.path(), &["--store", "sqlite"]));
-    let mut other = hark_serve(&["--store", "log"]);
+    drop(Node::start(data.path(), "--store sqlite"));
+    let mut other = hark_serve("--store log");
     let answer = run(other.arg("--data").arg(data.path())).exits(78);
     answer.warns("--store sqlite");
 }
@@ -139,11 +132,10 @@ fn an_encrypted_directory_wants_its_key() {
     let node = Node::start(&directory, &key_file);
     assert_eq!(node.banner["encrypted"], json!(true));
     node.ok(&["pub", "t", "a secret that no file may hold"]);
-    node.signal("TERM");
-    assert_eq!(node.wait().0, Some(0));
+    node.stop();
 
     let start = |key: Option<String>| {
-        let mut command = hark_serve(&[]);
+        let mut command = hark_serve("");
         command.arg("--data").arg(&directory);
         key.map(|key| command.env("HARK_STORAGE_KEY", key));
         run(&mut command)
@@ -161,7 +153,7 @@ fn an_encrypted_directory_wants_its_key() {
         );
     }
     fs::set_permissions(&keys, fs::Permissions::from_mode(0o644)).unwrap();
-    let mut command = hark_serve(&[]);
+    let mut command = hark_serve("");
     let answer = run(command.args(key_file).arg("--data").arg(&directory)).exits(78);
     answer.warns("chmod 600");
 }
@@ -173,20 +165,17 @@ fn a_lost_or_older_hark_db_is_refused_and_nothing_is_lost() {
     let data = directory.path().join("data");
     let (database, backup) = (data.join("hark.db"), directory.path().join("backup"));
     let newest = directory.path().join("newest");
-    let stop = |node: Node| {
-        node.signal("TERM");
-        assert_eq!(node.wait().0, Some(0));
-    };
-    first.ok(&["pub", "old", "kept"]);
-    stop(first);
+
+    first.ok("pub old kept");
+    first.stop();
     fs::copy(&database, &backup).unwrap();
-    let second = Node::start(&data, &[]);
+    let second = Node::start(&data, "");
     second.ok(&["pub", "new", "kept too"]);
-    stop(second);
+    second.stop();
     fs::rename(&database, &newest).unwrap();
 
     let refused = || {
-        let mut serve = hark_serve(&[]);
+        let mut serve = hark_serve("");
         let answer = run(serve.arg("--data").arg(&data)).exits(5);
         answer.warns("hark node replace");
         answer.stderr
@@ -199,9 +188,9 @@ fn a_lost_or_older_hark_db_is_refused_and_nothing_is_lost() {
     let why = refused();
     assert!(why.contains("hark.db is older"), "{why}");
     fs::rename(&newest, &database).unwrap();
-    let again = Node::start(&data, &[]);
+    let again = Node::start(&data, "");
     for (topic, message) in [("old", "kept\n"), ("new", "kept too\n")] {
-        let read = again.ok(&["sub", topic, "--from", "earliest", "--count", "1"]);
+        let read = again.ok(&format!("sub {topic} --from earliest --count 1"));
         assert_eq!(read, message);
     }
 }
@@ -211,36 +200,20 @@ fn clean_deletes_all_that_a_stopped_node_has_written_and_nothing_else() {
     for engine in ["log", "sqlite"] {
         let directory = tempfile::tempdir().unwrap();
         let data = directory.path().join("data");
-        let clean =
-            |more: &[&str]| run(hark(&["node", "clean"]).args(more).env("HARK_DATA", &data));
-        let mut serve = hark(&[
-            "--output",
-            "json",
-            "serve",
-            "--http",
-            "127.0.0.1:0",
-            "--store",
-            engine,
-        ]);
+        let clean = |more: &[&str]| run(hark("node clean").args(more).env("HARK_DATA", &data));
+        let mut serve = hark(&format!(
+            "--output json serve --http 127.0.0.1:0 --store {engine}"
+        ));
         serve
             .env("HARK_DATA", &data)
             .env("HARK_STORAGE_KEY", format!("1:{}", "ab".repeat(32)));
         let node = Node::spawn(serve);
-        node.ok(&[
-            "topic",
-            "create",
-            "t",
-            "--mode",
-            "gossip",
-            "--integrity",
-            "signed",
-        ]);
-        node.ok(&["pub", "t", "m"]);
+        node.ok("topic create t --mode gossip --integrity signed");
+        node.ok("pub t m");
         fs::write(data.join("logs/mine.txt"), "").unwrap();
         fs::write(data.join("hark.db.backup"), "").unwrap();
         clean(&["--yes"]).exits(5);
-        node.signal("KILL");
-        node.wait();
+        drop(node);
         clean(&[]).exits(2);
         clean(&["--yes"]).exits(0).prints("deleted");
         let left = |path: &std::path::Path| {

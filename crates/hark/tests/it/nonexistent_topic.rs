@@ -4,29 +4,27 @@ use std::fs::{self, File};
 use std::io::{BufReader, read_to_string};
 use std::process::Stdio;
 
-use test_support::eventually;
-
-use crate::support::{Node, Process, TIMEOUT, next_line, node, run};
+use crate::support::{Node, Process, next_line, node, until};
 
 #[test]
 fn a_reader_that_comes_first_says_so_and_gets_all_messages() {
     let (data, node) = node();
     for (topic, args) in [
-        ("alone", &[][..]),
-        ("by-time", &["--order", "hlc"]),
-        ("group", &["--group", "g", "--from", "latest"]),
+        ("alone", ""),
+        ("by-time", "--order hlc"),
+        ("group", "--group g --from latest"),
     ] {
-        let mut sub = node.hark(&["sub", topic, "-n", "2", "--timeout", "20s"]);
+        let mut sub = node.hark(&format!("sub {topic} -n 2 --timeout 60s {args}"));
         // With a pipe, a group member would depend on what `/proc` shows of this process.
         let output = data.path().join(topic);
-        sub.args(args).stdout(File::create(&output).unwrap());
+        sub.stdout(File::create(&output).unwrap());
         sub.stderr(Stdio::piped());
         let mut sub = Process(sub.spawn().unwrap());
         let mut printed = BufReader::new(sub.0.stderr.take().unwrap());
         let line = next_line(&mut printed);
         assert!(line.contains("does not exist yet"), "{line}");
-        node.ok(&["pub", topic, "first"]);
-        node.ok(&["pub", topic, "second"]);
+        node.ok(&format!("pub {topic} first"));
+        node.ok(&format!("pub {topic} second"));
         let rest = read_to_string(&mut printed).unwrap();
         let shown = fs::read_to_string(output).unwrap();
         assert_eq!(shown, "first\nsecond\n", "{topic}: {rest}");
@@ -38,29 +36,29 @@ fn a_reader_that_comes_first_says_so_and_gets_all_messages() {
 fn a_mistyped_topic_is_named_at_the_end() {
     let (data, node) = node();
     // Retry: the timeout may pass before the node's first response.
-    eventually("the timeout names the topic", TIMEOUT, || {
-        let answer = run(&mut node.hark(&["sub", "typo", "-n", "1", "--timeout", "300ms"]));
+    until("the timeout names the topic", || {
+        let answer = node.run("sub typo -n 1 --timeout 300ms");
         answer
             .exits(7)
             .stderr
             .contains("; topic 'typo' does not exist")
     });
-    run(&mut node.hark(&["sub", "typo", "--until", "end"])).exits(4);
+    node.run("sub typo --until end").exits(4);
     drop((node, data));
 
     let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), &["--no-auto-create-topics"]);
-    run(&mut node.hark(&["sub", "typo"])).exits(4);
+    let node = Node::start(data.path(), "--no-auto-create-topics");
+    node.run("sub typo").exits(4);
 }
 
 #[test]
 fn groups_called_by_dots_can_be_deleted() {
     let (_data, node) = node();
-    node.ok(&["pub", "t", "m"]);
+    node.ok("pub t m");
     for name in [".", ".."] {
-        node.ok(&["sub", "t", "--group", name, "-n", "1"]);
-        assert!(node.ok(&["group", "describe", name]).contains(name));
-        node.ok(&["group", "delete", name]);
+        node.ok(&format!("sub t --group {name} -n 1"));
+        assert!(node.ok(&format!("group describe {name}")).contains(name));
+        node.ok(&format!("group delete {name}"));
     }
-    assert!(!node.ok(&["group", "list"]).contains('.'));
+    assert!(!node.ok("group list").contains('.'));
 }

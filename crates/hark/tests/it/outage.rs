@@ -8,12 +8,11 @@ use std::process::{Child, ChildStdin};
 
 use serde_json::Value;
 use tempfile::TempDir;
-use test_support::eventually;
 
 use crate::lossy::LossyProxy;
 use crate::support::{
-    Node, TIMEOUT, finish, free_address, lines, next_line, node, piped, run, run_with_input,
-    signal, until_acknowledged,
+    Node, Signal, finish, free_address, lines, next_line, node, piped, run, run_with_input, signal,
+    until, until_acknowledged,
 };
 
 const HALF: usize = 2000;
@@ -28,20 +27,20 @@ fn start_publisher(node: &Node, topic: &str, acks: &Path) -> (Child, ChildStdin)
 /// Starts a node on a port that stays reserved while the node is down.
 fn restartable_node() -> (TempDir, Node) {
     let data = test_support::memory_dir().unwrap();
-    let node = Node::start_at(&free_address().to_string(), &data.path().join("data"), &[]);
+    let node = Node::start_at(&free_address().to_string(), &data.path().join("data"), "");
     (data, node)
 }
 
 fn restart(node: Node, data: &Path) -> Node {
-    let address = node.banner["address"].as_str().unwrap().to_owned();
-    node.signal("KILL");
+    let address = node.address().to_owned();
+    node.signal(Signal::KILL);
     assert_eq!(node.wait().0, None, "killed");
-    Node::start_at(&address, &data.join("data"), &[])
+    Node::start_at(&address, &data.join("data"), "")
 }
 
 /// Asserts that a topic has `count` messages, and returns them by key in offset order.
 fn by_key(node: &Node, topic: &str, count: usize) -> BTreeMap<String, Vec<String>> {
-    let described = node.json(&["topic", "describe", topic]);
+    let described = node.json(&format!("topic describe {topic}"));
     let partitions = described["partitions"].as_array().unwrap().iter();
     let ends = partitions.map(|partition| partition["end"].as_u64().unwrap());
     assert_eq!(ends.sum::<u64>(), count as u64, "{described}");
@@ -72,14 +71,14 @@ fn keyed(count: usize) -> (String, BTreeMap<String, Vec<String>>) {
 #[test]
 fn publisher_and_followers_survive_a_killed_node() {
     let (data, mut node) = restartable_node();
-    node.ok(&["topic", "create", "t"]);
+    node.ok("topic create t");
     let (acks, count) = (data.path().join("acks"), (2 * HALF).to_string());
-    let follow = ["sub", "t", "--from", "earliest", "-n", &count, "-t", "60"];
+    let follow = format!("sub t --from earliest -n {count} -t 60");
     let alone = node.begin(&follow);
-    let member = node.begin(&[&follow[..], &["--group", "g", "--consumer", "c"]].concat());
+    let member = node.begin(&format!("{follow} --group g --consumer c"));
     // Wait for both to connect: a command that has never reached a server gives up quickly.
-    eventually("both followers are there", TIMEOUT, || {
-        node.json(&["status"])["counters"]["polls_waiting"] == 2
+    until("both followers are there", || {
+        node.json("status")["counters"]["polls_waiting"] == 2
     });
     let (publisher, mut input) = start_publisher(&node, "t", &acks);
 
@@ -96,7 +95,7 @@ fn publisher_and_followers_survive_a_killed_node() {
     );
     assert_eq!(finish(alone).exits(0).stdout, lines(0..2 * HALF));
     assert_eq!(finish(member).exits(0).stdout, lines(0..2 * HALF));
-    let group = node.json(&["group", "describe", "g"]);
+    let group = node.json("group describe g");
     assert_eq!(group["commits"][0]["lag"], 0);
 }
 
@@ -104,31 +103,25 @@ fn publisher_and_followers_survive_a_killed_node() {
 #[test]
 fn retry_for_waits_for_a_node_that_is_down_at_the_start() {
     let (data, node) = restartable_node();
-    node.ok(&["topic", "create", "t"]);
-    let address = node.banner["address"].as_str().unwrap().to_owned();
+    node.ok("topic create t");
+    let address = node.address().to_owned();
     let begin = |args: &[&str]| {
         let mut command = node.begin(&[args, &["--retry-for", "60s"]].concat());
         let mut printed = BufReader::new(command.stderr.take().unwrap());
         (command, move || next_line(&mut printed))
     };
-    node.signal("STOP");
-    node.signal("KILL");
-    eventually("it is gone", TIMEOUT, || {
-        TcpStream::connect(&address).is_err()
-    });
+    node.signal(Signal::STOP);
+    node.signal(Signal::KILL);
+    until("it is gone", || TcpStream::connect(&address).is_err());
     let follow = ["sub", "t", "--from", "earliest", "-n", "1"];
     let (publisher, mut printed) = begin(&["pub", "t", "m"]);
     let (follower, mut also_printed) = begin(&follow);
     for line in [printed(), also_printed()] {
         assert!(line.contains("no server answers"), "{line}");
     }
-    let _node = Node::start_at(&address, &data.path().join("data"), &[]);
-    assert!(
-        finish(publisher)
-            .exits(0)
-            .stdout
-            .starts_with("published to t")
-    );
+    let _node = Node::start_at(&address, &data.path().join("data"), "");
+    let printed = finish(publisher).exits(0).stdout;
+    assert!(printed.starts_with("published to t"), "{printed}");
     assert_eq!(finish(follower).exits(0).stdout, "m\n");
 }
 
@@ -137,7 +130,7 @@ fn retry_for_waits_for_a_node_that_is_down_at_the_start() {
 fn lines_in_flight_at_a_kill_are_stored_once() {
     const PIECES: usize = 40;
     let (data, mut node) = restartable_node();
-    node.ok(&["topic", "create", "t"]);
+    node.ok("topic create t");
     let acks = data.path().join("acks");
     let (publisher, mut input) = start_publisher(&node, "t", &acks);
     for piece in 0..PIECES {
@@ -162,10 +155,10 @@ fn lines_in_flight_at_a_kill_are_stored_once() {
 #[test]
 fn lines_whose_responses_are_lost_are_stored_once() {
     let (_data, node) = node();
-    node.ok(&["topic", "create", "t", "--partitions", "4"]);
-    let proxy = LossyProxy::to(node.banner["address"].as_str().unwrap(), 3);
+    node.ok("topic create t --partitions 4");
+    let proxy = LossyProxy::to(node.address(), 3);
     let (text, expected) = keyed(20_000);
-    let mut publish = node.hark(&["pub", "t", "--key-separator", ":"]);
+    let mut publish = node.hark("pub t --key-separator :");
     let answer = run_with_input(publish.env("HARK_SERVER", &proxy.url), &text).exits(0);
     assert!(
         answer.stdout.starts_with("published 20000 lines"),
@@ -181,8 +174,8 @@ fn lines_whose_responses_are_lost_are_stored_once() {
 fn a_message_whose_response_is_lost_is_stored_once() {
     let (_data, node) = node();
     // The first two responses are the producer id and the node list. The third, the receipt, is lost.
-    let proxy = LossyProxy::to(node.banner["address"].as_str().unwrap(), 3);
-    let answer = run(node.hark(&["pub", "t", "m"]).env("HARK_SERVER", &proxy.url));
+    let proxy = LossyProxy::to(node.address(), 3);
+    let answer = run(node.hark("pub t m").env("HARK_SERVER", &proxy.url));
     assert_eq!(
         (answer.code, answer.stdout.as_str()),
         (Some(0), "published to t, partition 0, offset 0\n"),
@@ -198,8 +191,8 @@ fn giving_up_says_what_is_safe_and_what_is_not_known() {
     let (data, node) = node();
     let acks = data.path().join("acks");
     // The producer id, the node list and the first receipt arrive. The second receipt is lost.
-    let proxy = LossyProxy::to(node.banner["address"].as_str().unwrap(), 4);
-    let mut publish = node.hark(&["pub", "t", "--retry-for", "0s", "--acks-file"]);
+    let proxy = LossyProxy::to(node.address(), 4);
+    let mut publish = node.hark("pub t --retry-for 0s --acks-file");
     publish.arg(&acks).env("HARK_SERVER", &proxy.url);
     let mut publisher = piped(&mut publish);
     let mut input = publisher.stdin.take().unwrap();
@@ -222,9 +215,9 @@ fn a_topic_that_goes_away_ends_the_publishing() {
         let (publisher, mut input) = start_publisher(&node, "t", &acks);
         input.write_all(b"one\n").unwrap();
         until_acknowledged(&acks, 1);
-        node.ok(&["topic", "delete", "t", "--yes"]);
+        node.ok("topic delete t --yes");
         if recreated {
-            node.ok(&["topic", "create", "t"]);
+            node.ok("topic create t");
         }
         input.write_all(b"two\n").unwrap();
         drop(input);
@@ -245,7 +238,7 @@ fn an_interrupt_stops_the_publisher_gracefully() {
     let (publisher, mut input) = start_publisher(&node, "t", &acks);
     input.write_all(b"one\n").unwrap();
     until_acknowledged(&acks, 1);
-    signal(&publisher, "INT");
+    signal(&publisher, Signal::INT);
     let printed = finish(publisher).exits(130).stdout;
     assert!(printed.starts_with("published 1 line "), "{printed}");
 }

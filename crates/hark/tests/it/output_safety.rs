@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 use std::thread;
 
-use crate::support::{Process, TIMEOUT, hark, hark_serve, run, unreachable_url};
+use crate::support::{Process, free_address, hark, hark_serve, run, until};
 
 const PASSWORD: &str = "PassWord1";
 /// Two clear-screen sequences, a bell and a right-to-left override.
@@ -51,7 +51,7 @@ fn assert_shown_as_text(printed: &str, of: &str) {
 
 #[test]
 fn no_command_shows_the_password_of_a_server() {
-    let refused = unreachable_url().replace("http://", "");
+    let refused = free_address();
     let servers = [
         format!("http://ann:{PASSWORD}@{refused}"),
         format!("ann:{PASSWORD}@{refused}"),
@@ -76,21 +76,16 @@ fn no_command_shows_the_password_of_a_server() {
         ),
     ];
     for server in &servers {
-        let commands: [&[&str]; 4] = [
-            &["status"],
-            &["node", "remove", "3"],
-            &["sub", "t", "--retry-for", "0s"],
-            &["verify"],
-        ];
+        let commands = ["status", "node remove 3", "sub t --retry-for 0s", "verify"];
         for command in commands {
-            let named = printed(&mut hark(&[command, &["--server", server]].concat()));
+            let named = printed(hark(command).args(["--server", server]));
             assert_hidden(&named, server);
             assert_hidden(&printed(hark(command).env("HARK_SERVER", server)), server);
         }
         // The URL as a stray argument, as the wrong option's value, and as a variable shown in the help.
         assert_hidden(&printed(&mut hark(&["status", server])), server);
         assert_hidden(&printed(&mut hark(&["serve", "--http", server])), server);
-        for help in [&["--help"], &[][..], &["serve", "--help"]] {
+        for help in ["--help", "", "serve --help"] {
             let mut help = hark(help);
             let help = help
                 .env("HARK_SERVER", server)
@@ -104,10 +99,7 @@ fn no_command_shows_the_password_of_a_server() {
 fn no_settings_file_shows_a_password() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("hark.toml");
-    let url = format!(
-        "http://ann:{PASSWORD}@{}",
-        unreachable_url().replace("http://", "")
-    );
+    let url = format!("http://ann:{PASSWORD}@{}", free_address());
     let cases = [
         format!("[client]\nserver = '{url}'"),
         format!("[client]\nserver = '{url}"),
@@ -118,19 +110,16 @@ fn no_settings_file_shows_a_password() {
     ];
     for text in cases {
         fs::write(&file, &text).unwrap();
-        assert_hidden(&printed(hark(&["status", "--config"]).arg(&file)), &text);
+        assert_hidden(&printed(hark("status --config").arg(&file)), &text);
     }
 }
 
 #[test]
 fn no_log_shows_the_password_of_the_discovery_service() {
     let directory = tempfile::tempdir().unwrap();
-    let url = format!(
-        "http://ann:{PASSWORD}@{}",
-        unreachable_url().replace("http://", "")
-    );
+    let url = format!("http://ann:{PASSWORD}@{}", free_address());
     let data = directory.path().join("data");
-    let mut command = hark_serve(&["--peer-address", "127.0.0.1:0"]);
+    let mut command = hark_serve("--peer-address 127.0.0.1:0");
     command.args(["--discovery", &url, "--log-level", "debug", "--data"]);
     let errors = fs::File::create(directory.path().join("errors")).unwrap();
     let _node = Process(command.arg(&data).stderr(errors).spawn().unwrap());
@@ -140,7 +129,7 @@ fn no_log_shows_the_password_of_the_discovery_service() {
         assert!(!text.contains(PASSWORD), "{text}");
         text.contains("ann:***@")
     };
-    test_support::eventually("the node says that it waits", TIMEOUT, || {
+    until("the node says that it waits", || {
         is_told(&log) && is_told(&directory.path().join("errors"))
     });
 }
@@ -167,6 +156,6 @@ fn escape_sequences_are_shown_as_text() {
     for arguments in cases {
         assert_shown_as_text(&printed(&mut hark(arguments)), &format!("{arguments:?}"));
     }
-    let help = printed(hark(&["serve", "--help"]).env("HARK_RACK", ESCAPES));
+    let help = printed(hark("serve --help").env("HARK_RACK", ESCAPES));
     assert_shown_as_text(&help, "help");
 }

@@ -6,12 +6,11 @@ use std::process::Command;
 
 use grpc_api::{StatusRequest, StatusResponse};
 use hyper::http::uri::PathAndQuery;
-use test_support::eventually;
 use tonic::transport::Endpoint;
 
 use crate::forming::free;
 use crate::http::{block_on, get};
-use crate::support::{Running, TIMEOUT, hark, run};
+use crate::support::{Running, hark, run, until};
 
 struct Pair {
     directory: tempfile::TempDir,
@@ -30,7 +29,7 @@ impl Pair {
     }
 
     fn serve(&self, broker: usize) -> Command {
-        let mut command = hark(&["serve", "--default-mode=gossip", "--store=sqlite"]);
+        let mut command = hark("serve --default-mode=gossip --store=sqlite");
         command.args(["--id", &broker.to_string(), "--data", &broker.to_string()]);
         command.args(["--log-level=error", "--http", &self.http[broker]]);
         command.args(["--peer-address", &self.peer[broker]]);
@@ -44,14 +43,14 @@ impl Pair {
 
     fn listening(&self, broker: usize, command: &mut Command) -> Running {
         let running = Running::start(command);
-        eventually("the broker listens", TIMEOUT, || {
+        until("the broker listens", || {
             TcpStream::connect(&self.http[broker]).is_ok()
         });
         running
     }
 
     fn hark(&self, broker: usize, args: &str) -> Command {
-        let mut command = hark(&Vec::from_iter(args.split(' ')));
+        let mut command = hark(args);
         command.env("HARK_SERVER", &self.http[broker]);
         command
     }
@@ -61,7 +60,7 @@ impl Pair {
     }
 
     fn until_waiting_for(&self, broker: usize, peer: &str) {
-        eventually("it names its peer", TIMEOUT, || {
+        until("it names its peer", || {
             let body = get(&format!("http://{}/readyz", self.http[broker])).body;
             body.contains("not_registered") && body.contains(peer)
         });
@@ -75,7 +74,7 @@ fn the_first_broker_names_the_second_and_its_clients_wait() {
     let [subscriber, _publisher] = ["sub news --from earliest", "pub news early"].map(|args| {
         let path = pair.directory.path().join(args);
         let running = Running::start(pair.hark(0, args).stderr(File::create(&path).unwrap()));
-        eventually("the client says why it waits", TIMEOUT, || {
+        until("the client says why it waits", || {
             let printed = fs::read_to_string(&path).unwrap();
             printed.contains("not ready: waiting for") && printed.contains("trying again")
         });

@@ -6,10 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use test_support::eventually;
-
 use crate::patterns::{CONSUMER_MODES, publish, sub};
-use crate::support::{Node, Running, TIMEOUT, node, run, signal};
+use crate::support::{Node, Running, Signal, node, run, signal, until};
 
 const TOPICS: usize = 64;
 const CONNECTIONS_MAX: usize = 16;
@@ -99,7 +97,7 @@ fn many_topics_need_few_connections() {
     }
     for group in ["a", "b", "c", "d"] {
         assert_eq!(
-            node.json(&["group", "describe", group])["lag"],
+            node.json(&format!("group describe {group}"))["lag"],
             0,
             "{group}"
         );
@@ -126,10 +124,10 @@ fn an_earlier_release_is_read_with_a_connection_for_each_topic() {
         for topic in topics {
             reader.until_printed(&format!("{topic}:m"));
         }
-        eventually("each topic has a connection", TIMEOUT, || {
+        until("each topic has a connection", || {
             proxy.connections.load(Ordering::SeqCst) >= topics.len()
         });
-        signal(&reader.process.0, "TERM");
+        signal(&reader.process.0, Signal::TERM);
         assert_eq!(reader.process.0.wait().unwrap().code(), Some(0), "{way:?}");
         assert_eq!(reader.lines().len(), topics.len(), "{way:?}");
     }

@@ -5,11 +5,9 @@ use std::io::{BufReader, read_to_string};
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use test_support::eventually;
 
-use crate::cluster_commands::cluster;
 use crate::support::{
-    Node, Running, TIMEOUT, finish, lines, next_line, node, piped, run, run_with_input, signal,
+    Node, Running, Signal, cluster, finish, lines, next_line, node, piped, run, signal, until,
 };
 
 /// The consumer modes of `hark sub`. Each prints `TOPIC:MESSAGE`.
@@ -22,13 +20,13 @@ pub(crate) const CONSUMER_MODES: [&[&str]; 5] = [
 ];
 
 pub(crate) fn sub(node: &Node, words: &str, way: &[&str]) -> Command {
-    let mut command = node.hark(&["sub"]);
+    let mut command = node.hark("sub");
     command.args(words.split_whitespace()).args(way);
     command
 }
 
 pub(crate) fn publish(node: &Node, topic: &str, input: &str) {
-    run_with_input(&mut node.hark(&["pub", topic]), input).exits(0);
+    node.run_with_input(&format!("pub {topic}"), input).exits(0);
 }
 
 #[test]
@@ -51,16 +49,16 @@ fn new_and_recreated_topics_are_read_from_their_first_message() {
     publish(&node, "orders", "no match");
     arrives("audit", "named");
     arrives("orders.us", "new");
-    node.ok(&["topic", "delete", "orders.us", "--yes"]);
+    node.ok("topic delete orders.us --yes");
     arrives("orders.eu", "meanwhile");
     arrives("orders.us", "again");
     for (mut reader, way) in readers.into_iter().zip(CONSUMER_MODES) {
-        signal(&reader.process.0, "TERM");
+        signal(&reader.process.0, Signal::TERM);
         assert_eq!(reader.process.0.wait().unwrap().code(), Some(0), "{way:?}");
         assert_eq!(reader.lines(), expected, "{way:?}");
     }
     for group in ["piped", "run"] {
-        let group = node.json(&["group", "describe", group]);
+        let group = node.json(&format!("group describe {group}"));
         assert_eq!(
             (&group["members"], &group["lag"]),
             (&Value::Array(Vec::new()), &0.into()),
@@ -77,13 +75,8 @@ fn the_count_covers_all_topics_and_a_group_resumes_after_it() {
     }
     for way in CONSUMER_MODES {
         let read = |end| {
-            run(&mut sub(
-                &node,
-                &format!("t.* -f earliest -t 60 {end}"),
-                way,
-            ))
-            .exits(0)
-            .stdout
+            let words = format!("t.* -f earliest -t 60 {end}");
+            run(&mut sub(&node, &words, way)).exits(0).stdout
         };
         let (first, rest) = (read("-n 25"), read("--until end"));
         assert_eq!(first.lines().count(), 25, "{way:?}");
@@ -97,8 +90,7 @@ fn the_count_covers_all_topics_and_a_group_resumes_after_it() {
             assert!(of_topic.eq(lines(0..20).lines()), "{way:?} {topic}\n{all}");
         }
     }
-    let json: Value =
-        serde_json::from_str(&node.ok(&["sub", "*.b", "-f", "19", "-n", "1", "--json"])).unwrap();
+    let json: Value = serde_json::from_str(&node.ok("sub *.b -f 19 -n 1 --json")).unwrap();
     assert_eq!(
         (&json["topic"], &json["message"]),
         (&"t.b".into(), &"line 19".into())
@@ -116,21 +108,15 @@ fn jobs_are_shared_by_all_topics() {
         "mkdir busy && sleep 0.02 && rmdir busy && echo $HARK_TOPIC",
     ];
     let mut command = sub(&node, "* -f earliest --until end --retries 0", &alone);
-    assert_eq!(
-        run(command.current_dir(directory.path()))
-            .exits(0)
-            .stdout
-            .lines()
-            .count(),
-        15
-    );
+    let answer = run(command.current_dir(directory.path())).exits(0);
+    assert_eq!(answer.stdout.lines().count(), 15);
 }
 
 #[test]
 fn unmatched_patterns_and_invalid_options_are_reported() {
     let (_directory, node) = node();
     // Retry: the timeout may pass before the node's first response.
-    eventually("the pattern is reported", TIMEOUT, || {
+    until("the pattern is reported", || {
         let answer = run(&mut sub(&node, "x.* -n 1 -t 200ms", &[]));
         answer.exits(7).stderr.contains("no topic matches yet")
     });
@@ -148,29 +134,26 @@ fn unmatched_patterns_and_invalid_options_are_reported() {
     publish(&node, "x.in", "poison");
     let words = "x.* -f earliest -n 2 -t 3s --exec false --retries 0 --failed-topic x.failed";
     run(&mut sub(&node, words, &[])).exits(7);
-    assert_eq!(
-        node.ok(&["sub", "x.failed", "-f", "earliest", "--until", "end"]),
-        "poison\n"
-    );
+    assert_eq!(node.ok("sub x.failed -f earliest --until end"), "poison\n");
 }
 
 #[test]
 fn a_group_is_not_assigned_its_failed_topic() {
     let (_directory, node) = node();
-    node.ok(&["topic", "create", "x.failed"]);
+    node.ok("topic create x.failed");
     publish(&node, "x.in", "poison");
     let words = "x.* --group g --exec false --retries 0";
     let failed = run(&mut sub(&node, words, &[])).exits(1);
     failed.warns("offset 0 of partition 0 of 'x.in'");
     let _member = Running::start(&mut sub(&node, words, &["--failed-topic", "x.failed"]));
-    let record = node.json(&["sub", "x.failed", "-f", "earliest", "-n", "1", "-t", "60"]);
+    let record = node.json("sub x.failed -f earliest -n 1 -t 60");
     assert_eq!(record["headers"]["hark-failed-topic"], "x.in");
     assert_eq!(assigned_topics(&node), ["x.in"]);
 }
 
 /// Returns the topics in which the first member of the group `g` has partitions.
 fn assigned_topics(node: &Node) -> Vec<String> {
-    let group = node.json(&["group", "describe", "g"]);
+    let group = node.json("group describe g");
     let assignment = group["members"][0]["assignment"].as_object().into_iter();
     assignment.flat_map(|it| it.keys().cloned()).collect()
 }
@@ -193,7 +176,7 @@ fn a_topic_is_read_across_a_change_of_its_id() {
     let (_directory, node) = node();
     publish(&node, "t.a", "1");
     publish(&node, "t.b", "1");
-    node.ok(&["topic", "config", "t.a", "--partitions", "2"]);
+    node.ok("topic config t.a --partitions 2");
     publish(&node, "t.a", "2");
     let uncommitted = ["--topic-separator", ":", "--group", "g", "--no-commit"];
     for way in CONSUMER_MODES.into_iter().chain([&uncommitted[..]]) {
@@ -218,27 +201,18 @@ fn a_member_reaches_the_end_although_some_topic_always_has_a_new_message() {
         env!("CARGO_BIN_EXE_hark"),
         node.url
     );
-    run(&mut sub(
-        &node,
-        "t.* --group g --until end",
-        &["--exec", &exec],
-    ))
-    .exits(0);
+    run(node.hark("sub t.* --group g --until end --exec").arg(exec)).exits(0);
 }
 
 #[test]
 fn until_end_ignores_new_topics_and_survives_a_revoked_right() {
     let (directory, node) = node();
-    let token = directory.path().join("data/admin.token");
-    let admin = |words: &str| {
-        let mut command = node.hark(&Vec::from_iter(words.split(' ')));
-        run(command.env("HARK_TOKEN_FILE", &token)).exits(0);
-    };
+
     // More than the command fetches ahead.
     publish(&node, "t.open", &lines(0..250));
     publish(&node, "t.closed", "no");
-    admin("acl allow anonymous read t.* --group *");
-    admin("user add root --admin --no-password");
+    node.admin("acl allow anonymous read t.* --group *");
+    node.admin("user add root --admin --no-password");
     let exec = [
         "--exec",
         "echo $HARK_TOPIC; until [ -e go ]; do sleep 0.05; done",
@@ -250,37 +224,28 @@ fn until_end_ignores_new_topics_and_survives_a_revoked_right() {
             &exec,
         );
         let reader = Running::start(command.current_dir(directory.path()));
-        eventually("a command runs", TIMEOUT, || !reader.lines().is_empty());
+        until("a command runs", || !reader.lines().is_empty());
         reader
     });
-    admin("pub t.late no");
-    admin("acl deny anonymous read t.closed");
+    node.admin("pub t.late no");
+    node.admin("acl deny anonymous read t.closed");
     std::fs::write(directory.path().join("go"), "").unwrap();
     for mut reader in readers {
         assert_eq!(reader.process.0.wait().unwrap().code(), Some(77));
         let count = |topic| reader.lines().iter().filter(|it| *it == topic).count();
-        eventually("all lines arrive", TIMEOUT, || count("t.open") == 250);
+        until("all lines arrive", || count("t.open") == 250);
         assert_eq!(count("t.late"), 0);
     }
 }
 
 #[test]
 fn a_topic_that_matches_and_may_not_be_read_is_left_out() {
-    let (directory, node) = node();
+    let (_directory, node) = node();
     publish(&node, "t.open", "yes");
     publish(&node, "t.closed", "no");
-    let token = directory.path().join("data/admin.token");
-    for words in [
-        "acl allow anonymous write t.*",
-        "acl allow anonymous read t.open",
-        "user add root --admin --no-password",
-    ] {
-        run(node
-            .hark(&[])
-            .args(words.split(' '))
-            .env("HARK_TOKEN_FILE", &token))
-        .exits(0);
-    }
+    node.admin("acl allow anonymous write t.*");
+    node.admin("acl allow anonymous read t.open");
+    node.admin("user add root --admin --no-password");
     let read = run(&mut sub(&node, "t.* -f earliest --until end", &[])).exits(77);
     assert_eq!(read.stdout, "yes\n");
     read.warns("'t.closed' is left out");
@@ -289,16 +254,12 @@ fn a_topic_that_matches_and_may_not_be_read_is_left_out() {
 
 #[test]
 fn a_topic_is_resumed_when_its_right_comes_back() {
-    let (directory, node) = node();
-    let token = directory.path().join("data/admin.token");
-    let admin = |words: &str| {
-        let mut command = node.hark(&Vec::from_iter(words.split(' ')));
-        run(command.env("HARK_TOKEN_FILE", &token)).exits(0);
-    };
-    admin("acl allow anonymous read t.* --group *");
-    admin("user add root --admin --no-password");
-    admin("pub t.open hello");
-    admin("pub t.closed before");
+    let (_directory, node) = node();
+
+    node.admin("acl allow anonymous read t.* --group *");
+    node.admin("user add root --admin --no-password");
+    node.admin("pub t.open hello");
+    node.admin("pub t.closed before");
     let readers = CONSUMER_MODES.map(|way| {
         let mut command = sub(&node, "t.* -f earliest", way);
         Running::start(command.stderr(Stdio::piped()))
@@ -306,25 +267,24 @@ fn a_topic_is_resumed_when_its_right_comes_back() {
     let until_printed = |line| readers.iter().for_each(|it| it.until_printed(line));
     until_printed("t.closed:before");
     for group in ["piped", "run"] {
-        eventually("it is committed", TIMEOUT, || {
-            let mut describe = node.hark(&["--output", "json", "group", "describe", group]);
-            let group = run(describe.env("HARK_TOKEN_FILE", &token)).stdout;
+        until("it is committed", || {
+            let group = node.admin(&format!("--output json group describe {group}"));
             serde_json::from_str::<Value>(&group).is_ok_and(|group| group["lag"] == 0)
         });
     }
-    admin("acl deny anonymous read t.closed");
-    admin("pub t.closed meanwhile");
+    node.admin("acl deny anonymous read t.closed");
+    node.admin("pub t.closed meanwhile");
     let readers = readers.map(|mut reader| {
         let mut printed = BufReader::new(reader.process.0.stderr.take().unwrap());
         let line = next_line(&mut printed);
         assert!(line.contains("'t.closed' is left out"), "{line}");
         (reader, printed)
     });
-    admin("acl remove anonymous read t.closed");
-    admin("pub t.closed after");
+    node.admin("acl remove anonymous read t.closed");
+    node.admin("pub t.closed after");
     for ((mut reader, _said), way) in readers.into_iter().zip(CONSUMER_MODES) {
         reader.until_printed("t.closed:after");
-        signal(&reader.process.0, "TERM");
+        signal(&reader.process.0, Signal::TERM);
         assert_eq!(reader.process.0.wait().unwrap().code(), Some(0), "{way:?}");
         let mut lines = reader.lines();
         lines.retain(|line| line != "t.open:hello");
@@ -339,11 +299,10 @@ fn members_share_small_topics_and_miss_nothing_when_a_node_dies() {
     let topics = Vec::from_iter((0..6).map(|number| format!("t.{number}")));
     topics
         .iter()
-        .for_each(|topic| drop(nodes[0].ok(&["topic", "create", topic])));
+        .for_each(|topic| drop(nodes[0].ok(&format!("topic create {topic}"))));
     let members = [1, 2].map(|at| Running::start(&mut sub(&nodes[at], "t.*", CONSUMER_MODES[2])));
-    eventually("each has three topics", TIMEOUT, || {
-        let group = run(&mut nodes[1].hark(&["--output", "json", "group", "describe", "piped"]));
-        let group: Value = serde_json::from_str(&group.stdout).unwrap_or_default();
+    until("each has three topics", || {
+        let group = nodes[1].group("piped");
         let shares = group["members"].as_array().into_iter().flatten();
         shares
             .map(|it| it["assignment"].as_object().unwrap().len())
@@ -355,11 +314,11 @@ fn members_share_small_topics_and_miss_nothing_when_a_node_dies() {
             publish(&nodes[1], topic, round);
             expected.insert(format!("{topic}:{round}"));
         }
-        eventually(round, TIMEOUT, || {
+        until(round, || {
             expected == members.iter().flat_map(Running::lines).collect()
         });
         if round == "before" {
-            nodes[0].signal("KILL");
+            nodes[0].signal(Signal::KILL);
         }
     }
 }
@@ -369,22 +328,18 @@ fn a_member_that_comes_first_to_a_new_topic_does_not_make_its_group_skip_message
     let (_directory, node) = node();
     let words = "t.* -f latest";
     let first = Running::start(&mut sub(&node, words, CONSUMER_MODES[2]));
-    eventually("the first member reads", TIMEOUT, || {
+    until("the first member reads", || {
         publish(&node, "t.old", "hello");
         !first.lines().is_empty()
     });
-    signal(&first.process.0, "STOP");
+    signal(&first.process.0, Signal::STOP);
     publish(&node, "t.new", "first");
     let second = Running::start(&mut sub(&node, words, CONSUMER_MODES[2]));
-    eventually("the second member joins", TIMEOUT, || {
-        node.json(&["group", "describe", "piped"])["members"]
-            .as_array()
-            .unwrap()
-            .len()
-            == 2
+    until("the second member joins", || {
+        node.group("piped")["members"][1].is_object()
     });
-    signal(&first.process.0, "CONT");
-    eventually("a member has the first message", TIMEOUT, || {
+    signal(&first.process.0, Signal::CONT);
+    until("a member has the first message", || {
         [first.lines(), second.lines()]
             .concat()
             .contains(&"t.new:first".to_owned())
@@ -403,7 +358,7 @@ fn the_other_topics_are_read_to_their_ends_when_one_is_deleted_behind_a_slow_pip
     while !read.contains("t.b:line 3") {
         read += &next_line(&mut output);
     }
-    node.ok(&["topic", "delete", "t.b", "--yes"]);
+    node.ok("topic delete t.b --yes");
     read += &read_to_string(output).unwrap();
     finish(reader).exits(0);
     assert_eq!(read.matches("t.a:").count(), 50);

@@ -5,10 +5,9 @@ use std::process::Command;
 use std::{fs, thread};
 
 use tempfile::TempDir;
-use test_support::eventually;
 
 use crate::forming::free;
-use crate::support::{Node, TIMEOUT, hark, hark_serve, run};
+use crate::support::{Node, hark, hark_serve, run, until};
 
 /// A directory with `peers.json`, and a data directory for each name.
 struct Machines {
@@ -39,7 +38,9 @@ impl Machines {
     }
 
     fn serve(&self, name: &str, options: &[&str]) -> Command {
-        let mut command = hark_serve(&["--output=json", "--peers-file=peers.json", "--id", name]);
+        let mut command = hark_serve(&format!(
+            "--output=json --peers-file=peers.json --id {name}"
+        ));
         command.args(options).env("HARK_DATA", name);
         command.current_dir(self.directory.path());
         command
@@ -61,19 +62,8 @@ impl Machines {
     }
 }
 
-fn id(node: &Node) -> u64 {
-    node.banner["id"].as_u64().unwrap()
-}
-
-fn stop(node: Node) {
-    node.signal("TERM");
-    assert_eq!(node.wait().0, Some(0));
-}
-
-fn until_succeeds(node: &Node, args: &[&str]) {
-    eventually(&args.join(" "), TIMEOUT, || {
-        run(&mut node.hark(args)).code == Some(0)
-    });
+fn until_succeeds(node: &Node, args: &str) {
+    until(args, || node.run(args).code == Some(0));
 }
 
 #[test]
@@ -81,7 +71,7 @@ fn edits_renumber_no_member() {
     let machines = Machines::new();
     machines.list(&[("M", 0), ("N", 1)]);
     let [m, n] = machines.form(["M", "N"], &[]);
-    stop(n);
+    n.stop();
 
     machines.list(&[("N", 1), ("A", 2), ("M", 0)]);
     for check in [&["--check"][..], &[]] {
@@ -89,14 +79,14 @@ fn edits_renumber_no_member() {
         run(&mut swapped).exits(5).warns("start it with --id N");
     }
     let (n, a) = (machines.start("N", &[]), machines.start("A", &[]));
-    assert_eq!([id(&m), id(&n), id(&a)], [0, 1, 2]);
+    assert_eq!([m.id(), n.id(), a.id()], [0, 1, 2]);
 
-    until_succeeds(&m, &["node", "drain", "A"]);
-    stop(a);
-    until_succeeds(&m, &["node", "remove", "A", "--yes"]);
+    until_succeeds(&m, "node drain A");
+    a.stop();
+    until_succeeds(&m, "node remove A --yes");
     // The position of Z is the id of the removed node.
     machines.list(&[("M", 0), ("N", 1), ("Z", 3)]);
-    assert_eq!(id(&machines.start("Z", &[])), 3);
+    assert_eq!(machines.start("Z", &[]).id(), 3);
 }
 
 #[test]
@@ -104,19 +94,19 @@ fn a_new_machine_under_a_known_name_replaces_that_member() {
     let machines = Machines::new();
     machines.list(&[("M", 0), ("N", 1)]);
     let [m, n] = machines.form(["M", "N"], &[]);
-    eventually("M knows the name of N", TIMEOUT, || {
-        m.json(&["node", "list"]).to_string().contains("\"N\"")
+    until("M knows the name of N", || {
+        m.json("node list").to_string().contains("\"N\"")
     });
-    stop(n);
+    n.stop();
     machines.list(&[("A", 2), ("M", 0), ("N", 3), ("MM", 4)]);
     let mut unannounced = machines.serve("N", &["--data=empty"]);
     run(&mut unannounced).exits(5).warns("node id 1 ");
-    until_succeeds(&m, &["node", "replace", "N", "--yes"]);
+    until_succeeds(&m, "node replace N --yes");
     // The position of a new name may be the id that waits for a disk.
     machines.list(&[("M", 0), ("N", 3), ("MM", 4)]);
     let added = machines.start("MM", &[]);
     let replaced = machines.start("N", &["--data=empty"]);
-    assert_eq!([id(&added), id(&replaced)], [2, 1]);
+    assert_eq!([added.id(), replaced.id()], [2, 1]);
 }
 
 #[test]
@@ -132,7 +122,7 @@ fn a_new_name_gets_the_certificate_of_its_id() {
     machines.init("--ids=2,7");
     let a = machines.start("A", &all);
     let b = machines.start("B", &["--cluster-dir=keys/node-7"]);
-    assert_eq!([id(&a), id(&b)], [2, 7]);
+    assert_eq!([a.id(), b.id()], [2, 7]);
 }
 
 /// The addresses are reserved for documentation. A single node sends nothing to its own address.

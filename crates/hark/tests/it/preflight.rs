@@ -4,12 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::forming::free;
-use crate::support::{Node, hark, run};
+use crate::support::{Node, free_address, hark, run};
 
 /// Returns `hark serve` in `directory`. A word of `settings` is an argument, or a variable as `HARK_NAME=value`.
 fn serve(directory: &Path, settings: &str) -> Command {
-    let mut command = hark(&["serve", "--output=json"]);
+    let mut command = hark("serve --output=json");
     command.current_dir(directory);
     for word in settings.split_whitespace() {
         match word.split_once('=').filter(|_| word.starts_with("HARK_")) {
@@ -34,7 +33,7 @@ fn ports_that_collide_are_refused() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let port = free(1)[0].port().to_string();
+    let port = free_address().port().to_string();
     let filled = |text: &str| text.replace("PORT", &port);
     for (name, text) in [
         ("peers.json", r#"{"A": ["localhost", PORT]}"#),
@@ -74,8 +73,7 @@ fn ports_that_collide_are_refused() {
     let checked = run(serve(directory.path(), &kafka).arg("--check"));
     checked.exits(0).warns(warning);
     let node = Node::spawn(serve(directory.path(), &kafka));
-    node.signal("TERM");
-    assert!(node.complaint().1.contains(warning));
+    assert!(node.stop().contains(warning));
 }
 
 #[test]

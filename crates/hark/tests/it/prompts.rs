@@ -10,9 +10,8 @@ use rustix::fs::{Mode, OFlags};
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
-use test_support::eventually;
 
-use crate::support::{Process, TIMEOUT, hark, node, unreachable_url};
+use crate::support::{Process, hark, node, unreachable_url, until};
 
 const ARROW_DOWN: &str = "\x1b[B";
 
@@ -60,7 +59,7 @@ impl Terminal {
     }
 
     fn shows(&self, text: &str) {
-        eventually(&format!("the terminal shows {text}"), TIMEOUT, || {
+        until(&format!("the terminal shows {text}"), || {
             String::from_utf8_lossy(&self.screen.lock().unwrap()).contains(text)
         });
     }
@@ -73,7 +72,7 @@ impl Terminal {
 
     #[track_caller]
     fn exits(&mut self, code: i32) {
-        eventually("the command exits", TIMEOUT, || {
+        until("the command exits", || {
             self.process.0.try_wait().unwrap().is_some()
         });
         assert_eq!(self.process.0.wait().unwrap().code(), Some(code));
@@ -84,7 +83,7 @@ impl Terminal {
 fn the_topic_is_the_typed_name_unless_a_suggestion_is_chosen() {
     let (_directory, node) = node();
     for topic in ["esports", "sports.eu"] {
-        node.ok(&["topic", "create", topic]);
+        node.ok(&format!("topic create {topic}"));
     }
     let cases = [
         ("news\r", "news"),
@@ -96,17 +95,21 @@ fn the_topic_is_the_typed_name_unless_a_suggestion_is_chosen() {
         ("a/\r\x7fb\r", "ab"),
     ];
     for (number, (keys, topic)) in cases.into_iter().enumerate() {
-        let start = node.json(&["status"])["time"].as_i64().unwrap();
+        let start = node.json("status")["time"].as_i64().unwrap();
         let from = format!("@{start}");
-        let mut subscriber = Terminal::start(node.hark(&["sub", "--from", &from]));
+        let mut subscriber = Terminal::start(node.hark(&format!("sub --from {from}")));
         subscriber.answer("Topic:", keys);
         let message = format!("message {number}");
-        let mut publisher = Terminal::start(node.hark(&["pub"]));
+        let mut publisher = Terminal::start(node.hark("pub"));
         publisher.answer("Topic:", keys);
         publisher
             .answer("Message:", &format!("{message}\r"))
             .exits(0);
-        assert_eq!(node.ok(&["last", topic]).trim_end(), message, "{keys:?}");
+        assert_eq!(
+            node.ok(&format!("last {topic}")).trim_end(),
+            message,
+            "{keys:?}"
+        );
         subscriber.shows(&message);
     }
 }
@@ -114,8 +117,8 @@ fn the_topic_is_the_typed_name_unless_a_suggestion_is_chosen() {
 #[test]
 fn existing_topics_are_suggested_and_a_pattern_is_accepted() {
     let (_directory, node) = node();
-    node.ok(&["pub", "sports.eu", "goal"]);
-    let mut subscriber = Terminal::start(node.hark(&["sub", "--from", "earliest"]));
+    node.ok("pub sports.eu goal");
+    let mut subscriber = Terminal::start(node.hark("sub --from earliest"));
     subscriber.answer("sports.eu", "sports.*\r").shows("goal");
 }
 
@@ -130,9 +133,9 @@ fn the_prompt_needs_no_running_node_and_can_be_cancelled() {
 #[test]
 fn a_deletion_is_confirmed_only_by_the_whole_name() {
     let (_directory, node) = node();
-    node.ok(&["topic", "create", "sports.eu"]);
+    node.ok("topic create sports.eu");
     for (keys, code) in [("sports\r", 5), ("sports.eu\r", 0)] {
-        let mut terminal = Terminal::start(node.hark(&["topic", "delete", "sports.eu"]));
+        let mut terminal = Terminal::start(node.hark("topic delete sports.eu"));
         terminal.answer("confirm:", keys).exits(code);
     }
 }

@@ -8,47 +8,29 @@ use std::process::{Command, Stdio};
 use expect_test::expect;
 use serde_json::{Value, json};
 
-use crate::reading::until;
 use crate::support::{
-    Answer, Node, Process, hark, lines, next_line, node, run, run_with_input, signal,
+    Answer, Node, Process, Signal, hark, lines, next_line, node, run, signal, until,
 };
 
 /// A job that runs until the test creates the file `go`, or removes its directory.
 const BLOCKED_JOB: &str =
     "touch started$HARK_OFFSET; while [ -e data ] && [ ! -e go ]; do sleep 0.05; done";
 
-fn words(text: &str) -> Vec<&str> {
-    text.split(' ').collect()
-}
-
-fn ok(node: &Node, command: &str) -> String {
-    node.ok(&words(command))
-}
-
 /// Publishes lines to the topic `jobs`, and creates the queue `q` with these options.
 fn prepare(node: &Node, lines: &str, options: &str) {
-    run_with_input(&mut node.hark(&["pub", "jobs"]), lines).exits(0);
-    ok(
-        node,
-        format!("group create q --queue --topic jobs {options}").trim(),
-    );
+    node.run_with_input("pub jobs", lines).exits(0);
+    node.ok(&format!("group create q --queue --topic jobs {options}"));
 }
 
 fn worker(node: &Node, directory: &Path, command: &str, options: &str) -> Command {
-    let options = format!("sub jobs --queue q {options}");
-    let mut worker = node.hark(&[&words(options.trim())[..], &["--exec", command]].concat());
-    worker.current_dir(directory);
+    let mut worker = node.hark(&format!("sub jobs --queue q {options} --exec"));
+    worker.arg(command).current_dir(directory);
     worker
 }
 
 fn drain(node: &Node, directory: &Path, command: &str) -> Answer {
-    run(&mut worker(
-        node,
-        directory,
-        command,
-        "--until end --consumer w",
-    ))
-    .exits(0)
+    let mut worker = worker(node, directory, command, "--until end --consumer w");
+    run(&mut worker).exits(0)
 }
 
 fn start(mut worker: Command, directory: &Path, jobs: u32) -> Process {
@@ -60,23 +42,23 @@ fn start(mut worker: Command, directory: &Path, jobs: u32) -> Process {
 }
 
 fn queue(node: &Node) -> Value {
-    node.json(&["group", "describe", "q"])["queue"].take()
+    node.json("group describe q")["queue"].take()
 }
 
 #[test]
 fn printed_messages_are_acknowledged_and_no_more_are_taken_than_wanted() {
     let (_directory, node) = node();
-    run_with_input(&mut node.hark(&["pub", "jobs"]), &lines(0..40)).exits(0);
-    assert_eq!(ok(&node, "sub jobs --queue q -n 5"), lines(0..5));
+    node.run_with_input("pub jobs", &lines(0..40)).exits(0);
+    assert_eq!(node.ok("sub jobs --queue q -n 5"), lines(0..5));
     let state = queue(&node);
     assert_eq!(
         (&state["backlog"], &state["leased"]),
         (&json!(35), &json!(0))
     );
-    assert_eq!(ok(&node, "sub jobs --queue q --until end"), lines(5..40));
+    assert_eq!(node.ok("sub jobs --queue q --until end"), lines(5..40));
     assert_eq!(queue(&node)["totals"]["acked"], 40);
-    run(&mut node.hark(&words("sub none --queue r --until end"))).exits(4);
-    run(&mut node.hark(&words("sub jobs --group q -n 1")))
+    node.run("sub none --queue r --until end").exits(4);
+    node.run("sub jobs --group q -n 1")
         .exits(5)
         .warns("--queue");
 }
@@ -85,7 +67,7 @@ fn printed_messages_are_acknowledged_and_no_more_are_taken_than_wanted() {
 fn a_message_that_is_not_read_from_the_pipe_is_given_back() {
     let (directory, node) = node();
     prepare(&node, "a\nb\n", "");
-    let mut sub = Process(node.begin(&words("sub jobs --queue q")));
+    let mut sub = Process(node.begin("sub jobs --queue q"));
     // Reads half of the first line, and closes the pipe.
     sub.0.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
     assert_eq!(sub.0.wait().unwrap().code(), Some(0));
@@ -145,13 +127,13 @@ fn the_exit_code_selects_the_answer_and_failed_messages_are_redriven_or_discarde
         max-open      100000
         paused        false
     "#]]
-    .assert_eq(&commands.map(|it| ok(&node, it)).join("\n"));
+    .assert_eq(&commands.map(|it| node.ok(it)).join("\n"));
 
     assert_eq!(
-        ok(&node, "group redrive q --max 1"),
+        node.ok("group redrive q --max 1"),
         "redrove 1 message; 1 failed message left\n"
     );
-    assert_eq!(ok(&node, "group discard q"), "discarded 1 message\n");
+    assert_eq!(node.ok("group discard q"), "discarded 1 message\n");
     let again = drain(&node, directory.path(), "echo $(cat) $HARK_ATTEMPT");
     assert_eq!(again.stdout, "invalid 1\n");
 }
@@ -162,12 +144,8 @@ fn a_worker_says_why_it_cannot_reach_the_end() {
     prepare(&node, &lines(0..3), "--max-open 2");
     let log = directory.path().join("stderr");
     let mut worker = worker(&node, directory.path(), "exit 65", "--until end");
-    let _worker = Process(
-        worker
-            .stderr(fs::File::create(&log).unwrap())
-            .spawn()
-            .unwrap(),
-    );
+    worker.stderr(fs::File::create(&log).unwrap());
+    let _worker = Process(worker.spawn().unwrap());
     until("the worker gives advice", || {
         fs::read_to_string(&log)
             .unwrap()
@@ -181,14 +159,14 @@ fn a_redrive_stops_when_the_queue_is_full() {
     prepare(&node, &lines(0..3), "--failed-topic dead");
     drain(&node, directory.path(), "exit 65");
     until("the failed messages have moved", || {
-        let page = node.json(&words("group messages q"));
+        let page = node.json("group messages q");
         page["messages"] == json!([])
     });
-    ok(&node, "group config q --max-open 2");
-    let full = run(&mut node.hark(&words("group redrive q"))).exits(6);
+    node.ok("group config q --max-open 2");
+    let full = node.run("group redrive q").exits(6);
     full.prints("redrove 2 messages; 1 failed message left");
-    ok(&node, "group config q --max-open default --paused true");
-    let done = node.json(&words("group redrive q"));
+    node.ok("group config q --max-open default --paused true");
+    let done = node.json("group redrive q");
     assert_eq!(done, json!({"count": 1, "remaining": 0}));
     expect![[r#"
         QUEUE         q
@@ -202,7 +180,7 @@ fn a_redrive_stops_when_the_queue_is_full() {
         max-open      100000
         paused        true
     "#]]
-    .assert_eq(&ok(&node, "group config q"));
+    .assert_eq(&node.ok("group config q"));
 }
 
 #[test]
@@ -211,7 +189,7 @@ fn the_job_of_a_killed_worker_goes_to_another() {
     let directory = directory.path();
     prepare(&node, "a\n", "--lease 1s --max-attempts 1000");
     let killed = start(worker(&node, directory, BLOCKED_JOB, ""), directory, 1);
-    signal(&killed.0, "KILL");
+    signal(&killed.0, Signal::KILL);
     let second = drain(&node, directory, "cat; [ $HARK_ATTEMPT -gt 1 ]");
     second.prints("a");
     assert_eq!(queue(&node)["totals"]["acked"], 1);
@@ -225,13 +203,13 @@ fn a_worker_extends_its_leases_and_reports_a_lost_one() {
     let mut slow = start(worker(&node, directory, BLOCKED_JOB, ""), directory, 1);
     let mut previous = u64::MAX;
     until("the lease is extended", || {
-        let page = node.json(&words("group messages q"));
+        let page = node.json("group messages q");
         let remaining = page["messages"][0]["remaining_ms"].as_u64().unwrap();
         std::mem::replace(&mut previous, remaining) < remaining
     });
-    signal(&slow.0, "STOP");
+    signal(&slow.0, Signal::STOP);
     assert_eq!(drain(&node, directory, "echo $HARK_ATTEMPT").stdout, "2\n");
-    signal(&slow.0, "CONT");
+    signal(&slow.0, Signal::CONT);
     let warning = next_line(&mut BufReader::new(slow.0.stderr.take().unwrap()));
     assert!(warning.contains("lost the lease for offset 0"), "{warning}");
 }
@@ -247,7 +225,7 @@ fn a_worker_takes_only_for_free_slots_and_finishes_its_jobs_after_sigterm() {
         2,
     );
     assert_eq!(queue(&node)["leased"], 2);
-    signal(&sub.0, "TERM");
+    signal(&sub.0, Signal::TERM);
     assert_eq!(queue(&node)["leased"], 2);
     fs::write(directory.join("go"), "").unwrap();
     assert_eq!(sub.0.wait().unwrap().code(), Some(0));
@@ -265,7 +243,7 @@ fn a_job_that_the_shutdown_kills_uses_no_attempt() {
     prepare(&node, "a\n", "--max-attempts 1");
     let command = format!("{BLOCKED_JOB}; kill $$");
     let mut sub = start(worker(&node, directory, &command, ""), directory, 1);
-    signal(&sub.0, "INT");
+    signal(&sub.0, Signal::INT);
     assert_eq!(queue(&node)["leased"], 1);
     fs::write(directory.join("go"), "").unwrap();
     assert_eq!(sub.0.wait().unwrap().code(), Some(130));
@@ -276,12 +254,12 @@ fn a_job_that_the_shutdown_kills_uses_no_attempt() {
 fn the_error_output_for_a_sealed_message_does_not_reach_the_node() {
     let (directory, node) = node();
     let directory = directory.path();
-    let in_directory = |text| run(node.hark(&words(text)).current_dir(directory)).exits(0);
+    let in_directory = |text| run(node.hark(text).current_dir(directory)).exits(0);
     in_directory("key new k");
     in_directory("pub jobs secret --seal k.pub");
     let mut sub = worker(&node, directory, "cat >&2; exit 65", "-n 1 --open k");
     run(&mut sub).exits(0).warns("secret");
-    let page = node.json(&words("group messages q"));
+    let page = node.json("group messages q");
     assert_eq!(page["messages"][0]["reason"], "exit code 65");
 }
 
@@ -301,6 +279,6 @@ fn options_that_do_not_apply_to_a_queue_are_refused() {
         ("group create q --queue --from latest", "--topic"),
         ("group messages q --state gone", "failed"),
     ] {
-        run(&mut hark(&words(command))).exits(2).warns(expected);
+        run(&mut hark(command)).exits(2).warns(expected);
     }
 }

@@ -5,14 +5,15 @@ use std::process::Child;
 use std::sync::mpsc;
 use std::thread::spawn;
 
-use serde_json::Value;
-
-use crate::support::{Node, Process, TIMEOUT, hark, next_line, node, run, signal, unreachable_url};
+use crate::support::{
+    Node, Process, Signal, TIMEOUT, hark, next_line, node, run, signal, unreachable_url, until,
+};
 
 /// Publishes the numbers `0..count`, each padded to `length` characters.
 fn numbers(node: &Node, topic: &str, count: usize, length: usize) {
     let lines: String = (0..count).map(|n| format!("{n:<length$}\n")).collect();
-    crate::support::run_with_input(&mut node.hark(&["pub", topic]), &lines).exits(0);
+    node.run_with_input(&format!("pub {topic}"), &lines)
+        .exits(0);
 }
 
 fn end(child: Child) -> (Option<i32>, String) {
@@ -23,24 +24,15 @@ fn end(child: Child) -> (Option<i32>, String) {
     (child.0.wait().unwrap().code(), printed)
 }
 
-pub(crate) fn until(what: &str, holds: impl FnMut() -> bool) {
-    test_support::eventually(what, TIMEOUT, holds);
-}
-
-fn count_to_end(node: &Node, more: &[&str]) -> usize {
-    let args = [
-        "sub", "t", "--until", "end", "--from", "earliest", "-t", "20",
-    ];
-    node.ok(&[&args, more].concat()).lines().count()
+fn count_to_end(node: &Node, more: &str) -> usize {
+    let read = format!("sub t --until end --from earliest -t 20 {more}");
+    node.ok(&read).lines().count()
 }
 
 /// Returns a group's member count and its committed offset in partition 0.
 fn group(node: &Node, name: &str) -> (usize, Option<u64>) {
-    let answer = run(&mut node.hark(&["--output", "json", "group", "describe", name]));
-    let Ok(group) = serde_json::from_str::<Value>(&answer.stdout) else {
-        return (0, None);
-    };
-    let members = group["members"].as_array().unwrap().len();
+    let group = node.group(name);
+    let members = group["members"].as_array().map_or(0, Vec::len);
     (members, group["commits"][0]["offset"].as_u64())
 }
 
@@ -48,16 +40,16 @@ fn group(node: &Node, name: &str) -> (usize, Option<u64>) {
 fn a_reader_that_ends_early_loses_nothing() {
     let (_data, node) = node();
     numbers(&node, "t", 500, 10);
-    let mut sub = node.begin(&["sub", "t", "--group", "g"]);
+    let mut sub = node.begin("sub t --group g");
     let mut output = BufReader::with_capacity(11, sub.stdout.take().unwrap());
     let line = next_line(&mut output);
     drop(output);
     assert_eq!((line.trim(), end(sub)), ("0", (Some(0), String::new())));
     assert_eq!(group(&node, "g").0, 0, "it has left");
     // The reader may not have finished the message, so it is redelivered.
-    let next = node.ok(&["sub", "t", "--group", "g", "-n", "1"]);
+    let next = node.ok("sub t --group g -n 1");
     assert_eq!(next.trim(), "0");
-    let next = node.ok(&["sub", "t", "--group", "g", "-n", "499"]);
+    let next = node.ok("sub t --group g -n 499");
     let numbers: Vec<usize> = next
         .lines()
         .map(|line| line.trim().parse().unwrap())
@@ -69,22 +61,13 @@ fn a_reader_that_ends_early_loses_nothing() {
 fn a_member_can_prefer_a_replica_and_leave_the_commits_alone() {
     let (_data, node) = node();
     numbers(&node, "t", 700, 1);
-    let member = [
-        "sub",
-        "t",
-        "--group",
-        "g",
-        "--prefer-replica",
-        "0",
-        "-t",
-        "30",
-    ];
     let read = |more: &[&str]| {
-        let output = node.ok(&[&member, more].concat());
+        let mut member = node.hark("sub t --group g --prefer-replica 0 -t 30");
+        let output = run(member.args(more)).exits(0).stdout;
         Vec::from_iter(output.lines().map(|line| line.parse::<usize>().unwrap()))
     };
     assert_eq!(read(&["-n", "2"]), [0, 1]);
-    node.ok(&["topic", "config", "t", "--partitions", "2"]);
+    node.ok("topic config t --partitions 2");
     numbers(&node, "t", 1, 1);
     let rest = Vec::from_iter((2..700).chain([0]));
     assert_eq!(read(&["--no-commit", "--until", "end"]), rest);
@@ -93,14 +76,14 @@ fn a_member_can_prefer_a_replica_and_leave_the_commits_alone() {
         rest[..120]
     );
     assert_eq!(read(&["-n", "1"]), [2]);
-    run(&mut node.hark(&["sub", "t", "--no-commit"])).exits(2);
+    node.run("sub t --no-commit").exits(2);
 }
 
 #[test]
 fn it_ends_when_its_reader_has_gone() {
     let (_data, node) = node();
-    node.ok(&["topic", "create", "t"]);
-    for args in [&["sub", "t"][..], &["sub", "t", "--group", "g"]] {
+    node.ok("topic create t");
+    for args in ["sub t", "sub t --group g"] {
         let mut sub = node.begin(args);
         drop(sub.stdout.take());
         assert_eq!(end(sub), (Some(0), String::new()), "{args:?}");
@@ -112,9 +95,9 @@ fn it_ends_when_its_reader_has_gone() {
 fn a_signal_ends_it_and_it_leaves_its_group() {
     let (_data, node) = node();
     numbers(&node, "t", 3, 1);
-    for (name, code) in [("INT", 130), ("TERM", 0)] {
-        for args in [&["--from", "earliest"][..], &["--group", name]] {
-            let mut sub = node.begin(&[&["sub", "t"], args].concat());
+    for (name, stop, code) in [("int", Signal::INT, 130), ("term", Signal::TERM, 0)] {
+        for args in ["--from earliest", &format!("--group {name}")] {
+            let mut sub = node.begin(&format!("sub t {args}"));
             let output = BufReader::new(sub.stdout.take().unwrap());
             let (sender, lines) = mpsc::channel();
             let reader = spawn(move || output.lines().for_each(|line| sender.send(line).unwrap()));
@@ -122,8 +105,8 @@ fn a_signal_ends_it_and_it_leaves_its_group() {
                 lines.recv_timeout(TIMEOUT).unwrap().unwrap();
             }
             // Signal twice, as when both a terminal and a script forward the signal.
-            signal(&sub, name);
-            signal(&sub, name);
+            signal(&sub, stop);
+            signal(&sub, stop);
             assert_eq!(end(sub), (Some(code), String::new()), "{args:?}");
             reader.join().unwrap();
         }
@@ -134,10 +117,10 @@ fn a_signal_ends_it_and_it_leaves_its_group() {
 #[test]
 fn a_member_that_is_stopped_before_the_first_message_leaves_too() {
     let (_data, node) = node();
-    node.ok(&["topic", "create", "t"]);
-    let sub = node.begin(&["sub", "t", "--group", "g"]);
+    node.ok("topic create t");
+    let sub = node.begin("sub t --group g");
     until("it is a member", || group(&node, "g").0 == 1);
-    signal(&sub, "INT");
+    signal(&sub, Signal::INT);
     assert_eq!(end(sub), (Some(130), String::new()));
     assert_eq!(group(&node, "g").0, 0);
 }
@@ -159,43 +142,43 @@ fn a_timeout_ends_it_also_while_nobody_takes_its_output() {
 #[test]
 fn until_end_stops_at_the_end_of_the_topic() {
     let (_data, node) = node();
-    node.ok(&["topic", "create", "t", "--partitions", "3"]);
-    let read = |more: &[&str]| count_to_end(&node, more);
-    assert_eq!(read(&[]), 0, "an empty topic");
+    node.ok("topic create t --partitions 3");
+    let read = |more: &str| count_to_end(&node, more);
+    assert_eq!(read(""), 0, "an empty topic");
     numbers(&node, "t", 1200, 1);
-    assert_eq!(node.ok(&["sub", "t", "--until", "end"]), "");
-    assert_eq!(read(&[]), 1200);
-    assert_eq!(read(&["--order", "hlc"]), 1200);
-    assert_eq!(read(&["--group", "g"]), 1200);
-    assert_eq!(read(&["--group", "g"]), 0, "the group has read all");
-    let one = read(&["--partition", "1"]);
-    let others = read(&["--partition", "0,2"]);
+    assert_eq!(node.ok("sub t --until end"), "");
+    assert_eq!(read(""), 1200);
+    assert_eq!(read("--order hlc"), 1200);
+    assert_eq!(read("--group g"), 1200);
+    assert_eq!(read("--group g"), 0, "the group has read all");
+    let one = read("--partition 1");
+    let others = read("--partition 0,2");
     assert!(
         one > 0 && others > 0 && one + others == 1200,
         "{one} {others}"
     );
-    assert_eq!(read(&["-p", "0", "-p", "2"]), others);
-    run(&mut node.hark(&["sub", "t", "--partition", "3"])).exits(4);
+    assert_eq!(read("-p 0 -p 2"), others);
+    node.run("sub t --partition 3").exits(4);
 }
 
 #[test]
 fn until_end_includes_the_predecessors_of_a_topic() {
     let (_data, node) = node();
-    node.ok(&["topic", "create", "t", "--partitions", "3"]);
-    let read = |more: &[&str]| count_to_end(&node, more);
+    node.ok("topic create t --partitions 3");
+    let read = |more: &str| count_to_end(&node, more);
     for (change, count) in [
-        (&["topic", "config", "t", "--partitions", "5"][..], 10),
-        (&["topic", "mode", "t", "gossip"], 20),
+        ("topic config t --partitions 5", 10),
+        ("topic mode t gossip", 20),
     ] {
         numbers(&node, "t", 10, 1);
         node.ok(change);
-        assert_eq!(read(&[]), count, "{change:?}");
-        assert_eq!(read(&["--order", "hlc"]), count, "{change:?}");
-        assert_eq!(read(&["--group", &count.to_string()]), count, "{change:?}");
+        assert_eq!(read(""), count, "{change:?}");
+        assert_eq!(read("--order hlc"), count, "{change:?}");
+        assert_eq!(read(&format!("--group {count}")), count, "{change:?}");
     }
     numbers(&node, "t", 3, 1);
-    assert_eq!(read(&[]), 23);
-    assert_eq!(read(&["--group", "10"]), 13);
+    assert_eq!(read(""), 23);
+    assert_eq!(read("--group 10"), 13);
 }
 
 #[test]
@@ -218,9 +201,7 @@ fn reading_begins_at_a_time() {
 
 #[test]
 fn an_invalid_start_position_is_rejected_before_connecting() {
-    let answer =
-        run(hark(&["sub", "t", "--from", "yesterday"]).env("HARK_SERVER", unreachable_url()))
-            .exits(2);
+    let answer = run(hark("sub t --from yesterday").env("HARK_SERVER", unreachable_url())).exits(2);
     for allowed in ["earliest", "latest", "an offset", "1h", "2026-01-31"] {
         assert!(answer.stderr.contains(allowed), "{allowed}: {answer:?}");
     }

@@ -2,15 +2,12 @@
 
 use std::fs;
 
-use test_support::eventually;
-
-use crate::cluster_commands::cluster;
-use crate::support::{Node, Running, TIMEOUT, hark, run, unreachable_url};
+use crate::support::{Node, Running, cluster, free_address, hark, run, unreachable_url, until};
 
 #[test]
 fn it_finds_the_node_by_its_settings_and_needs_no_login() {
     let directory = test_support::memory_dir().unwrap();
-    let node = Node::start(&directory.path().join("data"), &["--require-login"]);
+    let node = Node::start(&directory.path().join("data"), "--require-login");
     let (address, config) = (
         node.url.trim_start_matches("http://"),
         directory.path().join("toml"),
@@ -21,69 +18,41 @@ fn it_finds_the_node_by_its_settings_and_needs_no_login() {
         format!("[serve]\nhttp = '{every}'\n[login]\ntoken-file = '/not/yet'"),
     )
     .unwrap();
-    run(hark(&["ready"]).env("HARK_CONFIG", &config))
+    run(hark("ready").env("HARK_CONFIG", &config))
         .exits(0)
         .prints("ready");
-    run(hark(&["ready", "--in-sync"])
+    run(hark("ready --in-sync")
         .env("HARK_HTTP", address)
         .env("HARK_SERVER", unreachable_url()))
     .exits(0);
     run(hark(&["ready", "--server", &unreachable_url()]).env("HARK_HTTP", address)).exits(3);
-    run(&mut hark(&[
-        "ready",
-        "--server",
-        &unreachable_url(),
-        "-t",
-        "200ms",
-    ]))
-    .exits(7);
+    run(hark("ready -t 200ms --server").arg(unreachable_url())).exits(7);
 }
 
 #[test]
 fn a_node_that_returns_is_in_sync_only_when_it_has_caught_up() {
     let (directory, mut nodes) = cluster();
-    nodes[0].ok(&["topic", "create", "t"]);
-    let leader = nodes[0].json(&["topic", "describe", "t"])["partitions"][0]["leader"].clone();
+    nodes[0].ok("topic create t");
+    let leader = nodes[0].json("topic describe t")["partitions"][0]["leader"].clone();
     let at = nodes
         .iter()
         .rposition(|node| node.banner["id"] != leader)
         .unwrap();
     let follower = nodes.remove(at);
-    let peer = follower.banner["peer"].as_str().unwrap().to_owned();
-    follower.signal("TERM");
-    follower.wait();
-    nodes[0].ok(&[
-        "load",
-        "t",
-        "-n",
-        "200",
-        "--size",
-        "512KiB",
-        "--receivers",
-        "0",
-    ]);
+    let peer = follower.peer().to_owned();
+    follower.stop();
+    nodes[0].ok("load t -n 200 --size 512KiB --receivers 0");
 
-    let (address, data) = (unreachable_url(), directory.path().join(format!("d{at}")));
-    let mut serve = hark(&[
-        "serve",
-        "--http",
-        address.trim_start_matches("http://"),
-        "--peer-address",
-        &peer,
-    ]);
+    let (address, data) = (free_address(), directory.path().join(format!("d{at}")));
+    let mut serve = hark(&format!("serve --http {address} --peer-address {peer}"));
     let _follower = Running::start(serve.arg("--data").arg(data).args(["--log-level", "error"]));
-    run(&mut hark(&[
-        "ready",
-        "--in-sync",
-        "-t",
-        "1m",
-        "--server",
-        &address,
-    ]))
+    run(&mut hark(&format!(
+        "ready --in-sync -t 1m --server {address}"
+    )))
     .exits(0);
-    let topic = run(&mut hark(&[
-        "topic", "describe", "t", "--output", "json", "--server", &address,
-    ]));
+    let topic = run(&mut hark(&format!(
+        "topic describe t --output json --server {address}"
+    )));
     let topic: serde_json::Value = serde_json::from_str(&topic.stdout).unwrap();
     assert_eq!(
         topic["partitions"][0]["isr"].as_array().unwrap().len(),
@@ -96,35 +65,28 @@ fn a_node_that_returns_is_in_sync_only_when_it_has_caught_up() {
 fn clients_are_told_the_advertised_address() {
     let directory = test_support::memory_dir().unwrap();
     let data = directory.path().join("data");
-    let refused = run(hark(&["serve", "--advertise-http", "hark.example"])
+    let refused = run(hark("serve --advertise-http hark.example")
         .arg("--data")
         .arg(&data));
     refused.exits(78).warns("HOST:PORT");
-    let node = Node::start(&data, &["--advertise-http", "localhost:1"]);
-    eventually("it is registered", TIMEOUT, || {
-        node.json(&["status"])["nodes"][0]["http"] == "localhost:1"
+    let node = Node::start(&data, "--advertise-http localhost:1");
+    until("it is registered", || {
+        node.json("status")["nodes"][0]["http"] == "localhost:1"
     });
     // The advertised address is unreachable, so the client must keep using the address that the user gave.
-    node.ok(&["verify", "--duration", "100ms"]);
+    node.ok("verify --duration 100ms");
 }
 
 #[test]
 fn certificates_that_exist_stay_if_only_missing_ones_are_asked_for() {
     let directory = test_support::memory_dir().unwrap();
     let init = |nodes| {
-        run(
-            hark(&["init", "--if-missing", "--hosts", "h", "--nodes", nodes])
-                .current_dir(directory.path()),
-        )
-        .exits(0)
+        let mut init = hark(&format!("init --if-missing --hosts h --nodes {nodes}"));
+        run(init.current_dir(directory.path())).exits(0)
     };
     let key = |node| {
-        fs::read(
-            directory
-                .path()
-                .join(format!("hark-cluster/node-{node}/node.key")),
-        )
-        .unwrap()
+        let path = format!("hark-cluster/node-{node}/node.key");
+        fs::read(directory.path().join(path)).unwrap()
     };
     init("1");
     let first = key(0);

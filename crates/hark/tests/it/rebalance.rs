@@ -7,11 +7,9 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-use serde_json::Value;
 use tempfile::TempDir;
-use test_support::eventually;
 
-use crate::support::{Node, Process, TIMEOUT, node, run, run_with_input, signal};
+use crate::support::{Node, Process, Signal, node, run_with_input, signal, until};
 
 const KEYS: usize = 8;
 const SESSION: Duration = Duration::from_secs(3);
@@ -34,7 +32,7 @@ struct Member(
 impl Fixture {
     fn new() -> Self {
         let (directory, node) = node();
-        node.ok(&["topic", "create", "jobs", "--partitions", "4"]);
+        node.ok("topic create jobs --partitions 4");
         Self {
             directory,
             node,
@@ -50,18 +48,16 @@ impl Fixture {
             );
         }
         self.rounds += rounds;
-        let mut publish = self.node.hark(&["pub", "jobs", "--key-separator", ":"]);
+        let mut publish = self.node.hark("pub jobs --key-separator :");
         run_with_input(&mut publish, &lines).exits(0);
     }
 
     /// Starts a member that runs commands if `words` has `--jobs`, and otherwise feeds a shell loop.
     fn join(&self, words: &str) -> Member {
-        let session = format!("{}s", SESSION.as_secs());
-        let mut sub = self
-            .node
-            .hark(&["sub", "--group", "g", "--session-timeout", &session]);
-        sub.args(words.split(' '))
-            .current_dir(self.directory.path());
+        let mut sub = self.node.hark(&format!(
+            "sub --group g --session-timeout {SESSION:?} {words}"
+        ));
+        sub.current_dir(self.directory.path());
         if words.contains("--jobs") {
             sub.args(["--exec", &format!("read -r key n; {JOB}")]);
             return Member(Process(sub.spawn().unwrap()), None);
@@ -75,11 +71,8 @@ impl Fixture {
     }
 
     fn until_members(&self, count: usize) {
-        eventually(&format!("the group has {count} members"), TIMEOUT, || {
-            let group = run(&mut self
-                .node
-                .hark(&["--output", "json", "group", "describe", "g"]));
-            let group: Value = serde_json::from_str(&group.stdout).unwrap_or_default();
+        until(&format!("the group has {count} members"), || {
+            let group = self.node.group("g");
             group["state"] == "stable" && group["members"].as_array().map(Vec::len) == Some(count)
         });
     }
@@ -89,7 +82,7 @@ impl Fixture {
     }
 
     fn until_logged(&self, lines: usize) {
-        eventually(&format!("{lines} lines are logged"), TIMEOUT, || {
+        until(&format!("{lines} lines are logged"), || {
             self.log().lines().count() >= lines
         });
     }
@@ -116,7 +109,7 @@ impl Fixture {
 
 impl Member {
     fn stop(mut self) {
-        signal(&self.0.0, "TERM");
+        signal(&self.0.0, Signal::TERM);
         assert_eq!(self.0.0.wait().unwrap().code(), Some(0));
     }
 }
@@ -130,17 +123,15 @@ fn everything_changes(words: &str) {
     scene.until_members(3);
     // The first jobs outlast the session timeout, which is also the rebalance timeout.
     sleep(SESSION + Duration::from_secs(1));
-    scene
-        .node
-        .ok(&["topic", "config", "jobs", "--partitions", "3"]);
+    scene.node.ok("topic config jobs --partitions 3");
     scene.publish(5);
     scene.go();
     scene.until_logged(2 * KEYS * 4);
     first.stop();
-    scene.node.ok(&["topic", "mode", "jobs", "gossip"]);
+    scene.node.ok("topic mode jobs gossip");
     scene.publish(3);
     let last = scene.join(words);
-    scene.node.ok(&["topic", "mode", "jobs", "leader"]);
+    scene.node.ok("topic mode jobs leader");
     scene.publish(2);
     scene.check(others.into_iter().chain([last]));
 }
@@ -171,7 +162,7 @@ fn a_member_that_is_stopped_waits_for_its_busy_worker() {
     scene.publish(2);
     let mut first = scene.join("jobs");
     scene.until_logged(1);
-    signal(&first.0.0, "TERM");
+    signal(&first.0.0, Signal::TERM);
     let second = scene.join("jobs");
     // Wait longer than the 5 s grace period for idle workers: a busy worker must not be abandoned after it.
     sleep(Duration::from_secs(6));

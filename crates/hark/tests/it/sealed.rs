@@ -3,14 +3,13 @@
 use std::fs;
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
 use tempfile::TempDir;
-use test_support::eventually;
 
-use crate::support::{Node, Process, Running, TIMEOUT, lines, node, run, run_with_input};
+use crate::support::{Node, Process, Running, holds, lines, node, run, run_with_input, until};
 
 /// A node, and a directory with the keys `ours` and `theirs`.
 struct KeyFixture {
@@ -33,7 +32,7 @@ impl KeyFixture {
     }
 
     fn hark(&self, words: &str) -> Command {
-        let mut command = self.node.hark(&Vec::from_iter(words.split_whitespace()));
+        let mut command = self.node.hark(words);
         command.current_dir(self.dir.path());
         command
     }
@@ -42,15 +41,6 @@ impl KeyFixture {
     fn ok(&self, words: &str) -> String {
         run(&mut self.hark(words)).exits(0).stdout
     }
-}
-
-fn holds(path: &Path, text: &str) -> bool {
-    if path.is_dir() {
-        return fs::read_dir(path)
-            .unwrap()
-            .any(|entry| holds(&entry.unwrap().path(), text));
-    }
-    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).contains(text)
 }
 
 #[test]
@@ -154,7 +144,7 @@ fn a_rotation_reaches_commands_that_run_and_keeps_old_messages_readable() {
     };
     publish();
     it.ok("key rotate ours");
-    eventually("the old key opens no more", TIMEOUT, || {
+    until("the old key opens no more", || {
         publish();
         run(&mut it.hark("last t --open old")).code == Some(1)
     });

@@ -33,7 +33,7 @@ fn assert_no_secret(text: &str) {
 }
 
 fn command(directory: &Path, line: &str) -> Command {
-    let mut command = hark(&Vec::from_iter(line.split(' ')));
+    let mut command = hark(line);
     command
         .current_dir(directory)
         .env("HARK_SERVER", unreachable_url());
@@ -151,7 +151,7 @@ fn a_dry_run_and_a_local_cluster_show_no_secret() {
 fn a_node_neither_stores_nor_repeats_a_token_in_a_request() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
-    let node = Node::start(&data, &["--node-name", "n"]);
+    let node = Node::start(&data, "--node-name n");
     let admin = fs::read_to_string(data.join("admin.token")).unwrap();
     let request = |path: &str, body: Option<serde_json::Value>| {
         let url = format!("{}{path}", node.url);
@@ -162,8 +162,8 @@ fn a_node_neither_stores_nor_repeats_a_token_in_a_request() {
         response.body
     };
     // Message payloads are never redacted.
-    node.ok(&["pub", "t", TOKEN]);
-    assert_eq!(node.ok(&["last", "t"]).trim(), TOKEN);
+    node.ok(&format!("pub t {TOKEN}"));
+    assert_eq!(node.ok("last t").trim(), TOKEN);
     request("/admin/users", Some(json!({"name": "ann"})));
 
     for (path, body) in [
@@ -201,12 +201,11 @@ fn a_node_neither_stores_nor_repeats_a_token_in_a_request() {
         assert_no_secret(&answer);
     }
     assert_no_secret(&describe_by_grpc(&node, admin.trim(), TOKEN));
-    let mut revoke = node.hark(&["token", "revoke", TOKEN, "--for", "ann"]);
+    let mut revoke = node.hark(&format!("token revoke {TOKEN} --for ann"));
     refused(revoke.env("HARK_TOKEN", admin.trim()));
     // A hex string is a valid topic name, but is masked in logs because it may be a key.
     request("/admin/topics", Some(json!({"name": CLUSTER_KEY})));
-    node.signal("TERM");
-    assert_no_secret(&node.complaint().1);
+    assert_no_secret(&node.stop());
     let log = fs::read_to_string(data.join("logs/n.log")).unwrap();
     assert!(log.contains("topic *** was created"), "{log}");
     assert_no_secret(&log);

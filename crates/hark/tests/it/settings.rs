@@ -3,7 +3,6 @@
 use serde_json::Value;
 
 use crate::names::cluster;
-use crate::support::run;
 
 /// Lines of `COMMAND | POINTER | VALUE`: the JSON value that the command prints at the pointer. They run in order.
 const CHANGES: &str = r#"
@@ -33,10 +32,6 @@ node drain B | /nodes/1/state | "draining"
 node activate B | /nodes/1/state | "active"
 "#;
 
-fn words(command: &str) -> Vec<&str> {
-    command.split(' ').collect()
-}
-
 #[test]
 fn each_change_is_shown_in_its_own_response() {
     let (_directory, nodes) = cluster();
@@ -48,7 +43,7 @@ fn each_change_is_shown_in_its_own_response() {
         if command != "topic config t" {
             node = &nodes[turn % nodes.len()];
         }
-        let shown = node.json(&words(command));
+        let shown = node.json(command);
         assert_eq!(
             shown.pointer(pointer),
             Some(&expected),
@@ -61,9 +56,9 @@ fn each_change_is_shown_in_its_own_response() {
 fn a_refused_change_changes_nothing() {
     let (_directory, nodes) = cluster();
     let node = &nodes[1];
-    let created = node.json(&words("topic create t --min-isr 3"));
+    let created = node.json("topic create t --min-isr 3");
     for options in ["--rf 4", "--min-isr 4", "--rf 2"] {
-        run(&mut node.hark(&words(&format!("topic config t -p 2 {options}")))).exits(5);
-        assert_eq!(node.json(&words("topic config t"))["id"], created["id"]);
+        node.run(&format!("topic config t -p 2 {options}")).exits(5);
+        assert_eq!(node.json("topic config t")["id"], created["id"]);
     }
 }

@@ -8,24 +8,8 @@ fn a_message_reaches_every_node_and_a_seed_is_reproducible() {
     let picture = dir.path().join("spread & more.svg");
     let picture = picture.to_str().unwrap();
     let simulated = || {
-        let args = [
-            "simulate",
-            "--nodes",
-            "60",
-            "--messages",
-            "2",
-            "--seed",
-            "7",
-            "--loss",
-            "0.05",
-            "--kill",
-            "0.3",
-            "--output",
-            "json",
-            "--picture",
-            picture,
-        ];
-        let answer = run(&mut hark(&args)).exits(0);
+        let args = "simulate --nodes 60 --messages 2 --seed 7 --loss 0.05 --kill 0.3 --output json";
+        let answer = run(hark(args).args(["--picture", picture])).exits(0);
         (answer.stdout, std::fs::read_to_string(picture).unwrap())
     };
     let (report, svg) = simulated();
@@ -44,21 +28,18 @@ fn a_message_reaches_every_node_and_a_seed_is_reproducible() {
 #[test]
 fn what_cannot_be_simulated_is_named() {
     let cases = [
-        (["--nodes", "1"], "--nodes 1: must be 2 to 1000000"),
-        (["--messages", "0"], "--messages 0: must be 1 to 10000"),
-        (["--loss", "1"], "--loss 1: a share from 0 to below 1"),
-        (["--kill", "NaN"], "--kill NaN: a share from 0 to below 1"),
+        ("--nodes 1", "--nodes 1: must be 2 to 1000000"),
+        ("--messages 0", "--messages 0: must be 1 to 10000"),
+        ("--loss 1", "--loss 1: a share from 0 to below 1"),
+        ("--kill NaN", "--kill NaN: a share from 0 to below 1"),
         (
-            ["--latency", "1s"],
+            "--latency 1s",
             "--latency 1s is more than --latency-max 50ms",
         ),
-        (
-            ["--patience", "0s"],
-            "--patience: must be greater than zero",
-        ),
+        ("--patience 0s", "--patience: must be greater than zero"),
     ];
     for (option, expected) in cases {
-        let answer = run(&mut hark(&[&["simulate"], &option[..]].concat())).exits(2);
+        let answer = run(&mut hark(&format!("simulate {option}"))).exits(2);
         answer.warns(expected);
     }
 }

@@ -8,8 +8,9 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 use std::time::Duration;
 
-pub(crate) use harness::Process;
 use harness::Program;
+pub(crate) use harness::{Process, Signal};
+use rustix::process::{Pid, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 use test_support::eventually;
@@ -20,24 +21,70 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 /// Long enough that no node counts as failed because the machine is busy. A killed node is still detected at once.
 pub(crate) const FAILURE_TIMEOUT: (&str, &str) = ("HARK_FAILURE_TIMEOUT", "10s");
 
+/// The arguments of a command: a string, which is split at white space, or a list.
+pub(crate) trait Arguments {
+    fn words(&self) -> Vec<&str>;
+}
+
+impl Arguments for str {
+    fn words(&self) -> Vec<&str> {
+        self.split_whitespace().collect()
+    }
+}
+
+impl Arguments for String {
+    fn words(&self) -> Vec<&str> {
+        self.as_str().words()
+    }
+}
+
+impl Arguments for [&str] {
+    fn words(&self) -> Vec<&str> {
+        self.to_vec()
+    }
+}
+
+impl<const N: usize> Arguments for [&str; N] {
+    fn words(&self) -> Vec<&str> {
+        self.to_vec()
+    }
+}
+
+impl Arguments for Vec<&str> {
+    fn words(&self) -> Vec<&str> {
+        self.clone()
+    }
+}
+
+#[track_caller]
+pub(crate) fn until(what: &str, holds: impl FnMut() -> bool) {
+    eventually(what, TIMEOUT, holds);
+}
+
 /// Returns a `hark` command that ignores the developer's own settings.
-pub(crate) fn hark(args: &[&str]) -> Command {
+pub(crate) fn hark(args: &(impl Arguments + ?Sized)) -> Command {
     test_support::reset_signals_for_children();
     let mut command = Program::at(env!("CARGO_BIN_EXE_hark")).command();
+    let args = args.words();
+    command.envs(args.contains(&"serve").then_some(FAILURE_TIMEOUT));
     command
         .env("COLUMNS", "100")
         .args(args)
         .stdin(Stdio::null());
-    command.envs(args.contains(&"serve").then_some(FAILURE_TIMEOUT));
     command
 }
 
-pub(crate) fn hark_serve(options: &[&str]) -> Command {
-    hark(&[&["serve", "--http", "127.0.0.1:0"], options].concat())
+pub(crate) fn hark_serve(options: &(impl Arguments + ?Sized)) -> Command {
+    let mut command = hark("serve --http 127.0.0.1:0");
+    command.args(options.words());
+    command
 }
 
-#[derive(Debug, PartialEq, Eq)]
+/// The exit code and the output of a command.
+#[derive(Debug)]
 pub(crate) struct Answer {
+    /// The command, if it is known.
+    command: String,
     pub(crate) code: Option<i32>,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
@@ -46,7 +93,7 @@ pub(crate) struct Answer {
 impl Answer {
     #[track_caller]
     pub(crate) fn exits(self, code: i32) -> Self {
-        assert_eq!(self.code, Some(code), "{self:?}");
+        assert_eq!(self.code, Some(code), "{}: {self:?}", self.command);
         self
     }
 
@@ -62,7 +109,7 @@ impl Answer {
 }
 
 pub(crate) fn run(command: &mut Command) -> Answer {
-    answer(command.output().unwrap())
+    answer(format!("{command:?}"), command.output().unwrap())
 }
 
 pub(crate) fn run_with_input(command: &mut Command, input: &str) -> Answer {
@@ -77,8 +124,9 @@ pub(crate) fn run_with_input(command: &mut Command, input: &str) -> Answer {
     answer
 }
 
-fn answer(output: Output) -> Answer {
+fn answer(command: String, output: Output) -> Answer {
     Answer {
+        command,
         code: output.status.code(),
         stdout: String::from_utf8(output.stdout).unwrap(),
         stderr: String::from_utf8(output.stderr).unwrap(),
@@ -90,17 +138,14 @@ pub(crate) fn lines(range: std::ops::Range<usize>) -> String {
 }
 
 pub(crate) fn until_acknowledged(acks: &Path, lines: usize) {
-    eventually(&format!("{lines} lines are safe"), TIMEOUT, || {
+    until(&format!("{lines} lines are safe"), || {
         let acks = std::fs::read_to_string(acks).unwrap_or_default();
         acks.ends_with(&format!(" {lines}\n"))
     });
 }
 
-pub(crate) fn signal(child: &Child, name: &str) {
-    // The shell's builtin, because a minimal system has no `kill` program.
-    let kill = format!("kill -s {name} {}", child.id());
-    let sent = Command::new("sh").args(["-c", &kill]).status();
-    assert!(sent.unwrap().success());
+pub(crate) fn signal(child: &Child, signal: Signal) {
+    kill_process(Pid::from_child(child), signal).unwrap();
 }
 
 pub(crate) fn piped(command: &mut Command) -> Child {
@@ -109,7 +154,7 @@ pub(crate) fn piped(command: &mut Command) -> Child {
 }
 
 pub(crate) fn finish(child: Child) -> Answer {
-    answer(child.wait_with_output().unwrap())
+    answer(String::new(), child.wait_with_output().unwrap())
 }
 
 pub(crate) fn next_line(from: &mut impl BufRead) -> String {
@@ -145,7 +190,7 @@ impl Running {
     }
 
     pub(crate) fn until_printed(&self, line: &str) {
-        eventually(line, TIMEOUT, || self.lines().iter().any(|it| it == line));
+        until(line, || self.lines().iter().any(|it| it == line));
     }
 }
 
@@ -158,13 +203,18 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    pub(crate) fn start(data: &Path, options: &[&str]) -> Self {
+    pub(crate) fn start(data: &Path, options: &(impl Arguments + ?Sized)) -> Self {
         Self::start_at("127.0.0.1:0", data, options)
     }
 
-    pub(crate) fn start_at(address: &str, data: &Path, options: &[&str]) -> Self {
-        let mut command = hark(&["--output", "json", "serve", "--http", address]);
-        command.arg("--data").arg(data).args(options);
+    pub(crate) fn start_at(
+        address: &str,
+        data: &Path,
+        options: &(impl Arguments + ?Sized),
+    ) -> Self {
+        let mut command = hark(&format!("--output json serve --http {address}"));
+        let options = options.words();
+        command.arg("--data").arg(data).args(&options);
         // On the default peer port, this node could be joined by a node of another test.
         if !options.contains(&"--peers-file") {
             command.env("HARK_PEER_ADDRESS", "127.0.0.1:0");
@@ -199,19 +249,34 @@ impl Node {
         }
     }
 
-    pub(crate) fn hark(&self, args: &[&str]) -> Command {
+    pub(crate) fn hark(&self, args: &(impl Arguments + ?Sized)) -> Command {
         let mut command = hark(args);
         command.env("HARK_SERVER", &self.url);
         command
     }
 
-    pub(crate) fn ok(&self, args: &[&str]) -> String {
-        let answer = run(&mut self.hark(args));
-        assert_eq!(answer.code, Some(0), "{args:?}: {answer:?}");
-        answer.stdout
+    pub(crate) fn run(&self, args: &(impl Arguments + ?Sized)) -> Answer {
+        run(&mut self.hark(args))
     }
 
-    pub(crate) fn begin(&self, args: &[&str]) -> Child {
+    pub(crate) fn run_with_input(&self, args: &(impl Arguments + ?Sized), input: &str) -> Answer {
+        run_with_input(&mut self.hark(args), input)
+    }
+
+    #[track_caller]
+    pub(crate) fn ok(&self, args: &(impl Arguments + ?Sized)) -> String {
+        self.run(args).exits(0).stdout
+    }
+
+    /// Runs a command with the node's `admin.token`.
+    #[track_caller]
+    pub(crate) fn admin(&self, args: &str) -> String {
+        let token = Path::new(self.banner["data"].as_str().unwrap()).join("admin.token");
+        let mut command = self.hark(args);
+        run(command.env("HARK_TOKEN_FILE", token)).exits(0).stdout
+    }
+
+    pub(crate) fn begin(&self, args: &(impl Arguments + ?Sized)) -> Child {
         piped(&mut self.hark(args))
     }
 
@@ -222,16 +287,45 @@ impl Node {
         crate::http::post(&url, "application/x-ndjson", &lines).ok();
     }
 
-    pub(crate) fn json(&self, args: &[&str]) -> Value {
-        serde_json::from_str(&self.ok(&[&["--output", "json"], args].concat())).unwrap()
+    #[track_caller]
+    pub(crate) fn json(&self, args: &(impl Arguments + ?Sized)) -> Value {
+        serde_json::from_str(&self.ok(&[vec!["--output", "json"], args.words()].concat())).unwrap()
+    }
+
+    /// Returns the description of a group, or null if it does not exist yet.
+    pub(crate) fn group(&self, name: &str) -> Value {
+        let answer = self.run(&format!("--output json group describe {name}"));
+        serde_json::from_str(&answer.stdout).unwrap_or_default()
+    }
+
+    pub(crate) fn id(&self) -> u64 {
+        self.banner["id"].as_u64().unwrap()
+    }
+
+    /// Returns the address of the client port.
+    pub(crate) fn address(&self) -> &str {
+        self.banner["address"].as_str().unwrap()
+    }
+
+    pub(crate) fn peer(&self) -> &str {
+        self.banner["peer"].as_str().unwrap()
     }
 
     pub(crate) fn pid(&self) -> u32 {
         self.process.0.id()
     }
 
-    pub(crate) fn signal(&self, name: &str) {
-        signal(&self.process.0, name);
+    pub(crate) fn signal(&self, signal: Signal) {
+        self.process.signal(signal).unwrap();
+    }
+
+    /// Sends SIGTERM, and waits for exit code 0. Returns stderr.
+    #[track_caller]
+    pub(crate) fn stop(self) -> String {
+        self.signal(Signal::TERM);
+        let (code, printed) = self.complaint();
+        assert_eq!(code, Some(0), "{printed}");
+        printed
     }
 
     /// Waits for the node to exit. Returns the exit code and the stdout after the banner.
@@ -249,8 +343,36 @@ impl Node {
 
 pub(crate) fn node() -> (TempDir, Node) {
     let data = test_support::memory_dir().unwrap();
-    let node = Node::start(&data.path().join("data"), &[]);
+    let node = Node::start(&data.path().join("data"), "");
     (data, node)
+}
+
+/// Starts three nodes with the ids 0 to 2, in the directories `d0` to `d2`. `{name}` in `options` becomes A, B or C.
+pub(crate) fn cluster_with(options: &str) -> (TempDir, Vec<Node>) {
+    let (directory, mut nodes) = (test_support::memory_dir().unwrap(), Vec::<Node>::new());
+    for (id, name) in ["A", "B", "C"].into_iter().enumerate() {
+        let mut options = options.replace("{name}", name);
+        if let Some(first) = nodes.first() {
+            options += &format!(" --peers {}", first.peer());
+        }
+        nodes.push(Node::start(
+            &directory.path().join(format!("d{id}")),
+            &options,
+        ));
+    }
+    (directory, nodes)
+}
+
+pub(crate) fn cluster() -> (TempDir, Vec<Node>) {
+    cluster_with("")
+}
+
+/// Returns whether any file below `path` contains `text`.
+pub(crate) fn holds(path: &Path, text: &str) -> bool {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().any(|it| holds(&it.path(), text)),
+        Err(_) => String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).contains(text),
+    }
 }
 
 pub(crate) fn unreachable_url() -> String {

@@ -2,24 +2,23 @@
 
 use serde_json::Value;
 use tempfile::TempDir;
-use test_support::eventually;
 
-use crate::cluster_commands::{cluster_with, until_formed};
-use crate::support::{Node, TIMEOUT, hark, run};
+use crate::cluster_commands::until_formed;
+use crate::support::{Node, Process, Signal, cluster_with, free_address, hark, run, until};
 
 /// Starts three nodes and sends `signal` to node 2. `t` has one message in each of six partitions, two of which are now
 /// unavailable.
-fn without_one(signal: &str) -> (TempDir, Vec<Node>) {
-    let (directory, nodes) = cluster_with(&["--failure-timeout", "300ms"]);
+fn without_one(signal: Signal) -> (TempDir, Vec<Node>) {
+    let (directory, nodes) = cluster_with("--failure-timeout 300ms");
     until_formed(&nodes);
-    nodes[0].ok(&["topic", "create", "t", "--partitions", "6", "--rf", "1"]);
+    nodes[0].ok("topic create t --partitions 6 --rf 1");
     for partition in 0..6 {
         let text = partition.to_string();
-        nodes[0].ok(&["pub", "t", &text, "--partition", &text]);
+        nodes[0].ok(&format!("pub t {text} --partition {text}"));
     }
     nodes[2].signal(signal);
-    eventually("its partitions are known to be away", TIMEOUT, || {
-        nodes[0].json(&["status"])["partitions_unavailable"] == 2
+    until("its partitions are known to be away", || {
+        nodes[0].json("status")["partitions_unavailable"] == 2
     });
     (directory, nodes)
 }
@@ -33,55 +32,52 @@ fn named(answer: &Value) -> Vec<u64> {
 
 #[test]
 fn incomplete_results_are_never_shown_as_complete() {
-    let (_directory, nodes) = without_one("KILL");
+    let (_directory, nodes) = without_one(Signal::KILL);
     let node = &nodes[0];
-    let described = node.json(&["topic", "describe", "t"]);
+    let described = node.json("topic describe t");
     let away = named(&described);
     assert_eq!(away.len(), 2);
     let names = format!("partitions {} and {}", away[0], away[1]);
 
     let read = ["sub", "t", "--from", "earliest", "--timeout", "3s"];
-    let answer = run(&mut node.hark(&read)).exits(6);
+    let answer = node.run(&read).exits(6);
     assert_eq!(answer.stdout.lines().count(), 4, "{answer:?}");
     let warnings = answer.stderr.matches(&names).count();
     assert_eq!(warnings, 2, "once on the way, and at the end: {answer:?}");
     answer.warns("node 2");
 
-    let topics = node.json(&["topic", "list"]);
+    let topics = node.json("topic list");
     assert_eq!(named(&topics["topics"][0]), away);
-    let listed = run(&mut node.hark(&["topic", "list"]));
+    let listed = node.run("topic list");
     assert_eq!(listed.code, Some(0));
     listed.prints(" 4+ ");
     listed.warns(&names);
-    let status = node.ok(&["status"]);
+    let status = node.ok("status");
     let says = "2 partitions of 6 cannot be read or written: node 2 is down";
     assert!(status.contains(says), "{status}");
 }
 
 #[test]
 fn reading_until_the_end_waits_for_a_leader() {
-    let (_directory, nodes) = without_one("STOP");
+    let (_directory, nodes) = without_one(Signal::STOP);
     let read = ["sub", "t", "-f", "earliest", "--until", "end"];
     let mut retrying = nodes[0].hark(&read);
     let retrying = std::thread::spawn(move || run(retrying.args(["--retry-for", "60s"])));
-    run(&mut nodes[0].hark(&read))
-        .exits(6)
-        .warns("leader_unavailable");
-    nodes[2].signal("CONT");
+    nodes[0].run(&read).exits(6).warns("leader_unavailable");
+    nodes[2].signal(Signal::CONT);
     assert_eq!(retrying.join().unwrap().exits(0).stdout.lines().count(), 6);
 }
 
 #[test]
 fn a_node_that_waits_for_its_peers_says_for_whom() {
     let directory = tempfile::tempdir().unwrap();
-    let [http, other] = [(); 2].map(|()| crate::support::unreachable_url().replace("http://", ""));
-    let mut serve = hark(&["serve", "--http", &http, "--peers", &other, "--data"]);
+    let [http, other] = [(); 2].map(|()| free_address().to_string());
+    let mut serve = hark(&format!("serve --http {http} --peers {other} --data"));
     serve.arg(directory.path().join("data"));
     serve.args(["--peer-address", "127.0.0.1:0"]);
-    let process =
-        crate::support::Process(serve.stderr(std::process::Stdio::null()).spawn().unwrap());
-    let mut status = hark(&["status", "--server", &http]);
-    eventually("it says for whom it waits", TIMEOUT, || {
+    let process = Process(serve.stderr(std::process::Stdio::null()).spawn().unwrap());
+    let mut status = hark(&format!("status --server {http}"));
+    until("it says for whom it waits", || {
         let answer = run(&mut status);
         answer.code == Some(6) && answer.stderr.contains(&format!("waiting for {other}"))
     });

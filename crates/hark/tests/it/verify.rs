@@ -2,15 +2,12 @@
 
 use std::process::{Command, Stdio};
 
-use serde_json::Value;
-use test_support::eventually;
+use serde_json::{Value, json};
 
 use crate::local::{Local, free_base};
-use crate::support::{Node, Process, TIMEOUT, hark, node, run, signal, unreachable_url};
-
-fn text(bytes: Vec<u8>) -> String {
-    String::from_utf8(bytes).unwrap()
-}
+use crate::support::{
+    Node, Process, Signal, finish, hark, node, run, signal, unreachable_url, until,
+};
 
 fn verified(command: &mut Command) -> Value {
     let answer = run(command).exits(0);
@@ -29,22 +26,15 @@ fn a_healthy_node_passes_and_the_topic_is_deleted() {
     assert_eq!(report["delivered"], report["made"], "{report}");
     assert_eq!(report["read_again"], report["made"], "{report}");
     assert_eq!(report["replication_factor"], 1, "{report}");
-    assert_eq!(
-        node.json(&["topic", "list"])["topics"],
-        Value::Array(Vec::new())
-    );
+    assert_eq!(node.json("topic list")["topics"], json!([]));
 
-    let kept = ["--topic", "mine", "--keep", "--duration", "100ms"];
-    let shown = node.ok(&[&["verify"], &kept[..]].concat());
+    let kept = "verify --topic mine --keep --duration 100ms";
+    let shown = node.ok(kept);
     for word in ["mine", "lost", "duplicated", "to delivery", "unavailable"] {
         assert!(shown.contains(word), "{word}: {shown}");
     }
-    let again = run(&mut node.hark(&[&["verify"], &kept[..]].concat()));
-    assert_eq!(
-        again.code,
-        Some(5),
-        "its topic is always a new one: {again:?}"
-    );
+    // Its topic is always a new one.
+    node.run(kept).exits(5);
 }
 
 #[test]
@@ -61,10 +51,7 @@ fn a_healthy_queue_passes_and_is_deleted_with_its_topics() {
         "{report}"
     );
     for (command, list) in [("topic", "topics"), ("group", "groups")] {
-        assert_eq!(
-            node.json(&[command, "list"])[list],
-            Value::Array(Vec::new())
-        );
+        assert_eq!(node.json(&[command, "list"])[list], json!([]));
     }
 }
 
@@ -73,32 +60,19 @@ fn lost_records_are_reported_and_their_topic_is_kept() {
     let data = test_support::memory_dir().unwrap();
     let options = ["--retention-interval", "100ms", "--segment-bytes", "64KiB"];
     let node = Node::start(&data.path().join("data"), &options);
-    let args = [
-        "verify",
-        "--topic",
-        "holey",
-        "--duration",
-        "3s",
-        "--rate",
-        "5000",
-    ];
-    let mut command = node.hark(&args);
-    let piped = command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let child = piped.spawn().unwrap();
-    eventually("the topic is there", TIMEOUT, || {
-        let topics = node.json(&["topic", "list"])["topics"].clone();
+    let child = node.begin("verify --topic holey --duration 3s --rate 5000");
+    until("the topic is there", || {
+        let topics = node.json("topic list")["topics"].clone();
         topics[0]["records"]
             .as_u64()
             .is_some_and(|records| records > 0)
     });
     let few = ["topic", "config", "holey", "--retention-bytes", "128KiB"];
     node.ok(&few);
-    let output = child.wait_with_output().unwrap();
-    let (shown, printed) = (text(output.stdout), text(output.stderr));
-    assert_eq!(output.status.code(), Some(1), "{shown}{printed}");
-    assert!(shown.contains("writer 0, number 0, partition"), "{shown}");
-    assert!(printed.contains(" lost"), "{printed}");
-    assert!(node.ok(&["topic", "list"]).contains("holey"));
+    let answer = finish(child).exits(1);
+    answer.prints("writer 0, number 0, partition");
+    answer.warns(" lost");
+    assert!(node.ok("topic list").contains("holey"));
 }
 
 #[test]
@@ -106,17 +80,14 @@ fn nodes_are_killed_and_nothing_is_lost_and_all_of_them_run_afterwards() {
     let directory = test_support::memory_dir().unwrap();
     let local = Local(directory.path());
     let base = free_base(3);
-    local
-        .run(&["up", "--base-port", &base.to_string()])
-        .exits(0);
+    local.run(&format!("up --base-port {base}")).exits(0);
     let command = |args: &[&str]| {
-        let mut command = hark(&["verify", "--output", "json", "--dir"]);
+        let mut command = hark("verify --output json --dir");
         command.arg(directory.path()).args(args);
         command
     };
     let running = || {
-        let status =
-            run(hark(&["--output", "json", "local", "status", "--dir"]).arg(directory.path()));
+        let status = run(hark("--output json local status --dir").arg(directory.path()));
         let status: Value = serde_json::from_str(&status.stdout).unwrap();
         let nodes = status["nodes"].as_array().unwrap();
         nodes.iter().filter(|node| node["running"] == true).count()
@@ -130,8 +101,8 @@ fn nodes_are_killed_and_nothing_is_lost_and_all_of_them_run_afterwards() {
 
     let child = command(&kill).stderr(Stdio::null()).spawn().unwrap();
     let mut child = Process(child);
-    eventually("a node is killed", TIMEOUT, || running() == 2);
-    signal(&child.0, "INT");
+    until("a node is killed", || running() == 2);
+    signal(&child.0, Signal::INT);
     assert_eq!(child.0.wait().unwrap().code(), Some(130));
     assert_eq!(
         running(),
@@ -146,21 +117,19 @@ fn nodes_are_killed_and_nothing_is_lost_and_all_of_them_run_afterwards() {
 #[test]
 fn invalid_options_are_rejected_at_once() {
     let directory = test_support::memory_dir().unwrap();
-    let cases: [(&[&str], i32, &str); 9] = [
-        (&["--writers", "0"], 2, "--writers"),
-        (&["--workers", "2"], 2, "--queue"),
-        (&["--queue", "--workers", "0"], 2, "--workers"),
-        (&["--rate", "0"], 2, "--rate"),
-        (&["--size", "10"], 2, "--size"),
-        (&["--partitions", "0"], 2, "--partitions"),
-        (&["--duration", "0s"], 2, "--duration"),
-        (&["--faults", "flood"], 2, "kill"),
-        (&["--faults", "kill"], 4, "hark local"),
+    let cases = [
+        ("--writers 0", 2, "--writers"),
+        ("--workers 2", 2, "--queue"),
+        ("--queue --workers 0", 2, "--workers"),
+        ("--rate 0", 2, "--rate"),
+        ("--size 10", 2, "--size"),
+        ("--partitions 0", 2, "--partitions"),
+        ("--duration 0s", 2, "--duration"),
+        ("--faults flood", 2, "kill"),
+        ("--faults kill", 4, "hark local"),
     ];
     for (args, code, says) in cases {
-        let mut command = hark(&["verify", "--dir"]);
-        let answer = run(command.arg(directory.path()).args(args));
-        assert_eq!(answer.code, Some(code), "{args:?}: {answer:?}");
-        assert!(answer.stderr.contains(says), "{args:?}: {answer:?}");
+        let answer = run(hark(&format!("verify {args} --dir")).arg(directory.path()));
+        answer.exits(code).warns(says);
     }
 }

@@ -9,18 +9,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::reading::until;
-use crate::support::{Node, Process, node, run, run_with_input, signal};
+use crate::support::{Node, Process, Signal, TIMEOUT, node, signal, until};
 
 /// The arguments of a group member, with a session timeout that is short, but outlasts a stall of the machine.
-const SUB: [&str; 6] = [
-    "sub",
-    "jobs",
-    "--group",
-    "workers",
-    "--session-timeout",
-    "3s",
-];
+const SUB: &str = "sub jobs --group workers --session-timeout 3s";
 
 /// The processed messages as `(worker, message)`, in order.
 type Handled = Arc<Mutex<Vec<(&'static str, String)>>>;
@@ -34,7 +26,7 @@ struct Worker {
 
 impl Worker {
     fn start(node: &Node, name: &'static str, work: Duration, handled: &Handled) -> Self {
-        let mut sub = node.hark(&SUB).stdout(Stdio::piped()).spawn().unwrap();
+        let mut sub = node.hark(SUB).stdout(Stdio::piped()).spawn().unwrap();
         let output = BufReader::new(sub.stdout.take().unwrap());
         let is_killed: Arc<Mutex<bool>> = Arc::default();
         let (handled, killed) = (Arc::clone(handled), Arc::clone(&is_killed));
@@ -64,7 +56,7 @@ impl Worker {
     }
 
     fn stop(mut self) {
-        signal(&self.sub.0, "TERM");
+        signal(&self.sub.0, Signal::TERM);
         assert_eq!(self.sub.0.wait().unwrap().code(), Some(0));
         self.program.join().unwrap();
     }
@@ -72,7 +64,7 @@ impl Worker {
 
 fn publish(node: &Node, count: usize) {
     let lines: String = (0..count).map(|n| format!("job {n}\n")).collect();
-    run_with_input(&mut node.hark(&["pub", "jobs"]), &lines).exits(0);
+    node.run_with_input("pub jobs", &lines).exits(0);
 }
 
 fn by_message(handled: &Handled) -> BTreeMap<String, Vec<&'static str>> {
@@ -88,15 +80,13 @@ fn by_message(handled: &Handled) -> BTreeMap<String, Vec<&'static str>> {
 fn every_message_is_handled_when_workers_end() {
     const MESSAGES: usize = 600;
     let (_data, node) = node();
-    node.ok(&["topic", "create", "jobs", "--partitions", "8"]);
+    node.ok("topic create jobs --partitions 8");
     let handled = Handled::default();
     let work = Duration::from_millis;
     let [killed, stopped, lasting] = [("killed", 20), ("stopped", 10), ("lasting", 3)]
         .map(|(name, time)| Worker::start(&node, name, work(time), &handled));
     until("they share the topic", || {
-        let describe = ["--output", "json", "group", "describe", "workers"];
-        let answer = run(&mut node.hark(&describe));
-        let group: Value = serde_json::from_str(&answer.stdout).unwrap_or_default();
+        let group = node.group("workers");
         let members = group["members"].as_array().cloned().unwrap_or_default();
         let has_share = |member: &Value| member["assignment"]["jobs"].is_array();
         members.len() == 3 && members.iter().all(has_share)
@@ -132,13 +122,13 @@ fn a_slow_worker_gets_every_message_once() {
     until("all is handled", || by_message(&handled).len() == 100);
     slow.stop();
     assert_eq!(handled.lock().unwrap().len(), 100);
-    let group = node.json(&["group", "describe", "workers"]);
+    let group = node.json("group describe workers");
     assert_eq!(group["commits"][0]["lag"], 0, "{group}");
 }
 
-fn pipeline(node: &Node, script: &str, options: &[&str]) -> (Process, Child) {
+fn pipeline(node: &Node, script: &str, options: &str) -> (Process, Child) {
     let (from, to) = std::io::pipe().unwrap();
-    let mut sub = node.hark(&[&SUB, options].concat());
+    let mut sub = node.hark(&format!("{SUB} {options}"));
     let sub = sub.stdout(to).stderr(Stdio::piped()).spawn().unwrap();
     let mut worker = Command::new("sh");
     let worker = worker
@@ -149,10 +139,7 @@ fn pipeline(node: &Node, script: &str, options: &[&str]) -> (Process, Child) {
 }
 
 fn committed(node: &Node) -> Option<u64> {
-    let describe = ["--output", "json", "group", "describe", "workers"];
-    let answer = run(&mut node.hark(&describe));
-    let group: Value = serde_json::from_str(&answer.stdout).unwrap_or_default();
-    group["commits"][0]["offset"].as_u64()
+    node.group("workers")["commits"][0]["offset"].as_u64()
 }
 
 #[test]
@@ -161,7 +148,7 @@ fn the_last_message_is_finished_when_its_worker_asks_for_more_and_not_before() {
     publish(&node, 2);
     // The worker fails on the last job, after more than a session timeout.
     let script = "while read -r _ job; do [ \"$job\" != 0 ] || n=$((n+1)); [ \"$n\" != 2 ] || { sleep 3.5; exit 1; }; done";
-    let (mut sub, mut worker) = pipeline(&node, script, &[]);
+    let (mut sub, mut worker) = pipeline(&node, script, "");
     until("all is committed while nothing follows", || {
         committed(&node) == Some(2)
     });
@@ -169,7 +156,7 @@ fn the_last_message_is_finished_when_its_worker_asks_for_more_and_not_before() {
     assert_eq!(worker.wait().unwrap().code(), Some(1));
     assert_eq!(sub.0.wait().unwrap().code(), Some(0));
     assert_eq!(committed(&node), Some(2));
-    let next = node.ok(&["sub", "jobs", "--group", "workers", "-n", "1", "-t", "60"]);
+    let next = node.ok("sub jobs --group workers -n 1 -t 60");
     assert_eq!(next, "job 0\n");
 }
 
@@ -177,10 +164,10 @@ fn the_last_message_is_finished_when_its_worker_asks_for_more_and_not_before() {
 fn a_worker_finishes_its_last_message_when_the_reading_ends() {
     // Each case: the `--count` option (SIGTERM if empty), the job, and the expected committed offset.
     for (count, job, expected) in [
-        (&[][..], "sleep 0.7", Some(1)),
-        (&[], "sleep 0.7; exit 1", None),
-        (&["-n", "1"], "sleep 0.7", Some(1)),
-        (&["-n", "1"], "sleep 0.7; exit 1", None),
+        ("", "sleep 0.7", Some(1)),
+        ("", "sleep 0.7; exit 1", None),
+        ("-n 1", "sleep 0.7", Some(1)),
+        ("-n 1", "sleep 0.7; exit 1", None),
     ] {
         let (_data, node) = node();
         publish(&node, 1);
@@ -189,7 +176,7 @@ fn a_worker_finishes_its_last_message_when_the_reading_ends() {
         let mut printed = BufReader::new(worker.stdout.take().unwrap());
         printed.read_line(&mut String::new()).unwrap();
         if count.is_empty() {
-            signal(&sub.0, "TERM");
+            signal(&sub.0, Signal::TERM);
         }
         assert_eq!(sub.0.wait().unwrap().code(), Some(0));
         worker.wait().unwrap();
@@ -200,11 +187,11 @@ fn a_worker_finishes_its_last_message_when_the_reading_ends() {
 #[test]
 fn a_member_without_partitions_prints_advice() {
     let (_data, node) = node();
-    node.ok(&["topic", "create", "jobs"]);
-    let mut members = [0, 1].map(|_| pipeline(&node, "cat", &[]));
+    node.ok("topic create jobs");
+    let mut members = [0, 1].map(|_| pipeline(&node, "cat", ""));
     let helps = "hark topic config jobs --partitions 2";
     until("the group says so", || {
-        let described = run(&mut node.hark(&["group", "describe", "workers"]));
+        let described = node.run("group describe workers");
         described.stdout.contains(helps)
     });
     let pipes = members
@@ -218,7 +205,7 @@ fn a_member_without_partitions_prints_advice() {
             lines.for_each(|line| drop(sender.send(line)));
         });
     }
-    let printed = [0, 1].map(|_| receiver.recv_timeout(crate::support::TIMEOUT).unwrap());
+    let printed = [0, 1].map(|_| receiver.recv_timeout(TIMEOUT).unwrap());
     assert!(
         printed[0].contains("'jobs' has 1 partition for 2 members"),
         "{printed:?}"
@@ -233,17 +220,12 @@ fn a_member_without_partitions_prints_advice() {
 #[test]
 fn a_worker_that_is_busy_while_its_topic_is_replaced_gets_all_of_the_new_one() {
     let (_directory, node) = node();
-    node.ok(&["pub", "jobs", "old"]);
-    let mut command = node.hark(&SUB);
-    let sub = command
-        .args(["-n", "3", "-t", "30"])
-        .stdout(Stdio::piped())
-        .spawn();
-    let mut sub = Process(sub.unwrap());
+    node.ok("pub jobs old");
+    let mut sub = Process(node.begin(&format!("{SUB} -n 3 -t 60")));
     let mut lines = BufReader::new(sub.0.stdout.take().unwrap()).lines();
     assert_eq!(lines.next().unwrap().unwrap(), "old");
-    node.ok(&["topic", "delete", "jobs", "--yes"]);
-    run_with_input(&mut node.hark(&["pub", "jobs"]), "first\nsecond\n").exits(0);
+    node.ok("topic delete jobs --yes");
+    node.run_with_input("pub jobs", "first\nsecond\n").exits(0);
     assert_eq!(
         Vec::from_iter(lines.map(Result::unwrap)),
         ["first", "second"]

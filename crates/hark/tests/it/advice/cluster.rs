@@ -1,11 +1,9 @@
 //! Advice for nodes that their cluster rejects, and for nodes that are lost permanently.
 
 use serde_json::json;
-use test_support::eventually;
 
-use crate::advice::{Shell, between, serve, stop};
-use crate::forming::free;
-use crate::support::{Node, TIMEOUT};
+use crate::advice::{Shell, between, serve};
+use crate::support::{Node, free_address, until};
 
 /// A running node, certificates for two nodes, and the operator's shell.
 struct Pair {
@@ -18,7 +16,7 @@ impl Pair {
     fn new() -> Self {
         let mut shell = Shell::new();
         shell.ok("hark init --dir ca --nodes 2");
-        let peer = free(1)[0];
+        let peer = free_address();
         let first = format!(
             "hark serve --http 127.0.0.1:0 --peer-address {peer} --data first --cluster-dir ca/node-0"
         );
@@ -39,7 +37,7 @@ impl Pair {
     fn confirmed(&self, line: &str) {
         let printed = self.shell.refused(line);
         let confirmed = between(&printed, "To confirm, run: ", "\n");
-        eventually("it is done", TIMEOUT, || {
+        until("it is done", || {
             let answer = self.shell.line(&confirmed);
             let is_done = answer.code == Some(0);
             assert!(is_done || answer.stderr.contains("try again"), "{answer:?}");
@@ -59,13 +57,13 @@ fn a_copied_certificate_or_directory() {
         "{printed}"
     );
     let second = pair.serve("second", "--cluster-dir ca/node-1");
-    stop(pair.shell.node(&second));
+    pair.shell.node(&second).stop();
 
     let printed = pair.shell.refused(&format!("{second} --id 7"));
     let own = between(&printed, "start it with ", ",");
-    stop(pair.shell.node(&format!("{second} {own}")));
+    pair.shell.node(&format!("{second} {own}")).stop();
     pair.shell.ok("cp -r second old");
-    stop(pair.shell.node(&second));
+    pair.shell.node(&second).stop();
     let old = pair.serve("old", "--cluster-dir ca/node-1");
     let printed = pair.shell.refused(&old);
     pair.confirmed(&between(&printed, "or run `", "`"));
@@ -83,7 +81,7 @@ fn a_node_that_never_comes_back() {
     pair.shell.ok("hark topic create new --mode gossip");
     // Kill the node, so that the cluster cannot know its last accepted messages.
     drop(node);
-    eventually("the cluster notices", TIMEOUT, || {
+    until("the cluster notices", || {
         pair.shell.ok("hark node list").contains(" down ")
     });
     let printed = pair.shell.ok("hark topic mode new gossip");

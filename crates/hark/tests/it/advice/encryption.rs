@@ -1,14 +1,12 @@
 //! A cluster that encrypts its records keeps them off nodes that do not.
 
 use std::fs;
-use std::path::Path;
 
 use serde_json::{Value, json};
-use test_support::eventually;
 
-use super::{Shell, between, serve, stop};
+use super::{Shell, between, serve};
 use crate::forming::free;
-use crate::support::{Node, Process, TIMEOUT};
+use crate::support::{Node, Process, free_address, holds, until};
 
 const SECRET: &str = "CARD-4711";
 const KEY: &str = "--encryption-key-file 'our key'";
@@ -24,32 +22,25 @@ fn founder(shell: &mut Shell, options: &str) -> (Node, String) {
     let node = shell.node(&format!("{} {options}", serve("first")));
     shell.server = Some(node.url.clone());
     shell.ok(&format!("hark pub cards {SECRET}"));
-    let peers = format!("--peers {}", node.banner["peer"].as_str().unwrap());
+    let peers = format!("--peers {}", node.peer());
     (node, peers)
 }
 
-fn holds_secret(path: &Path) -> bool {
-    match fs::read_dir(path) {
-        Ok(entries) => entries.flatten().any(|it| holds_secret(&it.path())),
-        Err(_) => String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).contains(SECRET),
-    }
-}
-
 fn until_replicated(node: &Node) {
-    eventually("a message has two copies", TIMEOUT, || {
-        let topic = node.json(&["topic", "describe", "cards"]);
+    until("a message has two copies", || {
+        let topic = node.json("topic describe cards");
         topic["partitions"][0]["isr"].as_array().unwrap().len() == 2
     });
 }
 
 fn encrypted(node: &Node) -> Value {
-    let status = node.json(&["status"]);
+    let status = node.json("status");
     let nodes = status["nodes"].as_array().unwrap().iter();
     nodes.map(|it| it["encrypted"].clone()).collect()
 }
 
 fn warns(node: &Node) -> bool {
-    let status = node.json(&["status"]);
+    let status = node.json("status");
     status["warnings"].to_string().contains("in the clear on")
 }
 
@@ -64,9 +55,9 @@ fn node_add_prints_the_key_and_the_other_settings_of_the_cluster() {
         between(&printed, "  hark serve", "\n")
     ));
     until_replicated(&first);
-    assert!(!holds_secret(&shell.at("hark-data-1")));
+    assert!(!holds(&shell.at("hark-data-1"), SECRET));
     assert_eq!(encrypted(&first), json!([true, true]));
-    let settings = |node: &Node| node.json(&["status"])["shared_settings"].clone();
+    let settings = |node: &Node| node.json("status")["shared_settings"].clone();
     assert_eq!(settings(&first).as_array().unwrap().len(), 5);
     assert_eq!(settings(&added), settings(&first));
 
@@ -88,10 +79,10 @@ fn a_node_without_a_key_is_refused_and_joins_once_it_has_one() {
 
     let second_node = shell.node(&format!("{second} {KEY}"));
     until_replicated(&first);
-    assert!(!holds_secret(&shell.at("second")));
+    assert!(!holds(&shell.at("second"), SECRET));
 
     // A start without the key fails before the cluster hears of it.
-    stop(second_node);
+    second_node.stop();
     shell.refused(&second);
     assert_eq!(encrypted(&first), json!([true, true]));
 }
@@ -102,7 +93,7 @@ fn a_registered_node_creates_no_store_without_a_key() {
     let mut shell = shell_with_key();
     let (_first, peers) = founder(&mut shell, KEY);
     let second = format!("{} {peers}", serve("second"));
-    stop(shell.node(&format!("{second} --allow-unencrypted")));
+    shell.node(&format!("{second} --allow-unencrypted")).stop();
     fs::remove_file(shell.at("second/ENGINE")).unwrap();
     let refusal = shell.refused(&second);
     assert!(refusal.contains("--encryption-key-file"), "{refusal}");
@@ -114,28 +105,28 @@ fn the_operator_can_allow_a_node_without_a_key() {
     let (first, peers) = founder(&mut shell, KEY);
     let second = shell.node(&format!("{} {peers} --allow-unencrypted", serve("second")));
     until_replicated(&first);
-    assert!(holds_secret(&shell.at("second")));
+    assert!(holds(&shell.at("second"), SECRET));
     assert_eq!(encrypted(&first), json!([true, false]));
     assert!(!warns(&first));
-    assert!(second.ok(&["node", "add"]).contains("HARK_STORAGE_KEY"));
+    assert!(second.ok("node add").contains("HARK_STORAGE_KEY"));
 }
 
 #[test]
 fn a_cluster_that_moves_to_encryption_keeps_running_with_a_warning() {
     let shell = shell_with_key();
-    let address = free(1)[0];
+    let address = free_address();
     let first = format!("hark serve --http 127.0.0.1:0 --peer-address {address} --data first");
     let plain = shell.node(&first);
-    plain.ok(&["pub", "cards", SECRET]);
+    plain.ok(&format!("pub cards {SECRET}"));
     assert!(!warns(&plain));
     let second = shell.node(&format!("{} --peers {address} {KEY}", serve("second")));
     assert!(warns(&second));
     until_replicated(&plain);
 
-    stop(plain);
+    plain.stop();
     let plain = shell.node(&first);
     assert!(warns(&plain));
-    stop(plain);
+    plain.stop();
     assert!(!warns(&shell.node(&format!("{first} --allow-unencrypted"))));
 }
 
@@ -148,16 +139,12 @@ fn a_node_without_a_key_does_not_found_a_cluster_for_peers_that_have_one() {
             "hark serve --id {id} --data d{id} --http 127.0.0.1:0 --peer-address {own} --peers {other}"
         )
     };
-    let _waiting = Process(
-        shell
-            .command(&format!("exec {} {KEY} 2>/dev/null", serve(1)))
-            .spawn()
-            .unwrap(),
-    );
+    let mut waiting = shell.command(&format!("exec {} {KEY} 2>/dev/null", serve(1)));
+    let _waiting = Process(waiting.spawn().unwrap());
     let refusal = shell.refused(&serve(0));
     assert!(refusal.contains("in the clear"), "{refusal}");
     let founder = shell.node(&format!("{} {KEY}", serve(0)));
-    eventually("both are members", TIMEOUT, || {
+    until("both are members", || {
         encrypted(&founder) == json!([true, true])
     });
 }

@@ -46,7 +46,7 @@ fn codes_of_limits() -> Vec<String> {
 
 fn provoked() -> Vec<Refusal> {
     let (_data, node) = node();
-    node.ok(&["topic", "create", "t", "--max-message-bytes", "1KiB"]);
+    node.ok("topic create t --max-message-bytes 1KiB");
     let (large, deep) = ("x".repeat(2000), "[".repeat(100));
     let rows = [
         ("/topics/t/records", large.as_str(), "--max-message-bytes"),

@@ -78,7 +78,7 @@ const CASES: [(&str, Request<'_>, Request<'_>); 9] = [
 fn requests_that_follow_the_page_of_their_error_work() {
     let (_data, node) = node();
     for topic in ["news", "olds"] {
-        node.ok(&["pub", topic, "hello"]);
+        node.ok(&format!("pub {topic} hello"));
     }
     for (code, refused, advised) in CASES {
         check(&node, code, refused, advised);

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use crate::advice::{Shell, between, http_as, serve, stop};
+use crate::advice::{Shell, between, http_as, serve};
 use crate::local::free_base;
 
 #[test]
@@ -53,7 +53,7 @@ fn another_engine_or_key() {
 
     let node = shell.node(&serve("plain"));
     shell.ok(&format!("hark pub news hello --server {}", node.url));
-    stop(node);
+    node.stop();
     let printed = shell.refused(&format!("{} --encryption-key-file first", serve("plain")));
     assert!(printed.contains("start without the key"), "{printed}");
     shell.starts(&serve("plain"));
