@@ -14,6 +14,8 @@ from waiting import Failure, NotYet, eventually, expect, expect_none, until
 from world import World
 
 CLIENTS = ["java", "confluent-kafka", "franz-go"]
+# Longer than a stall of the machine, so that only the node under test counts as failed.
+FAILURE_TIMEOUT = "--failure-timeout=4s"
 
 
 class Traffic:
@@ -117,7 +119,7 @@ def expect_too_few_replicas(cluster: Cluster, topic: str) -> None:
 
 def kill_pause_restart(world: World) -> None:
     """Nothing is lost or stored twice under the faults of `hark verify`: a kill, a pause, and a rolling restart."""
-    cluster = world.new_cluster("faults").start()
+    cluster = world.new_cluster("faults").start(FAILURE_TIMEOUT)
     workload = Workload(world, cluster)
 
     cluster.create_topic("strict", 1)
@@ -149,7 +151,7 @@ def partition(world: World) -> None:
     secrets = world.directory / "partition-secrets"
     run([world.program, "init", "--any", "--dir", secrets])
     with Network(cluster.nodes) as network:
-        workload = Workload(world, cluster.start("--cluster-dir", secrets / "node-any"))
+        workload = Workload(world, cluster.start(FAILURE_TIMEOUT, "--cluster-dir", secrets / "node-any"))
         for node in cluster.nodes:
             with network.isolated(node):
                 wait_until_missed(cluster, node)

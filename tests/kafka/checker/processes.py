@@ -80,7 +80,7 @@ def free_address() -> str:
 
 
 def _free_ports() -> Iterator[int]:
-    """Locks a block of ports, in the same way as crates/hark/tests/e2e/fixtures/port.rs."""
+    """Locks a block of ports, in the same way as crates/testing/test-support/src/port.rs."""
     for block in range(20):
         with (Path(tempfile.gettempdir()) / f"hark-test-ports-{block}").open("a") as lock, suppress(BlockingIOError):
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -3,13 +3,12 @@
 
 use std::path::Path;
 use std::process::Stdio;
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use test_support::{has_programs, program};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
-use crate::fixtures::{Cluster, Net};
+use crate::fixtures::{Cluster, Net, SHORT_FAILURE_TIMEOUT};
 
 const CONSOLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../doors/console");
 /// Set in the process that [`isolate`] starts.
@@ -66,12 +65,11 @@ async fn run(test: &str, nodes: u8) -> Result<()> {
         node.options(["--node-name", name]);
     }
     if let Some(net) = &net {
-        cluster = cluster.in_network(net);
+        cluster = cluster
+            .in_network(net)
+            .with_failure_timeout(SHORT_FAILURE_TIMEOUT);
     }
-    let mut cluster = cluster
-        .with_failure_timeout(Duration::from_millis(300))
-        .started()
-        .await;
+    let mut cluster = cluster.started().await;
     drive(test, &mut cluster, net.as_ref()).await
 }
 

@@ -9,7 +9,7 @@ mod run;
 mod subscriber;
 mod text;
 
-pub(crate) use cluster::{Cluster, command, node, single, single_limited};
+pub(crate) use cluster::{Cluster, SHORT_FAILURE_TIMEOUT, command, node, single, single_limited};
 pub(crate) use harness::{Node, Process, Signal};
 pub(crate) use memory::MemoryGroup;
 pub(crate) use net::Net;

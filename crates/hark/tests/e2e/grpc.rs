@@ -321,7 +321,7 @@ async fn a_slow_reader_delays_nobody_stays_in_its_group_and_misses_nothing() {
         .initial_stream_window_size(64 << 10);
     let hark = Hark::new(&endpoint, None);
     let in_group = SubscribeRequest {
-        session_timeout_ms: Some(3000),
+        session_timeout_ms: Some(5000),
         ..member("t", "slow")
     };
     let mut slow = [
@@ -347,7 +347,7 @@ async fn a_slow_reader_delays_nobody_stays_in_its_group_and_misses_nothing() {
     };
     let stalled = heard().await;
     until("it is heard after its timeout", async || {
-        heard().await > stalled + 4000
+        heard().await > stalled + 6000
     })
     .await;
     assert_eq!(

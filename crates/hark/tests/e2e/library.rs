@@ -17,6 +17,9 @@ use crate::DEADLINE;
 use crate::fixtures::{self, single};
 use crate::login::Secured;
 
+/// A session timeout that is short, but outlasts two stalls of the machine in a row.
+const SESSION: Duration = Duration::from_secs(5);
+
 /// Fails the test if the future hangs, and fails to compile if it is not `Send`.
 async fn soon<T>(future: impl Future<Output = T> + Send) -> T {
     timeout(DEADLINE, future).await.unwrap()
@@ -54,7 +57,7 @@ fn from_start(client: &Client) -> ConsumerBuilder {
 }
 
 async fn join(client: &Client) -> GroupConsumer {
-    let member = from_start(client).session_timeout(Duration::from_secs(3));
+    let member = from_start(client).session_timeout(SESSION);
     soon(member.join("g")).await.unwrap()
 }
 
@@ -188,7 +191,7 @@ async fn two_members_share_a_topic_and_process_each_message_once() {
     let mut seen = vec![number(&soon(first.recv()).await.unwrap())];
     // The first member holds a message through a rebalance, for longer than its session.
     let mut second = join(&client).await;
-    sleep(Duration::from_secs(4)).await;
+    sleep(SESSION + Duration::from_secs(1)).await;
     soon(first.commit()).await.unwrap();
     publish(&producer, 200..400).await;
     let mut partitions = [BTreeSet::new(), BTreeSet::new()];
@@ -389,7 +392,7 @@ async fn clients_fail_over_when_their_only_configured_node_is_killed() {
 async fn a_member_sends_heartbeats_while_an_error_waits_for_recv() {
     let (_dir, mut node, client) = start().await;
     publish(&create(&client, 1).await, 0..1).await;
-    let member = from_start(&client).session_timeout(Duration::from_secs(3));
+    let member = from_start(&client).session_timeout(SESSION);
     let member = member.retry_for(Duration::from_secs(2));
     let mut member = soon(member.join("g")).await.unwrap();
     soon(member.recv()).await.unwrap();
@@ -397,7 +400,7 @@ async fn a_member_sends_heartbeats_while_an_error_waits_for_recv() {
     sleep(Duration::from_secs(3)).await;
     node.up().await.unwrap();
     // Longer than the session, so only heartbeats can keep the member in the group.
-    sleep(Duration::from_secs(5)).await;
+    sleep(SESSION + Duration::from_secs(2)).await;
     let request = Request::get(&["admin", "groups", "g"]);
     let describe = || client.call::<http_api::GroupAnswer>(&request);
     soon(async {
@@ -419,7 +422,7 @@ async fn consumers_that_start_at_the_end_wait_for_every_leader() {
         ..NewTopic::default()
     };
     soon(client.create_topic(&topic)).await.unwrap();
-    let options = client.consumer("t").session_timeout(Duration::from_secs(3));
+    let options = client.consumer("t").session_timeout(SESSION);
     let latest = || options.clone().start(Start::Latest);
     cluster.node(2).kill();
     let latest_many = || client.consumer("t*").start(Start::Latest);

@@ -1,10 +1,10 @@
 //! A memory-limited node under many concurrent, memory-hungry clients.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use model::{Record, Timestamp};
 use tempfile::TempDir;
-use test_support::allow_open_files;
+use test_support::{allow_open_files, running_time};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinHandle;
@@ -249,10 +249,10 @@ async fn publish_quietly(node: &Node) -> Duration {
     let mut times = Vec::new();
     for _ in 0..SMALL_PUBLISHES {
         tokio::time::sleep(Duration::from_millis(20)).await;
-        let begun = Instant::now();
+        let begun = running_time();
         let message = r#"{"topic":"quiet","message":"small"}"#;
         let answer = client.post(&url).body(message).send().await.unwrap();
-        times.push(begun.elapsed());
+        times.push(running_time() - begun);
         assert_eq!(answer.status(), 200, "{}", answer.text().await.unwrap());
     }
     percentile_99(times)
@@ -264,13 +264,13 @@ async fn write_beside() -> Duration {
     let mut times = Vec::new();
     for _ in 0..SMALL_PUBLISHES {
         tokio::time::sleep(Duration::from_millis(20)).await;
-        let begun = Instant::now();
+        let begun = running_time();
         let mut file = file.try_clone().unwrap();
         let written = tokio::task::spawn_blocking(move || {
             std::io::Write::write_all(&mut file, &[0; 4096]).and_then(|()| file.sync_data())
         });
         written.await.unwrap().unwrap();
-        times.push(begun.elapsed());
+        times.push(running_time() - begun);
     }
     percentile_99(times)
 }

@@ -2,7 +2,9 @@
 
 use serde_json::Value;
 
-use crate::support::{Node, node, piped, run, run_with_input, unreachable_url};
+use crate::support::{
+    EXPIRING_TIMEOUT, Node, finish, node, piped, run, run_with_input, unreachable_url,
+};
 
 #[test]
 fn topics_are_made_shown_changed_and_deleted() {
@@ -258,25 +260,11 @@ fn a_group_resumes_at_its_commit_and_can_be_reset() {
 fn a_timeout_before_the_count_exits_with_7() {
     let (_data, node) = node();
     node.ok("pub t only");
-    for group in [&[][..], &["--group", "g"]] {
-        let args = [
-            &["sub", "t", "--from", "earliest", "-n", "2", "-t", "4s"],
-            group,
-        ]
-        .concat();
-        let answer = node.run(&args);
-        assert_eq!(
-            (answer.code, answer.stdout.as_str()),
-            (Some(7), "only\n"),
-            "{answer:?}"
-        );
+    let read = format!("sub t --from earliest -t {EXPIRING_TIMEOUT}");
+    let cases = [("-n 2", 7), ("-n 2 --group g", 7), ("", 0)];
+    for (sub, code) in cases.map(|(more, code)| (node.begin(&format!("{read} {more}")), code)) {
+        assert_eq!(finish(sub).exits(code).stdout, "only\n");
     }
-    let answer = node.run("sub t --from earliest -t 4s");
-    assert_eq!(
-        (answer.code, answer.stdout.as_str()),
-        (Some(0), "only\n"),
-        "{answer:?}"
-    );
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::support::{Answer, Node, Process, Signal, next_line, node, run, signal, until};
+use crate::support::{Answer, Node, Process, SESSION, Signal, next_line, node, run, signal, until};
 
 fn publish(node: &Node, options: &str, lines: &str) {
     let publish = format!("pub jobs {options}");
@@ -137,9 +137,11 @@ fn commands_run_at_once_but_not_for_the_same_key() {
 fn a_signal_lets_the_command_finish_and_begins_no_other() {
     let (directory, node) = node();
     publish(&node, "", "1\n2\n3\n");
-    // The command outlasts the session timeout.
-    let command = "read -r n; touch begun; sleep 3.5; echo $n >> done";
-    let mut sub = node.hark("sub jobs --group g --session-timeout 3s --exec");
+
+    let command = "read -r n; touch begun; until [ -e go ]; do sleep 0.1; done; echo $n >> done";
+    let mut sub = node.hark(&format!(
+        "sub jobs -g g --session-timeout {SESSION:?} --exec"
+    ));
     sub.arg(command);
     let sub = sub.current_dir(directory.path()).stderr(Stdio::piped());
     let mut sub = Process(sub.spawn().unwrap());
@@ -147,6 +149,9 @@ fn a_signal_lets_the_command_finish_and_begins_no_other() {
         directory.path().join("begun").exists()
     });
     signal(&sub.0, Signal::TERM);
+    // The command outlasts the session timeout.
+    std::thread::sleep(SESSION + SESSION / 10);
+    fs::write(directory.path().join("go"), "").unwrap();
     assert_eq!(sub.0.wait().unwrap().code(), Some(0));
     assert_eq!(
         fs::read_to_string(directory.path().join("done")).unwrap(),
@@ -178,7 +183,7 @@ fn a_command_that_uses_the_terminal_fails_with_a_reason() {
     let (_directory, node) = node();
     publish(&node, "", "1\n");
     for job in ["read -r word </dev/tty", "stty -echo </dev/tty; true"] {
-        let sub = "\"$HARK\" sub jobs -f earliest -n 1 -t 20 --retries 0 --exec \"$JOB\"";
+        let sub = "\"$HARK\" sub jobs -f earliest -n 1 -t 60 --retries 0 --exec \"$JOB\"";
         let mut terminal = test_support::program("script");
         terminal.args(["-qec", sub, "/dev/null"]).envs([
             ("SHELL", "/bin/sh"),

@@ -3,8 +3,10 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use serde_json::Value;
+use test_support::running_time;
 
 use crate::support::{
     Node, Signal, cluster, finish, node, piped, run, signal, unreachable_url, until,
@@ -83,7 +85,7 @@ fn messages_go_through_the_named_node() {
 #[test]
 fn the_rate_and_the_duration_limit_a_run() {
     let (dir, node) = node();
-    let analysis = report(&node, dir.path(), "load -d 1s -r 100 -s 2 --receivers 0", 0);
+    let analysis = report(&node, dir.path(), "load -d 5s -r 20 -s 2 --receivers 0", 0);
     assert!(
         (1..=102).contains(&analysis["acknowledged"].as_u64().unwrap()),
         "{analysis}"
@@ -139,8 +141,8 @@ fn a_pause_of_the_node_is_a_time_without_service_and_an_interrupt_still_reports(
     let load = piped(&mut command(&node, dir, "load -d 1h -r 500 --log log"));
     until_logged(&log, "acknowledged");
     node.signal(Signal::STOP);
-    // This sleep is the duration of the fault.
-    std::thread::sleep(std::time::Duration::from_secs(1));
+    let end = running_time() + Duration::from_secs(1);
+    until("the pause has lasted a second", || running_time() > end);
     node.signal(Signal::CONT);
     signal(&load, Signal::INT);
     finish(load).exits(130).prints("Correct");
@@ -154,7 +156,12 @@ fn a_pause_of_the_node_is_a_time_without_service_and_an_interrupt_still_reports(
 #[test]
 fn the_log_of_verify_has_the_figures_of_its_report() {
     let (dir, node) = node();
-    let verified = report(&node, dir.path(), "verify --duration 500ms --log log", 0);
+    let verified = report(
+        &node,
+        dir.path(),
+        "verify --duration 3s --rate 150 --log log",
+        0,
+    );
     let analysis = report(&node, dir.path(), "analyze log", 0);
     let sent = &verified["acknowledged"];
     assert_eq!(

@@ -1,16 +1,13 @@
 //! `hark local`: a cluster of real nodes on this machine.
 
-use std::net::{TcpListener, UdpSocket};
+use std::net::UdpSocket;
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::kafka_ports::brokers;
 use crate::support::{Answer, FAILURE_TIMEOUT, Node, hark, run, until};
 
 /// The offset from a node's HTTP port to its peer port.
 const PEER_PORTS_ABOVE: u16 = 876;
-const BLOCKS: u32 = 800;
-const BLOCK_PORTS: u16 = 12;
 
 pub(crate) struct Local<'a>(pub(crate) &'a Path);
 
@@ -32,21 +29,7 @@ impl Drop for Local<'_> {
 
 /// Returns the first of `nodes` consecutive free HTTP ports whose peer ports are free too.
 pub(crate) fn free_base(nodes: u16) -> u16 {
-    static TRIED: AtomicU32 = AtomicU32::new(0);
-    let is_free = |port| {
-        TcpListener::bind(("127.0.0.1", port)).is_ok()
-            && UdpSocket::bind(("127.0.0.1", port)).is_ok()
-    };
-    // Each test process starts at another block, and never tries one twice: `cargo test` runs tests as its threads.
-    assert!(nodes <= BLOCK_PORTS);
-    let mut bases = (0..BLOCKS).map(|_| {
-        let block = (std::process::id() + TRIED.fetch_add(1, Ordering::Relaxed)) % BLOCKS;
-        20_000 + u16::try_from(block).unwrap() * BLOCK_PORTS
-    });
-    let base = bases.find(|base| {
-        (*base..base + nodes).all(|port| is_free(port) && is_free(port + PEER_PORTS_ABOVE))
-    });
-    base.unwrap()
+    test_support::free_base_port(nodes, PEER_PORTS_ABOVE).unwrap()
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! A node whose cluster has lost its majority: its error messages, and the operations that still work.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::running_time;
 
 use crate::cluster_commands::until_formed;
 use crate::support::{Node, Signal, cluster, until};
@@ -68,8 +69,11 @@ fn partitions_led_by_the_survivor_still_accept_publishes() {
     node.ok(&format!("pub t hello --retry-for 2s --partition {led}"));
 
     // Creating a topic is impossible, and must fail promptly.
-    let begun = Instant::now();
+    let begun = running_time();
     let refused = node.run("pub u hello --retry-for 2s").exits(6);
     refused.warns("nodes 1 and 2 are down");
-    assert!(begun.elapsed() < Duration::from_secs(10), "{refused:?}");
+    assert!(
+        running_time() - begun < Duration::from_secs(10),
+        "{refused:?}"
+    );
 }

@@ -7,7 +7,8 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use crate::support::{
-    Node, Running, Signal, cluster, finish, lines, next_line, node, piped, run, signal, until,
+    EXPIRING_TIMEOUT, Node, Running, Signal, cluster, finish, lines, next_line, node, piped, run,
+    signal, until,
 };
 
 /// The consumer modes of `hark sub`. Each prints `TOPIC:MESSAGE`.
@@ -132,8 +133,8 @@ fn unmatched_patterns_and_invalid_options_are_reported() {
     }
     // The failed topic is not consumed, although it matches the pattern.
     publish(&node, "x.in", "poison");
-    let words = "x.* -f earliest -n 2 -t 3s --exec false --retries 0 --failed-topic x.failed";
-    run(&mut sub(&node, words, &[])).exits(7);
+    let words = "x.* -f earliest -n 2 --exec false --retries 0 --failed-topic x.failed";
+    run(&mut sub(&node, words, &["-t", EXPIRING_TIMEOUT])).exits(7);
     assert_eq!(node.ok("sub x.failed -f earliest --until end"), "poison\n");
 }
 

@@ -6,7 +6,8 @@ use std::sync::mpsc;
 use std::thread::spawn;
 
 use crate::support::{
-    Node, Process, Signal, TIMEOUT, hark, next_line, node, run, signal, unreachable_url, until,
+    EXPIRING_TIMEOUT, Node, Process, Signal, TIMEOUT, hark, next_line, node, run, signal,
+    unreachable_url, until,
 };
 
 /// Publishes the numbers `0..count`, each padded to `length` characters.
@@ -129,9 +130,8 @@ fn a_member_that_is_stopped_before_the_first_message_leaves_too() {
 fn a_timeout_ends_it_also_while_nobody_takes_its_output() {
     let (_data, node) = node();
     numbers(&node, "t", 300, 1000);
-    for group in [&[][..], &["--group", "g"]] {
-        let args = [&["sub", "t", "--from", "earliest", "-t", "1"], group].concat();
-        let mut sub = node.begin(&args);
+    let read = format!("sub t --from earliest -t {EXPIRING_TIMEOUT}");
+    for (group, mut sub) in ["", "-g g"].map(|it| (it, node.begin(&format!("{read} {it}")))) {
         let output = sub.stdout.take();
         assert_eq!(end(sub), (Some(0), String::new()), "{group:?}");
         drop(output);

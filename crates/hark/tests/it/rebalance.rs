@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::support::{Node, Process, Signal, node, run_with_input, signal, until};
+use crate::support::{Node, Process, SESSION, Signal, node, run_with_input, signal, until};
 
 const KEYS: usize = 8;
-const SESSION: Duration = Duration::from_secs(3);
+
 /// A job that logs the start and end of message `$n` of `$key`. It blocks until the file `go` exists.
 const JOB: &str = "echo $key begin $n >>log; until [ -e go ]; do sleep 0.05; done; sleep 0.02; echo $key end $n >>log";
 

@@ -20,6 +20,10 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Long enough that no node counts as failed because the machine is busy. A killed node is still detected at once.
 pub(crate) const FAILURE_TIMEOUT: (&str, &str) = ("HARK_FAILURE_TIMEOUT", "10s");
+/// A duration for `--timeout` that must expire, but only after the command has done its work, also on a stalled machine.
+pub(crate) const EXPIRING_TIMEOUT: &str = "8s";
+/// A session timeout that is short, but outlasts two stalls of the machine in a row.
+pub(crate) const SESSION: Duration = Duration::from_secs(5);
 
 /// The arguments of a command: a string, which is split at white space, or a list.
 pub(crate) trait Arguments {

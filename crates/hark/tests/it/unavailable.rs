@@ -4,12 +4,14 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::cluster_commands::until_formed;
-use crate::support::{Node, Process, Signal, cluster_with, free_address, hark, run, until};
+use crate::support::{
+    EXPIRING_TIMEOUT, Node, Process, Signal, cluster_with, free_address, hark, run, until,
+};
 
 /// Starts three nodes and sends `signal` to node 2. `t` has one message in each of six partitions, two of which are now
 /// unavailable.
 fn without_one(signal: Signal) -> (TempDir, Vec<Node>) {
-    let (directory, nodes) = cluster_with("--failure-timeout 300ms");
+    let (directory, nodes) = cluster_with("--failure-timeout 3s");
     until_formed(&nodes);
     nodes[0].ok("topic create t --partitions 6 --rf 1");
     for partition in 0..6 {
@@ -39,7 +41,14 @@ fn incomplete_results_are_never_shown_as_complete() {
     assert_eq!(away.len(), 2);
     let names = format!("partitions {} and {}", away[0], away[1]);
 
-    let read = ["sub", "t", "--from", "earliest", "--timeout", "3s"];
+    let read = [
+        "sub",
+        "t",
+        "--from",
+        "earliest",
+        "--timeout",
+        EXPIRING_TIMEOUT,
+    ];
     let answer = node.run(&read).exits(6);
     assert_eq!(answer.stdout.lines().count(), 4, "{answer:?}");
     let warnings = answer.stderr.matches(&names).count();

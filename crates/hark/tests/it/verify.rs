@@ -21,7 +21,7 @@ fn verified(command: &mut Command) -> Value {
 #[test]
 fn a_healthy_node_passes_and_the_topic_is_deleted() {
     let (_directory, node) = node();
-    let args = ["verify", "--duration", "2s", "--rate", "5000"];
+    let args = ["verify", "--duration", "5s", "--rate", "1000"];
     let report = verified(node.hark(&args).args(["--output", "json"]));
     assert_eq!(report["delivered"], report["made"], "{report}");
     assert_eq!(report["read_again"], report["made"], "{report}");
@@ -40,7 +40,7 @@ fn a_healthy_node_passes_and_the_topic_is_deleted() {
 #[test]
 fn a_healthy_queue_passes_and_is_deleted_with_its_topics() {
     let (_directory, node) = node();
-    let args = ["verify", "--queue", "--duration", "2s", "--rate", "500"];
+    let args = ["verify", "--queue", "--duration", "5s", "--rate", "200"];
     let report = node.json(&args);
     let count = |pointer| report.pointer(pointer).unwrap().as_u64().unwrap();
     assert_eq!(report["ok"], true, "{report}");
@@ -60,7 +60,7 @@ fn lost_records_are_reported_and_their_topic_is_kept() {
     let data = test_support::memory_dir().unwrap();
     let options = ["--retention-interval", "100ms", "--segment-bytes", "64KiB"];
     let node = Node::start(&data.path().join("data"), &options);
-    let child = node.begin("verify --topic holey --duration 3s --rate 5000");
+    let child = node.begin("verify --topic holey --duration 10s --rate 1500");
     until("the topic is there", || {
         let topics = node.json("topic list")["topics"].clone();
         topics[0]["records"]

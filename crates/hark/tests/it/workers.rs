@@ -9,10 +9,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::{Node, Process, Signal, TIMEOUT, node, signal, until};
-
-/// The arguments of a group member, with a session timeout that is short, but outlasts a stall of the machine.
-const SUB: &str = "sub jobs --group workers --session-timeout 3s";
+use crate::support::{Node, Process, SESSION, Signal, TIMEOUT, node, piped, signal, until};
 
 /// The processed messages as `(worker, message)`, in order.
 type Handled = Arc<Mutex<Vec<(&'static str, String)>>>;
@@ -26,7 +23,7 @@ struct Worker {
 
 impl Worker {
     fn start(node: &Node, name: &'static str, work: Duration, handled: &Handled) -> Self {
-        let mut sub = node.hark(SUB).stdout(Stdio::piped()).spawn().unwrap();
+        let mut sub = member(node, "").stdout(Stdio::piped()).spawn().unwrap();
         let output = BufReader::new(sub.stdout.take().unwrap());
         let is_killed: Arc<Mutex<bool>> = Arc::default();
         let (handled, killed) = (Arc::clone(handled), Arc::clone(&is_killed));
@@ -60,6 +57,12 @@ impl Worker {
         assert_eq!(self.sub.0.wait().unwrap().code(), Some(0));
         self.program.join().unwrap();
     }
+}
+
+fn member(node: &Node, options: &str) -> Command {
+    node.hark(&format!(
+        "sub jobs -g workers --session-timeout {SESSION:?} {options}"
+    ))
 }
 
 fn publish(node: &Node, count: usize) {
@@ -118,7 +121,7 @@ fn a_slow_worker_gets_every_message_once() {
     publish(&node, 100);
     let handled = Handled::default();
     // The whole backlog takes two session timeouts to process.
-    let slow = Worker::start(&node, "slow", Duration::from_millis(60), &handled);
+    let slow = Worker::start(&node, "slow", 2 * SESSION / 100, &handled);
     until("all is handled", || by_message(&handled).len() == 100);
     slow.stop();
     assert_eq!(handled.lock().unwrap().len(), 100);
@@ -128,7 +131,7 @@ fn a_slow_worker_gets_every_message_once() {
 
 fn pipeline(node: &Node, script: &str, options: &str) -> (Process, Child) {
     let (from, to) = std::io::pipe().unwrap();
-    let mut sub = node.hark(&format!("{SUB} {options}"));
+    let mut sub = member(node, options);
     let sub = sub.stdout(to).stderr(Stdio::piped()).spawn().unwrap();
     let mut worker = Command::new("sh");
     let worker = worker
@@ -147,7 +150,7 @@ fn the_last_message_is_finished_when_its_worker_asks_for_more_and_not_before() {
     let (_data, node) = node();
     publish(&node, 2);
     // The worker fails on the last job, after more than a session timeout.
-    let script = "while read -r _ job; do [ \"$job\" != 0 ] || n=$((n+1)); [ \"$n\" != 2 ] || { sleep 3.5; exit 1; }; done";
+    let script = "while read -r _ job; do [ \"$job\" != 0 ] || n=$((n+1)); [ \"$n\" != 2 ] || { sleep 5.5; exit 1; }; done";
     let (mut sub, mut worker) = pipeline(&node, script, "");
     until("all is committed while nothing follows", || {
         committed(&node) == Some(2)
@@ -221,7 +224,7 @@ fn a_member_without_partitions_prints_advice() {
 fn a_worker_that_is_busy_while_its_topic_is_replaced_gets_all_of_the_new_one() {
     let (_directory, node) = node();
     node.ok("pub jobs old");
-    let mut sub = Process(node.begin(&format!("{SUB} -n 3 -t 60")));
+    let mut sub = Process(piped(&mut member(&node, "-n 3 -t 60")));
     let mut lines = BufReader::new(sub.0.stdout.take().unwrap()).lines();
     assert_eq!(lines.next().unwrap().unwrap(), "old");
     node.ok("topic delete jobs --yes");

@@ -2,6 +2,7 @@
 //!
 //! Instead of sleeping for a fixed time, tests poll a condition with [`eventually`].
 
+mod clock;
 mod port;
 mod probe;
 mod rights;
@@ -13,7 +14,8 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-pub use port::free_port;
+pub use clock::running_time;
+pub use port::{free_base_port, free_port};
 pub use probe::{has_programs, passes_probe, program, resolves_localhost, search_path};
 pub use rights::{RequiredRights, required_rights};
 pub use signals::reset_signals_for_children;

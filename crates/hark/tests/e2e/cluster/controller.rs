@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::{create_topic, has_topic};
-use crate::fixtures::{Cluster, Signal};
+use crate::fixtures::{Cluster, SHORT_FAILURE_TIMEOUT, Signal};
 use crate::until;
 
 const PAUSE_DURATION: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn there_is_one_controller_whatever_happens_to_it() {
-    let cluster = Cluster::new(5).with_failure_timeout(PAUSE_DURATION / 2);
+    let cluster = Cluster::new(5).with_failure_timeout(SHORT_FAILURE_TIMEOUT);
     let mut cluster = cluster.started().await;
     let first = cluster.agreed().await.unwrap();
     create_topic(cluster.node((first + 1) % 5), "before", 5).await;

@@ -1,12 +1,12 @@
 //! Network partitions: five nodes in network namespaces, two of them isolated from the rest.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde_json::json;
 
 use super::{create_topic, has_topic};
-use crate::fixtures::{Cluster, Net};
+use crate::fixtures::{Cluster, Net, SHORT_FAILURE_TIMEOUT};
 use crate::until;
 
 pub(super) const NODES: u8 = 5;
@@ -99,7 +99,7 @@ pub(super) fn net() -> Option<Net> {
 }
 
 pub(super) async fn cluster(net: &Net) -> Cluster {
-    let cluster = Cluster::new(NODES.into()).with_failure_timeout(Duration::from_secs(2));
+    let cluster = Cluster::new(NODES.into()).with_failure_timeout(SHORT_FAILURE_TIMEOUT);
     cluster.in_network(net).started().await
 }
 

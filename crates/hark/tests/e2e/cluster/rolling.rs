@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::json;
+use test_support::running_time;
 
 use super::create_topic;
 use crate::fixtures::Cluster;
@@ -40,7 +41,7 @@ async fn call_all_the_time(urls: Vec<String>, done: Arc<AtomicBool>) -> (u32, Du
         .timeout(ANSWER_TIMEOUT)
         .build()
         .unwrap();
-    let (mut calls, mut longest, mut last) = (0, Duration::ZERO, Instant::now());
+    let (mut calls, mut longest, mut last) = (0, Duration::ZERO, running_time());
     let mut servers = urls.iter().cycle();
     let mut server = servers.next().unwrap();
     while !done.load(Ordering::Relaxed) {
@@ -50,8 +51,8 @@ async fn call_all_the_time(urls: Vec<String>, done: Arc<AtomicBool>) -> (u32, Du
         match request.send().await {
             Ok(answer) if answer.status().is_success() => {
                 calls += 1;
-                longest = longest.max(last.elapsed());
-                last = Instant::now();
+                longest = longest.max(running_time() - last);
+                last = running_time();
             }
             Ok(answer) if answer.status().is_client_error() => {
                 panic!("{}", answer.text().await.unwrap())
@@ -60,5 +61,5 @@ async fn call_all_the_time(urls: Vec<String>, done: Arc<AtomicBool>) -> (u32, Du
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    (calls, longest.max(last.elapsed()))
+    (calls, longest.max(running_time() - last))
 }

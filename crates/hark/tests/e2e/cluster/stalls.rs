@@ -5,16 +5,20 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::leaders;
-use crate::fixtures::{Cluster, Node, Signal, run};
+use crate::fixtures::{Cluster, Node, SHORT_FAILURE_TIMEOUT, Signal, run};
 use crate::until;
 
 /// Longer than the default timeouts of Raft, gossip and the in-sync set.
 const PAUSE: Duration = Duration::from_secs(6);
+const MINUTE: Duration = Duration::from_secs(60);
 
 /// Starts three nodes, each of which leads one partition of `t`. Returns the cluster and its controller, which is the
 /// highest id and so has no reason to hand over.
-async fn cluster(timeout: Duration) -> (Cluster, usize) {
-    let cluster = Cluster::new(3).with_failure_timeout(timeout);
+async fn cluster(timeouts: [Duration; 3]) -> (Cluster, usize) {
+    let mut cluster = Cluster::new(3);
+    for (node, timeout) in cluster.nodes.iter_mut().zip(timeouts) {
+        node.failure_timeout = Some(timeout);
+    }
     let mut cluster = cluster.started_with_stable_controller().await;
     run(&cluster.servers(), "topic create t --partitions 3").ok();
     publish_to_all(cluster.node(0)).await;
@@ -54,7 +58,7 @@ async fn until_failed_over(cluster: &mut Cluster, victim: usize) {
 
 #[tokio::test]
 async fn a_pause_within_the_timeout_changes_nothing() {
-    let (mut cluster, controller) = cluster(Duration::from_secs(60)).await;
+    let (mut cluster, controller) = cluster([MINUTE; 3]).await;
     let before = versions(cluster.node(0)).await;
     for victim in [controller, 1] {
         let (paused, other) = (&cluster.nodes[victim], &cluster.nodes[0]);
@@ -77,7 +81,7 @@ async fn a_pause_within_the_timeout_changes_nothing() {
 
 #[tokio::test]
 async fn a_pause_beyond_the_timeout_causes_a_failover() {
-    let (mut cluster, controller) = cluster(Duration::from_secs(2)).await;
+    let (mut cluster, controller) = cluster([SHORT_FAILURE_TIMEOUT; 3]).await;
     cluster.node(controller).signal(Signal::STOP).unwrap();
     until_failed_over(&mut cluster, controller).await;
     cluster.node(controller).signal(Signal::CONT).unwrap();
@@ -86,8 +90,7 @@ async fn a_pause_beyond_the_timeout_causes_a_failover() {
 
 #[tokio::test]
 async fn a_kill_and_a_restart_do_not_wait_for_the_timeout() {
-    let timeout = Duration::from_secs(60);
-    let (mut cluster, controller) = cluster(timeout).await;
+    let (mut cluster, controller) = cluster([MINUTE; 3]).await;
     let recovery = async {
         cluster.node(controller).kill();
         until_failed_over(&mut cluster, controller).await;
@@ -95,5 +98,19 @@ async fn a_kill_and_a_restart_do_not_wait_for_the_timeout() {
         cluster.up().await.unwrap();
         publish_to_all(cluster.node(0)).await;
     };
-    tokio::time::timeout(timeout, recovery).await.unwrap();
+    tokio::time::timeout(MINUTE, recovery).await.unwrap();
+}
+
+/// As during a rolling restart that changes the setting. The others judge the paused node by their own, shorter values.
+#[tokio::test]
+async fn nodes_with_different_timeouts_form_a_cluster_and_fail_over() {
+    let timeouts = [SHORT_FAILURE_TIMEOUT, 2 * SHORT_FAILURE_TIMEOUT, MINUTE];
+    let (mut cluster, controller) = cluster(timeouts).await;
+    cluster.node(controller).signal(Signal::STOP).unwrap();
+    let failover = until_failed_over(&mut cluster, controller);
+    tokio::time::timeout(MINUTE, failover).await.unwrap();
+
+    cluster.node(controller).signal(Signal::CONT).unwrap();
+    cluster.agreed().await.unwrap();
+    publish_to_all(cluster.node(controller)).await;
 }

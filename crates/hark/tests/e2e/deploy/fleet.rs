@@ -24,7 +24,7 @@ fn fleet() -> Option<Fleet> {
         .join(",");
     let mut file = format!(
         "ssh-options = ['IdentityFile={here}/key', 'UserKnownHostsFile={here}/known', 'StrictHostKeyChecking=accept-new']\r\n\
-         dir = \"{here}/it's $(a) {{name}}\"\nenv.HARK_PEERS = '{peers}'\n"
+         dir = \"{here}/it's $(a) {{name}}\"\nenv.HARK_PEERS = '{peers}'\nenv.HARK_FAILURE_TIMEOUT = '10s'\n"
     );
     let mut servers = Vec::new();
     for (name, [ssh, http, peer]) in NAMES.into_iter().zip(ports) {

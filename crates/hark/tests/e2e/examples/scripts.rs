@@ -4,7 +4,7 @@
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::os::unix::process::CommandExt as _;
-use std::path::Path;
+
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -71,12 +71,8 @@ fn a_wrong_result_fails() {
     let Some(sandbox) = Sandbox::new(&[]) else {
         return;
     };
-    let faulty = sandbox.0.path().join("faulty");
-    let script =
-        format!("#!/bin/sh\n[ \"$1 $2\" != 'sub weather' ] || echo sun\nexec '{HARK}' \"$@\"\n");
-    fs::write(&faulty, script).unwrap();
-    fs::set_permissions(&faulty, fs::Permissions::from_mode(0o755)).unwrap();
-    let script = sandbox.start("gossip-pair.sh", &faulty);
+    let fault = r#"[ "$1 $2" != 'sub weather' ] || echo sun"#;
+    let script = sandbox.start("gossip-pair.sh", fault);
     let printed = sandbox.finish(script, 1);
     assert!(
         printed.contains("FAILED: expected exactly these lines: rain"),
@@ -90,7 +86,7 @@ fn a_signal_leaves_nothing_behind() {
         let Some(sandbox) = Sandbox::new(&[]) else {
             return;
         };
-        let script = sandbox.start("discovery.sh", HARK.as_ref());
+        let script = sandbox.start("discovery.sh", "");
         let has_nodes = || sandbox.printed().contains("$ hark node list");
         eventually("the nodes start", DEADLINE, has_nodes);
         script.signal(signal).unwrap();
@@ -102,7 +98,7 @@ fn check(name: &str, programs: &[&str], expected: &[&str]) {
     let Some(sandbox) = Sandbox::new(programs) else {
         return;
     };
-    let printed = sandbox.finish(sandbox.start(name, HARK.as_ref()), 0);
+    let printed = sandbox.finish(sandbox.start(name, ""), 0);
     for text in [&["$ hark serve ", "$ kill -KILL ", "\n== Done: "], expected].concat() {
         assert!(printed.contains(text), "{text}:\n{printed}");
     }
@@ -128,12 +124,19 @@ impl Sandbox {
         Some(Self(directory))
     }
 
-    fn start(&self, name: &str, hark: &Path) -> Process {
+    /// Starts a script whose `hark` first runs the shell command `prelude`.
+    fn start(&self, name: &str, prelude: &str) -> Process {
         let at = |name| self.0.path().join(name);
+        // The scripts unset all variables of Hark, so a wrapper keeps a stall of the machine from causing a failover.
+        let timeout = r#"[ "$1" != serve ] || export HARK_FAILURE_TIMEOUT=10s"#;
+        let wrapper = format!("#!/bin/sh\n{prelude}\n{timeout}\nexec '{HARK}' \"$@\"\n");
+        fs::write(at("hark"), wrapper).unwrap();
+        fs::set_permissions(at("hark"), fs::Permissions::from_mode(0o755)).unwrap();
+
         let mut script = Command::new(root().join("examples").join(name));
         script
             .env_clear()
-            .env("HARK", hark)
+            .env("HARK", at("hark"))
             .env("PATH", at("bin"))
             .env("TMPDIR", at("tmp"));
         // The script must ignore its user's settings.

@@ -22,7 +22,7 @@ async fn the_worker_finishes_every_job() {
         let message = json!({"topic": "jobs", "message": message});
         node.post("/publish", Some(message)).await.unwrap();
     }
-    let config = json!({"lease_ms": 1_000, "retry_ms": 1});
+    let config = json!({"lease_ms": 5_000, "retry_ms": 1});
     let queue = json!({"name": "mail", "kind": "queue", "config": config});
     node.post("/admin/groups", Some(queue)).await.unwrap();
     let queue = async |node: &crate::fixtures::Node| {
@@ -34,7 +34,8 @@ async fn the_worker_finishes_every_job() {
     example.code = code.replace("    print(job", "    time.sleep(3600); print(job");
     let stuck = example.start(python, &node, dir.path().join("stuck"));
     until("a job has begun", async || {
-        queue(&node).await["leased"] == 1
+        let queue = queue(&node).await;
+        queue["leased"] == 1 || queue["totals"]["expired"] == 1
     })
     .await;
     drop(stuck);
