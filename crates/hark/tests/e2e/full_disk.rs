@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use bytes::Bytes;
 use reqwest::Method;
 use serde_json::{Value, json};
 use test_support::{FileSystem, fill_disk, on_small_disk};
 
-use crate::fixtures::{Cluster, Node};
+use crate::fixtures::{Cluster, Node, http};
 use crate::until;
 
 const KEPT: usize = 100;
@@ -60,8 +61,11 @@ async fn alone(root: &Path, file_system: FileSystem, store: &str) {
     for _ in 0..KEPT {
         publish(&node, "kept", "x").await.unwrap();
     }
-    let large = "x".repeat(900_000);
-    while publish(&node, "large", &large).await.is_ok() {}
+    // Not as JSON, which is slow in an unoptimised build.
+    let (client, large) = (http(), Bytes::from(vec![b'x'; 900_000]));
+    let url = node.url() + "/topics/large/records";
+    let send = || client.post(&url).body(large.clone()).send();
+    while send().await.is_ok_and(|it| it.status().is_success()) {}
     fill_disk(&root.join("other"));
     until("small records are refused", async || {
         let refused = publish(&node, "large", "x").await;

@@ -32,6 +32,6 @@ async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let started = Instant::now();
     while !condition().await {
         assert!(started.elapsed() < DEADLINE, "{what}: timed out");
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        tokio::time::sleep(test_support::poll_interval(started)).await;
     }
 }

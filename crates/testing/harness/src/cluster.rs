@@ -107,6 +107,8 @@ impl Cluster {
     }
 
     async fn until<T, F: Future<Output = Outcome<T>>>(&self, check: impl Fn() -> F) -> Outcome<T> {
+        let intervals = self.nodes.iter().map(|node| node.poll_interval);
+        let interval = intervals.fold(POLL_INTERVAL, Duration::max);
         let started = Instant::now();
         loop {
             match check().await {
@@ -116,7 +118,7 @@ impl Cluster {
                     let why = format!("after {DEADLINE:?}: {why}\n{}", printed.join("\n\n"));
                     return Err(Failure::failed(why.trim_end()));
                 }
-                Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
+                Err(_) => tokio::time::sleep(interval).await,
             }
         }
     }

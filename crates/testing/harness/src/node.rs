@@ -30,6 +30,8 @@ pub struct Node {
     pub output: Option<PathBuf>,
     /// The value of `--failure-timeout`, or `None` for the default. Requests to the node wait that much longer.
     pub failure_timeout: Option<Duration>,
+    /// The pause between two checks of the node's state.
+    pub poll_interval: Duration,
     options: Vec<String>,
     process: Option<Process>,
     client: Client,
@@ -45,6 +47,7 @@ impl Node {
             peer,
             output: None,
             failure_timeout: None,
+            poll_interval: POLL_INTERVAL,
             options: Vec::new(),
             process: None,
             client: client.while_doing("start the HTTP client")?,
@@ -113,7 +116,7 @@ impl Node {
             if started.elapsed() > DEADLINE {
                 return Err(self.failure("did not become ready"));
             }
-            sleep(POLL_INTERVAL).await;
+            sleep(self.poll_interval).await;
         }
     }
 
@@ -137,7 +140,7 @@ impl Node {
                 self.process = None;
                 return Ok((status.code().unwrap_or(-1), self.printed()));
             }
-            sleep(POLL_INTERVAL).await;
+            sleep(self.poll_interval).await;
         }
         Err(self.failure("did not end"))
     }

@@ -33,8 +33,13 @@ pub fn eventually(what: &str, deadline: Duration, mut condition: impl FnMut() ->
             started.elapsed() < deadline,
             "{what}: not within {deadline:?}"
         );
-        std::thread::sleep(Duration::from_millis(2));
+        std::thread::sleep(poll_interval(started));
     }
+}
+
+/// Returns the pause before the next check of a condition. It grows with the wait, because a check may start a process.
+pub fn poll_interval(started: Instant) -> Duration {
+    (started.elapsed() / 4).clamp(Duration::from_millis(2), Duration::from_millis(250))
 }
 
 /// Creates a temporary directory in memory if a large tmpfs exists, so that syncs cost nothing. Programs in it may not

@@ -3,9 +3,9 @@
 //! The routes come from `GET /` and their parameters from `/openapi.json`. New routes are therefore covered
 //! automatically, and a new parameter as soon as [`query_parameter`] has a value for it.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ const TOPIC: &str = "spread";
 const GROUP: &str = "work";
 /// The time to read a response body. Streams never end on their own.
 const ANSWER_WAIT: Duration = Duration::from_millis(20);
-/// Response fields that change without any request, and are excluded from the comparison.
+/// Response fields that change without any request, and are excluded from the comparison. Sorted.
 const VOLATILE_FIELDS: [&str; 11] = [
     "bytes",
     "client",
@@ -42,7 +42,7 @@ const FOREIGN: (&str, &str) = ("origin", "http://evil.example");
 type Headers = &'static [(&'static str, &'static str)];
 
 /// Requests that page elements send without a preflight. The last is a script's HEAD request.
-const ELEMENTS: [(&str, Method, Headers); 7] = [
+static ELEMENTS: [(&str, Method, Headers); 7] = [
     ("image", Method::GET, &[FIREFOX, ("accept", "image/*")]),
     (
         "image, to a node on the browser's machine",
@@ -115,8 +115,7 @@ async fn foreign_pages_change_nothing() {
     let routes: Vec<(Method, &str)> = routes.collect();
     assert!(routes.len() > 40, "{table}");
 
-    let mut before = state(&cluster).await;
-    let mut changes = Vec::new();
+    let before = state(&cluster).await;
     for (method, path) in routes {
         let queries = queries(&description["paths"][path], &method, &cursor);
         let path = path
@@ -126,25 +125,21 @@ async fn foreign_pages_change_nothing() {
             .replace("{node}", "1");
         for query in queries {
             let target = format!("{path}?{query}");
-            for member in &cluster.nodes {
-                let url = format!("{}{target}", member.url());
-                if method != Method::GET {
-                    assert_eq!(send(&client, &method, &url, FORM).await, 403, "{target}");
-                    continue;
-                }
-                for (_, method, headers) in &ELEMENTS {
-                    send(&client, method, &url, headers).await;
+            let urls = Vec::from_iter(cluster.nodes.iter().map(|it| it.url() + &target));
+            if method == Method::GET {
+                let from_all = |url| ELEMENTS.iter().map(move |element| (url, element));
+                let requests = urls.iter().flat_map(from_all);
+                join_all(requests.map(|(url, it)| send(&client, &it.1, url, it.2))).await;
+            } else {
+                for url in &urls {
+                    assert_eq!(send(&client, &method, url, FORM).await, 403, "{target}");
                 }
             }
-            let after = state(&cluster).await;
-            let changed: Vec<_> = after.symmetric_difference(&before).collect();
-            if !changed.is_empty() {
-                changes.push(format!("{method} {target}: {changed:#?}"));
+            for (after, before) in state(&cluster).await.iter().zip(&before) {
+                assert_eq!(after, before, "{method} {target}");
             }
-            before = after;
         }
     }
-    assert!(changes.is_empty(), "{}", changes.join("\n"));
     // Control: the same GET from a non-browser client does change the state.
     for member in &cluster.nodes {
         let poll = format!("/poll?topic={TOPIC}&timeout_ms=0");
@@ -187,10 +182,10 @@ async fn send(client: &Client, method: &Method, url: &str, headers: Headers) -> 
     answer.status().as_u16()
 }
 
-/// Returns every node's view of subscribers, topics, groups and nodes, flattened to one line per JSON value.
-async fn state(cluster: &Cluster) -> BTreeSet<String> {
-    let mut state = BTreeSet::new();
-    for (node, member) in cluster.nodes.iter().enumerate() {
+/// Returns every node's view of subscribers, topics, groups and nodes.
+async fn state(cluster: &Cluster) -> Vec<Value> {
+    let mut state = Vec::new();
+    for member in &cluster.nodes {
         for target in [
             "/subscribers",
             "/admin/topics",
@@ -200,26 +195,21 @@ async fn state(cluster: &Cluster) -> BTreeSet<String> {
             "/admin/groups/work",
             "/admin/nodes",
         ] {
-            let view = member.get(target).await.unwrap();
-            list(&format!("node {node}: {target}"), &view, &mut state);
+            state.push(member.get(target).await.unwrap());
         }
     }
+    state.iter_mut().for_each(remove_volatile_fields);
     state
 }
 
-fn list(place: &str, value: &Value, state: &mut BTreeSet<String>) {
+fn remove_volatile_fields(value: &mut Value) {
     match value {
         Value::Object(fields) => {
-            let lasting = fields
-                .iter()
-                .filter(|(name, _)| !VOLATILE_FIELDS.contains(&name.as_str()));
-            lasting.for_each(|(name, value)| list(&format!("{place} {name}"), value, state));
+            fields.retain(|name, _| VOLATILE_FIELDS.binary_search(&name.as_str()).is_err());
+            fields.values_mut().for_each(remove_volatile_fields);
         }
-        Value::Array(values) => {
-            let values = values.iter().enumerate();
-            values.for_each(|(at, value)| list(&format!("{place} {at}"), value, state));
-        }
-        value => drop(state.insert(format!("{place} {value}"))),
+        Value::Array(values) => values.iter_mut().for_each(remove_volatile_fields),
+        _ => {}
     }
 }
 

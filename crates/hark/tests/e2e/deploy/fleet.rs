@@ -7,6 +7,19 @@ use crate::fixtures::{Process, free_port};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
+/// A tiny program that starts the binary under test, which is slow to upload. With `CANNOT_SERVE` it passes every
+/// check, and then exits instead of serving.
+const LAUNCHER: &str = r#"
+#include <string.h>
+#include <unistd.h>
+int main(int count, char **words) {
+    int serves = count > 1 && !strcmp(words[1], "serve");
+    for (int n = 2; n < count; n++)
+        serves &= strcmp(words[n], "--check") && strcmp(words[n], "--help");
+    return CANNOT_SERVE && serves ? 1 : execv(PROGRAM, words);
+}"#;
+const COMPILE: &str = r#"cc launcher.c -DPROGRAM="\"$PROGRAM\"""#;
+
 /// Three hosts. `shell` is dropped first, so the nodes are stopped before the SSH servers.
 struct Fleet {
     shell: Shell,
@@ -16,7 +29,7 @@ struct Fleet {
 /// Starts the hosts. To test quoting and parsing, their directory names contain shell metacharacters, and each login
 /// prints a banner without a final newline.
 fn fleet() -> Option<Fleet> {
-    let mut shell = Shell::with_sshd(&["strip"])?;
+    let mut shell = Shell::with_sshd(&[])?;
     let here = shell.ok("pwd");
     let ports = NAMES.map(|_| [(); 3].map(|()| free_port().unwrap()));
     let peers = ports
@@ -38,6 +51,7 @@ fn fleet() -> Option<Fleet> {
     shell.write("fleet.toml", &format!("\u{feff}{file}"));
     shell.set("HARK_SERVER", format!("127.0.0.1:{}", ports[0][1]));
     shell.set("PROGRAM", HARK);
+    shell.write("launcher.c", LAUNCHER);
     shell.at_end("for pid in */hark.pid; do kill -KILL $(cat \"$pid\") || true; done");
     shell.until("hark fleet run true");
     Some(Fleet { shell, servers })
@@ -60,7 +74,9 @@ fn nodes_are_installed_restarted_under_load_upgraded_and_cleaned() {
         || column(shell, "status", "state"),
         || column(shell, "status", "pid"),
     );
-    shell.ok("strip -o new \"$PROGRAM\"; hark fleet upgrade new");
+    shell.ok(&format!(
+        "{COMPILE} -DCANNOT_SERVE=0 -o new; hark fleet upgrade new"
+    ));
     assert_eq!(states(), ["stopped"; 3]);
     assert_eq!(shell.ok("hark fleet start | grep -c ready"), "3");
     shell.ok("hark fleet status; hark pub kept one");
@@ -80,7 +96,7 @@ fn nodes_are_installed_restarted_under_load_upgraded_and_cleaned() {
 
     // No node is stopped if the new binary is broken, or while another node is down.
     let before = pids();
-    let refused = shell.exits(1, "head -c 100000 new >broken; hark fleet upgrade broken");
+    let refused = shell.exits(1, "head -c 1000 new >broken; hark fleet upgrade broken");
     assert!(refused.err.contains("nothing was changed"), "{refused:?}");
     shell.ok("hark fleet stop --only c");
     let refused = shell.exits(1, "hark fleet restart --rolling --only a,b");
@@ -156,8 +172,7 @@ fn a_rolling_restart_applies_new_settings_and_a_failed_step_leaves_the_node_runn
         assert_eq!(shell.ok(&format!("HARK_CA={ca} hark last kept")), "one");
     }
 
-    // This binary passes every check, and then exits because it cannot create its lock file.
-    shell.ok(r#"strip -o bad "$PROGRAM"; sed -i 's/NODE\.LOCK/NODE\/LOCK/g' bad"#);
+    shell.ok(&format!("{COMPILE} -DCANNOT_SERVE=1 -o bad"));
     let refused = shell.exits(1, "hark fleet upgrade bad");
     assert!(refused.out.contains("was put back"), "{refused:?}");
     shell.until("hark fleet status");

@@ -108,7 +108,9 @@ fn the_manual_works_as_printed_and_a_failed_step_leaves_the_service_running() {
     let Some(machine) = &Machine::boot() else {
         return;
     };
-    let package = format!("strip -o program '{HARK}'; \"$ROOT\"/deploy/package program dist");
+    // The licences take long to collect, and have a test of their own.
+    let package = r#"HARK_LICENSES="$ROOT"/LICENSE "$ROOT"/deploy/package program dist"#;
+    let package = format!("strip -o program '{HARK}'; {package}");
     machine.shell.ok(&package);
     let job =
         "hark ready --timeout 1m; hark pub news hello; systemctl stop hark; rm -r /var/lib/hark";
