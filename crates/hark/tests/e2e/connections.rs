@@ -12,7 +12,7 @@ const SLOW_CLIENTS: u64 = 10_000;
 /// Slowloris: 10,000 clients never finish their request headers. The node serves other clients meanwhile, and closes
 /// all 10,000 connections after the header timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ten_thousand_slow_clients() {
+async fn ten_thousand_slow_clients_time_out_and_block_nobody() {
     if !allow_open_files(SLOW_CLIENTS + 1_000) {
         return;
     }

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use test_support::{has_programs, program};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
-use crate::fixtures::{Cluster, Net, SHORT_FAILURE_TIMEOUT};
+use crate::fixtures::{Cluster, Net, SHORT_FAILURE_TIMEOUT, test_name};
 
 const CONSOLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../doors/console");
 /// Set in the process that [`isolate`] starts.
@@ -16,27 +16,27 @@ const ISOLATED: &str = "HARK_TEST_ISOLATED";
 const NAMES: [&str; 3] = ["berlin", "lisbon", "oslo"];
 
 #[tokio::test]
-async fn messages() -> Result<()> {
+async fn the_message_scenarios_pass() -> Result<()> {
     run("messages", 1).await
 }
 
 #[tokio::test]
-async fn administration() -> Result<()> {
+async fn the_administration_scenarios_pass() -> Result<()> {
     run("administration", 1).await
 }
 
 #[tokio::test]
-async fn access() -> Result<()> {
+async fn the_access_scenarios_pass() -> Result<()> {
     run("access", 1).await
 }
 
 #[tokio::test]
-async fn cluster() -> Result<()> {
+async fn the_cluster_scenarios_pass() -> Result<()> {
     run("cluster", 3).await
 }
 
 #[tokio::test]
-async fn partition() -> Result<()> {
+async fn the_partition_scenarios_pass() -> Result<()> {
     run("partition", 3).await
 }
 
@@ -50,7 +50,7 @@ async fn run(test: &str, nodes: u8) -> Result<()> {
     }
     let is_isolated = std::env::var_os(ISOLATED).is_some();
     if !is_isolated && succeeds("unshare --net ip link set lo up") {
-        return isolate(test);
+        return isolate();
     }
     let net = match test {
         "partition" if is_isolated => Some(Net::new(nodes)?),
@@ -80,7 +80,7 @@ fn succeeds(script: &str) -> bool {
 
 /// Runs the test again in a network namespace of its own. Chromium aborts all its requests whenever a network interface
 /// appears or disappears, which other tests cause.
-fn isolate(test: &str) -> Result<()> {
+fn isolate() -> Result<()> {
     let output = program("unshare")
         .args([
             "--net",
@@ -90,7 +90,7 @@ fn isolate(test: &str) -> Result<()> {
             "sh",
         ])
         .arg(std::env::current_exe()?)
-        .args(["--exact", &format!("console::{test}"), "--nocapture"])
+        .args(["--exact", &test_name(), "--nocapture"])
         .env(ISOLATED, "1")
         .output()?;
     let printed = [output.stdout, output.stderr].concat();

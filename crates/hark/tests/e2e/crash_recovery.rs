@@ -11,12 +11,12 @@ const LINES: usize = 50_000;
 const KILLS: usize = 4;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_real_text_survives_a_kill() {
+async fn the_log_store_delivers_each_line_once_across_kills() {
     check_crash_recovery("log").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_real_text_survives_a_kill_in_sqlite() {
+async fn the_sqlite_store_delivers_each_line_once_across_kills() {
     check_crash_recovery("sqlite").await;
 }
 

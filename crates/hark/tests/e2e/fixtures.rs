@@ -30,3 +30,8 @@ pub(crate) async fn published(node: &Node, topic: &str) -> usize {
     let sum: u64 = partitions.map(|it| it["end"].as_u64().unwrap()).sum();
     sum.try_into().unwrap()
 }
+
+/// Returns the full name of the calling test, after which the test harness names its thread.
+pub(crate) fn test_name() -> String {
+    std::thread::current().name().unwrap().to_owned()
+}

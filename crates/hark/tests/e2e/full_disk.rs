@@ -7,42 +7,38 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use test_support::{FileSystem, fill_disk, on_small_disk};
 
-use crate::fixtures::{Cluster, Node, http};
+use crate::fixtures::{Cluster, Node, http, test_name};
 use crate::until;
 
 const KEPT: usize = 100;
 
 #[test]
-fn on_ext4() {
-    check_full_disk(FileSystem::Ext4, "log", "full_disk::on_ext4");
+fn a_node_recovers_on_ext4() {
+    check_full_disk(FileSystem::Ext4, "log");
 }
 
 #[test]
-fn on_xfs() {
-    check_full_disk(FileSystem::Xfs, "log", "full_disk::on_xfs");
+fn a_node_recovers_on_xfs() {
+    check_full_disk(FileSystem::Xfs, "log");
 }
 
 #[test]
-fn on_btrfs() {
-    check_full_disk(FileSystem::Btrfs, "log", "full_disk::on_btrfs");
+fn a_node_recovers_on_btrfs() {
+    check_full_disk(FileSystem::Btrfs, "log");
 }
 
 #[test]
-fn on_tmpfs() {
-    check_full_disk(FileSystem::Tmpfs, "log", "full_disk::on_tmpfs");
+fn a_node_recovers_on_tmpfs() {
+    check_full_disk(FileSystem::Tmpfs, "log");
 }
 
 #[test]
-fn with_sqlite_on_btrfs() {
-    check_full_disk(
-        FileSystem::Btrfs,
-        "sqlite",
-        "full_disk::with_sqlite_on_btrfs",
-    );
+fn a_node_with_sqlite_recovers_on_btrfs() {
+    check_full_disk(FileSystem::Btrfs, "sqlite");
 }
 
-fn check_full_disk(file_system: FileSystem, store: &str, test: &str) {
-    on_small_disk(file_system, test, |root| {
+fn check_full_disk(file_system: FileSystem, store: &str) {
+    on_small_disk(file_system, &test_name(), |root| {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().build().unwrap();
         runtime.block_on(async {

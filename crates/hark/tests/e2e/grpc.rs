@@ -113,7 +113,7 @@ async fn commit(hark: &Hark, consumer: &str, cursor: String) -> Result<Done, ton
 }
 
 #[tokio::test]
-async fn a_message_comes_back_as_it_was_through_grpc_and_http() {
+async fn a_message_is_read_unchanged_over_grpc_and_http() {
     let (_dir, node, hark) = start().await;
     let mut live = hark.subscribe(follow("t", "")).await;
     assert!(
@@ -440,7 +440,7 @@ async fn members_read_without_committing_over_both_protocols() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn streams_end_with_their_right_or_their_login() {
+async fn streams_end_when_their_right_or_token_is_revoked() {
     let it = Secured::start(&[]).await;
     it.add_user("app", "read,write t --group g");
     let token = it.admin("token add ci --for app").ok();

@@ -90,7 +90,7 @@ async fn a_node_can_require_logins_from_its_first_start() {
 }
 
 #[tokio::test]
-async fn an_open_node_that_others_can_reach_says_so() {
+async fn a_reachable_node_without_logins_warns() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = crate::fixtures::node(&dir.path().join("node"));
     node.http.set_ip([0, 0, 0, 0].into());
@@ -124,7 +124,7 @@ async fn clients_move_to_a_login_without_an_outage() {
 }
 
 #[tokio::test]
-async fn guessing_is_slowed_down_for_the_guesser_only() {
+async fn password_guessing_is_throttled_without_blocking_valid_logins() {
     let it = Secured::start(&[]).await;
     for name in ["alice", "bob"] {
         it.add_user(name, "write t");
@@ -154,7 +154,7 @@ async fn guessing_is_slowed_down_for_the_guesser_only() {
 
 /// This user may not read `/status`, from which commands normally discover the other nodes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_user_with_few_rights_logs_in_everywhere_and_survives_its_node() {
+async fn a_restricted_user_logs_in_at_every_node_and_fails_over() {
     let mut cluster = Cluster::form(3).await;
     let urls = cluster.urls();
     run(&urls[0], "topic create t --replication-factor 3").ok();
@@ -224,7 +224,7 @@ async fn a_node_that_missed_the_first_user_lets_no_anonymous_client_in() {
 
 /// A node that lost the change in a crash would accept the old password again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_of_a_user_outlasts_a_crash() {
+async fn a_password_change_survives_a_crash_of_all_nodes() {
     let mut cluster = Cluster::form(3).await;
     let url = cluster.nodes[0].url();
     run(&url, "acl allow app read,write t").ok();

@@ -82,7 +82,7 @@ async fn a_node_survives_all_memory_heavy_clients_at_once() {
 
 /// With small records, the per-record overhead of a pending response dominates its memory use.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn readers_stall_in_a_backlog_of_small_records() {
+async fn readers_stalled_in_a_backlog_of_small_records_do_not_exhaust_memory() {
     for (path, headers) in [
         ("/poll?topic=small&from=earliest&max=10000", ""),
         ("/topics/small/stream?from=earliest", ""),

@@ -18,12 +18,12 @@ enum Proxy {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_outlast_a_restart_behind_nginx() {
+async fn clients_survive_a_node_restart_behind_nginx() {
     check(Proxy::Nginx).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_outlast_a_restart_behind_haproxy() {
+async fn clients_survive_a_node_restart_behind_haproxy() {
     check(Proxy::Haproxy).await;
 }
 

@@ -51,7 +51,7 @@ fn the_program_runs_with_a_preloaded_library() {
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[test]
-fn a_node_with_limited_memory_uses_one_arena_unless_the_operator_decides() {
+fn a_node_with_limited_memory_uses_one_malloc_arena_by_default() {
     for (setting, expected) in [
         ("unset MALLOC_ARENA_MAX", "1"),
         ("export MALLOC_ARENA_MAX=2", "2"),

@@ -41,7 +41,7 @@ fn a_server_from_the_environment_is_ignored() {
 }
 
 #[test]
-fn a_server_that_would_not_be_measured_is_refused() {
+fn server_options_that_a_benchmark_cannot_use_are_refused() {
     for (line, code, cause) in [
         ("latency --server 127.0.0.1:1", 2, "does not use --server"),
         ("disk --server 127.0.0.1:1", 2, "does not use --server"),
@@ -71,7 +71,7 @@ fn empty_workloads_are_rejected() {
 }
 
 #[test]
-fn every_measurement_gives_results_beside_the_limits_of_the_machine() {
+fn every_benchmark_reports_results_and_the_machine_baseline() {
     let cases = [
         ("disk", "machine: memory copy"),
         ("produce --bytes 4MB --partitions 3", "its slowest tenth"),
@@ -126,7 +126,7 @@ fn holds(directory: &Path, name: &str) -> bool {
 }
 
 #[test]
-fn a_measurement_that_is_ended_leaves_no_nodes_and_no_data() {
+fn an_interrupted_benchmark_leaves_no_nodes_and_no_data() {
     // Each case: the arguments, a file that exists once the benchmark runs, and the number of processes.
     let cases = [
         ("disk --limits-for=1h", "limit", 1),
@@ -159,7 +159,7 @@ fn a_measurement_that_is_ended_leaves_no_nodes_and_no_data() {
 }
 
 #[test]
-fn a_file_for_results_that_cannot_be_written_is_refused_before_measuring() {
+fn an_unwritable_results_file_is_refused_before_measuring() {
     let mut command = hark("bench disk --limits-for=1h --json=no/such.json");
     let answer = run(&mut command).exits(78);
     answer.warns("no/such.json: no such directory");

@@ -7,7 +7,7 @@ use crate::support::{
 };
 
 #[test]
-fn topics_are_made_shown_changed_and_deleted() {
+fn topics_are_created_described_changed_and_deleted() {
     let (_data, node) = node();
     node.ok("topic create orders --partitions 3 --retention 7d");
     let topic = node.json("topic describe orders");
@@ -40,7 +40,7 @@ fn topics_are_made_shown_changed_and_deleted() {
 }
 
 #[test]
-fn what_does_not_exist_ends_with_4_and_a_conflict_with_5() {
+fn a_missing_resource_exits_with_4_and_a_conflict_with_5() {
     let (_data, node) = node();
     node.ok("topic create there");
     let cases = [
@@ -60,7 +60,7 @@ fn what_does_not_exist_ends_with_4_and_a_conflict_with_5() {
 }
 
 #[test]
-fn one_message_goes_in_and_comes_out() {
+fn a_published_message_is_read_with_its_key_and_headers() {
     let (_data, node) = node();
     let receipt = node.ok("pub t hello --key k -H a=1 -H b=x=y");
     assert_eq!(receipt, "published to t, partition 0, offset 0\n");
@@ -73,7 +73,7 @@ fn one_message_goes_in_and_comes_out() {
 }
 
 #[test]
-fn the_newest_message_is_shown_of_all_or_of_a_key() {
+fn last_prints_the_newest_message_of_a_topic_or_key() {
     let (_data, node) = node();
     node.ok("topic create t");
     for (key, message) in [("a b&c", "1"), ("a b&c", "2"), ("d", "3")] {
@@ -88,14 +88,14 @@ fn the_newest_message_is_shown_of_all_or_of_a_key() {
 }
 
 #[test]
-fn a_number_below_zero_is_a_message() {
+fn a_negative_number_is_a_message_and_not_an_option() {
     let (_data, node) = node();
     node.ok("pub t -5");
     assert_eq!(node.ok("sub t --from earliest -n 1"), "-5\n");
 }
 
 #[test]
-fn lines_go_in_and_come_out_in_order_per_key() {
+fn published_lines_are_read_in_order_per_key() {
     let (data, node) = node();
     node.ok("topic create lines --partitions 4");
     let input: String = (0..5000)
@@ -168,7 +168,7 @@ fn a_failed_publish_lists_the_missing_lines() {
 }
 
 #[test]
-fn a_file_is_one_message() {
+fn a_file_is_published_as_one_message() {
     let (data, node) = node();
     let path = data.path().join("message");
     let text = "\u{feff}one\r\ntwo\r\n";
@@ -194,7 +194,7 @@ fn a_message_of_one_mebibyte_fits() {
 }
 
 #[test]
-fn a_message_larger_than_the_topic_takes_is_refused() {
+fn a_message_above_the_size_limit_of_its_topic_is_refused() {
     let (_data, node) = node();
     node.ok("topic create t --max-message-bytes 200B");
     let answer = node.run(&["pub", "t", &"x".repeat(200)]).exits(5);
@@ -203,7 +203,7 @@ fn a_message_larger_than_the_topic_takes_is_refused() {
 }
 
 #[test]
-fn an_unknown_topic_is_not_made_where_that_is_switched_off() {
+fn an_unknown_topic_is_refused_without_auto_creation() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), "--no-auto-create-topics");
     for args in ["pub t m", "pub t"] {
@@ -213,7 +213,7 @@ fn an_unknown_topic_is_not_made_where_that_is_switched_off() {
 }
 
 #[test]
-fn bytes_that_are_no_text_survive() {
+fn binary_messages_are_read_unchanged() {
     let (_data, node) = node();
     let mut publish = node.hark("pub t");
     let mut child = piped(&mut publish);

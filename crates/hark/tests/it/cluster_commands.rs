@@ -95,7 +95,7 @@ pub(crate) fn until_formed(nodes: &[Node]) {
 }
 
 #[test]
-fn nodes_are_listed_and_a_new_one_is_explained() {
+fn node_list_shows_all_nodes_and_node_add_prints_a_command() {
     let (_directory, nodes) = cluster();
     until_formed(&nodes);
     let list = nodes[1].ok("node list");
@@ -120,7 +120,7 @@ fn nodes_are_listed_and_a_new_one_is_explained() {
 }
 
 #[test]
-fn a_drained_node_gets_nothing_new_and_can_be_removed_once_it_has_nothing() {
+fn a_drained_node_gets_no_partitions_and_can_be_removed_when_empty() {
     let (_directory, mut nodes) = cluster();
     let drained = nodes[0].json("node drain 010");
     assert_eq!(drained["nodes"][2]["state"], "draining");
@@ -172,7 +172,7 @@ fn a_drained_node_gets_nothing_new_and_can_be_removed_once_it_has_nothing() {
 }
 
 #[test]
-fn a_node_that_is_removed_while_it_runs_ends_and_says_why() {
+fn a_running_node_exits_with_a_reason_when_it_is_removed() {
     let (_directory, mut nodes) = cluster();
     until_formed(&nodes);
     nodes[0].ok("node drain 2");

@@ -11,7 +11,7 @@ fn no_subcommand_prints_the_help() {
 }
 
 #[test]
-fn a_wrong_command_line_ends_with_2() {
+fn an_invalid_command_line_exits_with_2() {
     let cases = [
         "frobnicate",
         "sub t --count 0",
@@ -68,7 +68,7 @@ fn a_deletion_must_be_confirmed() {
 }
 
 #[test]
-fn completions_know_the_commands() {
+fn completions_include_commands_and_options() {
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let answer = run(&mut hark(&format!("completions {shell}")));
         assert_eq!(answer.code, Some(0), "{shell}");
@@ -79,7 +79,7 @@ fn completions_know_the_commands() {
 }
 
 #[test]
-fn without_a_server_it_ends_with_3_and_says_what_to_do() {
+fn commands_without_a_server_exit_with_3_and_give_advice() {
     let server = unreachable_url();
     let cases = [
         "status",
@@ -102,7 +102,7 @@ fn without_a_server_it_ends_with_3_and_says_what_to_do() {
 }
 
 #[test]
-fn a_closed_pipe_is_no_failure() {
+fn a_closed_output_pipe_is_not_an_error() {
     let mut child = hark("completions bash");
     let mut child = child.stdout(std::process::Stdio::piped()).spawn().unwrap();
     drop(child.stdout.take());

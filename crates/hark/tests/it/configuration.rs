@@ -26,7 +26,7 @@ fn serve(directory: &Path, config: &Path) -> Answer {
 }
 
 #[test]
-fn a_wrong_file_ends_with_78_and_names_file_and_key() {
+fn an_invalid_settings_file_exits_with_78_and_names_file_and_key() {
     let cases = [
         ("[serve]\nretnetion = '7d'", "retnetion"),
         ("[client]\nsevrer = 'http://h'", "sevrer"),
@@ -86,13 +86,13 @@ fn numbers_in_the_file_need_no_quotes() {
 }
 
 #[test]
-fn an_absent_file_ends_with_78() {
+fn a_missing_settings_file_exits_with_78() {
     let answer = run(&mut hark("--config /nowhere/hark.toml status")).exits(78);
     answer.warns("/nowhere/hark.toml");
 }
 
 #[test]
-fn a_wrong_server_ends_with_78() {
+fn an_invalid_server_url_exits_with_78() {
     for server in ["ftp://x", " , ", "http://"] {
         let answer = run(&mut hark(&["--server", server, "status"]));
         assert_eq!(answer.code, Some(78), "{server}: {answer:?}");
@@ -100,7 +100,7 @@ fn a_wrong_server_ends_with_78() {
 }
 
 #[test]
-fn options_win_over_the_environment_and_that_over_the_file() {
+fn client_options_override_variables_which_override_the_file() {
     let (by_option, by_environment, by_file) =
         (unreachable_url(), unreachable_url(), unreachable_url());
     let (_directory, config) = directory_with(&format!("[client]\nserver = '{by_file}'\n"));
@@ -121,7 +121,7 @@ fn options_win_over_the_environment_and_that_over_the_file() {
 }
 
 #[test]
-fn a_node_takes_its_settings_in_the_same_order() {
+fn node_options_override_variables_which_override_the_file() {
     let (directory, config) = directory_with(
         "[serve]\nnode-name = 'by-file'\nstore = 'sqlite'\nhttp = '127.0.0.1:0'\n\
          [client]\noutput = 'json'\n",
@@ -148,7 +148,7 @@ fn a_node_takes_its_settings_in_the_same_order() {
 }
 
 #[test]
-fn a_key_is_given_once_and_never_as_an_argument() {
+fn the_storage_key_has_one_source_and_is_never_an_argument() {
     let directory = test_support::memory_dir().unwrap();
     let mut command = hark_serve("--encryption-key-file keys");
     command

@@ -26,7 +26,7 @@ fn committed(node: &Node) -> Option<u64> {
 }
 
 #[test]
-fn a_command_gets_the_bytes_and_the_place_of_its_message() {
+fn a_command_gets_the_bytes_and_the_metadata_of_its_message() {
     let (directory, node) = node();
     let directory = directory.path();
     let bytes = b"\0 $(touch wrong)\n\xff\n";
@@ -101,7 +101,7 @@ fn a_failing_message_goes_to_the_failed_topic_or_stops_the_consumer() {
 }
 
 #[test]
-fn a_command_may_wait_for_its_topic() {
+fn exec_waits_for_a_topic_that_does_not_exist_yet() {
     let (directory, node) = node();
     for (topic, group) in [("alone", ""), ("shared", "--group g")] {
         let mut sub = node.hark(&format!("sub {topic} -n 1 --exec cat {group}"));
@@ -118,7 +118,7 @@ fn a_command_may_wait_for_its_topic() {
 }
 
 #[test]
-fn commands_run_at_once_but_not_for_the_same_key() {
+fn commands_run_concurrently_except_for_the_same_key() {
     let (directory, node) = node();
     publish(&node, "--key-separator :", "a:1\nb:2\na:3\nb:4\n");
     // Each command waits until a command for the other key has started, which proves that they run concurrently.
@@ -197,7 +197,7 @@ fn a_command_that_uses_the_terminal_fails_with_a_reason() {
 }
 
 #[test]
-fn a_reader_without_a_group_runs_the_messages_from_before_and_after_a_change_in_order() {
+fn exec_without_a_group_keeps_the_order_across_a_change_of_partitions() {
     let (_directory, node) = node();
     publish(&node, "--key k", "1\n2\n3\n4\n");
     node.ok("topic config jobs --partitions 3");
@@ -208,7 +208,7 @@ fn a_reader_without_a_group_runs_the_messages_from_before_and_after_a_change_in_
 }
 
 #[test]
-fn messages_that_were_overtaken_run_before_the_member_leaves() {
+fn a_stopping_member_first_runs_the_messages_that_later_ones_overtook() {
     let (directory, node) = node();
     publish(&node, "--key-separator :", "a:1\na:2\nb:3\na:4\n");
     // The first message's command finishes only after the third has signalled `hark sub` to stop.

@@ -30,7 +30,7 @@ fn many_headers(count: usize) -> Value {
 }
 
 #[test]
-fn a_message_is_set_aside_with_as_much_as_fits() {
+fn a_failed_message_is_stored_without_the_parts_that_do_not_fit() {
     let (directory, node) = node();
     let long = |bytes: usize| "x".repeat(bytes);
     // Each case: the failed topic's options, the message, and the parts that must be omitted.
@@ -87,7 +87,7 @@ fn a_message_is_set_aside_with_as_much_as_fits() {
 }
 
 #[test]
-fn the_smallest_topic_gets_a_reference() {
+fn a_failed_topic_with_the_lowest_size_limit_gets_only_a_reference() {
     let (directory, node) = node();
     let long = "n".repeat(249);
     let cut = format!("{}*/0/0", "n".repeat(51));
@@ -100,7 +100,7 @@ fn the_smallest_topic_gets_a_reference() {
 }
 
 #[test]
-fn a_user_who_may_only_write_to_the_failed_topic_continues() {
+fn write_access_to_the_failed_topic_is_enough_for_an_oversized_message() {
     let (directory, node) = node();
     node.ok("topic create jobs --max-message-bytes 2MiB");
     node.ok("topic create failed");

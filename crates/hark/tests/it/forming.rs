@@ -52,7 +52,7 @@ fn check_one_system(nodes: &[Node]) {
 }
 
 #[test]
-fn three_with_one_file_form_a_cluster_and_come_back_to_it() {
+fn three_nodes_form_a_cluster_from_a_peers_file_and_restart_without_it() {
     let directory = test_support::memory_dir().unwrap();
     let addresses = free(3);
     let map: serde_json::Map<String, Value> = ["A", "B", "C"]
@@ -87,7 +87,7 @@ fn three_with_one_file_form_a_cluster_and_come_back_to_it() {
 
 /// Every stored peer address is stale; one current address in `--peers` is enough to find all nodes.
 #[test]
-fn a_cluster_that_starts_again_at_other_addresses_finds_itself() {
+fn a_cluster_resumes_after_all_peer_addresses_change() {
     let directory = test_support::memory_dir().unwrap();
     let [old, new] = [(); 2].map(|()| [(); 3].map(|()| free_address().to_string()));
     let peers = old.join(",");
@@ -123,7 +123,7 @@ fn a_moved_voter_finds_its_moved_learner() {
 }
 
 #[test]
-fn a_node_with_a_wrong_identity_is_refused_with_what_to_do() {
+fn a_node_with_a_wrong_identity_is_refused_with_advice() {
     let directory = test_support::memory_dir().unwrap();
     let at = |name: &str| directory.path().join(name);
     let address = free_address().to_string();
@@ -201,7 +201,7 @@ fn a_node_names_its_missing_peers_and_bootstraps_on_request() {
 }
 
 #[test]
-fn a_discovery_service_brings_nodes_together_and_forgets_nothing() {
+fn a_discovery_service_forms_a_cluster_and_persists_its_list() {
     let directory = test_support::memory_dir().unwrap();
     let map = directory.path().join("brokers.json");
     let (service, url) = discovery(&map, "127.0.0.1:0");
@@ -285,7 +285,7 @@ fn pushed(listener: &TcpListener) -> Value {
 }
 
 #[test]
-fn certificates_of_one_authority_make_a_cluster_and_others_do_not() {
+fn nodes_form_a_cluster_only_with_their_own_certificates() {
     let directory = test_support::memory_dir().unwrap();
     let certificates = directory.path().join("made");
     let init = |dir: &Path, whom: &[&str]| {
@@ -345,7 +345,7 @@ fn a_new_node_takes_the_id_in_its_certificate() {
 }
 
 #[test]
-fn a_node_that_others_reach_wants_certificates() {
+fn a_public_peer_address_requires_certificates() {
     let directory = test_support::memory_dir().unwrap();
     let cases = [
         ("--peer-address 0.0.0.0:0", "--advertise"),

@@ -127,7 +127,7 @@ fn a_node_with_a_wrong_key_founds_no_cluster_of_its_own() {
 }
 
 #[test]
-fn a_discovery_service_that_lost_its_map_leads_to_the_cluster_all_the_same() {
+fn a_new_node_joins_although_the_discovery_service_lost_its_list() {
     let directory = test_support::memory_dir().unwrap();
     let map = directory.path().join("brokers.json");
     let address: SocketAddr = free_address();

@@ -66,7 +66,7 @@ fn rows_from_a_pipe_are_published_as_they_arrive() {
 }
 
 #[test]
-fn options_that_do_not_fit_csv_are_refused() {
+fn options_that_conflict_with_csv_are_refused() {
     let (_data, node) = node();
     for (options, code, cause) in [
         ("--csv people.csv", 2, "--file"),

@@ -61,7 +61,7 @@ fn shown(address: &str) -> String {
 }
 
 #[test]
-fn a_single_node_names_the_address_that_the_client_used() {
+fn a_single_node_advertises_the_address_that_the_client_used() {
     let data = test_support::memory_dir().unwrap();
     let ports = "--kafka=0.0.0.0:0,127.0.0.1:0=[::1]:19092";
     let node = Node::start_at("0.0.0.0:0", data.path(), &[ports]);
@@ -90,7 +90,7 @@ fn an_extra_port_that_other_machines_can_reach_causes_a_warning() {
 }
 
 #[test]
-fn a_node_starts_without_a_port_that_is_taken() {
+fn a_node_starts_with_a_warning_if_its_kafka_port_is_in_use() {
     let data = test_support::memory_dir().unwrap();
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = other.local_addr().unwrap();

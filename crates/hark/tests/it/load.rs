@@ -35,7 +35,7 @@ fn until_logged(log: &Path, event: &str) {
 }
 
 #[test]
-fn senders_at_all_nodes_send_the_count_in_both_modes_and_the_log_tells_the_same() {
+fn load_spreads_its_count_over_all_nodes_and_analyze_agrees() {
     let (dir, nodes) = cluster();
     let (node, dir) = (&nodes[0], dir.path());
     node.ok("topic create led -p 4");
@@ -135,7 +135,7 @@ fn logs_of_several_processes_are_compared() {
 }
 
 #[test]
-fn a_pause_of_the_node_is_a_time_without_service_and_an_interrupt_still_reports() {
+fn a_paused_node_counts_as_unavailable_and_an_interrupt_still_reports() {
     let (dir, node) = node();
     let (dir, log) = (dir.path(), dir.path().join("log"));
     let load = piped(&mut command(&node, dir, "load -d 1h -r 500 --log log"));

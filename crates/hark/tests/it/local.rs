@@ -73,7 +73,7 @@ fn a_cluster_starts_again_without_a_removed_node() {
 }
 
 #[test]
-fn a_node_that_ends_at_its_start_says_why() {
+fn a_node_that_fails_to_start_reports_the_cause() {
     let directory = test_support::memory_dir().unwrap();
     let local = Local(directory.path());
     let base = free_base(1);

@@ -29,7 +29,7 @@ fn survivor() -> (TempDir, Node) {
 }
 
 #[test]
-fn a_node_without_a_majority_says_so_and_what_to_do() {
+fn a_node_without_a_majority_reports_it_with_advice() {
     let (_directory, node) = survivor();
     let status = node.run("--output json status");
     let status: Value = serde_json::from_str(&status.stdout).unwrap();

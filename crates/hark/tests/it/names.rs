@@ -26,7 +26,7 @@ fn row(table: &str, first: &str) -> Vec<String> {
 }
 
 #[test]
-fn names_are_listed_and_accepted() {
+fn commands_show_and_accept_node_names() {
     let (_directory, nodes) = cluster();
     let [a, b, c] = &nodes[..] else { panic!() };
     a.ok("topic create chat --partitions 3 --rf 3");

@@ -10,7 +10,7 @@ use crate::support::{
 };
 
 #[test]
-fn the_banner_says_where_it_is_and_what_to_type() {
+fn the_banner_shows_the_addresses_and_example_commands() {
     let data = tempfile::tempdir().unwrap();
     let mut command = hark_serve("--log-level error");
     command
@@ -57,7 +57,7 @@ fn an_address_in_use_is_refused() {
 
 /// The node's DNS record may appear late, and only its peers need to resolve it.
 #[test]
-fn a_node_starts_before_its_own_name_is_known() {
+fn a_node_starts_although_its_advertised_name_does_not_resolve() {
     let data = tempfile::tempdir().unwrap();
     // This label is too long for DNS, so the lookup fails without a query.
     let name = "a".repeat(64);
@@ -122,7 +122,7 @@ fn the_engine_of_a_directory_does_not_change() {
 }
 
 #[test]
-fn an_encrypted_directory_wants_its_key() {
+fn an_encrypted_directory_requires_its_key() {
     let data = tempfile::tempdir().unwrap();
     let keys = data.path().join("keys");
     fs::write(&keys, format!("1:{}\n", "ab".repeat(32))).unwrap();

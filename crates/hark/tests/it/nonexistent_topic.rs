@@ -7,7 +7,7 @@ use std::process::Stdio;
 use crate::support::{Node, Process, next_line, node, until};
 
 #[test]
-fn a_reader_that_comes_first_says_so_and_gets_all_messages() {
+fn a_reader_waits_for_its_topic_with_a_notice_and_gets_all_messages() {
     let (data, node) = node();
     for (topic, args) in [
         ("alone", ""),
@@ -33,7 +33,7 @@ fn a_reader_that_comes_first_says_so_and_gets_all_messages() {
 }
 
 #[test]
-fn a_mistyped_topic_is_named_at_the_end() {
+fn a_missing_topic_is_named_when_the_command_ends() {
     let (data, node) = node();
     // Retry: the timeout may pass before the node's first response.
     until("the timeout names the topic", || {
@@ -52,7 +52,7 @@ fn a_mistyped_topic_is_named_at_the_end() {
 }
 
 #[test]
-fn groups_called_by_dots_can_be_deleted() {
+fn groups_named_dot_and_dot_dot_can_be_deleted() {
     let (_data, node) = node();
     node.ok("pub t m");
     for name in [".", ".."] {

@@ -187,7 +187,7 @@ fn a_message_whose_response_is_lost_is_stored_once() {
 }
 
 #[test]
-fn giving_up_says_what_is_safe_and_what_is_not_known() {
+fn a_publisher_that_gives_up_reports_stored_and_uncertain_lines() {
     let (data, node) = node();
     let acks = data.path().join("acks");
     // The producer id, the node list and the first receipt arrive. The second receipt is lost.
@@ -208,7 +208,7 @@ fn giving_up_says_what_is_safe_and_what_is_not_known() {
 }
 
 #[test]
-fn a_topic_that_goes_away_ends_the_publishing() {
+fn a_publisher_fails_when_its_topic_is_deleted_or_replaced() {
     for (recreated, code, name) in [(false, 4, "unknown_topic"), (true, 5, "topic_replaced")] {
         let (data, node) = node();
         let acks = data.path().join("acks");

@@ -68,7 +68,7 @@ impl Pair {
 }
 
 #[test]
-fn the_first_broker_names_the_second_and_its_clients_wait() {
+fn a_broker_and_its_clients_wait_for_the_missing_peer_and_name_it() {
     let pair = Pair::new();
     let _first = pair.start(0);
     let [subscriber, _publisher] = ["sub news --from earliest", "pub news early"].map(|args| {

@@ -99,7 +99,7 @@ fn the_count_covers_all_topics_and_a_group_resumes_after_it() {
 }
 
 #[test]
-fn jobs_are_shared_by_all_topics() {
+fn the_limit_on_concurrent_jobs_covers_all_topics() {
     let (directory, node) = node();
     for topic in ["a", "b", "c"] {
         publish(&node, topic, &lines(0..5));
@@ -240,7 +240,7 @@ fn until_end_ignores_new_topics_and_survives_a_revoked_right() {
 }
 
 #[test]
-fn a_topic_that_matches_and_may_not_be_read_is_left_out() {
+fn a_matching_topic_without_read_access_is_skipped() {
     let (_directory, node) = node();
     publish(&node, "t.open", "yes");
     publish(&node, "t.closed", "no");
@@ -254,7 +254,7 @@ fn a_topic_that_matches_and_may_not_be_read_is_left_out() {
 }
 
 #[test]
-fn a_topic_is_resumed_when_its_right_comes_back() {
+fn a_topic_is_resumed_when_read_access_is_restored() {
     let (_directory, node) = node();
 
     node.admin("acl allow anonymous read t.* --group *");
@@ -325,7 +325,7 @@ fn members_share_small_topics_and_miss_nothing_when_a_node_dies() {
 }
 
 #[test]
-fn a_member_that_comes_first_to_a_new_topic_does_not_make_its_group_skip_messages() {
+fn a_group_that_starts_at_latest_reads_a_new_topic_from_its_beginning() {
     let (_directory, node) = node();
     let words = "t.* -f latest";
     let first = Running::start(&mut sub(&node, words, CONSUMER_MODES[2]));
@@ -348,7 +348,7 @@ fn a_member_that_comes_first_to_a_new_topic_does_not_make_its_group_skip_message
 }
 
 #[test]
-fn the_other_topics_are_read_to_their_ends_when_one_is_deleted_behind_a_slow_pipe() {
+fn until_end_finishes_the_other_topics_when_one_is_deleted() {
     let (_directory, node) = node();
     for topic in ["t.a", "t.b"] {
         publish(&node, topic, &lines(0..50));

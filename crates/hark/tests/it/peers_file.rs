@@ -67,7 +67,7 @@ fn until_succeeds(node: &Node, args: &str) {
 }
 
 #[test]
-fn edits_renumber_no_member() {
+fn editing_the_file_keeps_the_ids_of_members() {
     let machines = Machines::new();
     machines.list(&[("M", 0), ("N", 1)]);
     let [m, n] = machines.form(["M", "N"], &[]);

@@ -139,7 +139,7 @@ fn the_exit_code_selects_the_answer_and_failed_messages_are_redriven_or_discarde
 }
 
 #[test]
-fn a_worker_says_why_it_cannot_reach_the_end() {
+fn a_worker_explains_that_failed_messages_block_the_queue() {
     let (directory, node) = node();
     prepare(&node, &lines(0..3), "--max-open 2");
     let log = directory.path().join("stderr");

@@ -59,7 +59,7 @@ fn a_reader_that_ends_early_loses_nothing() {
 }
 
 #[test]
-fn a_member_can_prefer_a_replica_and_leave_the_commits_alone() {
+fn a_member_can_prefer_a_replica_and_read_without_committing() {
     let (_data, node) = node();
     numbers(&node, "t", 700, 1);
     let read = |more: &[&str]| {
@@ -81,7 +81,7 @@ fn a_member_can_prefer_a_replica_and_leave_the_commits_alone() {
 }
 
 #[test]
-fn it_ends_when_its_reader_has_gone() {
+fn sub_exits_when_its_output_pipe_closes() {
     let (_data, node) = node();
     node.ok("topic create t");
     for args in ["sub t", "sub t --group g"] {
@@ -93,7 +93,7 @@ fn it_ends_when_its_reader_has_gone() {
 }
 
 #[test]
-fn a_signal_ends_it_and_it_leaves_its_group() {
+fn sub_leaves_its_group_and_exits_on_a_signal() {
     let (_data, node) = node();
     numbers(&node, "t", 3, 1);
     for (name, stop, code) in [("int", Signal::INT, 130), ("term", Signal::TERM, 0)] {
@@ -116,7 +116,7 @@ fn a_signal_ends_it_and_it_leaves_its_group() {
 }
 
 #[test]
-fn a_member_that_is_stopped_before_the_first_message_leaves_too() {
+fn a_member_that_is_stopped_before_its_first_message_leaves_its_group() {
     let (_data, node) = node();
     node.ok("topic create t");
     let sub = node.begin("sub t --group g");
@@ -127,7 +127,7 @@ fn a_member_that_is_stopped_before_the_first_message_leaves_too() {
 }
 
 #[test]
-fn a_timeout_ends_it_also_while_nobody_takes_its_output() {
+fn sub_times_out_even_if_its_output_is_blocked() {
     let (_data, node) = node();
     numbers(&node, "t", 300, 1000);
     let read = format!("sub t --from earliest -t {EXPIRING_TIMEOUT}");
@@ -182,7 +182,7 @@ fn until_end_includes_the_predecessors_of_a_topic() {
 }
 
 #[test]
-fn reading_begins_at_a_time() {
+fn from_accepts_a_date_or_an_age() {
     let (_data, node) = node();
     numbers(&node, "t", 2, 1);
     let cases = [

@@ -5,7 +5,7 @@ use std::fs;
 use crate::support::{Node, Running, cluster, free_address, hark, run, unreachable_url, until};
 
 #[test]
-fn it_finds_the_node_by_its_settings_and_needs_no_login() {
+fn ready_finds_the_node_from_its_settings_and_needs_no_login() {
     let directory = test_support::memory_dir().unwrap();
     let node = Node::start(&directory.path().join("data"), "--require-login");
     let (address, config) = (
@@ -78,7 +78,7 @@ fn clients_are_told_the_advertised_address() {
 }
 
 #[test]
-fn certificates_that_exist_stay_if_only_missing_ones_are_asked_for() {
+fn init_if_missing_keeps_existing_certificates() {
     let directory = test_support::memory_dir().unwrap();
     let init = |nodes| {
         let mut init = hark(&format!("init --if-missing --hosts h --nodes {nodes}"));

@@ -44,7 +44,7 @@ impl KeyFixture {
 }
 
 #[test]
-fn every_way_of_reading_opens_what_no_node_can_read() {
+fn every_consumer_mode_opens_sealed_messages_and_the_node_stores_no_plaintext() {
     let it = KeyFixture::new();
     let input = lines(0..100).replace("line", "top secret");
     run_with_input(
@@ -117,7 +117,7 @@ fn a_message_whose_command_fails_is_set_aside_sealed() {
 }
 
 #[test]
-fn a_rotation_reaches_commands_that_run_and_keeps_old_messages_readable() {
+fn key_rotation_reaches_running_commands_and_keeps_old_messages_readable() {
     let it = KeyFixture::new();
     let path = |name| it.dir.path().join(name);
     fs::copy(path("ours"), path("old")).unwrap();

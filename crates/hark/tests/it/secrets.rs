@@ -52,7 +52,7 @@ fn refused(command: &mut Command) -> String {
 }
 
 #[test]
-fn a_secret_in_the_place_of_its_file_is_not_repeated() {
+fn a_secret_given_instead_of_a_file_name_is_not_echoed() {
     let directory = tempfile::tempdir().unwrap();
     let dir = directory.path();
     for (line, table, option, variable) in [

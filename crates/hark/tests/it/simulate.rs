@@ -26,7 +26,7 @@ fn a_message_reaches_every_node_and_a_seed_is_reproducible() {
 }
 
 #[test]
-fn what_cannot_be_simulated_is_named() {
+fn invalid_simulation_options_are_refused_with_their_limits() {
     let cases = [
         ("--nodes 1", "--nodes 1: must be 2 to 1000000"),
         ("--messages 0", "--messages 0: must be 1 to 10000"),

@@ -78,7 +78,7 @@ fn reading_until_the_end_waits_for_a_leader() {
 }
 
 #[test]
-fn a_node_that_waits_for_its_peers_says_for_whom() {
+fn status_names_the_peers_that_a_node_waits_for() {
     let directory = tempfile::tempdir().unwrap();
     let [http, other] = [(); 2].map(|()| free_address().to_string());
     let mut serve = hark(&format!("serve --http {http} --peers {other} --data"));

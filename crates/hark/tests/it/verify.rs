@@ -76,7 +76,7 @@ fn lost_records_are_reported_and_their_topic_is_kept() {
 }
 
 #[test]
-fn nodes_are_killed_and_nothing_is_lost_and_all_of_them_run_afterwards() {
+fn verify_with_kills_loses_nothing_and_restarts_every_node() {
     let directory = test_support::memory_dir().unwrap();
     let local = Local(directory.path());
     let base = free_base(3);

@@ -80,7 +80,7 @@ fn by_message(handled: &Handled) -> BTreeMap<String, Vec<&'static str>> {
 }
 
 #[test]
-fn every_message_is_handled_when_workers_end() {
+fn every_message_is_processed_although_workers_stop_or_are_killed() {
     const MESSAGES: usize = 600;
     let (_data, node) = node();
     node.ok("topic create jobs --partitions 8");
@@ -146,7 +146,7 @@ fn committed(node: &Node) -> Option<u64> {
 }
 
 #[test]
-fn the_last_message_is_finished_when_its_worker_asks_for_more_and_not_before() {
+fn a_message_is_committed_only_when_its_worker_reads_again() {
     let (_data, node) = node();
     publish(&node, 2);
     // The worker fails on the last job, after more than a session timeout.

@@ -10,7 +10,7 @@ use crate::until;
 const PAUSE_DURATION: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn there_is_one_controller_whatever_happens_to_it() {
+async fn one_controller_is_elected_after_each_kill_and_pause() {
     let cluster = Cluster::new(5).with_failure_timeout(SHORT_FAILURE_TIMEOUT);
     let mut cluster = cluster.started().await;
     let first = cluster.agreed().await.unwrap();

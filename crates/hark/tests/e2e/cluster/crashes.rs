@@ -10,7 +10,7 @@ const LINES: usize = 20_000;
 const VICTIMS: [usize; 2] = [2, 0];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_real_text_survives_the_death_of_nodes() {
+async fn each_line_is_delivered_once_although_nodes_are_killed() {
     let lines = source_lines(LINES);
     let mut cluster = Cluster::form(3).await;
     let servers = cluster.servers();

@@ -95,7 +95,7 @@ const FORM: Headers = &[
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn foreign_pages_change_nothing() {
+async fn cross_site_requests_do_not_change_the_cluster() {
     // A new controller would change the state.
     let cluster = Cluster::new(NODES).started_with_stable_controller().await;
     let cursor = prepare(&cluster).await;

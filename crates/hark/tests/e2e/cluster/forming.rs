@@ -11,7 +11,7 @@ use crate::fixtures::{Cluster, Process, command, free_port};
 use crate::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn by_a_peers_file() {
+async fn a_cluster_forms_from_a_peers_file() {
     let mut cluster = Cluster::new(3);
     let file = cluster.path("peers.json");
     let names = ["A", "B", "C"];
@@ -37,7 +37,7 @@ async fn by_a_peers_file() {
 /// The cluster keeps working while the service is down, even if a node restarts. The service keeps its list across a
 /// restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn by_a_discovery_service() {
+async fn a_cluster_forms_through_a_discovery_service_and_survives_its_outage() {
     let mut cluster = Cluster::new(3);
     let address = format!("127.0.0.1:{}", free_port().unwrap());
     let discovery = discovery(&cluster, &address);
@@ -76,7 +76,7 @@ async fn by_a_discovery_service() {
 
 /// A node without the certificates and the key from `hark init` cannot join.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_certificates() {
+async fn only_nodes_with_their_own_certificate_can_join() {
     let mut cluster = Cluster::new(3).with_certificates().started().await;
     let peers = cluster.peers();
     create_topic(cluster.node(0), "sealed", 3).await;

@@ -34,7 +34,7 @@ async fn a_process_with_a_wrong_identity_is_rejected_with_a_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
+async fn a_wiped_node_can_be_replaced_and_a_removed_one_cannot_rejoin() {
     let mut cluster = Cluster::form(3).await;
     let peers = cluster.peers();
     create_unreplicated_topic(cluster.node(0), "kept", 6).await;

@@ -3,7 +3,7 @@
 use crate::fixtures::{Cluster, run};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn new_topics_of_both_brokers_merge() {
+async fn topics_created_while_the_other_broker_was_down_are_merged() {
     let cluster = Cluster::new(2).with_options(&["--default-mode", "gossip"]);
     let mut cluster = cluster.started().await;
     let voter = cluster.agreed().await.unwrap();

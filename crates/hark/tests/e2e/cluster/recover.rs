@@ -56,7 +56,7 @@ async fn the_only_survivor_of_three_recovers_and_accepts_new_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_survivor_keeps_its_records_and_needs_an_explicit_rejoin() {
+async fn a_second_survivor_keeps_its_records_and_must_rejoin_explicitly() {
     let mut cluster = Cluster::form(5).await;
     create_unreplicated_topic(cluster.node(1), "t", 20).await;
     let record = record_of(cluster.node(3), 3, "kept").await;

@@ -10,7 +10,7 @@ const TOPIC: &str = "sources";
 const VICTIM: usize = 1;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_acknowledged_line_outlives_its_leader() {
+async fn acknowledged_lines_survive_the_loss_of_their_leader() {
     let lines = source_lines(50_000);
     let mut cluster = Cluster::form(3).await;
     let servers = cluster.servers();

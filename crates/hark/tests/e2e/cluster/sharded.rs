@@ -16,7 +16,7 @@ const TOPIC: &str = "orders";
 const MESSAGES: usize = 120;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_node_answers_for_every_partition() {
+async fn every_node_serves_every_partition() {
     let mut cluster = Cluster::form(3).await;
     let servers = cluster.servers();
     run(&servers, "topic create orders --rf 4").fails(5, "replication factor 4");

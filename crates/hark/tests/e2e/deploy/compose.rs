@@ -22,7 +22,7 @@ if docker compose version >/dev/null 2>&1; then exec docker compose "$@"; else e
 "#;
 
 #[test]
-fn four_containers_lose_nothing_whatever_happens_to_them() {
+fn four_containers_lose_no_message_in_kills_disconnects_and_restarts() {
     let Some(shell) = up() else {
         return;
     };

@@ -222,7 +222,7 @@ fn commands_run_in_parallel_and_arguments_stay_quoted() {
 }
 
 #[test]
-fn a_wrong_file_is_refused_with_its_cause() {
+fn an_invalid_fleet_file_is_refused_with_its_cause() {
     let Some(shell) = Shell::with(&[]) else {
         return;
     };

@@ -13,7 +13,7 @@ fn shell() -> Option<Shell> {
 }
 
 #[test]
-fn the_manifests_fit_the_schema() {
+fn the_manifests_match_the_kubernetes_schema() {
     let Some(shell) = shell() else {
         return;
     };
@@ -31,7 +31,7 @@ fn the_manifests_fit_the_schema() {
 
 /// Replaces the volumes with local directories, and the addresses with those of a single node on loopback.
 #[test]
-fn a_node_starts_with_their_settings_and_the_secrets_of_the_manual() {
+fn a_node_starts_with_the_manifest_settings_and_the_documented_secrets() {
     let Some(mut shell) = shell() else {
         return;
     };

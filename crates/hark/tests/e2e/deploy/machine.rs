@@ -150,7 +150,7 @@ fn tls_is_rolled_out(machine: &Machine) {
 }
 
 #[test]
-fn a_name_stands_for_all_its_local_addresses() {
+fn a_node_listens_on_all_local_addresses_of_its_host_name() {
     let probe = "test -f /etc/hosts; unshare -rmnpf sh -c 'ip link set lo up && ip -6 address | grep -q ::1'";
     let shell = Shell::with(&["curl", "ip", "mount", "unshare"]);
     let Some(shell) = shell.and_then(|it| it.probed("namespaces and IPv6", probe)) else {

@@ -15,7 +15,7 @@ fn shell() -> Option<Shell> {
 }
 
 #[test]
-fn the_rules_wait_and_count_as_they_should() {
+fn the_alert_rules_pass_their_promtool_tests() {
     let Some(shell) = shell() else {
         return;
     };
@@ -44,7 +44,7 @@ const LABELLED_SERIES: [&str; 17] = [
 ];
 
 #[test]
-fn panels_show_the_same_when_targets_have_the_labels_of_the_metrics() {
+fn panels_are_unaffected_when_target_labels_collide_with_metric_labels() {
     let Some(shell) = shell() else {
         return;
     };
@@ -89,7 +89,7 @@ fn panels_show_the_same_when_targets_have_the_labels_of_the_metrics() {
 }
 
 #[test]
-fn faults_of_real_nodes_raise_their_alerts_and_each_panel_has_figures() {
+fn node_faults_raise_their_alerts_and_every_panel_has_data() {
     let Some(mut shell) = shell() else {
         return;
     };

@@ -5,7 +5,7 @@ use crate::deploy::shell::Shell;
 const MARKUP: &str = "</td></title><img src=x onerror=alert(1)><script>document.title=1</script>";
 
 #[test]
-fn the_page_has_its_plots_and_what_users_type_stays_text() {
+fn the_html_report_has_its_plots_and_escapes_user_input() {
     let Some(mut shell) = Shell::with(&["chromium"]) else {
         return;
     };

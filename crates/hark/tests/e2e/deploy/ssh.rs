@@ -75,7 +75,7 @@ fn each_machine_runs_a_command_once_despite_the_limits_of_sshd() {
 }
 
 #[test]
-fn a_new_jump_host_asks_nothing_on_a_terminal() {
+fn an_unknown_jump_host_fails_instead_of_prompting() {
     let Some(mut network) = Network::with(&["script"]) else {
         return;
     };

@@ -21,7 +21,7 @@ const DEADLINE: Duration = Duration::from_secs(600);
 const PROGRAMS: &str = "bash cat cut dirname head ln mkdir mktemp od rm sleep tail tr";
 
 #[test]
-fn gossip_pair() {
+fn the_gossip_pair_example_completes() {
     check(
         "gossip-pair.sh",
         &[],
@@ -30,7 +30,7 @@ fn gossip_pair() {
 }
 
 #[test]
-fn discovery() {
+fn the_discovery_example_completes() {
     check(
         "discovery.sh",
         &[],
@@ -39,7 +39,7 @@ fn discovery() {
 }
 
 #[test]
-fn hypercube() {
+fn the_hypercube_example_completes() {
     check(
         "hypercube.sh",
         &[],
@@ -48,7 +48,7 @@ fn hypercube() {
 }
 
 #[test]
-fn two_modes() {
+fn the_two_modes_example_completes() {
     check(
         "two-modes.sh",
         &[],
@@ -58,7 +58,7 @@ fn two_modes() {
 
 /// Docker is not on the script's path, so it uses processes. `deploy::compose` tests the containers.
 #[test]
-fn containers() {
+fn the_containers_example_completes_without_docker() {
     check(
         "containers.sh",
         &["curl"],
@@ -67,7 +67,7 @@ fn containers() {
 }
 
 #[test]
-fn a_wrong_result_fails() {
+fn an_example_fails_on_a_wrong_result() {
     let Some(sandbox) = Sandbox::new(&[]) else {
         return;
     };
@@ -81,7 +81,7 @@ fn a_wrong_result_fails() {
 }
 
 #[test]
-fn a_signal_leaves_nothing_behind() {
+fn an_interrupted_example_leaves_no_processes_or_files() {
     for (signal, code) in [(Signal::INT, 130), (Signal::TERM, 143), (Signal::HUP, 129)] {
         let Some(sandbox) = Sandbox::new(&[]) else {
             return;

@@ -12,7 +12,7 @@ fn named(topic: &str) -> TopicRequest {
 }
 
 #[tokio::test]
-async fn answers_have_names_placement_and_totals() {
+async fn responses_include_node_names_placement_and_totals() {
     let (_dir, node) = single(&["--node-name", "A"]).await;
     let hark = Hark::of(&node);
     hark.publish(message("t", "first")).await.unwrap();
@@ -146,7 +146,7 @@ async fn groups_are_described_reset_and_deleted() {
 }
 
 #[tokio::test]
-async fn bad_subscriptions_get_the_codes_of_http() {
+async fn invalid_subscriptions_get_the_same_error_codes_as_over_http() {
     let (_dir, _node, hark) = start().await;
     hark.publish(message("t", "m")).await.unwrap();
     let subscriptions = [
@@ -203,7 +203,7 @@ async fn bad_subscriptions_get_the_codes_of_http() {
 }
 
 #[tokio::test]
-async fn bad_publishes_get_the_codes_of_http_and_write_nothing() {
+async fn invalid_publishes_get_the_same_error_codes_as_over_http_and_store_nothing() {
     let (_dir, node, hark) = start().await;
     let publishes = [
         (

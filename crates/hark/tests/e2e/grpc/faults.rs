@@ -12,7 +12,7 @@ use crate::fixtures::{Cluster, Signal};
 use crate::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_is_killed_and_nothing_acknowledged_is_lost_or_read_twice() {
+async fn killing_the_leader_loses_and_duplicates_no_acknowledged_message() {
     let mut cluster = Cluster::form(3).await;
     create(
         cluster.node(0),

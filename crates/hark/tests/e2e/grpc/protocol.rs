@@ -179,7 +179,7 @@ async fn streaming_calls_beyond_the_limit_wait_while_others_end() {
 /// Together the messages exceed the request memory budget and the connection's flow-control window. Their topic name is
 /// invalid, so each is received and decoded, but none is written.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_large_messages_on_one_channel_all_find_memory() {
+async fn large_messages_beyond_the_memory_budget_are_all_received() {
     let (_dir, _node, hark) = start().await;
     let large = message("no topic", vec![0; 900_000]);
     let published = join_all((0..500).map(|_| hark.publish(large.clone())));

@@ -12,7 +12,7 @@ use crate::fixtures;
 const HOUR: Duration = Duration::from_secs(3600);
 
 #[tokio::test]
-async fn a_worker_gives_each_kind_of_answer() {
+async fn a_worker_can_ack_nack_release_reject_and_extend() {
     let (_dir, _node, client) = start().await;
     publish(&create(&client, 1).await, 0..4).await;
     let settings = QueueSettings::default();

@@ -38,7 +38,7 @@ enum Credentials<'a> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_door_gives_the_same_answer() {
+async fn every_door_accepts_and_rejects_the_same_credentials() {
     use Credentials::*;
     let it = Secured::start(&["--tls-only"]).await;
     it.add_user("alice", "write t");

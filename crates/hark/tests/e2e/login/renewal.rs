@@ -199,7 +199,7 @@ async fn an_expired_certificate_for_other_nodes_is_in_the_status_and_the_metrics
 }
 
 #[tokio::test]
-async fn white_space_around_a_password_is_named() {
+async fn white_space_around_a_password_causes_a_warning() {
     let it = Secured::start(&[]).await;
     it.add_user("alice", "read t");
     let listing = it.hark("topic list --user alice --user-password-file -");

@@ -81,7 +81,7 @@ async fn each_command_works_with_only_the_rights_in_the_manual() {
 }
 
 #[tokio::test]
-async fn commands_say_what_rules_and_the_first_user_really_do() {
+async fn commands_warn_of_surprising_effects_of_rules_and_the_first_user() {
     let it = Secured::start(&[]).await;
     let warnings = |words| {
         let (code, _, warned) = it.admin(words).output();
@@ -97,7 +97,7 @@ async fn commands_say_what_rules_and_the_first_user_really_do() {
 }
 
 #[tokio::test]
-async fn a_certificate_creates_nothing_that_outlives_it() {
+async fn a_certificate_login_cannot_create_credentials_that_outlive_it() {
     let it = Secured::start(&[]).await;
     it.admin("user add alice --admin --no-password").ok();
     let as_alice = |words: &str| {

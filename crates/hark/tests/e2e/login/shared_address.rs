@@ -37,7 +37,7 @@ async fn old_passwords_and_revoked_tokens_do_not_lock_out_the_right_password() {
 }
 
 #[tokio::test]
-async fn only_a_trusted_proxy_names_the_client() {
+async fn x_forwarded_for_is_honoured_only_from_a_trusted_proxy() {
     let settings = tempfile::NamedTempFile::new().unwrap();
     let text = "[serve]\ntrusted-proxy = ['10.0.0.0/8', '127.0.0.2']";
     std::fs::write(&settings, text).unwrap();

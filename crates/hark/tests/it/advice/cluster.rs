@@ -47,7 +47,7 @@ impl Pair {
 }
 
 #[test]
-fn a_copied_certificate_or_directory() {
+fn the_advice_for_a_copied_certificate_or_directory_works() {
     let pair = Pair::new();
     let printed = pair
         .shell
@@ -74,7 +74,7 @@ fn a_copied_certificate_or_directory() {
 }
 
 #[test]
-fn a_node_that_never_comes_back() {
+fn the_advice_for_a_permanently_lost_node_works() {
     let pair = Pair::new();
     let second = pair.serve("second", "--cluster-dir ca/node-1");
     let node = pair.shell.node(&second);

@@ -5,7 +5,7 @@ use crate::local::{Local, free_base};
 use crate::support::{node, unreachable_url};
 
 #[test]
-fn commands_that_are_refused_say_which_one_works() {
+fn refused_commands_suggest_one_that_works() {
     let (_data, node) = node();
     let shell = Shell::of(&node.url);
     shell.ok("hark topic create news --mode leader");
@@ -62,7 +62,7 @@ fn commands_that_are_refused_say_which_one_works() {
 }
 
 #[test]
-fn without_a_server_one_is_named() {
+fn the_advice_for_an_unreachable_server_works() {
     let (_data, node) = node();
     let printed = Shell::of(&unreachable_url()).refused("hark status");
     let option = between(&printed, "name yours with ", ".").replace("URL", &node.url);
@@ -70,7 +70,7 @@ fn without_a_server_one_is_named() {
 }
 
 #[test]
-fn a_local_cluster_that_is_there_already() {
+fn the_advice_for_an_existing_local_cluster_works() {
     let shell = Shell::new();
     let directory = shell.at("nodes");
     let _stopped = Local(&directory);

@@ -73,7 +73,7 @@ fn node_add_prints_commands_that_join_a_cluster_with_certificates() {
 }
 
 #[test]
-fn the_index_page_names_the_address_that_was_asked() {
+fn the_index_page_uses_the_address_of_the_request() {
     let (_data, node) = node();
     let page = http(&node.url, "GET", "/", b"");
     assert!(

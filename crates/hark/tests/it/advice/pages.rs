@@ -75,7 +75,7 @@ const CASES: [(&str, Request<'_>, Request<'_>); 9] = [
 ];
 
 #[test]
-fn requests_that_follow_the_page_of_their_error_work() {
+fn the_requests_that_error_pages_recommend_succeed() {
     let (_data, node) = node();
     for topic in ["news", "olds"] {
         node.ok(&format!("pub {topic} hello"));

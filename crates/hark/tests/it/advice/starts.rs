@@ -6,7 +6,7 @@ use crate::advice::{Shell, between, http_as, serve};
 use crate::local::free_base;
 
 #[test]
-fn a_port_or_directory_that_is_in_use() {
+fn the_advice_for_a_port_or_directory_in_use_works() {
     let shell = Shell::new();
     let base = free_base(11);
     let _taken = TcpListener::bind(("127.0.0.1", base)).unwrap();
@@ -26,7 +26,7 @@ fn a_port_or_directory_that_is_in_use() {
 }
 
 #[test]
-fn another_engine_or_key() {
+fn the_advice_for_a_wrong_engine_or_key_works() {
     let shell = Shell::new();
     shell.starts(&format!("{} --store sqlite", serve("sqlite")));
     let printed = shell.refused(&serve("sqlite"));
@@ -60,7 +60,7 @@ fn another_engine_or_key() {
 }
 
 #[test]
-fn the_certificate_of_another_node() {
+fn the_advice_for_the_certificate_of_another_node_works() {
     let shell = Shell::new();
     shell.ok("hark init --dir ca --ids 5");
     let printed = shell.refused(&format!("{} --cluster-dir ca", serve("data")));
@@ -79,7 +79,7 @@ fn the_certificate_of_another_node() {
 }
 
 #[test]
-fn a_name_that_the_node_does_not_know() {
+fn the_advice_for_an_unknown_host_name_works() {
     let shell = Shell::new();
     let ask = |url: &str| http_as("hark.example", url, "GET", "/status", b"");
     let printed = ask(&shell.node(&serve("data")).url);
