@@ -26,8 +26,11 @@ fn end(child: Child) -> (Option<i32>, String) {
 }
 
 fn count_to_end(node: &Node, more: &str) -> usize {
-    let read = format!("sub t --until end --from earliest -t 20 {more}");
-    node.ok(&read).lines().count()
+    // A file, because a member cannot observe this process behind a pipe, and would wait a session for each predecessor.
+    let output = tempfile::NamedTempFile::new().unwrap();
+    let mut sub = node.hark(&format!("sub t --until end --from earliest -t 60 {more}"));
+    run(sub.stdout(output.reopen().unwrap())).exits(0);
+    read_to_string(output).unwrap().lines().count()
 }
 
 /// Returns a group's member count and its committed offset in partition 0.

@@ -135,9 +135,10 @@ async fn cross_site_requests_do_not_change_the_cluster() {
                     assert_eq!(send(&client, &method, url, FORM).await, 403, "{target}");
                 }
             }
-            for (after, before) in state(&cluster).await.iter().zip(&before) {
-                assert_eq!(after, before, "{method} {target}");
-            }
+        }
+        // No request undoes another, so one costly comparison covers all queries of the route.
+        for (after, before) in state(&cluster).await.iter().zip(&before) {
+            assert_eq!(after, before, "{method} {path}");
         }
     }
     // Control: the same GET from a non-browser client does change the state.
