@@ -82,8 +82,9 @@ impl Machine {
     fn enter(&self, script: &str) -> String {
         self.shell.write("script", script);
         let at = format!("/proc/{}/ns", self.init.0.id());
+        // A shell forks into the PID namespace. If nsenter did, it could stop itself for good when a stall stops its child.
         format!(
-            "nsenter --mount={at}/mnt --net={at}/net --pid={at}/pid_for_children env -C \"$PWD\" bash -euo pipefail script"
+            "nsenter --no-fork --mount={at}/mnt --net={at}/net --pid={at}/pid_for_children env -C \"$PWD\" sh -c 'bash -euo pipefail script; exit $?'"
         )
     }
 
