@@ -83,8 +83,6 @@ pub struct BrokerOptions {
     pub retention_interval: Duration,
     /// The time that the first rebalance of a group waits for more members.
     pub initial_rebalance_delay: Duration,
-    /// The time that a poll which already has records waits for the first responses of remote leaders.
-    pub slow_leader_wait: Duration,
     /// The defaults for settings that a topic leaves unset. A change at restart also affects existing topics. To opt
     /// out of a default retention, a topic sets [`UNLIMITED`].
     pub topic_defaults: TopicSettings,
@@ -105,7 +103,6 @@ impl Default for BrokerOptions {
             commit_retention: model::limits::COMMIT_RETENTION_DEFAULT,
             retention_interval: Duration::from_secs(30),
             initial_rebalance_delay: Duration::from_millis(200),
-            slow_leader_wait: Duration::from_millis(50),
             topic_defaults: TopicSettings::default(),
             memory: MemoryPlan::default(),
         }

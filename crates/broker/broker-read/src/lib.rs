@@ -55,6 +55,8 @@ pub use self::scan::{ReadPurpose, Scan};
 pub use self::start::check_cursor;
 use self::stored::BatchCollector;
 
+/// The time that a poll which already has records waits for the first responses of remote leaders.
+const SLOW_LEADER_WAIT: Duration = Duration::from_millis(50);
 /// The minimum time that a read waits for response memory before it can be interrupted.
 const MEMORY_WAIT_MIN: Duration = Duration::from_millis(500);
 
@@ -219,7 +221,7 @@ impl ReadService {
                 return Ok(read);
             }
             if read.follow_leaders(&self.remote, remote) {
-                Box::pin(read.receive_first_responses(self.node.options.slow_leader_wait)).await;
+                Box::pin(read.receive_first_responses()).await;
             }
             if read.scan.has_updates() {
                 if memory.is_missing() {

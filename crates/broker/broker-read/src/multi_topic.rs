@@ -72,7 +72,7 @@ impl ReadService {
                     let found = self.until_ready(&lanes, poll.prefer, &mut backoff, until, changed);
                     let found = found.await;
                     let limits = (poll.max_records, poll.max_bytes.bytes());
-                    let mut round = Round::new(&lanes, &found.ready, limits, &self.node.options);
+                    let mut round = Round::new(&lanes, &found.ready, limits);
                     let state = (&mut cursor, &mut backoff);
                     Box::pin(self.read_ready(&poll, &lanes, &mut round, state, (mode, may_read)))
                         .await;

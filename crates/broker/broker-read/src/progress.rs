@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::output::Output;
 use super::scan::{ReadPurpose, Scan};
+use crate::SLOW_LEADER_WAIT;
 use crate::fetches::Fetches;
 
 /// The wait for the first responses of all leaders, if the deadline leaves time to receive them later.
@@ -86,7 +87,7 @@ impl<O: Output> Read<O> {
 
     /// Fetches once from all leaders without waiting for new records, so that the fastest leader does not fill every
     /// response.
-    pub(super) async fn receive_first_responses(&mut self, slow_leader_wait: Duration) {
+    pub(super) async fn receive_first_responses(&mut self) {
         let Some(fetches) = &mut self.fetches else {
             return;
         };
@@ -95,7 +96,7 @@ impl<O: Output> Read<O> {
         let mut until = limit;
         while fetches.is_in_flight() {
             if !O::POLICY.reports_positions && until == limit && self.scan.has_updates() {
-                until = limit.min(Instant::now() + slow_leader_wait);
+                until = limit.min(Instant::now() + SLOW_LEADER_WAIT);
             }
             match timeout_at(until, fetches.next()).await {
                 Ok(parts) => self.scan.receive(parts),

@@ -149,7 +149,7 @@ impl Groups {
             if let Some(changed) = changed {
                 return changed.map(|()| None);
             }
-            let mut round = Round::new(&reading.lanes, &found.ready, limits, &self.node.options);
+            let mut round = Round::new(&reading.lanes, &found.ready, limits);
             if !found.ready.is_empty() {
                 let reserve = memory.take(&self.node.budget, FETCH_BYTES_MAX);
                 if timeout(heartbeat_interval(poll.session), reserve)

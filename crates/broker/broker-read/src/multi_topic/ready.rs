@@ -19,8 +19,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use wire::cursor::Cursor;
 
 use super::{Backoff, UnavailablePartitions};
-use crate::ReadService;
-use crate::rpc;
+use crate::{ReadService, SLOW_LEADER_WAIT, rpc};
 
 /// The time after which a leader that has not sent its first response counts as unavailable.
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -108,7 +107,7 @@ impl ReadService {
                 (true, true) => until,
                 (true, false) => began + FIRST_RESPONSE_TIMEOUT,
                 (false, true) => now,
-                (false, false) => *ready_at.get_or_insert(now) + self.node.options.slow_leader_wait,
+                (false, false) => *ready_at.get_or_insert(now) + SLOW_LEADER_WAIT,
             };
             if now >= limit || self.node.is_closed() {
                 break;

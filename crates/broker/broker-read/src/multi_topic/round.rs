@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{BrokerOptions, Polled, ReadAllowance, TopicRecords, Unavailable};
+use broker_api::{Polled, ReadAllowance, TopicRecords, Unavailable};
 use broker_partitions::topic::Topic;
 use model::limits::POLL_RECORDS_MAX;
 use model::{PartitionIndex, TopicId, TopicName};
 use tokio::time::Instant;
 
 use super::Lane;
+use crate::SLOW_LEADER_WAIT;
 use crate::decode::detached;
 
 /// A topic's share is at least this fraction of a response. Smaller shares would read many batches for a record each.
@@ -51,12 +52,7 @@ pub struct Backoff {
 pub struct UnavailablePartitions(BTreeMap<(TopicName, PartitionIndex), Unavailable>);
 
 impl Round {
-    pub fn new(
-        lanes: &[Lane],
-        ready: &BTreeSet<TopicId>,
-        limits: (usize, usize),
-        options: &BrokerOptions,
-    ) -> Self {
+    pub fn new(lanes: &[Lane], ready: &BTreeSet<TopicId>, limits: (usize, usize)) -> Self {
         let is_ready = |(_, lane): &(usize, &Lane)| ready.contains(&lane.topic.id);
         let due = lanes.iter().enumerate().filter(is_ready);
         let mut due: Vec<usize> = due.map(|(at, _)| at).collect();
@@ -71,7 +67,7 @@ impl Round {
             limits: (limits.0.min(POLL_RECORDS_MAX), limits.1),
             size: (0, 0),
             detached: 0,
-            ends: Instant::now() + options.slow_leader_wait * SLOW_READS_MAX,
+            ends: Instant::now() + SLOW_LEADER_WAIT * SLOW_READS_MAX,
         }
     }
 

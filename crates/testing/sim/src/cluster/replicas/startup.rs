@@ -244,7 +244,6 @@ fn options(scenario: Scenario) -> BrokerOptions {
         commit_retention: Duration::from_secs(3600),
         retention_interval: Duration::from_secs(10),
         initial_rebalance_delay: Duration::ZERO,
-        slow_leader_wait: BrokerOptions::default().slow_leader_wait,
         topic_defaults: TopicSettings::default(),
         memory: memory::MemoryPlan::default(),
     }
