@@ -9,6 +9,7 @@ use model::{LeaderEpoch, Offset, PartitionIndex, TopicName};
 use thiserror::Error;
 
 use crate::error::{Denied, GroupError};
+use crate::map_of;
 
 /// A value for each of some partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,7 +69,7 @@ impl<T> PartitionMap<T> {
     pub fn insert(&mut self, topic: &TopicName, partition: PartitionIndex, value: T) {
         match self.0.get_mut(topic) {
             Some(partitions) => drop(partitions.insert(partition, value)),
-            None => drop(self.0.insert(topic.clone(), [(partition, value)].into())),
+            None => drop(self.0.insert(topic.clone(), map_of([(partition, value)]))),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Finds the offset ranges of a gossip topic's logs, from another node if this one does not store the topic.
 
+use broker_api::sort_by;
 use broker_partitions::topic::GossipTopic;
 use broker_topics::log_extent::LogExtent;
 use futures_util::future::BoxFuture;
@@ -29,7 +30,7 @@ impl Gossip {
                             None => logs.push(own),
                         }
                     }
-                    logs.sort_unstable_by_key(|log| log.index);
+                    sort_by(&mut logs, |a, b| a.index.cmp(&b.index));
                     return logs;
                 }
             }

@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker_api::error::{Outage, TopicError};
+use broker_api::map_of;
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::GossipTopic;
 use broker_partitions::topic::lookup::last_of;
@@ -255,8 +256,7 @@ impl Gossip {
     }
 
     fn subscriptions(&self) -> Subscriptions {
-        let subscribed = self.subscribed();
-        subscribed.map(|(topic, why)| (topic.id, why)).collect()
+        map_of(self.subscribed().map(|(topic, why)| (topic.id, why)))
     }
 
     /// Returns the gossip topics that this node is subscribed to. That includes predecessors that are still read here.

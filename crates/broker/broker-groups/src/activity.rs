@@ -1,7 +1,7 @@
 //! Tracks the address and the last poll and commit of this node's consumers, to help operators find a stuck consumer.
 //! Kept in memory only.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
 
 use broker_api::error::GroupError;
@@ -14,8 +14,7 @@ use model::{Timestamp, TopicName};
 use parking_lot::Mutex;
 
 use super::Groups;
-use crate::message::ActivityReport;
-use crate::message::GroupRequest;
+use crate::message::{ActivityReport, GroupRequest};
 use crate::rpc;
 
 #[derive(Debug, Default)]
@@ -243,10 +242,10 @@ impl Groups {
             .map(|id| rpc::activity(&self.remote, *id, &group.name));
         let mut reports = join_all(asked).await;
         reports.push(self.activity_of(&group.name));
-        let (mut newest, mut shared) = (BTreeMap::<String, ActivityReport>::new(), BTreeSet::new());
+        let (mut newest, mut shared) = (HashMap::<String, ActivityReport>::new(), HashSet::new());
         for visits in &reports {
             // A node lists a consumer twice to report that two clients use its name.
-            let mut named = BTreeSet::new();
+            let mut named = HashSet::new();
             let again = visits.iter().filter(|visit| !named.insert(&visit.consumer));
             shared.extend(again.map(|visit| visit.consumer.clone()));
         }

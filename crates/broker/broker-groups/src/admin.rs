@@ -1,10 +1,9 @@
 //! Lists, describes, resets and deletes the groups that this node coordinates.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::GroupError;
-use broker_api::{GroupCommit, GroupDescription, GroupMember, ReadMode, Start};
+use broker_api::{GroupCommit, GroupDescription, GroupMember, ReadMode, Start, map_of, sort_by};
 use broker_partitions::topic::Topic;
 use groups::consumer_protocol::decode_assignment;
 use groups::{
@@ -75,9 +74,8 @@ impl Groups {
             names.map(move |name| (name, groups))
         });
         let names = names.filter(|(name, _)| after.is_none_or(|after| name.as_str() > after));
-        let names: BTreeMap<GroupName, &Arc<Coordinator>> = names.collect();
         let (mut found, mut size) = (Vec::new(), 0_usize);
-        for (name, groups) in names {
+        for (name, groups) in map_of(names) {
             if size > bytes_max {
                 return (found, true);
             }
@@ -125,7 +123,9 @@ impl Groups {
             })
         });
         let mut commits: Vec<GroupCommit> = commits.collect();
-        commits.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        sort_by(&mut commits, |a, b| {
+            (&a.topic, a.partition).cmp(&(&b.topic, b.partition))
+        });
         let is_consumer = *description.protocol_type == *MemberSubscription::CONSUMER;
         let members = description.members.into_iter();
         Ok(GroupDescription {

@@ -1,6 +1,6 @@
 //! Reads the timestamp of the first uncommitted record in each partition of a group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,9 +26,9 @@ impl Groups {
     pub(super) async fn backlog_timestamps(
         &self,
         reports: &[GroupReport],
-    ) -> BTreeMap<Position, Timestamp> {
+    ) -> HashMap<Position, Timestamp> {
         let mut by_node = BTreeMap::<NodeId, Vec<Position>>::new();
-        let mut seen = BTreeSet::new();
+        let mut seen = HashSet::new();
         for commit in reports.iter().flat_map(|report| report.group.lagging()) {
             if seen.len() == BACKLOG_POSITIONS_MAX {
                 break;

@@ -4,7 +4,7 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use broker_api::GroupReport;
 use futures_util::future::join_all;
@@ -49,7 +49,7 @@ impl Groups {
     }
 
     /// Returns the stalled partitions by group, longest stall first.
-    async fn stalls(&self, reports: &[GroupReport]) -> BTreeMap<String, Vec<StalledPartition>> {
+    async fn stalls(&self, reports: &[GroupReport]) -> HashMap<String, Vec<StalledPartition>> {
         let mut by_node = BTreeMap::<_, Vec<String>>::new();
         for GroupReport { group, .. } in reports {
             if !group.members.is_empty() && group.lagging().next().is_some() {
@@ -60,7 +60,7 @@ impl Groups {
         }
         let asked = by_node.into_iter();
         let asked = asked.map(|(node, groups)| self.survey(node, SurveyRequest::Stalls { groups }));
-        let mut by_group = BTreeMap::<_, Vec<_>>::new();
+        let mut by_group = HashMap::<_, Vec<_>>::new();
         for response in join_all(asked).await {
             let Ok(SurveyResponse::Stalls(stalls)) = response else {
                 continue;

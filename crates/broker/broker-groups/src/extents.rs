@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker_api::Extent;
+use broker_api::{Extent, map_of, sort_by};
 use broker_partitions::partition::extent;
 use broker_partitions::topic::Topic;
 use broker_topics::log_extent::LogExtent;
@@ -40,7 +40,7 @@ impl Groups {
             }
         }
         let asked = by_node.iter().map(|(node, it)| self.extents_on(*node, it));
-        let reports: Reports = join_all(asked).await.into_iter().flatten().collect();
+        let reports = map_of(join_all(asked).await.into_iter().flatten());
         let measured = stream::iter(topics).map(|topic| self.topic_extents(topic, &reports));
         measured.buffered(CONCURRENT_TOPICS_MAX).collect().await
     }
@@ -90,9 +90,8 @@ impl Groups {
         };
         logs.extend(reported.into_iter().flatten().cloned());
         // The longest replica of a log comes last, and replaces the others.
-        logs.sort_by_key(|log| log.extent.end);
-        let mut partitions = BTreeMap::new();
-        partitions.extend(logs.into_iter().map(|log| (log.index, Ok(log))));
+        sort_by(&mut logs, |a, b| a.extent.end.cmp(&b.extent.end));
+        let mut partitions = map_of(logs.into_iter().map(|log| (log.index, Ok(log))));
         if topic.needs_leaders() {
             let mut missing = Vec::from_iter(topic.indexes());
             missing.retain(|index| !partitions.contains_key(index));

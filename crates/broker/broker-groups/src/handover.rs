@@ -1,7 +1,7 @@
 //! Connects polls to the [`DeliveryTracker`] of their group, so that a partition has one reader at a time.
 
 use std::cell::OnceCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ pub(super) struct Ledger {
 struct View<'a> {
     coordinator: &'a Coordinator,
     group: &'a GroupName,
-    members: OnceCell<BTreeSet<InstanceId>>,
+    members: OnceCell<HashSet<InstanceId>>,
 }
 
 impl Ledgers {
@@ -161,7 +161,7 @@ impl GroupState for View<'_> {
                     let members = group.members.into_iter();
                     members.filter_map(|member| member.instance).collect()
                 }
-                _ => BTreeSet::new(),
+                _ => HashSet::new(),
             }
         });
         members.contains(consumer)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_api::error::Outage;
-use broker_api::{GroupDescription, GroupFilter, SilentCoordinator, name_matcher};
+use broker_api::{GroupDescription, GroupFilter, SilentCoordinator, map_of, name_matcher, sort_by};
 use broker_remote::{RpcError, unexpected_response};
 use futures_util::future::join_all;
 use model::NodeId;
@@ -90,7 +90,7 @@ impl Groups {
             }
         }
         groups.retain(matches);
-        groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        sort_by(&mut groups, |a, b| a.name.cmp(&b.name));
         self.add_offsets_and_lags(&mut groups).await;
         groups
     }
@@ -140,7 +140,7 @@ impl Groups {
         });
         let entry = |it: GroupDescription| (it.name.clone(), Source::Received(Box::new(it)));
         GroupIndex {
-            groups: groups.into_iter().map(entry).collect(),
+            groups: map_of(groups.into_iter().map(entry)),
             silent: Vec::from_iter(silent),
         }
     }

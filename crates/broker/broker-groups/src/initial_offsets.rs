@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, GroupError};
-use broker_api::{Start, is_unresolved};
+use broker_api::{Start, is_unresolved, map_of};
 use broker_partitions::topic::Topic;
 use groups::Request;
 use model::{Offset, PartitionId, PartitionIndex};
@@ -72,7 +72,7 @@ pub(super) fn with_empty_logs(
     partitions: &[PartitionIndex],
     found: Vec<(PartitionIndex, Offset)>,
 ) -> Positions {
-    let mut places: BTreeMap<PartitionIndex, Offset> = found.into_iter().collect();
+    let mut places = map_of(found);
     if topic.gains_partitions() {
         for index in partitions {
             places.entry(*index).or_default();

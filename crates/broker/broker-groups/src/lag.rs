@@ -1,6 +1,6 @@
 //! Computes the end offsets and lags of a group's partitions. Without a commit, the lag counts from the log start.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use broker_api::{GroupCommit, GroupDescription};
 use broker_partitions::topic::Topic;
@@ -31,7 +31,7 @@ impl Groups {
             topics.push(topic);
         }
         let measured = self.extents_of(topics).await;
-        let mut by_name = BTreeMap::<&TopicName, Vec<&TopicExtents>>::new();
+        let mut by_name = HashMap::<&TopicName, Vec<&TopicExtents>>::new();
         for extents in &measured {
             by_name
                 .entry(&extents.topic.name)
@@ -69,7 +69,7 @@ impl Groups {
         name: &TopicName,
         topics: &[&TopicExtents],
     ) -> (Vec<GroupCommit>, Vec<GroupCommit>) {
-        let (mut finished, mut committed) = (Vec::new(), BTreeSet::new());
+        let (mut finished, mut committed) = (Vec::new(), HashSet::new());
         let commits = std::mem::take(&mut group.commits);
         for mut commit in commits {
             let place = topics
@@ -95,7 +95,7 @@ impl Groups {
             }
         }
         // Skip the predecessors before the first one in which the group has a commit.
-        let first = committed.first().map_or(0, |(place, _)| *place);
+        let first = committed.iter().min().map_or(0, |(place, _)| *place);
         let uncommitted = topics
             .iter()
             .enumerate()

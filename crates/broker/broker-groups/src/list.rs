@@ -1,25 +1,23 @@
 //! Lists all groups by querying every coordinator node.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use broker_api::{GroupDescription, GroupList, SilentCoordinator};
+use broker_api::{GroupDescription, GroupList, SilentCoordinator, set_of, sort_by};
 use broker_remote::{no_leader, unexpected_response};
 use futures_util::future::join_all;
 use model::NodeId;
 
-use super::GROUPS;
-use super::Groups;
+use super::{GROUPS, Groups};
 use crate::rpc::{Request, Response};
 
 impl Groups {
     pub async fn all_groups(&self) -> GroupList {
-        let (elsewhere, mut silent) = self.groups_elsewhere().await;
+        let (mut groups, mut silent) = self.groups_elsewhere().await;
         let (mine, _) = self.local_groups(None, usize::MAX).await;
         silent.extend(self.late_coordinators());
-        let all = elsewhere.into_iter().chain(mine);
-        let all: BTreeMap<String, GroupDescription> =
-            all.map(|group| (group.name.clone(), group)).collect();
-        let mut groups: Vec<_> = all.into_values().collect();
+        groups.extend(mine);
+        // A group that has just moved may be listed twice. Its last description wins.
+        groups.reverse();
+        sort_by(&mut groups, |a, b| a.name.cmp(&b.name));
+        groups.dedup_by(|a, b| a.name == b.name);
         self.add_offsets_and_lags(&mut groups).await;
         GroupList { groups, silent }
     }
@@ -28,12 +26,15 @@ impl Groups {
     pub(super) fn other_coordinators(&self) -> (Vec<NodeId>, Option<SilentCoordinator>) {
         let catalog = self.node.cluster.catalog();
         let states = GROUPS.states(&catalog);
-        let leaders: BTreeSet<Option<NodeId>> = states.iter().map(|state| state.leader).collect();
-        let leaderless = leaders.contains(&None).then(|| SilentCoordinator {
-            node: None,
-            reason: no_leader().into_text(),
-        });
-        let others = leaders.into_iter().flatten();
+        let leaders = states.iter().map(|state| state.leader);
+        let leaderless = leaders
+            .clone()
+            .any(|it| it.is_none())
+            .then(|| SilentCoordinator {
+                node: None,
+                reason: no_leader().into_text(),
+            });
+        let others = set_of(leaders.flatten()).into_iter();
         let others = others.filter(|node| *node != self.node.cluster.me());
         (others.collect(), leaderless)
     }

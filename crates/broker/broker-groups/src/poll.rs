@@ -8,7 +8,6 @@ mod positions;
 mod wait;
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +15,7 @@ use std::time::Duration;
 use broker_api::error::{FetchError, GroupError};
 use broker_api::{
     Assignment, GroupPoll, GroupPolled, MemberOptions, Order, Polled, ReadAllowance, ReadMode,
-    Start, deadline,
+    Start, deadline, set_of,
 };
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
@@ -60,7 +59,7 @@ impl Coordinator {
         topic: TopicName,
         deadline: Instant,
     ) -> Result<Option<Arc<Membership>>, GroupError> {
-        let topics = BTreeSet::from([topic]);
+        let topics = set_of([topic]);
         let join = self.join_group(slot, topics, poll.session_timeout, false);
         // Even a poll without a wait must allow time to persist a new member.
         let until = deadline.max(Instant::now() + JOIN_WAIT_MIN);

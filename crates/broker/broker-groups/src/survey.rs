@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::Outage;
-use broker_api::{GroupDescription, name_matcher};
+use broker_api::{GroupDescription, name_matcher, sort_by};
 use broker_partitions::topic::Topic;
 use broker_remote::{RpcError, unexpected_response};
 use groups::GroupName;
@@ -144,7 +144,7 @@ impl Groups {
             })
         });
         let mut stalls = Vec::from_iter(stalls);
-        stalls.sort_by_key(|stall| std::cmp::Reverse(stall.age));
+        sort_by(&mut stalls, |a, b| b.age.cmp(&a.age));
         stalls.truncate(STALLS_PER_GROUP_MAX);
         stalls
     }

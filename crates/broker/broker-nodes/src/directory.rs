@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::{Corruption, Limit, OpenError, TopicError};
+use broker_api::map_of;
 use broker_partitions::node::Node;
 use broker_remote::Remote;
 use model::limits::TOPICS_AWAITED_MAX;
@@ -96,11 +97,8 @@ impl Directory {
     }
 
     pub fn names(&self) -> NodeNames {
-        let profiles = self.registered();
-        let names = profiles
-            .iter()
-            .filter_map(|it| Some((it.node, it.name.clone()?)));
-        NodeNames::new(self.node.catalog(), names.collect())
+        let names = names_in(&self.registered());
+        NodeNames::new(self.node.catalog(), names)
     }
 
     /// Changes this node's profile, and returns once the change is on disk.
@@ -168,10 +166,7 @@ impl Directory {
     fn update_names_in_messages(&self) {
         if self.node.options.names_nodes_in_messages {
             let profiles = self.profiles.lock();
-            let names = profiles
-                .values()
-                .filter_map(|it| Some((it.node, it.name.clone()?)));
-            messages::set_names(names.collect());
+            messages::set_names(names_in(profiles.values()));
         }
     }
 
@@ -190,6 +185,11 @@ impl Directory {
             );
         }
     }
+}
+
+fn names_in<'a>(profiles: impl IntoIterator<Item = &'a Arc<Profile>>) -> BTreeMap<NodeId, String> {
+    let profiles = profiles.into_iter();
+    map_of(profiles.filter_map(|it| Some((it.node, it.name.clone()?))))
 }
 
 /// Returns this node's profile at startup: the stored one, updated with the configured name and with the `awaited`

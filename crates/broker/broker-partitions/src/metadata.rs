@@ -29,8 +29,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use broker_api::TopicSettings;
 use broker_api::error::{OpenError, PublishError, StoreFailure, TopicError};
+use broker_api::{TopicSettings, map_of};
 use model::{
     BootId, ClusterId, Offset, PartitionId, PartitionIndex, StorageId, Timestamp, TopicId,
     TopicName,
@@ -172,7 +172,7 @@ impl Metadata {
         let mut query = connection.prepare(rows::SELECT_TOPICS)?;
         let topics = query.query_map([], rows::topic)?;
         let topics = topics.map(|topic| topic.map(|topic| (topic.id, topic)));
-        let mut topics: BTreeMap<TopicId, TopicRow> = topics.collect::<Result<_, _>>()?;
+        let mut topics = map_of(topics.collect::<Result<Vec<_>, _>>()?);
         let mut query = connection.prepare("SELECT topic, partition FROM held")?;
         for partition in query.query_map([], rows::partition)? {
             let partition = partition?;
@@ -316,7 +316,7 @@ impl Metadata {
         let lifetime = lifetime.optional()?;
         let mut query = connection.prepare("SELECT topic, partition, marks FROM ages")?;
         let logs = query.query_map([], |row| Ok((rows::partition(row)?, row.get(2)?)))?;
-        let logs = logs.collect::<Result<_, _>>()?;
+        let logs = map_of(logs.collect::<Result<Vec<_>, _>>()?);
         Ok(SavedAges { lifetime, logs })
     }
 

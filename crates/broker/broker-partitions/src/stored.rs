@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use broker_api::Delivered;
 use broker_api::error::OpenError;
+use broker_api::{Delivered, sort_by};
 use model::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, TopicName};
 use seglog::{ReadError, Store};
 use wire::{Batch, EpochStart};
@@ -37,7 +37,9 @@ pub fn stored_topics(data: &Path) -> Result<Vec<StoredTopic>, OpenError> {
     })?;
     let mut rows: Vec<TopicRow> = rows.into_values().collect();
     rows.retain(|row| !row.name.is_internal());
-    rows.sort_by(|a, b| (&a.name, a.created).cmp(&(&b.name, b.created)));
+    sort_by(&mut rows, |a, b| {
+        (&a.name, a.created).cmp(&(&b.name, b.created))
+    });
     Ok(rows.into_iter().map(StoredTopic).collect())
 }
 

@@ -5,7 +5,7 @@ use std::collections::btree_map::Entry;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use broker_api::Publisher;
+use broker_api::{Publisher, sort_by};
 use futures_util::future::join_all;
 use model::limits::{PUBLISHERS_PER_TOPIC_MAX, PUBLISHERS_REMEMBERED_MAX};
 use model::{Instant, NodeId, ProducerId, TopicId, TopicName};
@@ -173,7 +173,7 @@ fn merged(publishers: impl Iterator<Item = Publisher>) -> Vec<Publisher> {
         }
     }
     let mut all: Vec<Publisher> = by_client.into_values().collect();
-    all.sort_by_key(|publisher| publisher.silent);
+    sort_by(&mut all, |a, b| a.silent.cmp(&b.silent));
     all
 }
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 use broker_api::error::{FetchError, GroupError, Outage};
 use broker_api::{
     MultiCursor, MultiPoll, MultiPolled, MultiStart, Order, ReadMode, ReadRequest, Start,
-    TopicRecords, TopicSet, UNRESOLVED_START, deadline,
+    TopicRecords, TopicSet, UNRESOLVED_START, deadline, map_of,
 };
 use broker_partitions::topic::Topic;
 use broker_topics::matching::{MayRead, check_followed};
@@ -125,7 +125,7 @@ impl ReadService {
         let keys = cursor.topics.keys();
         let topics = keys.filter_map(|key| self.topics.by_prefix(*key));
         let readable = topics.filter(|it| may_read(&it.name));
-        let mut ids: BTreeMap<_, _> = readable.map(|it| (it.name.clone(), it.id)).collect();
+        let mut ids = map_of(readable.map(|it| (it.name.clone(), it.id)));
         ids.extend(found.iter().map(|it| (it.name.clone(), it.id)));
         ids
     }

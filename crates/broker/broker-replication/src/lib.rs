@@ -8,7 +8,7 @@ pub(crate) mod repair;
 pub mod rpc;
 pub(crate) mod serve;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ pub struct Replication {
     watchdog: Arc<Watchdog>,
     followers: Followers,
     /// The time of each partition's last failed repair. The lock also serializes repairs.
-    repairs: tokio::sync::Mutex<BTreeMap<PartitionId, Instant>>,
+    repairs: tokio::sync::Mutex<HashMap<PartitionId, Instant>>,
 }
 
 impl Replication {

@@ -1,7 +1,7 @@
 //! The state of a log of scheduled messages: where each waiting message is stored, by time and by id. It holds no
 //! message and does no I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 use model::{Offset, Timestamp, TopicId, TopicName};
@@ -235,7 +235,7 @@ impl TopicIndex {
         }
         // Test first: a cancellation never touches the release, and must not cost a pass over it.
         if messages.iter().any(|it| self.is_released(it.position)) {
-            let removed: BTreeSet<Position> = messages.iter().map(|it| it.position).collect();
+            let removed: HashSet<Position> = messages.iter().map(|it| it.position).collect();
             self.release.take_if(|(release, _)| {
                 release.positions.retain(|it| !removed.contains(it));
                 release.positions.is_empty()

@@ -1,8 +1,8 @@
 //! Finds the partitions that due messages go to.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use broker_api::ScheduledMessage;
+use broker_api::{ScheduledMessage, set_of};
 use broker_partitions::topic::Topic;
 use model::PartitionIndex;
 use wire::partition_for_key;
@@ -15,8 +15,7 @@ pub(super) fn by_partition(
     topic: &Topic,
     messages: Vec<StoredMessage>,
 ) -> BTreeMap<Option<PartitionIndex>, Vec<StoredMessage>> {
-    let named = messages.iter().filter_map(|it| chosen(topic, &it.message));
-    let named: BTreeSet<PartitionIndex> = named.collect();
+    let named = set_of(messages.iter().filter_map(|it| chosen(topic, &it.message)));
     let mut publishes: BTreeMap<_, Vec<StoredMessage>> = BTreeMap::new();
     for stored in messages {
         let partition = (!named.is_empty()).then(|| partition_of(topic, &stored.message));

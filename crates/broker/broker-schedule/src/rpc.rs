@@ -45,7 +45,7 @@ pub struct Target {
 }
 
 /// A message's place in the delivery order of its log.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
     pub deliver_at: Timestamp,
     /// Counts the log's messages in order of arrival.

@@ -1,12 +1,12 @@
 //! Finds out which messages of an unfinished release have reached their topic. Unlike the topic's memory of ids, this
 //! works after any length of time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{ID_HEADER, Positions, ReadMode, ReadRequest, Start};
+use broker_api::{ID_HEADER, Positions, ReadMode, ReadRequest, Start, set_of};
 use broker_partitions::topic::Topic;
 use model::{Offset, PartitionIndex, Record};
 use wire::cursor::Cursor;
@@ -27,11 +27,10 @@ impl Scheduler {
         messages: &[StoredMessage],
     ) -> Result<TopicEnds, FetchError> {
         let place = |it: &StoredMessage| partition_of(topic, &it.message);
-        let partitions: BTreeSet<PartitionIndex> = match topic.places_keys() {
-            true => messages.iter().map(place).collect(),
+        let partitions = match topic.places_keys() {
+            true => Vec::from_iter(set_of(messages.iter().map(place))),
             false => topic.indexes().collect(),
         };
-        let partitions = Vec::from_iter(partitions);
         let offsets = self.read.all_positions(topic, &partitions, &Start::Latest);
         Ok(TopicEnds {
             topic: topic.id,
@@ -46,12 +45,12 @@ impl Scheduler {
         since: &TopicEnds,
         messages: &mut Vec<StoredMessage>,
     ) -> Result<Vec<StoredMessage>, FetchError> {
-        let mut by_id: BTreeMap<&[u8], Vec<&StoredMessage>> = BTreeMap::new();
+        let mut by_id: HashMap<&[u8], Vec<&StoredMessage>> = HashMap::new();
         for stored in messages.iter() {
             let id = stored.message.id.as_bytes();
             by_id.entry(id).or_default().push(stored);
         }
-        let mut delivered = BTreeSet::new();
+        let mut delivered = HashSet::new();
         let mut note = |record: &Record| {
             let id = record
                 .headers

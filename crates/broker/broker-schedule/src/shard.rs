@@ -3,15 +3,14 @@
 //! A write updates the index at once, under the lock that orders the log, and then waits for its commit. So concurrent
 //! requests share a sync. If a commit fails, the index is ahead of the log: the shard is stopped and loaded again.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::ScheduledMessage;
 use broker_api::error::{Outage, PublishError, ScheduleError};
 use broker_coordinator::{Coordinator, PendingAppend, Replayed};
-use broker_partitions::replica::Replica;
-use broker_partitions::replica::deposed;
+use broker_partitions::replica::{Replica, deposed};
 use broker_partitions::revision::Revision;
 use model::{Offset, Record, Timestamp, TopicId};
 use parking_lot::Mutex;
@@ -144,7 +143,7 @@ impl Shard {
     ) -> Result<ScheduleResponse, ScheduleError> {
         let bytes = messages.iter().map(ScheduledMessage::size).sum();
         let memory = Arc::new(self.log.node.budget.reserve_local(bytes).await?);
-        let mut known = BTreeMap::new();
+        let mut known = HashMap::new();
         let (originals, end) = loop {
             let unread = |index: &Index| -> Vec<Offset> {
                 let ids = messages.iter().map(|message| message.id.as_str());
@@ -358,13 +357,13 @@ impl Coordinator for Shard {
 /// `known` must cover all waiting messages that may have one of the ids.
 fn new_entries(
     index: &Index,
-    known: &BTreeMap<Offset, Fingerprint>,
+    known: &HashMap<Offset, Fingerprint>,
     target: &Target,
     messages: &[ScheduledMessage],
     is_transfer: bool,
 ) -> Result<(Vec<Option<Timestamp>>, Vec<Entry>), ScheduleError> {
     let (mut originals, mut entries) = (Vec::with_capacity(messages.len()), Vec::new());
-    let mut added: BTreeMap<&str, &ScheduledMessage> = BTreeMap::new();
+    let mut added: HashMap<&str, &ScheduledMessage> = HashMap::new();
     for message in messages {
         let waiting = index.offsets_of(target.id, &message.id);
         let waiting = waiting.filter_map(|offset| known.get(&offset));

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use broker_api::{map_of, sort_by};
 use model::{NodeId, Offset, PartitionIndex, Timestamp, TopicId};
 use parking_lot::Mutex;
 
@@ -53,7 +54,7 @@ impl LastKnown {
         }
         // Free a quarter at once, so that the cost of sorting is amortized.
         let mut oldest: Vec<_> = views.iter().map(|(key, it)| (it.heard, *key)).collect();
-        oldest.sort_unstable();
+        sort_by(&mut oldest, Ord::cmp);
         for (_, key) in oldest {
             if *weight <= WEIGHT_MAX / 4 * 3 {
                 break;
@@ -66,10 +67,10 @@ impl LastKnown {
 impl ReplicaView {
     /// Creates a view from a node's full report.
     pub fn reported(mut logs: Vec<LogExtent>, heard: Timestamp) -> Self {
-        logs.sort_unstable_by_key(|log| log.index);
+        sort_by(&mut logs, |a, b| a.index.cmp(&b.index));
         Self {
             heard,
-            ends: logs.iter().map(|log| (log.index, log.extent.end)).collect(),
+            ends: map_of(logs.iter().map(|log| (log.index, log.extent.end))),
             is_complete: true,
             logs,
         }

@@ -1,12 +1,13 @@
 //! Finds the topics that names and patterns select, and tells new topics from those that a reader could have known.
 
-use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, GroupError, Limit, TopicError};
-use broker_api::{FOLLOWED_PARTITIONS_MAX, FOLLOWED_TOPICS_MAX, IdPrefix, Origin, TopicSet};
+use broker_api::{
+    FOLLOWED_PARTITIONS_MAX, FOLLOWED_TOPICS_MAX, IdPrefix, Origin, TopicSet, map_of,
+};
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
 use model::{Timestamp, TopicName};
@@ -120,8 +121,7 @@ impl Topics {
     fn matching(&self, set: &TopicSet, may_read: MayRead<'_>) -> Vec<Arc<Topic>> {
         let maps = self.maps.read();
         let named = set.names().iter();
-        let named = named.filter_map(|name| maps.by_name.get_key_value(name));
-        let mut found: BTreeMap<_, _> = named.collect();
+        let mut found = map_of(named.filter_map(|name| maps.by_name.get_key_value(name)));
         for pattern in set.patterns() {
             let prefix = pattern.as_str().split('*').next().unwrap_or_default();
             // Some prefixes, such as ".", are not valid names.

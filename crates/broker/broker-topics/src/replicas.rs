@@ -1,6 +1,5 @@
 //! Creates and opens the local replicas of a topic.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -231,7 +230,7 @@ impl OpenPlan {
         store: &dyn Store,
         metadata: &Metadata,
         prefill: Option<Prefill>,
-    ) -> Result<BTreeMap<PartitionIndex, RecoveredState>, ReplicaOpenError> {
+    ) -> Result<Vec<(PartitionIndex, RecoveredState)>, ReplicaOpenError> {
         let noted = |error| ReplicaOpenError::from(MetadataError::from(error));
         if self.is_configured {
             metadata

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_api::TopicSubscribers;
+use broker_api::{TopicSubscribers, map_of, set_of};
 use broker_partitions::topic::Topic;
 use model::{NodeId, PartitionIndex, TopicName};
 
@@ -24,9 +24,7 @@ impl Gossip {
 
     pub fn subscribers(&self) -> Vec<TopicSubscribers> {
         let topics = self.topics.all().into_iter();
-        let mut all: BTreeMap<TopicName, BTreeMap<NodeId, Reason>> = topics
-            .map(|topic| (topic.name.clone(), BTreeMap::new()))
-            .collect();
+        let mut all = map_of(topics.map(|topic| (topic.name.clone(), BTreeMap::new())));
         for (node, topic, why) in self.all_subscriptions() {
             let listed = all.entry(topic).or_default().entry(node).or_insert(why);
             if why == Reason::Explicit {
@@ -48,12 +46,8 @@ impl Gossip {
     }
 
     fn own_subscriptions(&self) -> BTreeMap<TopicName, Reason> {
-        let gossiped = self
-            .subscribed()
-            .filter(|(topic, _)| !topic.is_superseded());
-        let mut topics: BTreeMap<_, _> = gossiped
-            .map(|(topic, why)| (topic.name.clone(), why))
-            .collect();
+        let gossiped = self.subscribed().filter(|(it, _)| !it.is_superseded());
+        let mut topics = map_of(gossiped.map(|(topic, why)| (topic.name.clone(), why)));
         let own = self.directory.own();
         let explicit = own
             .subscriptions
@@ -103,10 +97,7 @@ impl Gossip {
             return self.topics.assigned_replicas(topic);
         }
         let agreed = topic.agreed();
-        let replicas = agreed
-            .partitions
-            .iter()
-            .flat_map(|it| it.replicas.iter().copied());
-        replicas.collect::<BTreeSet<_>>().into_iter().collect()
+        let replicas = agreed.partitions.iter().flat_map(|it| &it.replicas);
+        Vec::from_iter(set_of(replicas.copied()))
     }
 }

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use broker_api::map_of;
 use bytes::{BufMut, Bytes, BytesMut};
 use model::TopicId;
 
@@ -50,8 +51,8 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Subscriptions> {
         };
         Some((TopicId::from_bytes(id.try_into().ok()?), why))
     };
-    let entries: Option<Subscriptions> = entries.iter().map(entry).collect();
-    entries.filter(|_| rest.is_empty())
+    let entries: Vec<_> = entries.iter().map(entry).collect::<Option<_>>()?;
+    rest.is_empty().then(|| map_of(entries))
 }
 
 /// Decodes a record and encodes it again, for fuzzing.

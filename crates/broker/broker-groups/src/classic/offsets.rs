@@ -1,9 +1,11 @@
 //! Commits, fetches and deletes offsets for classic members, on the group's coordinator.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use broker_api::error::{FetchError, GroupError, Outage};
-use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
+use broker_api::{
+    ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet, map_of, set_of,
+};
 use broker_topics::chain::Chain;
 use groups::{
     Commit, CommitRequest, Error, FetchCommits, GroupName, GroupReply, MemberFence,
@@ -83,10 +85,9 @@ impl Groups {
             Some(partitions) => partitions.0,
             None => {
                 let commits = coordinator.commits(group, None);
-                let ids: BTreeSet<_> = commits.keys().map(|id| id.topic).collect();
+                let ids = set_of(commits.keys().map(|id| id.topic));
                 let topics = ids.into_iter().filter_map(|id| self.topics.by_id(id));
-                let names = topics.map(|topic| (topic.name.clone(), BTreeMap::new()));
-                names.collect()
+                map_of(topics.map(|topic| (topic.name.clone(), BTreeMap::new())))
             }
         };
         let (catalog, mut offsets) = (self.node.catalog(), PartitionMap::default());
@@ -134,7 +135,7 @@ impl Groups {
             return Err(Error::GroupNotEmpty.into());
         }
         let subscribed = described.members.iter().flat_map(|it| &it.topics);
-        let subscribed: BTreeSet<&TopicName> = subscribed.collect();
+        let subscribed: HashSet<&TopicName> = subscribed.collect();
         let (mut changes, mut failures) = (Changes::new(), Failures::default());
         for (name, indexes) in &partitions.0 {
             let chain = self.chain_named(name);
@@ -240,7 +241,7 @@ impl Groups {
 }
 
 impl CommitPlan {
-    fn note_refused(&mut self, refused: &BTreeMap<PartitionId, Error>) {
+    fn note_refused(&mut self, refused: &HashMap<PartitionId, Error>) {
         for (chain, committed) in &mut self.chains {
             committed.retain(|index, id| {
                 let Some(error) = refused.get(id) else {
@@ -278,7 +279,7 @@ impl Coordinator {
         group: &GroupName,
         fence: Option<MemberFence>,
         offsets: Vec<(PartitionId, Commit)>,
-    ) -> Result<BTreeMap<PartitionId, Error>, ClassicError> {
+    ) -> Result<HashMap<PartitionId, Error>, ClassicError> {
         let (group, count) = (group.clone(), offsets.len());
         let request = Request::Commit(CommitRequest {
             group,
@@ -308,8 +309,7 @@ impl Coordinator {
         let GroupReply::Commits(stored) = self.ask_now(Request::FetchCommits(fetch))? else {
             return Err(unexpected_answer());
         };
-        let stored = stored.into_iter().filter_map(|(id, it)| Some((id, it?)));
-        let mut commits: Commits = stored.collect();
+        let mut commits = map_of(stored.into_iter().filter_map(|(id, it)| Some((id, it?))));
         for (id, offset) in gossiped {
             if commits.get(&id).is_none_or(|known| known.offset < offset) {
                 commits.insert(id, commit_at(offset));

@@ -1,6 +1,6 @@
 //! The rules that explain why a group does not advance. Each yields at most one finding, which names the first case.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use broker_api::{Finding, GroupCommit, GroupDescription, GroupMember};
@@ -27,7 +27,7 @@ pub(super) struct LaggingPartition<'a> {
     pub(super) is_gossip: bool,
 }
 
-type Owners<'a> = BTreeMap<(&'a TopicName, PartitionIndex), &'a GroupMember>;
+type Owners<'a> = HashMap<(&'a TopicName, PartitionIndex), &'a GroupMember>;
 
 impl<'a> Evidence<'a> {
     /// Returns the findings, most important first.
@@ -58,7 +58,7 @@ impl<'a> Evidence<'a> {
 
     /// Keeps the stalls whose record is part of a reported lag.
     fn drop_unmatched_stalls(&mut self) {
-        let mut first = BTreeMap::new();
+        let mut first = HashMap::new();
         for LaggingPartition { position: it, .. } in &self.lagging {
             let offset = first.entry((&it.topic, it.partition)).or_insert(it.offset);
             *offset = it.offset.min(*offset);
@@ -96,8 +96,8 @@ impl<'a> Evidence<'a> {
     }
 
     fn no_members(&self) -> Option<Finding> {
-        let topics = BTreeSet::from_iter(self.lagging.iter().map(|it| &it.position.topic));
-        let (topic, more) = (topics.first()?, others(topics.len() - 1, "topic"));
+        let topics = HashSet::<_>::from_iter(self.lagging.iter().map(|it| &it.position.topic));
+        let (topic, more) = (topics.iter().min()?, others(topics.len() - 1, "topic"));
         Some(Finding {
             reason: "no_members",
             message: format!(
@@ -116,10 +116,10 @@ impl<'a> Evidence<'a> {
             let owner = owners.get(&(&stall.topic, stall.partition));
             stall.is_awaited && owner.is_some_and(|owner| name(owner) != stall.consumer)
         });
-        let awaited = BTreeSet::from_iter(awaited.map(|it| (&it.topic, it.partition)));
+        let awaited = HashSet::<_>::from_iter(awaited.map(|it| (&it.topic, it.partition)));
         let overdue = self.lagging.iter();
         let overdue = overdue.filter(|it| it.oldest.is_some_and(|time| time <= long_ago));
-        let mut silent = BTreeMap::new();
+        let mut silent = HashMap::new();
         for LaggingPartition { position, .. } in overdue {
             let key = (&position.topic, position.partition);
             if let Some(owner) = owners.get(&key).filter(|_| !awaited.contains(&key))
@@ -128,7 +128,7 @@ impl<'a> Evidence<'a> {
                 silent.entry(name(owner)).or_insert((position, heard));
             }
         }
-        let (consumer, (position, heard)) = silent.first_key_value()?;
+        let (consumer, (position, heard)) = silent.iter().min_by_key(|(name, _)| **name)?;
         let silence = self.now.as_millis().abs_diff(heard.as_millis());
         Some(Finding {
             reason: "member_silent",
@@ -212,7 +212,7 @@ impl<'a> Evidence<'a> {
     fn waiting_for_predecessor(&self) -> Option<Finding> {
         let (earlier, current): (Vec<_>, Vec<_>) =
             self.lagging.iter().partition(|it| it.is_predecessor);
-        let waiting = BTreeSet::from_iter(current.iter().map(|it| &it.position.topic));
+        let waiting = HashSet::<_>::from_iter(current.iter().map(|it| &it.position.topic));
         let earlier = earlier.iter().map(|it| it.position);
         let mut blocking = earlier.filter(|it| waiting.contains(&it.topic));
         let (place, more) = (place(blocking.next()?), blocking.count());
@@ -230,10 +230,10 @@ impl<'a> Evidence<'a> {
 
     fn unassigned(&self) -> Option<Finding> {
         let held = self.group.members.iter().flat_map(|it| &it.partitions);
-        let read = BTreeSet::from_iter(held.map(|(topic, _)| topic));
+        let read = HashSet::<_>::from_iter(held.map(|(topic, _)| topic));
         let lagging = self.lagging.iter().map(|it| &it.position.topic);
-        let topics = BTreeSet::from_iter(lagging.filter(|topic| !read.contains(topic)));
-        let topic = topics.first().filter(|_| self.is_stable())?;
+        let topics = HashSet::<_>::from_iter(lagging.filter(|topic| !read.contains(topic)));
+        let topic = topics.iter().min().filter(|_| self.is_stable())?;
         Some(Finding {
             reason: "unassigned",
             message: format!(

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 
+use broker_api::map_of;
 use bytes::{Buf as _, BufMut, Bytes, BytesMut};
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
 
@@ -49,8 +50,8 @@ pub(super) fn decode(bytes: &[u8]) -> Option<BTreeMap<PartitionId, GroupOffset>>
         };
         Some((log, GroupOffset { resets, offset }))
     };
-    let logs = entries.iter().map(entry).collect::<Option<_>>();
-    logs.filter(|_| rest.is_empty())
+    let logs: Vec<_> = entries.iter().map(entry).collect::<Option<_>>()?;
+    rest.is_empty().then(|| map_of(logs))
 }
 
 /// Decodes offsets or a queue's definition, and encodes the result. For fuzzing.

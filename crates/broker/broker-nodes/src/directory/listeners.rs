@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_api::map_of;
 use broker_partitions::revision::RevisionWatcher;
 use broker_remote::version::VERSION_OF_KAFKA;
 use futures_util::{StreamExt as _, stream};
@@ -15,8 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::Directory;
-use super::rpc;
+use super::{Directory, rpc};
 
 /// Interval between checks for restarted nodes, and between retries of failed calls.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -47,7 +47,7 @@ impl Directory {
         let own = self.own_listeners().map(|it| (self.node.id(), of(&it)));
         let others = self.listeners.others.lock();
         let others = others.iter().map(|(node, (_, it))| (*node, of(it)));
-        others.chain(own).collect()
+        map_of(others.chain(own))
     }
 
     pub async fn fetch_listeners(self: Arc<Self>, mut stopped: RevisionWatcher) {

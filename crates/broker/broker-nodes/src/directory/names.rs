@@ -1,9 +1,10 @@
 //! Finds nodes by id or name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use broker_api::error::{NodeError, NodeNameError};
+use broker_api::map_of;
 use catalog::Catalog;
 use model::NodeId;
 
@@ -44,7 +45,7 @@ impl NodeNames {
 
     /// Returns the names that can be shown instead of ids: unique names that do not parse as another node's id.
     pub fn unambiguous(&self) -> BTreeMap<NodeId, String> {
-        let mut uses = BTreeMap::<&str, usize>::new();
+        let mut uses = HashMap::<&str, usize>::new();
         for name in self.names.values() {
             *uses.entry(name).or_default() += 1;
         }
@@ -56,7 +57,7 @@ impl NodeNames {
         let names = names.filter(|(node, name)| {
             uses.get(name.as_str()) == Some(&1) && !is_other_id(**node, name)
         });
-        names.map(|(node, name)| (*node, name.clone())).collect()
+        map_of(names.map(|(node, name)| (*node, name.clone())))
     }
 
     /// Returns the node with this id or name. An id takes precedence over a name, and an exact name over one that differs in

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use broker_api::{map_of, set_of};
 use broker_remote::codec::{Reader, Rpc, Writer};
 use model::{NodeId, TopicId, TopicName};
 use wire::codec::{Coded, DecodeError};
@@ -75,8 +76,8 @@ impl Coded<Rpc> for Profile {
             node,
             version,
             name,
-            subscriptions: subscriptions.into_iter().collect(),
-            pending: pending.into_iter().collect(),
+            subscriptions: map_of(subscriptions),
+            pending: set_of(pending),
         })
     }
 }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_api::sort_by;
 use broker_partitions::revision::RevisionWatcher;
 use broker_remote::version::VERSION_OF_CLOCKS;
 use futures_util::future::join_all;
@@ -17,8 +18,7 @@ use tokio::time::sleep;
 use self::jumps::JumpFilter;
 pub(crate) use self::votes::TimeBounds;
 use self::votes::{ClockVotes, millis};
-use super::Watchdog;
-use super::rpc;
+use super::{Watchdog, rpc};
 
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
 /// The comparison interval during the first [`STARTUP_PERIOD`] after startup, until all live nodes have responded.
@@ -138,7 +138,8 @@ impl Watchdog {
     pub fn sample_clock(&self) {
         // Take the next nodes in id order, wrapping around, so that each node queries a different set.
         let mut asked = self.node.others();
-        asked.sort_by_key(|id| *id < self.node.id());
+        let me = self.node.id();
+        sort_by(&mut asked, |a, b| (*a < me).cmp(&(*b < me)));
         asked.truncate(QUERIED_NODES_MAX);
         let mut known = self.clocks.known.lock();
         known.votes.keep(&asked);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use broker_api::sort_by;
 use bytes::{Buf, BufMut};
 use model::{NodeId, Offset};
 
@@ -92,7 +93,7 @@ impl AgeMarks {
             end: mark.end.min(end),
             ..mark
         }));
-        all.sort_by_key(|mark| (mark.at, std::cmp::Reverse(mark.end)));
+        sort_by(&mut all, |a, b| a.at.cmp(&b.at).then(b.end.cmp(&a.end)));
         let mut reached = Offset::ZERO;
         all.retain(|mark| {
             let is_further = mark.end > reached;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use broker_api::map_of;
 use model::{Offset, PartitionId};
 use rusqlite::params;
 
@@ -16,7 +17,7 @@ impl Metadata {
             let start = Offset::from_wire(row.get(2)?).unwrap_or_default();
             Ok((rows::partition(row)?, start))
         })?;
-        windows.collect()
+        windows.collect::<Result<Vec<_>, _>>().map(map_of)
     }
 
     pub fn save_id_windows(&self, windows: &[(PartitionId, Offset)]) -> rusqlite::Result<()> {

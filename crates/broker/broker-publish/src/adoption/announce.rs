@@ -1,6 +1,6 @@
 //! Announces provisional topics to all reachable nodes, so that they replicate and serve them too.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use broker_api::error::TopicError;
@@ -12,10 +12,9 @@ use futures_util::future::join_all;
 use model::{NodeId, TopicId, TopicName};
 use tokio::time::sleep;
 
-use super::rpc;
-use super::{Adoption, RETRY_INTERVAL};
+use super::{Adoption, RETRY_INTERVAL, rpc};
 
-type Announcements = BTreeSet<(NodeId, TopicId)>;
+type Announcements = HashSet<(NodeId, TopicId)>;
 
 impl Adoption {
     /// Announces each provisional topic once to each node, until shutdown.

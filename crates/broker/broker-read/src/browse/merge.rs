@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{Browse, Browsed, BrowsedRecord, Gap, GapReason, Unavailable};
+use broker_api::{Browse, Browsed, BrowsedRecord, Gap, GapReason, Unavailable, set_of};
 use broker_partitions::topic::Topic;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -143,7 +143,7 @@ impl<'a> Merge<'a> {
     fn new(lanes: &'a mut [Lane]) -> Self {
         let unread = lanes.iter().enumerate().filter(|(_, it)| it.has_unread());
         Self {
-            order: unread.map(|(slot, lane)| (lane.rank(), slot)).collect(),
+            order: set_of(unread.map(|(slot, lane)| (lane.rank(), slot))),
             lanes,
             bytes: 0,
         }

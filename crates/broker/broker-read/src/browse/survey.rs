@@ -5,13 +5,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use broker_api::error::Outage;
-use broker_api::{Browse, Unavailable};
+use broker_api::{Browse, Unavailable, sort_by};
 use broker_partitions::topic::Topic;
 use model::{Offset, PartitionIndex};
 
 use super::selected;
-use crate::ReadService;
-use crate::rpc;
+use crate::{ReadService, rpc};
 
 /// An origin log that has not reached this node is in neither list.
 #[derive(Debug, Default)]
@@ -51,7 +50,7 @@ impl ReadService {
                 let end = end.min(limit.unwrap_or(Offset::MAX));
                 let holes = replica.origin.skipped.ranges().into_iter();
                 let mut holes: Vec<_> = holes.map(|(from, to)| from..to).collect();
-                holes.sort_unstable_by_key(|hole| hole.start);
+                sort_by(&mut holes, |a, b| a.start.cmp(&b.start));
                 survey.logs.insert(index, LogBounds { start, end, holes });
             } else if topic.needs_leaders() {
                 remote.insert(index);

@@ -4,16 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use broker_api::ReadMode;
 use broker_api::error::{FetchError, Outage};
+use broker_api::{ReadMode, map_of};
 use broker_partitions::topic::Topic;
 use broker_topics::chain::ChainLog;
 use futures_util::{StreamExt as _, stream};
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
 
-use crate::ReadService;
-use crate::rpc;
 use crate::stored::unanswered;
+use crate::{ReadService, rpc};
 
 /// The number of links for which a request calls other nodes at once.
 const CALLS_AT_ONCE_MAX: usize = 64;
@@ -101,7 +100,7 @@ impl ReadService {
             };
             (topic.partition_id(index), offsets)
         });
-        Bounds(found.collect())
+        Bounds(map_of(found))
     }
 
     /// Subscribes this node to the gossip links among these logs, each with the position of its reader.

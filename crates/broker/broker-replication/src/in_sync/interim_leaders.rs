@@ -1,14 +1,15 @@
 //! Chooses interim leaders, spreading the partitions of an unavailable preferred leader over their in-sync replicas.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
+use broker_api::sort_by;
 use catalog::{Catalog, Node, NodeState, PartitionState};
 use model::{NodeId, PartitionId, TopicId};
 
 /// Each partition's rank among its topic's partitions with the same preferred leader. Computed lazily, and valid for
 /// one catalog.
 #[derive(Debug, Default)]
-pub(super) struct InterimLeaders(BTreeMap<TopicId, Vec<usize>>);
+pub(super) struct InterimLeaders(HashMap<TopicId, Vec<usize>>);
 
 impl InterimLeaders {
     /// Chooses a partition's leader among the in-sync replicas other than `except`. The preferred leader wins.
@@ -36,7 +37,7 @@ impl InterimLeaders {
         if in_sync.iter().any(|node| node.state == NodeState::Active) {
             in_sync.retain(|node| node.state == NodeState::Active);
         }
-        in_sync.sort_unstable_by_key(|node| node.id);
+        sort_by(&mut in_sync, |a, b| a.id.cmp(&b.id));
         let place = self.place(catalog, partition);
         let chosen = place.checked_rem(in_sync.len())?;
         in_sync.get(chosen).map(|node| node.id)
@@ -45,7 +46,7 @@ impl InterimLeaders {
     fn place(&mut self, catalog: &Catalog, partition: PartitionId) -> usize {
         let places = self.0.entry(partition.topic).or_insert_with(|| {
             let topic = catalog.topic_by_id(partition.topic);
-            let mut counts: BTreeMap<Option<NodeId>, usize> = BTreeMap::new();
+            let mut counts: HashMap<Option<NodeId>, usize> = HashMap::new();
             let states = topic.iter().flat_map(|topic| &topic.partitions);
             let places = states.map(|state| {
                 let count = counts.entry(state.preferred_leader()).or_default();

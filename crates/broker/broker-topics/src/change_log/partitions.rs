@@ -1,6 +1,6 @@
 //! Groups partition changes by kind and nodes, so that thousands of changes produce one log line.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use catalog::{Catalog, PartitionState, Topic};
 use model::{NodeId, TopicName};
@@ -48,7 +48,7 @@ enum Change {
 struct Affected {
     count: usize,
     /// The first few partitions, sorted by name with internal topics last.
-    named: BTreeSet<(bool, TopicName, usize)>,
+    named: Vec<(bool, TopicName, usize)>,
 }
 
 impl<'a> PartitionChanges<'a> {
@@ -134,10 +134,10 @@ impl Change {
 impl Affected {
     fn add(&mut self, topic: &TopicName, index: usize) {
         self.count += 1;
-        self.named
-            .insert((topic.is_internal(), topic.clone(), index));
-        if self.named.len() > NAMED_MAX {
-            self.named.pop_last();
+        let entry = (topic.is_internal(), topic.clone(), index);
+        if let Err(at) = self.named.binary_search(&entry) {
+            self.named.insert(at, entry);
+            self.named.truncate(NAMED_MAX);
         }
     }
 

@@ -3,7 +3,7 @@
 //! A replica moves in two steps: the new node is added, and the old one is removed once the new one is in sync. So the
 //! number of replicas never drops during a move.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use catalog::{Catalog, Node, NodeState, PartitionChange, PartitionState};
@@ -54,8 +54,7 @@ pub(super) fn next_changes(catalog: &Catalog, default_copies: usize) -> Vec<Part
             .map(|(id, state)| (*id, state.replicas.clone()))
             .collect();
         let moves = plan(&present, copies, &members).into_iter();
-        let mut moves: BTreeMap<PartitionId, Vec<NodeId>> =
-            moves.map(|it| (it.partition, it.replicas)).collect();
+        let mut moves: HashMap<_, _> = moves.map(|it| (it.partition, it.replicas)).collect();
         let mut moving = partitions
             .iter()
             .filter(|(_, state)| state.replicas.len() > copies)

@@ -7,7 +7,7 @@
 mod offset_map;
 mod survivors;
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +37,7 @@ struct CompactionState {
 impl Retention {
     pub async fn compact_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut ticks = every(self.node.options.retention_interval);
-        let mut state = BTreeMap::new();
+        let mut state = HashMap::new();
         while stopped.unless_changed(ticks.tick()).await.is_some() {
             tokio::select! {
                 biased;
@@ -47,7 +47,7 @@ impl Retention {
         }
     }
 
-    async fn compact_all(&self, state: &mut BTreeMap<PartitionId, CompactionState>) {
+    async fn compact_all(&self, state: &mut HashMap<PartitionId, CompactionState>) {
         let catalog = self.node.catalog();
         let mut topics = self.topics.with_internal();
         topics.retain(|topic| catalog.is_compacted(topic.id) && !topic.is_deleted());

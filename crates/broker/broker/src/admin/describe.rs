@@ -1,6 +1,6 @@
 //! Describes topics: the offset range of each partition, and the state of its replicas.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use broker_api::error::TopicError;
@@ -143,7 +143,7 @@ impl Admin {
         let replicated = replicated.map(|partition| partition.index);
         let (local, elsewhere): (Vec<_>, Vec<_>) =
             replicated.partition(|index| topic.led(*index).is_some());
-        let mut lags: BTreeMap<_, _> = self.local_lags(topic, local).into_iter().collect();
+        let mut lags: HashMap<_, _> = self.local_lags(topic, local).into_iter().collect();
         if !elsewhere.is_empty() {
             lags.extend(super::rpc::lags(&self.remote, topic.id, elsewhere).await);
         }

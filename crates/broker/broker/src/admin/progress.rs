@@ -3,12 +3,12 @@
 //! Every node that should hold the topic is asked for its replicas. A node that does not respond is judged by its last
 //! known end offsets: from an earlier report, from gossip, or from its leaders.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{Outage, TopicError};
-use broker_api::{LogProgress, NodeProgress, ReplicaRole, TopicProgress};
+use broker_api::{LogProgress, NodeProgress, ReplicaRole, TopicProgress, set_of};
 use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::{GossipTopic, Topic};
 use broker_topics::last_known::ReplicaView;
@@ -30,7 +30,7 @@ struct Survey {
     reachable: BTreeSet<NodeId>,
     views: BTreeMap<NodeId, ReplicaView>,
     /// The end offsets of followers according to their leaders, and the times of their last fetches.
-    followers: BTreeMap<(NodeId, PartitionIndex), (Offset, Timestamp)>,
+    followers: HashMap<(NodeId, PartitionIndex), (Offset, Timestamp)>,
 }
 
 /// The logs of a topic with their writers, and the logs that each node should hold.
@@ -131,7 +131,7 @@ impl Admin {
         let catalog = self.node.catalog();
         let logs = survey.views.values().flat_map(ReplicaView::logs);
         let logs = logs.filter(|log| log.extent.end > Offset::ZERO);
-        let logs: BTreeSet<PartitionIndex> = logs.map(|log| log.index).collect();
+        let logs = set_of(logs.map(|log| log.index));
         let mut layout = Layout::default();
         for log in &logs {
             let writer = origin_of(&catalog, *log);
@@ -210,12 +210,8 @@ impl Survey {
 
     /// Returns the replica of each log that the others are compared with: that of a leader that responded, or else the
     /// longest. Responses are not simultaneous, so a follower may seem to be ahead of its leader.
-    fn fullest_replicas(
-        &self,
-        layout: &Layout,
-        mode: Mode,
-    ) -> BTreeMap<PartitionIndex, &LogExtent> {
-        let mut fullest = BTreeMap::new();
+    fn fullest_replicas(&self, layout: &Layout, mode: Mode) -> HashMap<PartitionIndex, &LogExtent> {
+        let mut fullest = HashMap::new();
         for (node, view) in &self.views {
             let is_reachable = self.reachable.contains(node);
             for log in view.logs() {

@@ -1,6 +1,5 @@
 //! The messages of administration: statistics, the progress of replicas, and the deletion of records.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -153,7 +152,7 @@ pub(super) async fn lags(
     remote: &Remote,
     topic: TopicId,
     partitions: Vec<PartitionIndex>,
-) -> BTreeMap<PartitionIndex, Vec<Lag>> {
+) -> Vec<(PartitionIndex, Vec<Lag>)> {
     let request = |partitions| Request::Lags { topic, partitions };
     let read = |response| match response {
         Response::Lags(lags) => Some(lags),

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::OnceLock;
 
 use broker_api::environment::{ClusterOverview, Liveness, NodeOverview};
-use broker_api::{ClusterStats, Link, NodeStats};
+use broker_api::{ClusterStats, Link, NodeStats, sort_by};
 use futures_util::future::join_all;
 use model::NodeId;
 
@@ -29,7 +29,7 @@ impl Admin {
                 Err(why) => stats.unavailable.push((node, why.to_string())),
             }
         }
-        stats.nodes.sort_unstable_by_key(|node| node.id);
+        sort_by(&mut stats.nodes, |a, b| a.id.cmp(&b.id));
         stats
     }
 

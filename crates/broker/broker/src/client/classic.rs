@@ -1,9 +1,7 @@
 //! Operations of classic group members, and of the tools that administer their groups.
 
-use std::collections::BTreeMap;
-
 use broker_api::error::GroupError;
-use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
+use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet, map_of};
 use broker_groups::message::classic::{ClassicRequest, ClassicResponse};
 use broker_groups::unexpected_answer;
 use bytes::Bytes;
@@ -157,7 +155,7 @@ impl Client {
                 .filter(|it| self.may(Describe, Topic(&it.0)))
             {
                 let offsets = offsets.into_iter().map(|(index, it)| (index, Ok(it)));
-                all.0.insert(topic, offsets.collect());
+                all.0.insert(topic, map_of(offsets));
             }
             Ok(all)
         })
@@ -230,10 +228,10 @@ impl Client {
     ) -> PartitionMap<U> {
         let is_denied = |name: &TopicName, _: &mut _| self.check(operation, Topic(name)).is_err();
         let removed = all.0.extract_if(.., is_denied).map(|(name, partitions)| {
-            let rows: BTreeMap<_, _> = partitions.into_keys().map(|it| (it, denied())).collect();
+            let rows = map_of(partitions.into_keys().map(|it| (it, denied())));
             (name, rows)
         });
-        PartitionMap(removed.collect())
+        PartitionMap(map_of(removed))
     }
 
     /// Re-encodes a subscription or assignment that names hidden topics without them, and without its user data.

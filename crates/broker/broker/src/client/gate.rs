@@ -15,7 +15,7 @@ use broker_api::error::{
 };
 use broker_api::{
     Assignment, GroupDescription, GroupList, GroupMember, LoginMode, LoginOptions,
-    TopicDescription, TopicSet, TopicSubscribers, UserDescription,
+    TopicDescription, TopicSet, TopicSubscribers, UserDescription, map_of,
 };
 use broker_nodes::directory::{NodeNames, NodeSyntax};
 use futures_util::future::BoxFuture;
@@ -387,7 +387,7 @@ impl Client {
     pub fn addresses(&self) -> BTreeMap<NodeId, String> {
         let nodes = self.services.node.cluster.overview().nodes.into_iter();
         let all = nodes.map(|node| (node.id, node.registered.addresses.http.clone()));
-        all.filter(|(_, address)| !address.is_empty()).collect()
+        map_of(all.filter(|(_, address)| !address.is_empty()))
     }
 
     /// Returns the address that each node advertises for the extra client port at this position, or `None` if it advertises

@@ -1,10 +1,10 @@
 //! Joins a group for several topics, and finds the member's partitions and positions in each.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, GroupError, Outage};
-use broker_api::{GroupPoll, MemberOptions, Start, is_unresolved};
+use broker_api::{GroupPoll, MemberOptions, Start, is_unresolved, set_of};
 use broker_partitions::topic::Topic;
 use broker_read::multi_topic::{Lane, UnavailablePartitions, in_topic};
 use groups::{DeliveryAllowance, DeliveryRequest, Request};
@@ -109,7 +109,7 @@ impl Groups {
             ..
         } = poll;
         let named = |it: &Cursor| Some((self.topics.by_id(it.topic())?.name.clone(), it.clone()));
-        let mut after: BTreeMap<_, _> = request.after.iter().filter_map(named).collect();
+        let mut after: HashMap<_, _> = request.after.iter().filter_map(named).collect();
         let newest = self.newest_begun(poll, topics);
         let mut sources = Vec::with_capacity(topics.len());
         for topic in topics {
@@ -346,7 +346,7 @@ impl MemberPoll<'_> {
     /// Returns the topics in which the group has a commit.
     fn begun_topics(&self) -> BTreeSet<TopicId> {
         let commits = self.coordinator.commits(&self.slot.group, None);
-        commits.into_keys().map(|id| id.topic).collect()
+        set_of(commits.into_keys().map(|id| id.topic))
     }
 }
 

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use broker_api::{map_of, sort_by};
 use model::{Instant, NodeId, Timestamp};
 
 /// The clock readings, in milliseconds since the Unix epoch.
@@ -101,8 +102,11 @@ impl ClockVotes {
         let mut earliest: Vec<_> = earliest.chain([own.map(|own| own.0)]).collect();
         let mut latest: Vec<_> = latest.chain([own.map(|own| own.1)]).collect();
         // Assume the worst case for a missing reading: earliest for the lower bound, latest for the upper.
-        earliest.sort_unstable_by_key(|time| time.unwrap_or(i64::MIN));
-        latest.sort_unstable_by_key(|time| time.unwrap_or(i64::MAX));
+        for (times, missing) in [(&mut earliest, i64::MIN), (&mut latest, i64::MAX)] {
+            sort_by(times, |a, b| {
+                a.unwrap_or(missing).cmp(&b.unwrap_or(missing))
+            });
+        }
         let count = others.len() + 1;
         let of = |times: &[Option<i64>], place: usize| times.get(place).copied().flatten();
         (of(&earliest, (count - 1) / 2), of(&latest, count / 2))
@@ -110,21 +114,14 @@ impl ClockVotes {
 
     /// Returns how many milliseconds each node's clock is ahead of the median of the other clocks; negative if behind.
     pub(crate) fn ahead(&self, me: NodeId) -> BTreeMap<NodeId, i64> {
-        let own = self.own.map(|own| {
-            (
-                me,
-                RemoteReading {
-                    began: own.now,
-                    error: 0,
-                },
-            )
-        });
-        let all: BTreeMap<NodeId, RemoteReading> =
-            self.others.clone().into_iter().chain(own).collect();
+        let mut all = self.others.clone();
+        if let Some(LocalReading { now: began, .. }) = self.own {
+            all.insert(me, RemoteReading { began, error: 0 });
+        }
         let ahead = all.iter().filter_map(|(node, reading)| {
             let others = all.iter().filter(|(other, _)| *other != node);
             let mut others: Vec<&RemoteReading> = others.map(|(_, reading)| reading).collect();
-            others.sort_by_key(|reading| reading.began);
+            sort_by(&mut others, |a, b| a.began.cmp(&b.began));
             let last = others.len().checked_sub(1)?;
             // With an even number of other clocks, any value between the middle two counts as right.
             let (low, high) = (others.get(last / 2)?, others.get(last.div_ceil(2))?);
@@ -139,7 +136,7 @@ impl ClockVotes {
             };
             Some((*node, ahead))
         });
-        ahead.collect()
+        map_of(ahead)
     }
 }
 
