@@ -210,14 +210,12 @@ impl Access {
         let keys = password_keys(&catalog, proof);
         let keys = keys.as_ref();
         self.remember_if_right(client, keys, proof);
-        self.conclude(
-            &catalog,
-            LoginAttempt {
-                client,
-                proof,
-                keys,
-            },
-        )
+        let attempt = LoginAttempt {
+            client,
+            proof,
+            keys,
+        };
+        self.conclude(&catalog, attempt)
     }
 
     /// Accepts or rejects a login. Any password must have been verified already.
@@ -286,10 +284,8 @@ impl Access {
     }
 
     fn throttle_delay(&self, proof: &LoginProof, client: IpAddr) -> Duration {
-        let (throttle, name) = (
-            self.logins.throttle(proof),
-            proof.user().unwrap_or_default(),
-        );
+        let throttle = self.logins.throttle(proof);
+        let name = proof.user().unwrap_or_default();
         throttle.lock().pause(self.node.now(), client, name)
     }
 }

@@ -25,10 +25,8 @@ impl Access {
     }
 
     pub fn user(&self, name: &str) -> Option<UserDescription> {
-        Some(describe_user(
-            name,
-            account_of(self.node.catalog().user(name)?),
-        ))
+        let account = account_of(self.node.catalog().user(name)?);
+        Some(describe_user(name, account))
     }
 
     pub async fn set_user(
@@ -42,13 +40,7 @@ impl Access {
         if is_new {
             login::check_no_credential(name)?;
         }
-        let is_first = is_new
-            && self
-                .catalog_to_change(permit)
-                .await?
-                .users()
-                .next()
-                .is_none();
+        let is_first = is_new && !self.catalog_to_change(permit).await?.has_users();
         if is_first {
             // Nodes of older releases must be up: after a restart they do not check whether a first user was added.
             let agreed = self.remote.raise_version(VERSION_OF_USERS).await;
@@ -152,12 +144,8 @@ impl Access {
     }
 
     pub async fn remove_rule(&self, rule: AclEntry, permit: Permit<'_>) -> Result<(), AccessError> {
-        if !self
-            .catalog_to_change(permit)
-            .await?
-            .acls()
-            .any(|it| *it == rule)
-        {
+        let catalog = self.catalog_to_change(permit).await?;
+        if !catalog.acls().any(|it| *it == rule) {
             return Err(AccessError::UnknownRule);
         }
         Ok(self.propose(Command::DeleteAcl(rule), permit).await??)
@@ -173,35 +161,23 @@ impl Access {
     ) -> Result<Account, AccessError> {
         loop {
             let catalog = self.catalog_to_change(permit).await?;
-            let before = catalog.user(name);
+            let (before, name) = (catalog.user(name), name.to_owned());
             let mut account = match (before, is_new) {
                 (None, true) => Account::default(),
                 (Some(user), false) => account_of(user),
-                (None, false) => {
-                    return Err(AccessError::UnknownUser {
-                        name: name.to_owned(),
-                    });
-                }
-                (Some(_), true) => {
-                    return Err(AccessError::UserExists {
-                        name: name.to_owned(),
-                    });
-                }
+                (None, false) => return Err(AccessError::UnknownUser { name }),
+                (Some(_), true) => return Err(AccessError::UserExists { name }),
             };
             change(&mut account)?;
             if account.has_imported_keys() {
                 let known = self.remote.require_version(VERSION_OF_KAFKA).await;
                 known.map_err(unavailable)?;
             }
-            let user = User {
-                name: name.to_owned(),
-                credential: account.encode(),
-            };
+            let credential = account.encode();
+            let user = User { name, credential };
             let before = before.map(|user| user.credential.clone());
-            match self
-                .propose(Command::SwapUser { user, before }, permit)
-                .await?
-            {
+            let command = Command::SwapUser { user, before };
+            match self.propose(command, permit).await? {
                 Err(ProposeError::Refused(Refusal::Stale)) => {}
                 swapped => return Ok(swapped.map(|()| account)?),
             }
@@ -235,13 +211,8 @@ impl Access {
         // controller and two on its followers, so propose two no-ops. The change is committed even if they fail.
         for _ in 0..2 {
             let version = VERSION_OF_USERS;
-            if self
-                .node
-                .cluster
-                .propose(Command::RaiseVersion { version })
-                .await
-                .is_err()
-            {
+            let no_op = Command::RaiseVersion { version };
+            if self.node.cluster.propose(no_op).await.is_err() {
                 break;
             }
         }

@@ -87,6 +87,17 @@ impl GroupDescription {
 }
 
 impl GroupCommit {
+    /// Returns a commit whose lag is not measured yet.
+    pub const fn new(topic: TopicName, partition: PartitionIndex, offset: Offset) -> Self {
+        Self {
+            topic,
+            partition,
+            offset,
+            end: None,
+            lag: None,
+            reason: None,
+        }
+    }
     pub fn key(&self) -> PositionKey {
         (self.topic.clone(), self.partition, self.end)
     }

@@ -33,17 +33,15 @@ impl Gossip {
     pub fn check_disks(&self, topic: &GossipTopic, wanted: u16) -> Result<(), PublishError> {
         let mut nodes = self.storing_nodes(topic);
         nodes.insert(self.node.id());
-        match usize::from(wanted) > nodes.len() {
-            true => {
-                let why = InvalidSetting::CopiesAboveNodes {
-                    topic: Box::new(topic.name.clone()),
-                    wanted,
-                    nodes: nodes.len() as u16,
-                };
-                Err(TopicError::Setting(why).into())
-            }
-            false => Ok(()),
+        if usize::from(wanted) <= nodes.len() {
+            return Ok(());
         }
+        let why = InvalidSetting::CopiesAboveNodes {
+            topic: Box::new(topic.name.clone()),
+            wanted,
+            nodes: nodes.len() as u16,
+        };
+        Err(TopicError::Setting(why).into())
     }
 
     /// Waits until enough other nodes have this node's log up to `end`. Returns the nodes that store it.
@@ -54,15 +52,13 @@ impl Gossip {
         disks: RequiredDisks,
         until: Instant,
     ) -> Result<NodeSet, PublishError> {
-        let mut others = match disks {
-            RequiredDisks::Own => return Ok(NodeSet::of(self.node.id())),
-            RequiredDisks::AtLeast(_) | RequiredDisks::All => {
-                match self.topics.gossip_by_id(log.topic) {
-                    Some(topic) => self.others_nearest_first(&topic),
-                    None => return Err(TopicError::Unknown(TopicRef::Id(log.topic)).into()),
-                }
-            }
+        if disks == RequiredDisks::Own {
+            return Ok(NodeSet::of(self.node.id()));
+        }
+        let Some(topic) = self.topics.gossip_by_id(log.topic) else {
+            return Err(TopicError::Unknown(TopicRef::Id(log.topic)).into());
         };
+        let mut others = self.others_nearest_first(&topic);
         let wanted = match disks {
             RequiredDisks::AtLeast(count) => usize::from(count).saturating_sub(1),
             _ => others.len(),
@@ -135,16 +131,11 @@ impl Gossip {
         until: Instant,
     ) -> Option<Offset> {
         let topic = self.topics.any_by_id(log.topic)?;
-        let is_stored = || {
-            let local = topic.replica(log.index);
-            local
-                .map(|log| log.synced_end())
-                .filter(|count| *count >= end)
-        };
         let waiter = topic.waiters.wait_for([log.index]);
         loop {
             let grown = waiter.notified();
-            let count = is_stored();
+            let count = topic.replica(log.index).map(|log| log.synced_end());
+            let count = count.filter(|count| *count >= end);
             if count.is_some() || self.node.is_closed() || timeout_at(until, grown).await.is_err() {
                 return count;
             }

@@ -17,7 +17,7 @@ impl Gossip {
     pub fn logs_anywhere<'a>(&'a self, topic: &'a GossipTopic) -> BoxFuture<'a, Vec<LogExtent>> {
         Box::pin(async move {
             let local = self.local_logs(topic);
-            if self.storing_nodes(topic).contains(&self.node.id()) {
+            if self.is_stored_here(topic) {
                 return local;
             }
             for node in self.others_nearest_first(topic) {

@@ -68,12 +68,17 @@ impl Interests {
         self.handed_off.load(Ordering::SeqCst)
     }
 
+    fn set_handed_off(&self, is_handed_off: bool) {
+        self.handed_off.store(is_handed_off, Ordering::SeqCst);
+    }
+
     pub(crate) fn has_handoff_marker(&self, node: &catalog::Node) -> bool {
         has_subscribed(&self.announced.lock(), node, HANDOFF_MARKER_ID)
     }
 
-    fn note(&self, log: PartitionIndex, announced: Announcement) {
-        self.announced.lock().insert(log, announced);
+    fn note(&self, log: PartitionIndex, end: Offset, subscriptions: Subscriptions) {
+        let announcement = Announcement { end, subscriptions };
+        self.announced.lock().insert(log, announcement);
         self.version.fetch_add(1, Ordering::SeqCst);
     }
 }
@@ -83,11 +88,8 @@ impl Gossip {
         loop {
             Box::pin(self.track_topics()).await;
             self.sync_subscriptions().await;
-            if stopped
-                .unless_changed(Box::pin(self.deliver_pending()))
-                .await
-                .is_none()
-            {
+            let delivered = Box::pin(self.deliver_pending());
+            if stopped.unless_changed(delivered).await.is_none() {
                 return;
             }
             tokio::select! {
@@ -116,6 +118,11 @@ impl Gossip {
             storing.insert(me);
         }
         storing
+    }
+
+    /// Returns true if this node is one of the topic's [storing nodes](Self::storing_nodes).
+    pub fn is_stored_here(&self, topic: &GossipTopic) -> bool {
+        self.storing_nodes(topic).contains(&self.node.id())
     }
 
     /// Returns whether this node is subscribed to a topic, explicitly or through recent reads.
@@ -186,13 +193,7 @@ impl Gossip {
     async fn read_announcements(&self, topic: &GossipTopic) {
         for log in topic.replicas() {
             let (index, end) = (log.id.index, log.end());
-            let known = self
-                .interests
-                .announced
-                .lock()
-                .get(&index)
-                .map(|announced| announced.end);
-            if known == Some(end) {
+            if self.interests.announced.lock().get(&index).map(|it| it.end) == Some(end) {
                 continue;
             }
             let topic = Arc::clone(topic);
@@ -207,8 +208,7 @@ impl Gossip {
             let value = last.and_then(|last| last.record.value);
             let subscriptions = value.as_deref().and_then(record::decode);
             let subscriptions = subscriptions.unwrap_or_default();
-            self.interests
-                .note(index, Announcement { end, subscriptions });
+            self.interests.note(index, end, subscriptions);
         }
     }
 
@@ -224,24 +224,19 @@ impl Gossip {
         let mut subscriptions = self.subscriptions();
         if is_handed_off {
             subscriptions.insert(HANDOFF_MARKER_ID, Reason::Read);
-            self.interests.handed_off.store(true, Ordering::SeqCst);
+            self.interests.set_handed_off(true);
         }
         let before = self.interests.announced.lock().get(&own).cloned();
         if before.is_some_and(|announced| announced.subscriptions == subscriptions) {
-            self.interests
-                .handed_off
-                .store(is_handed_off, Ordering::SeqCst);
+            self.interests.set_handed_off(is_handed_off);
             return Ok(());
         }
         let appended = self.append_internal(log, &record_of(&subscriptions)).await;
         let end =
             appended.map_err(|error| TopicError::Unavailable(Outage::Publish(Box::new(error))))?;
-        self.interests
-            .note(own, Announcement { end, subscriptions });
+        self.interests.note(own, end, subscriptions);
         // Accept publishes again only after the handoff marker has been withdrawn on disk.
-        self.interests
-            .handed_off
-            .store(is_handed_off, Ordering::SeqCst);
+        self.interests.set_handed_off(is_handed_off);
         Ok(())
     }
 

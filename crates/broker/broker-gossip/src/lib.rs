@@ -33,7 +33,7 @@ use broker_partitions::topic::GossipTopic;
 use broker_remote::Remote;
 use broker_topics::Topics;
 use broker_topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
-use model::{Instant, NodeId, Offset, PartitionIndex};
+use model::{Instant, NodeId, Offset, PartitionId, PartitionIndex};
 use overlay::spread::{Disseminator, Input, OriginEnds, Output, RecordSource, Timings, ahead_of};
 use overlay::{Members, Peer};
 use parking_lot::Mutex;
@@ -150,6 +150,11 @@ impl Gossip {
         }
     }
 
+    /// Reports a local log's new end offset to the state machine.
+    fn report_stored(&self, log: PartitionId, end: Offset, arrival: RecordSource) {
+        self.feed_machine(Input::Stored { log, end, arrival });
+    }
+
     /// Handles another node's log end offsets. Returns the local end offsets of the logs that are ahead here.
     fn compare_heads(
         &self,
@@ -218,20 +223,11 @@ impl Gossip {
         let (now, members) = (self.node.now(), Arc::new(self.members(topic)));
         let mut machine = self.machine.lock();
         let is_new = !machine.knows(topic.id);
-        let members = Input::Members {
-            topic: topic.id,
-            members,
-        };
-        machine.handle(now, members);
-        if is_new {
-            for log in topic.replicas() {
-                let found = Input::Stored {
-                    log: log.id,
-                    end: log.synced_end(),
-                    arrival: RecordSource::Found,
-                };
-                machine.handle(now, found);
-            }
+        let (replicas, topic) = (topic.replicas(), topic.id);
+        machine.handle(now, Input::Members { topic, members });
+        for replica in replicas.take_while(|_| is_new) {
+            let (log, end, arrival) = (replica.id, replica.synced_end(), RecordSource::Found);
+            machine.handle(now, Input::Stored { log, end, arrival });
         }
     }
 
@@ -239,13 +235,8 @@ impl Gossip {
     fn report_local_appends(&self) {
         let grown = std::mem::take(&mut *self.grown.logs.lock());
         for id in grown {
-            let log = self.topics.replica(id);
-            if let Some(log) = log {
-                self.feed_machine(Input::Stored {
-                    log: id,
-                    end: log.synced_end(),
-                    arrival: RecordSource::Written,
-                });
+            if let Some(log) = self.topics.replica(id) {
+                self.report_stored(id, log.synced_end(), RecordSource::Written);
             }
         }
     }

@@ -87,22 +87,13 @@ impl Gossip {
         log: &'a Arc<Replica>,
     ) -> BoxFuture<'a, Offset> {
         Box::pin(async move {
-            let others = self
-                .node
-                .others()
-                .into_iter()
-                .filter(|id| self.node.is_up(*id));
-            let index = log.id.index;
+            let (index, others) = (log.id.index, self.node.others().into_iter());
+            let others = others.filter(|id| self.node.is_up(*id));
             let ask = async |node: NodeId| {
                 let heads = vec![(index, log.synced_end())];
-                let request = rpc::exchange_heads(
-                    &self.remote,
-                    node,
-                    topic.id,
-                    topic.agreed().changed,
-                    heads,
-                    false,
-                );
+                let revision = topic.agreed().changed;
+                let request =
+                    rpc::exchange_heads(&self.remote, node, topic.id, revision, heads, false);
                 let max_wait = RECOVERY_TIMEOUT + self.node.round_trip(node) * 2;
                 let ahead = timeout(max_wait, request).await.ok()?.ok()?;
                 let end = ahead.into_iter().find(|(ahead, _)| *ahead == index)?.1;

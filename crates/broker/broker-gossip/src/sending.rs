@@ -39,7 +39,7 @@ impl Gossip {
         | Output::Probe(peer)) = &output;
         let peer = *peer;
         let Some(node) = peer.node() else { return };
-        let inputs = match output {
+        let input = match output {
             Output::Push { parts, .. } => self.push(node, peer, parts).await,
             Output::Announce {
                 topic,
@@ -47,21 +47,22 @@ impl Gossip {
                 is_all,
                 ..
             } => self.send_heads(node, peer, topic, (heads, is_all)).await,
-            Output::Pull { log, .. } => self.pull_for_machine(node, log).await,
+            Output::Pull { log, .. } => {
+                self.pull_for_machine(node, log).await;
+                Input::Pulled(log)
+            }
             Output::Probe(_) => {
                 let max_wait = PROBE_TIMEOUT + self.node.round_trip(node) * 2;
                 match self.node.cluster.answers(node, max_wait).await {
-                    true => vec![Input::Heard(peer)],
-                    false => vec![Input::Silent(peer)],
+                    true => Input::Heard(peer),
+                    false => Input::Silent(peer),
                 }
             }
         };
-        for input in inputs {
-            self.feed_machine(input);
-        }
+        self.feed_machine(input);
     }
 
-    async fn push(&self, node: NodeId, peer: Peer, parts: Vec<PushedRange>) -> Vec<Input> {
+    async fn push(&self, node: NodeId, peer: Peer, parts: Vec<PushedRange>) -> Input {
         let revision = self.revision_of(parts.iter().map(|part| part.log.topic));
         let (mut pushed, mut kinds) = (Vec::new(), Vec::with_capacity(parts.len()));
         for found in self.read_parts(parts).await {
@@ -86,17 +87,17 @@ impl Gossip {
             }
             Err(why) => {
                 tracing::debug!(%node, why, "could not push records");
-                return vec![Input::Silent(peer)];
+                return Input::Silent(peer);
             }
         };
         let answer = |end: Option<Offset>| end.map_or(PushReply::Refuses, PushReply::Has);
         let answers = kinds
             .into_iter()
             .map(|kind| kind.unwrap_or_else(|| answer(ends.next().flatten())));
-        vec![Input::Acknowledged {
+        Input::Acknowledged {
             by: peer,
             answers: answers.collect(),
-        }]
+        }
     }
 
     fn remember_ends(&self, node: NodeId, logs: &[PartitionId], ends: &[Option<Offset>]) {
@@ -111,10 +112,7 @@ impl Gossip {
     /// Returns the newest catalog revision that changed these topics. The receiver waits until it has applied it.
     fn revision_of(&self, topics: impl Iterator<Item = TopicId>) -> u64 {
         let topics = topics.filter_map(|id| self.topics.any_by_id(id));
-        topics
-            .map(|topic| topic.agreed().changed)
-            .max()
-            .unwrap_or(0)
+        topics.map(|it| it.agreed().changed).max().unwrap_or(0)
     }
 
     async fn read_parts(&self, parts: Vec<PushedRange>) -> Vec<PushPart> {
@@ -139,56 +137,36 @@ impl Gossip {
         peer: Peer,
         topic: TopicId,
         (heads, is_all): (OriginEnds, bool),
-    ) -> Vec<Input> {
+    ) -> Input {
         let revision = self.revision_of([topic].into_iter());
         match rpc::exchange_heads(&self.remote, node, topic, revision, heads, is_all).await {
-            Ok(heads) => vec![Input::AnnounceResponse {
+            Ok(heads) => Input::AnnounceResponse {
                 by: peer,
                 topic,
                 heads,
-            }],
-            Err(_) => vec![Input::Silent(peer)],
+            },
+            Err(_) => Input::Silent(peer),
         }
     }
 
-    async fn pull_for_machine(&self, node: NodeId, id: PartitionId) -> Vec<Input> {
+    async fn pull_for_machine(&self, node: NodeId, id: PartitionId) {
         let Some(topic) = self.topics.gossip_by_id(id.topic) else {
-            return vec![Input::Pulled(id)];
+            return;
         };
         let pulled = match self.open_log(&topic, id.index).await {
             Ok(log) => self.pull(node, &log).await.map(|()| log.synced_end()),
             Err(error) => Err(error.to_string()),
         };
         match pulled {
-            Ok(end) => {
-                let came = RecordSource::Pulled;
-                vec![
-                    Input::Stored {
-                        log: id,
-                        end,
-                        arrival: came,
-                    },
-                    Input::Pulled(id),
-                ]
-            }
-            Err(why) => {
-                tracing::debug!(%node, log = %id, why, "could not pull records");
-                vec![Input::Pulled(id)]
-            }
+            Ok(end) => self.report_stored(id, end, RecordSource::Pulled),
+            Err(why) => tracing::debug!(%node, log = %id, why, "could not pull records"),
         }
     }
 
     pub(crate) async fn pull(&self, node: NodeId, log: &Arc<Replica>) -> Result<(), String> {
         let revision = self.revision_of([log.id.topic].into_iter());
-        let part = rpc::pull(
-            &self.remote,
-            node,
-            revision,
-            log.id,
-            log.synced_end(),
-            MESSAGE_BYTES,
-        )
-        .await?;
+        let from = log.synced_end();
+        let part = rpc::pull(&self.remote, node, revision, log.id, from, MESSAGE_BYTES).await?;
         let batches = part.batches.map_err(|error| error.to_string())?;
         if !batches.is_empty() {
             log.marks.lock().source_node = Some(node);
@@ -218,11 +196,7 @@ impl Gossip {
                 if pulled.is_err() || log.synced_end() == before {
                     return log.synced_end() >= end;
                 }
-                self.feed_machine(Input::Stored {
-                    log: log.id,
-                    end: log.synced_end(),
-                    arrival: RecordSource::Found,
-                });
+                self.report_stored(log.id, log.synced_end(), RecordSource::Found);
             }
             true
         })
@@ -279,10 +253,9 @@ impl PushBuilder {
 }
 
 fn share_of(part: &PushedRange, left: usize) -> usize {
-    if part.is_sure {
-        left
-    } else {
-        left.min(UNCERTAIN_END_BYTES)
+    match part.is_sure {
+        true => left,
+        false => left.min(UNCERTAIN_END_BYTES),
     }
 }
 
@@ -294,8 +267,6 @@ fn pushed(part: &PushedRange, log: &Replica, batches: Vec<Batch>) -> PushPart {
         batches,
     })
 }
-
-pub(super) type Head = (PartitionIndex, Offset);
 
 #[cfg(test)]
 mod tests {

@@ -9,11 +9,10 @@ use broker_partitions::replica::Replica;
 use broker_partitions::topic::lookup::read_failed;
 use model::limits::FETCH_BYTES_MAX;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
-use overlay::spread::{Input, RecordSource};
+use overlay::spread::RecordSource;
 use wire::{Batch, BatchHeader};
 
 use super::Gossip;
-use super::sending::Head;
 use crate::rpc::{PushedBatches, Response};
 
 impl Gossip {
@@ -23,12 +22,7 @@ impl Gossip {
             let (id, scope) = (part.log, part.scope);
             let end = match self.store_pushed_part(part).await {
                 Ok(end) => {
-                    let came = RecordSource::Pushed(scope.into());
-                    self.feed_machine(Input::Stored {
-                        log: id,
-                        end,
-                        arrival: came,
-                    });
+                    self.report_stored(id, end, RecordSource::Pushed(scope.into()));
                     Some(end)
                 }
                 Err(why) => {
@@ -66,10 +60,7 @@ impl Gossip {
             // Drop records from after a mode change: their origin node republishes them to the successor topic.
             batches.retain(|batch| batch.header().base_offset < limit);
         }
-        if let Some(batch) = batches
-            .iter()
-            .find(|batch| batch.header().producer.is_some())
-        {
+        if let Some(batch) = batches.iter().find(|it| it.header().producer.is_some()) {
             // Record that this log has producers, so that their state is restored after a restart.
             let noted = self.topics.note_producer(log, batch).await;
             noted.map_err(|error| error.to_string())?;
@@ -89,14 +80,12 @@ impl Gossip {
         let Some(copied) = log.take(&*self.node.store, batches) else {
             return Ok(());
         };
-        let is_stored = copied.await.unwrap_or(false);
-        if is_stored {
-            // Check again: another origin log may have stored the same batches concurrently.
-            self.note_duplicates(log.id, &produced).await;
+        if !copied.await.unwrap_or(false) {
+            return Err("the store rejected the batches".to_owned());
         }
-        is_stored
-            .then_some(())
-            .ok_or_else(|| "the store rejected the batches".to_owned())
+        // Check again: another origin log may have stored the same batches concurrently.
+        self.note_duplicates(log.id, &produced).await;
+        Ok(())
     }
 
     /// Finds batches that another log holds too, and pairs them. Call it before and after storing a batch: whichever
@@ -105,25 +94,18 @@ impl Gossip {
         let Some(topic) = self.topics.gossip_by_id(id.topic) else {
             return;
         };
-        let is_new = |batch: &&BatchHeader| {
-            !topic
-                .gossip
-                .duplicates
-                .has_duplicate((id.index, batch.base_offset))
-        };
+        let duplicates = &topic.gossip.duplicates;
+        let is_new = |it: &&BatchHeader| !duplicates.has_duplicate((id.index, it.base_offset));
         let candidates = batches.iter().filter(is_new);
-        let candidates =
-            candidates.filter_map(|it| Some((topic.gossip.duplicates.note(id.index, it)?, *it)));
+        let candidates = candidates.filter_map(|it| Some((duplicates.note(id.index, it)?, *it)));
         let candidates: Vec<(PartitionIndex, BatchHeader)> = candidates.collect();
         if candidates.is_empty() {
             return;
         }
+        let duplicates = Arc::clone(duplicates);
         let found = self.node.on_disk(move |store| {
             for (other, batch) in candidates {
-                topic
-                    .gossip
-                    .duplicates
-                    .find_and_pair(store, id, other, &batch);
+                duplicates.find_and_pair(store, id, other, &batch);
             }
         });
         // If the lookup fails, consumers may see these batches twice.
@@ -134,16 +116,13 @@ impl Gossip {
         &self,
         from: NodeId,
         topic: TopicId,
-        heads: &[Head],
+        heads: &[(PartitionIndex, Offset)],
         is_all: bool,
     ) -> Response {
         let known = self.topics.gossip_by_id(topic);
         let ahead = known.map(|topic| {
             for (index, end) in heads {
-                topic
-                    .partition(*index)
-                    .into_iter()
-                    .for_each(|partition| partition.observe_end(*end));
+                topic.partition(*index).inspect(|it| it.observe_end(*end));
             }
             if topic.is_listed() {
                 let (last_known, now) = (&self.topics.last_known, self.node.time());
@@ -164,9 +143,8 @@ impl Gossip {
         let topic = self.topics.any_by_id(id.topic);
         let log = topic.as_ref().and_then(|topic| topic.replica(id.index));
         let (Some(topic), Some(log)) = (topic, log) else {
-            return Response::FetchFailed(FetchError::UnknownTopic(TopicRef::Partition(Box::new(
-                id,
-            ))));
+            let unknown = TopicRef::Partition(Box::new(id));
+            return Response::FetchFailed(FetchError::UnknownTopic(unknown));
         };
         let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
         memory.take(&self.node.budget, max_bytes).await;

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use broker_partitions::blocking::unblock;
-use broker_partitions::replica::signer::{FILE, SEED_BYTES, Signer, is_genuine};
+use broker_partitions::replica::signer::{FILE, Signer, is_genuine};
 use broker_partitions::revision::RevisionWatcher;
 use catalog::{Command, PublicKey};
 use model::{PartitionId, Slot};
@@ -64,19 +64,15 @@ impl Gossip {
         if let Some(signer) = self.signing.signer.get() {
             return Ok(Arc::clone(signer));
         }
-        let mut seed = [0; SEED_BYTES];
-        self.node.entropy.fill(&mut seed);
+        let seed = self.node.random_bytes();
         let (dir, file) = (self.signing.dir.clone(), Arc::clone(&self.signing.file));
         let opened = unblock(move || {
             let _one_at_a_time = file.lock();
             Signer::open(&dir, seed)
         });
-        let opened = opened.await;
-        let opened = opened.map_err(|_| "the node is stopping".to_owned())?;
+        let opened = opened.await.map_err(|_| "the node is stopping")?;
         let opened = opened.map_err(|error| format!("{FILE}: {error}"))?;
-        Ok(Arc::clone(
-            self.signing.signer.get_or_init(|| Arc::new(opened)),
-        ))
+        Ok(self.signing.signer.get_or_init(|| Arc::new(opened)).clone())
     }
 
     async fn register_key(&self) -> Result<(), String> {

@@ -116,10 +116,7 @@ impl Groups {
             }
         });
         let request = GroupRequest::poll(poll, options);
-        let polled = self
-            .call_group(request)
-            .await
-            .and_then(|answer| answer.polled());
+        let polled = self.call_group(request).await.and_then(|it| it.polled());
         let polled = polled.inspect_err(|_| {
             self.visits.update(&group, &consumer, false, |known| {
                 // Leaving makes a waiting poll fail, but after its commit. A later commit must be kept too.
@@ -150,9 +147,8 @@ impl Groups {
             return Ok(());
         }
         let (group, consumer) = (commit.group.clone(), commit.consumer.clone());
-        self.call_group(GroupRequest::Commit(commit))
-            .await?
-            .done()?;
+        let request = GroupRequest::Commit(commit);
+        self.call_group(request).await?.done()?;
         self.note_commit(&group, consumer.as_deref());
         Ok(())
     }

@@ -113,14 +113,8 @@ impl Groups {
         };
         let commits = coordinator.commits(&group, None).into_iter().filter(is_any);
         let commits = commits.filter_map(|(id, offset)| {
-            Some(GroupCommit {
-                topic: self.topics.by_id(id.topic)?.name.clone(),
-                partition: id.index,
-                offset,
-                end: None,
-                lag: None,
-                reason: None,
-            })
+            let topic = self.topics.by_id(id.topic)?;
+            Some(GroupCommit::new(topic.name.clone(), id.index, offset))
         });
         let mut commits: Vec<GroupCommit> = commits.collect();
         sort_by(&mut commits, |a, b| {
@@ -154,34 +148,20 @@ impl Groups {
             return self.queues.reset(&queue, topic, start).await;
         }
         self.group(coordinator, group.as_str())?;
-        let first = self
-            .read
-            .topic_to_read_from(topic, start, ReadMode::Subscribing)
-            .await?;
-        let current = self
-            .read
-            .topic_to_read(topic, ReadMode::Subscribing)
-            .await?;
+        let mode = ReadMode::Subscribing;
+        let first = self.read.topic_to_read_from(topic, start, mode).await?;
+        let current = self.read.topic_to_read(topic, mode).await?;
         // Topics before the one that contains `start` count as fully read, and later ones as unread.
         let mut start_in_next = &Start::Latest;
         let mut positions = Vec::new();
-        for topic in self
-            .topics
-            .predecessors_of(&current)
-            .iter()
-            .rev()
-            .chain([&current])
-        {
-            let start = if topic.id == first.id {
-                start
-            } else {
-                start_in_next
-            };
+        for topic in self.topics.chain(&current).links() {
+            let mut start_here = start_in_next;
             if topic.id == first.id {
-                start_in_next = &Start::Earliest;
+                (start_here, start_in_next) = (start, &Start::Earliest);
             }
             let partitions: Vec<_> = topic.indexes().collect();
-            let mut found = self.read.all_positions(topic, &partitions, start).await?;
+            let found = self.read.all_positions(topic, &partitions, start_here);
+            let mut found = found.await?;
             for (index, at) in found.iter_mut().filter(|(_, at)| *at == Offset::ZERO) {
                 *at = first_used_offset(topic, *index);
             }
@@ -202,9 +182,7 @@ impl Groups {
             held.retain(|(_, indexes)| !indexes.is_empty());
         }
         // While the group still reads a predecessor, list the topic's name without partitions.
-        let topics = partitions
-            .into_iter()
-            .flat_map(|partitions| partitions.iter());
+        let topics = partitions.into_iter().flat_map(|it| it.iter());
         let topics = topics.filter_map(|id| self.topics.by_id(id.topic));
         for topic in topics.filter(|topic| topic.is_superseded()) {
             if held.iter().all(|(name, _)| *name != topic.name) {

@@ -51,28 +51,6 @@ impl Coordinator {
         }
     }
 
-    /// Commits offsets for a consumer, fenced by its cached membership.
-    pub(super) async fn commit_as(
-        &self,
-        request: fn(CommitRequest) -> Request,
-        slot: &ConsumerSlot,
-        membership: &Membership,
-        positions: Positions,
-    ) -> Result<(), GroupError> {
-        let fence = Some(slot.fence(membership));
-        let committed = self.commit(request, &slot.group, fence, positions).await;
-        committed.map_err(|error| {
-            // The cached membership is stale.
-            if matches!(error, Error::UnknownMember | Error::FencedInstance) {
-                slot.forget(membership);
-            }
-            match error {
-                Error::UnknownMember => GroupError::Rebalanced,
-                other => slot.refused(&other),
-            }
-        })
-    }
-
     /// Returns the group's committed offsets, merged with the progress gossiped by other coordinators.
     pub(super) fn commits(
         &self,
@@ -103,9 +81,7 @@ impl Coordinator {
         slot: &ConsumerSlot,
     ) -> Result<Arc<Membership>, GroupError> {
         let known = slot.membership().or_else(|| self.described(slot));
-        known.ok_or_else(|| GroupError::NotMember {
-            consumer: slot.consumer.as_str().to_owned(),
-        })
+        known.ok_or_else(|| slot.refused(&Error::UnknownMember))
     }
 
     /// Returns the member's current membership if the group has rebalanced since `before`.
@@ -184,10 +160,8 @@ impl Groups {
     /// Returns the topic of a cursor, and validates the cursor against it.
     pub(super) async fn topic_of(&self, cursor: &Cursor) -> Result<Arc<Topic>, FetchError> {
         self.topics.refresh_for(cursor).await?;
-        let topic = self
-            .topics
-            .by_id(cursor.topic())
-            .ok_or(FetchError::ForeignCursor)?;
+        let topic = self.topics.by_id(cursor.topic());
+        let topic = topic.ok_or(FetchError::ForeignCursor)?;
         check_cursor(&topic, cursor)?;
         Ok(topic)
     }
@@ -203,25 +177,43 @@ impl Groups {
         if positions.is_empty() {
             return Ok(());
         }
-        let gossiped = self.in_gossip_topics(&positions);
-        let committed = coordinator.commit_as(Request::Commit, slot, membership, positions);
+        let committed =
+            self.commit_and_gossip(Request::Commit, coordinator, slot, membership, positions);
         committed.await?;
-        self.progress.advance(&slot.group, &gossiped);
         self.node.counts.commits.add(1);
         Ok(())
+    }
+
+    /// Commits offsets for a consumer, fenced by its cached membership, and gossips those in gossip topics.
+    pub(super) async fn commit_and_gossip(
+        &self,
+        request: fn(CommitRequest) -> Request,
+        coordinator: &Coordinator,
+        slot: &ConsumerSlot,
+        membership: &Membership,
+        positions: Positions,
+    ) -> Result<(), GroupError> {
+        let (gossiped, fence) = (self.in_gossip_topics(&positions), slot.fence(membership));
+        let committed = coordinator.commit(request, &slot.group, Some(fence), positions);
+        let Err(error) = committed.await else {
+            self.progress.advance(&slot.group, &gossiped);
+            return Ok(());
+        };
+        // The cached membership is stale.
+        if matches!(error, Error::UnknownMember | Error::FencedInstance) {
+            slot.forget(membership);
+        }
+        Err(match error {
+            Error::UnknownMember => GroupError::Rebalanced,
+            other => slot.refused(&other),
+        })
     }
 }
 
 pub(super) fn positions_of(topic: &Topic, cursor: &Cursor) -> Positions {
-    let id = |index| topic.partition_id(index);
     // An unresolved end is a placeholder, not an offset that can be committed.
-    let positions = cursor
-        .positions()
-        .iter()
-        .filter(|(_, at)| !is_unresolved(*at));
-    positions
-        .map(|(index, offset)| (id(*index), *offset))
-        .collect()
+    let resolved = cursor.positions().iter().filter(|it| !is_unresolved(it.1));
+    Vec::from_iter(resolved.map(|&(index, at)| (topic.partition_id(index), at)))
 }
 
 pub(super) fn commit_at(offset: Offset) -> GroupsCommit {

@@ -9,8 +9,7 @@ use broker_coordinator::Chunk;
 use bytes::Bytes;
 use groups::StateRecord;
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
-use seglog::ReadError;
-use seglog::{Store, StoreError};
+use seglog::{ReadError, Store, StoreError};
 
 use super::log::{batches, decode, encode};
 
@@ -87,13 +86,7 @@ fn fill(
         let batch = batch.placed_at(next, epoch);
         next = batch.header().last_offset.saturating_add(1);
         let done = done.clone();
-        let appended = store.append(
-            id,
-            batch,
-            Box::new(move |result| {
-                let _ = done.send(result);
-            }),
-        );
+        let appended = store.append(id, batch, Box::new(move |result| drop(done.send(result))));
         appended.map_err(|error| invalid(&error))?;
     }
     drop(done);

@@ -113,15 +113,12 @@ impl Groups {
 
     pub(super) fn restored(
         &self,
-        Loaders {
-            groups: mut records,
-            queues,
-        }: Loaders,
+        loaders: Loaders,
         inventory: &Inventory,
         log: Log,
     ) -> Arc<Coordinator> {
-        let mut seed = [0; 8];
-        self.node.entropy.fill(&mut seed);
+        let (mut records, queues) = (loaders.groups, loaders.queues);
+        let seed = u64::from_ne_bytes(self.node.random_bytes());
         let options = Options {
             initial_rebalance_delay: self.node.options.initial_rebalance_delay,
             commit_retention: self.node.options.commit_retention,
@@ -132,37 +129,20 @@ impl Groups {
             records.supersede(topic, succession.next);
         }
         // The local catalog may be stale, so drop commits only for topics that it lists as deleted.
-        let coordinator = records.start_keeping(
-            self.node.now(),
-            options,
-            u64::from_ne_bytes(seed),
-            self.known_topics(inventory),
-            |topic| catalog.is_deleted(topic),
-        );
+        let (now, topics) = (self.node.now(), self.known_topics(inventory));
+        let is_deleted = |topic| catalog.is_deleted(topic);
+        let coordinator = records.start_keeping(now, options, seed, topics, is_deleted);
         let log = Arc::new(log);
         let queues = QueueTable::restored(Arc::clone(&self.queues), Arc::clone(&log), queues);
-        Arc::new(Coordinator::new(
-            coordinator,
-            queues,
-            log,
-            Arc::clone(&self.node),
-            Arc::clone(&self.progress),
-        ))
+        let (node, progress) = (Arc::clone(&self.node), Arc::clone(&self.progress));
+        Arc::new(Coordinator::new(coordinator, queues, log, node, progress))
     }
 
     /// Returns the topics that groups may read: those in the catalog, and stored ones that it does not list yet.
     fn known_topics(&self, inventory: &Inventory) -> Vec<(TopicId, TopicName, u32)> {
         let catalog = self.node.catalog();
-        let agreed = catalog
-            .topics()
-            .filter(|topic| topic.name.holds_user_records());
-        let agreed = agreed.map(|topic| {
-            (
-                topic.id,
-                topic.name.clone(),
-                self.topics.partitions_of(topic),
-            )
-        });
+        let agreed = catalog.topics().filter(|it| it.name.holds_user_records());
+        let agreed = agreed.map(|it| (it.id, it.name.clone(), self.topics.partitions_of(it)));
         let rows = inventory.rows.values();
         let unknown = rows.filter(|row| !catalog.is_id_used(row.id));
         let unknown = unknown.map(|row| (row.id, row.name.clone(), row.partitions));

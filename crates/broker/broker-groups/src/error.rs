@@ -1,6 +1,6 @@
 //! Converts the state machine's errors into [`GroupError`]s.
 
-use broker_api::error::{GroupError, Limit, Outage};
+use broker_api::error::{GroupError, Limit, Outage, QueueError};
 use groups::Error;
 
 pub(super) fn refused(error: &Error, group: &str, consumer: &str) -> GroupError {
@@ -27,6 +27,15 @@ pub(super) fn refused(error: &Error, group: &str, consumer: &str) -> GroupError 
         Error::MetadataTooLarge => GroupError::Limit(Limit::CommitMetadata),
         Error::TooManyCommits => GroupError::Limit(Limit::GroupCommits),
     }
+}
+
+/// Returns true if the coordinator could not serve or persist a request, so that the next one may succeed.
+pub(super) const fn is_failover(error: &GroupError) -> bool {
+    use GroupError::{CoordinatorUnavailable, NotDurable, Queue};
+    matches!(
+        error,
+        CoordinatorUnavailable(_) | NotDurable(_) | Queue(QueueError::NotStored)
+    )
 }
 
 /// Returns the error for a request whose coordinator stopped before responding.

@@ -15,13 +15,12 @@ use catalog::PartitionState;
 use model::{NodeId, PartitionIndex, TopicName};
 use tokio::time::sleep;
 
-use super::GROUPS;
-use super::Groups;
 use super::coordinator::Coordinator;
 use super::error::stopping;
 use super::log::{Loaders, Log};
 use super::member::name;
 use super::queues::is_fallback_lease;
+use super::{GROUPS, Groups};
 use crate::message::GroupRequest;
 use crate::message::queues::QueueRequest;
 
@@ -59,11 +58,8 @@ impl Groups {
                 !poll.names.is_empty() && poll.names.iter().all(is_found)
             }
             GroupRequest::CommitTopics(commit) => {
-                let mut topics = commit
-                    .cursors
-                    .iter()
-                    .map(|it| self.topics.gossip_by_id(it.topic()));
-                !commit.cursors.is_empty() && topics.all(|topic| topic.is_some())
+                let mut ids = commit.cursors.iter().map(|it| it.topic());
+                !commit.cursors.is_empty() && ids.all(|id| self.topics.gossip_by_id(id).is_some())
             }
             GroupRequest::Subscribe(asked) => asked.topics.iter().all(is_found),
             GroupRequest::Unsubscribe { .. } => {

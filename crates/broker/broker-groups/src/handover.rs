@@ -126,10 +126,8 @@ impl Coordinator {
         let mut offsets = BTreeMap::new();
         for record in polled.records.iter().filter(|_| will_commit) {
             let end = record.offset.saturating_add(1);
-            offsets
-                .entry(record.partition)
-                .or_insert(record.offset..end)
-                .end = end;
+            let range = offsets.entry(record.partition);
+            range.or_insert(record.offset..end).end = end;
         }
         self.with_deliveries(slot, |deliveries, now| {
             if let Some(after) = claim.after {
@@ -153,10 +151,8 @@ impl Coordinator {
 impl GroupState for View<'_> {
     fn is_member(&self, consumer: &InstanceId) -> bool {
         let members = self.members.get_or_init(|| {
-            match self
-                .coordinator
-                .call_now(Request::Describe(self.group.clone()))
-            {
+            let request = Request::Describe(self.group.clone());
+            match self.coordinator.call_now(request) {
                 Some(Ok(GroupReply::Description(group))) => {
                     let members = group.members.into_iter();
                     members.filter_map(|member| member.instance).collect()

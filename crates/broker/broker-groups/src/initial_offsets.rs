@@ -45,10 +45,8 @@ impl Groups {
         };
         if !partitions.is_empty() {
             let positions = self.initial_offsets(topic, &partitions, start).await?;
-            let gossiped = self.in_gossip_topics(&positions);
-            let begun = coordinator.commit_as(Request::Begin, slot, membership, positions);
-            begun.await?;
-            self.progress.advance(&slot.group, &gossiped);
+            self.commit_and_gossip(Request::Begin, coordinator, slot, membership, positions)
+                .await?;
         }
         Ok(coordinator.commits(&slot.group, Some(mine.to_vec())))
     }

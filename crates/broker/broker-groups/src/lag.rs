@@ -33,10 +33,8 @@ impl Groups {
         let measured = self.extents_of(topics).await;
         let mut by_name = HashMap::<&TopicName, Vec<&TopicExtents>>::new();
         for extents in &measured {
-            by_name
-                .entry(&extents.topic.name)
-                .or_default()
-                .push(extents);
+            let name = &extents.topic.name;
+            by_name.entry(name).or_default().push(extents);
         }
         for group in groups {
             for name in topics_of(group) {
@@ -96,18 +94,13 @@ impl Groups {
         }
         // Skip the predecessors before the first one in which the group has a commit.
         let first = committed.iter().min().map_or(0, |(place, _)| *place);
-        let uncommitted = topics
-            .iter()
-            .enumerate()
-            .skip(first)
-            .flat_map(|(place, it)| {
-                let others = it.partitions.iter();
-                let others = others.filter(|(index, _)| !committed.contains(&(place, **index)));
-                let others = others.map(|(index, log)| never_committed(name, *index, log));
-                others.collect::<Vec<_>>()
-            });
-        let has_some = |it: &GroupCommit| it.lag != Some(0);
-        let uncommitted = uncommitted.filter(has_some).collect();
+        let mut uncommitted = Vec::new();
+        for (place, topic) in topics.iter().enumerate().skip(first) {
+            let others = topic.partitions.iter();
+            let others = others.filter(|(index, _)| !committed.contains(&(place, **index)));
+            let others = others.map(|(index, log)| never_committed(name, *index, log));
+            uncommitted.extend(others.filter(|it| it.lag != Some(0)));
+        }
         (finished, uncommitted)
     }
 

@@ -59,13 +59,8 @@ impl Groups {
         let mut all: Vec<GroupDescription> = Vec::new();
         loop {
             let after = all.last().map(|group| group.name.clone());
-            let asked = self.remote.request(
-                node,
-                revision,
-                Request::Groups { after },
-                self.remote.request_timeout(node),
-            );
-            let error = match asked.await {
+            let (request, limit) = (Request::Groups { after }, self.remote.request_timeout(node));
+            let error = match self.remote.request(node, revision, request, limit).await {
                 Ok(Response::Groups { groups, more }) => {
                     let more = more && !groups.is_empty();
                     all.extend(groups);

@@ -97,9 +97,7 @@ impl Coordinator {
         session_timeout: Duration,
     ) -> Result<Arc<Membership>, GroupError> {
         if slot.has_left() {
-            return Err(GroupError::NotMember {
-                consumer: slot.consumer.as_str().to_owned(),
-            });
+            return Err(slot.refused(&Error::UnknownMember));
         }
         let answer = self.request(Request::Join(Join {
             group: slot.group.clone(),
@@ -132,7 +130,8 @@ impl Coordinator {
         }
     }
 
-    async fn leave(&self, slot: &ConsumerSlot) -> Result<(), GroupError> {
+    pub(crate) async fn unsubscribe(&self, group: &str, consumer: &str) -> Result<(), GroupError> {
+        let slot = &self.known_slot(group, consumer)?;
         let leave = Request::Leave(Leave {
             group: slot.group.clone(),
             members: vec![LeavingMember {
@@ -154,13 +153,6 @@ impl Coordinator {
             Ok(_) => Ok(()),
             Err(error) => Err(slot.refused(&error)),
         }
-    }
-}
-
-impl Coordinator {
-    pub(crate) async fn unsubscribe(&self, group: &str, consumer: &str) -> Result<(), GroupError> {
-        let slot = self.known_slot(group, consumer)?;
-        self.leave(&slot).await
     }
 
     /// Joins the group in a task that survives cancellation of the caller. Concurrent calls for one consumer queue up
@@ -194,13 +186,8 @@ impl Groups {
         coordinator
             .slots
             .earliest_origin(&slot.group, self.topics.origin());
-        let is_missing = |topic: &&TopicName| self.topics.by_name(topic).is_none();
-        let missing: Vec<_> = subscribe
-            .topics
-            .iter()
-            .filter(is_missing)
-            .cloned()
-            .collect();
+        let mut missing = subscribe.topics.clone();
+        missing.retain(|topic| self.topics.by_name(topic).is_none());
         let topics = subscribe.topics.into_iter().collect();
         slot.begin_subscribe(&topics).await;
         let membership = coordinator
@@ -228,10 +215,8 @@ impl Groups {
         for partition in partitions {
             let topic = self.topics.by_id(partition.topic);
             if let Some(topic) = topic.filter(|topic| !topic.is_superseded()) {
-                by_topic
-                    .entry(topic.name.clone())
-                    .or_default()
-                    .push(partition.index);
+                let indexes = by_topic.entry(topic.name.clone()).or_default();
+                indexes.push(partition.index);
             }
         }
         by_topic.into_iter().collect()

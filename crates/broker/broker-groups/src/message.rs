@@ -135,17 +135,17 @@ impl GroupRequest {
     /// Returns the error for this request in a cluster that has no groups yet.
     pub fn error_without_groups(&self) -> GroupError {
         match self {
-            Self::Unsubscribe { consumer, .. } => GroupError::NotMember {
+            Self::Unsubscribe { consumer, .. }
+            | Self::Commit(Commit {
+                consumer: Some(consumer),
+                ..
+            })
+            | Self::CommitTopics(TopicsCommit {
+                consumer: Some(consumer),
+                ..
+            }) => GroupError::NotMember {
                 consumer: consumer.clone(),
             },
-            Self::Commit(Commit { consumer, .. })
-            | Self::CommitTopics(TopicsCommit { consumer, .. })
-                if let Some(consumer) = consumer =>
-            {
-                GroupError::NotMember {
-                    consumer: consumer.clone(),
-                }
-            }
             _ => GroupError::Unknown {
                 group: self.group().to_owned(),
             },

@@ -208,11 +208,9 @@ fn response(read: TopicsRead, matched: &[Arc<Topic>], after: Option<MultiCursor>
     for (name, _) in &read.unavailable {
         ids.remove(name);
     }
-    ids.extend(
-        read.cursors
-            .into_iter()
-            .map(|(name, it)| (name, it.topic())),
-    );
+    for (name, cursor) in read.cursors {
+        ids.insert(name, cursor.topic());
+    }
     MultiPolled {
         ids,
         topics: read.topics,

@@ -136,11 +136,8 @@ impl Groups {
             let Some(membership) = joined.await? else {
                 break;
             };
-            let assigned = membership
-                .partitions
-                .iter()
-                .filter(|id| id.topic == topic.id);
-            let assigned: Vec<PartitionId> = assigned.copied().collect();
+            let all = membership.partitions.iter().copied();
+            let assigned: Vec<PartitionId> = all.filter(|id| id.topic == topic.id).collect();
             let claim = DeliveryRequest {
                 consumer: &slot.consumer,
                 topic: topic.id,
@@ -211,14 +208,8 @@ impl Groups {
         attempt: &PollAttempt<'_>,
         memory: &mut ResponseMemory,
     ) -> Result<Option<Polled>, GroupError> {
-        let PollAttempt {
-            coordinator,
-            slot,
-            topic,
-            poll,
-            grant,
-            ..
-        } = attempt;
+        let (coordinator, slot) = (attempt.coordinator, attempt.slot);
+        let (topic, poll, grant) = (attempt.topic, attempt.poll, &attempt.grant);
         // Fetch the commits after claiming the partitions, so that they include the previous owner's last one.
         let positions = Box::pin(self.member_positions(attempt)).await?;
         let (positions, paused) = match grant.max_records {
@@ -226,13 +217,8 @@ impl Groups {
             _ => (positions, Vec::new()),
         };
         let output = Decoder::new(grant.max_records, Order::Partition);
-        let scan = Scan::new(
-            Arc::clone(topic),
-            positions,
-            ReadPurpose::Group,
-            ReadAllowance::default(),
-            output,
-        );
+        let (purpose, max_bytes) = (ReadPurpose::Group, ReadAllowance::default());
+        let scan = Scan::new(Arc::clone(topic), positions, purpose, max_bytes, output);
         let read = Read::new(scan, attempt.deadline.unwrap_or_else(Instant::now));
         let Some(mut read) = self.wait_as_member(attempt, read, memory).await? else {
             return Ok(None);

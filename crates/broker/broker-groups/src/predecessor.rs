@@ -46,16 +46,10 @@ impl Groups {
         if !polled.records.is_empty() || !polled.gaps.is_empty() {
             return None;
         }
-        let position = |id: &PartitionId| {
-            (
-                id.index,
-                polled.cursor.position(id.index).unwrap_or_default(),
-            )
-        };
-        let positions = Vec::from_iter(assigned.iter().map(position));
-        let next = self
-            .topics
-            .by_id(self.topics.next_after(topic, &positions)?)?;
+        let position = |index| (index, polled.cursor.position(index).unwrap_or_default());
+        let positions = Vec::from_iter(assigned.iter().map(|id| position(id.index)));
+        let next = self.topics.next_after(topic, &positions)?;
+        let next = self.topics.by_id(next)?;
         (next.name == topic.name).then_some(next.id)
     }
 
@@ -90,36 +84,25 @@ impl Groups {
                 first.and_then(place).unwrap_or(all.len())
             }
         };
-        for (at, (topic, commits)) in all.iter().zip(&committed).enumerate().skip(first) {
+        // The poll's start applies to the first topic. Later ones are read from their beginning.
+        let mut start = poll.start.clone();
+        for (topic, commits) in all.iter().zip(&committed).skip(first) {
             if !self.is_finished(topic, commits) {
-                let start = if at == first {
-                    poll.start.clone()
-                } else {
-                    Start::Earliest
-                };
                 return Ok((Arc::clone(topic), start));
             }
+            start = Start::Earliest;
         }
-        let start = if first < all.len() {
-            Start::Earliest
-        } else {
-            poll.start.clone()
-        };
         Ok((current, start))
     }
 
     /// Returns whether `commits` have reached the final offset of every partition of a predecessor.
     fn is_finished(&self, topic: &Topic, commits: &BTreeMap<PartitionId, Offset>) -> bool {
-        let partitions = self
-            .topics
-            .succession(topic)
-            .map_or(0, |after| after.partitions);
+        let partitions = self.topics.succession(topic).map_or(0, |it| it.partitions);
         let positions = (0..partitions).map(PartitionIndex).map(|index| {
             let at = commits.get(&topic.partition_id(index));
             (index, at.copied().unwrap_or_default())
         });
-        self.topics
-            .next_after(topic, &positions.collect::<Vec<_>>())
-            .is_some()
+        let positions = Vec::from_iter(positions);
+        self.topics.next_after(topic, &positions).is_some()
     }
 }

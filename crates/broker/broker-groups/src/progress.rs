@@ -88,20 +88,16 @@ impl Progress {
         let Some(logs) = groups.get(group) else {
             return;
         };
-        let mut add = |replica: &PartitionId, progress: &GroupOffset| {
+        let add = |(replica, progress): (&PartitionId, &GroupOffset)| {
             if let Some(offset) = progress.offset {
                 let known = commits.entry(*replica).or_insert(offset);
                 *known = offset.max(*known);
             }
         };
+        let find = |replica| logs.get_key_value(replica);
         match partitions {
-            None => logs
-                .iter()
-                .for_each(|(replica, progress)| add(replica, progress)),
-            Some(partitions) => partitions
-                .iter()
-                .filter_map(|replica| logs.get_key_value(replica))
-                .for_each(|(replica, progress)| add(replica, progress)),
+            None => logs.iter().for_each(add),
+            Some(partitions) => partitions.iter().filter_map(find).for_each(add),
         }
     }
 
@@ -183,11 +179,8 @@ impl Progress {
             if self.learn_queue(&record).is_some() {
                 continue;
             }
-            let group = record
-                .key
-                .as_deref()
-                .and_then(|key| str::from_utf8(key).ok());
-            let group = group.and_then(|group| group.parse::<GroupName>().ok());
+            let key = record.key.as_deref();
+            let group = key.and_then(|key| str::from_utf8(key).ok()?.parse::<GroupName>().ok());
             let logs = record.value.as_deref().and_then(record::decode);
             let (Some(group), Some(logs)) = (group, logs) else {
                 continue;
@@ -311,12 +304,8 @@ impl ProgressExchange {
             .create_internal_topic(PROGRESS_ID, PROGRESS_TOPIC, SETTINGS);
         created.await.map_err(|error| error.to_string())?;
         // Only each group's newest record matters. Skip compaction while older nodes do not support it.
-        if self
-            .remote
-            .require_version(VERSION_OF_COMPACTION)
-            .await
-            .is_ok()
-        {
+        let known = self.remote.require_version(VERSION_OF_COMPACTION).await;
+        if known.is_ok() {
             let compact = Command::Compact {
                 id: PROGRESS_ID,
                 is_on: true,
@@ -324,10 +313,8 @@ impl ProgressExchange {
             let compacted = self.node.cluster.propose(compact).await;
             compacted.map_err(|error| error.to_string())?;
         }
-        self.topics
-            .applied
-            .reached(self.node.catalog().revision())
-            .await;
+        let revision = self.node.catalog().revision();
+        self.topics.applied.reached(revision).await;
         let topic = self.topics.gossip_by_id(PROGRESS_ID);
         topic.ok_or_else(|| "this node has not opened the topic yet".to_owned())
     }

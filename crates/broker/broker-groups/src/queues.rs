@@ -113,14 +113,8 @@ impl QueueTable {
 
     fn running(&self) -> Option<Vec<Arc<QueueHost>>> {
         let hosts = self.hosts.read();
-        Some(
-            hosts
-                .as_ref()?
-                .values()
-                .filter(|host| !host.is_stopped())
-                .cloned()
-                .collect(),
-        )
+        let hosts = hosts.as_ref()?.values();
+        Some(hosts.filter(|host| !host.is_stopped()).cloned().collect())
     }
 
     /// Runs the tasks of all queues until the future is dropped.
@@ -166,12 +160,8 @@ impl QueueTable {
         if let Some(existing) = hosts.get(&name).filter(|it| !it.is_stopped()) {
             return Some(Arc::clone(existing));
         }
-        let host = Arc::new(QueueHost::new(
-            name.clone(),
-            queue,
-            Arc::clone(&self.services),
-            Arc::clone(&self.log),
-        ));
+        let (services, log) = (Arc::clone(&self.services), Arc::clone(&self.log));
+        let host = Arc::new(QueueHost::new(name.clone(), queue, services, log));
         hosts.insert(name, Arc::clone(&host));
         let _ = self.added.send(Arc::clone(&host));
         Some(host)
@@ -192,12 +182,7 @@ impl QueueTable {
     }
 
     fn new_id(&self) -> u64 {
-        gossip::queue_id(random(&self.services.node), self.is_fallback())
+        let random = u64::from_le_bytes(self.services.node.random_bytes());
+        gossip::queue_id(random, self.is_fallback())
     }
-}
-
-fn random(node: &Node) -> u64 {
-    let mut bytes = [0; 8];
-    node.entropy.fill(&mut bytes);
-    u64::from_le_bytes(bytes)
 }

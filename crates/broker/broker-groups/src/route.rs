@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::environment::ProposeError;
-use broker_api::error::{FetchError, GroupError, Outage, QueueError};
-use broker_api::{GroupPoll, MemberOptions, Start, deadline};
+use broker_api::error::{FetchError, GroupError, Outage};
+use broker_api::{GroupPoll, MemberOptions, Start, deadline, set_of};
 use broker_coordinator::Location;
 use broker_partitions::node::budget::ResponseMemory;
+use broker_partitions::node::until_catalog_change;
 use broker_remote::version::{VERSION_OF_KAFKA, VERSION_OF_QUEUES};
 use broker_remote::{PartitionEpoch, RpcError, no_leader, unexpected_response};
 use futures_util::future::BoxFuture;
@@ -20,6 +21,7 @@ use model::{LeaderEpoch, NodeId, PartitionIndex};
 use tokio::time::{Instant, timeout};
 
 use super::coordinator::Coordinator;
+use super::error::is_failover;
 use super::{FALLBACK_PARTITION, GROUPS, Groups, legacy_log};
 use crate::message::{GroupRequest, GroupResponse};
 use crate::rpc::{Request, Response};
@@ -52,18 +54,14 @@ impl Groups {
                 };
                 let until = retry_until.unwrap_or_else(|| Instant::now() + FAILOVER_TIMEOUT);
                 match answer {
-                    Err(
-                        GroupError::CoordinatorUnavailable(_)
-                        | GroupError::NotDurable(_)
-                        | GroupError::Queue(QueueError::NotStored),
-                    ) if started < until
-                        && (self.has_next_coordinator(request.group())
-                            || self.fallback_for(&request).is_some()) =>
+                    Err(error)
+                        if is_failover(&error)
+                            && started < until
+                            && (self.has_next_coordinator(request.group())
+                                || self.fallback_for(&request).is_some()) =>
                     {
                         retry_until = Some(until);
-                        let mut changes = self.node.cluster.changes();
-                        changes.mark_unchanged();
-                        let _ = Box::pin(timeout(RETRY_INTERVAL, changes.changed())).await;
+                        Box::pin(until_catalog_change(&*self.node.cluster, RETRY_INTERVAL)).await;
                         request.prepare_retry(started.elapsed());
                     }
                     Err(GroupError::NotMember { .. } | GroupError::Unknown { .. })
@@ -126,21 +124,17 @@ impl Groups {
         let location = self.regular_coordinator(group).unwrap_or(Err(no_leader()));
         let node = location.map_err(unavailable)?.node;
         if node != self.node.id() {
-            self.check_version(node, VERSION_OF_KAFKA)
-                .map_err(unavailable)?;
+            let announced = self.remote.check_announced(node, VERSION_OF_KAFKA);
+            announced.map_err(unavailable)?;
         }
         Ok(node)
     }
 
     /// Returns the nodes that may hold a group's state: its coordinator, and the fallback coordinator if it needs one.
     pub(super) fn coordinator_nodes(&self, group: &str) -> BTreeSet<NodeId> {
-        let regular = self
-            .regular_coordinator(group)
-            .and_then(|it| Some(it.ok()?.node));
-        regular
-            .into_iter()
-            .chain(self.fallback_node(group))
-            .collect()
+        let regular = self.regular_coordinator(group).and_then(Result::ok);
+        let regular = regular.map(|location| location.node);
+        set_of(regular.into_iter().chain(self.fallback_node(group)))
     }
 
     /// Returns this node's running coordinators that may have a group, the fallback coordinator first.
@@ -357,31 +351,19 @@ impl Groups {
             .then(|| location.ok_or_else(no_leader))
     }
 
-    fn check_version(&self, node: NodeId, version: u8) -> Result<(), RpcError> {
-        match self.remote.has_announced(node, version) {
-            true => Ok(()),
-            false => Err(RpcError::Unavailable(Outage::UnknownVersion {
-                node,
-                version,
-            })),
-        }
-    }
-
     async fn call_remote_coordinator(
         &self,
         location: Location,
         request: GroupRequest,
     ) -> Result<Result<GroupResponse, GroupError>, RpcError> {
-        let Location {
-            node,
-            partition: coordinator,
-            revision,
-        } = location;
+        let (node, coordinator, revision) = (location.node, location.partition, location.revision);
         match request {
-            GroupRequest::Classic(_) => self.check_version(node, VERSION_OF_KAFKA)?,
+            GroupRequest::Classic(_) => self.remote.check_announced(node, VERSION_OF_KAFKA)?,
             GroupRequest::Queue(_)
             | GroupRequest::PollTopics(_)
-            | GroupRequest::CommitTopics(_) => self.check_version(node, VERSION_OF_QUEUES)?,
+            | GroupRequest::CommitTopics(_) => {
+                self.remote.check_announced(node, VERSION_OF_QUEUES)?
+            }
             _ => {}
         }
         let max_wait =
@@ -396,17 +378,16 @@ impl Groups {
             ),
             _ => None,
         };
-        let message = Request::Group {
-            coordinator,
-            request,
-        };
-        let mut answer = self.remote.request(node, revision, message, max_wait).await;
-        if let (Err(RpcError::Unavailable(_)), Some(request)) = (&answer, older_request) {
+        let send = |request| {
             let message = Request::Group {
                 coordinator,
                 request,
             };
-            answer = self.remote.request(node, revision, message, max_wait).await;
+            self.remote.request(node, revision, message, max_wait)
+        };
+        let mut answer = send(request).await;
+        if let (Err(RpcError::Unavailable(_)), Some(request)) = (&answer, older_request) {
+            answer = send(request).await;
         }
         match answer? {
             Response::Group(answer) => Ok(Ok(*answer)),

@@ -39,11 +39,8 @@ impl Groups {
         let (revision, request) = (self.node.catalog().revision(), Request::Survey(request));
         let timeout = SURVEY_TIMEOUT + self.node.cluster.failure_grace();
         let timeout = timeout.min(self.remote.request_timeout(node));
-        match self
-            .remote
-            .request(node, revision, request, timeout)
-            .await?
-        {
+        let response = self.remote.request(node, revision, request, timeout);
+        match response.await? {
             Response::Survey(response) => Ok(response),
             _ => Err(unexpected_response(node)),
         }
@@ -77,9 +74,8 @@ impl Groups {
         let Some(topic) = topic.as_gossip() else {
             return topic.partition(index)?.agreed().leader;
         };
-        let me = self.node.id();
-        if self.gossip.storing_nodes(&topic).contains(&me) {
-            return Some(me);
+        if self.gossip.is_stored_here(&topic) {
+            return Some(self.node.id());
         }
         let mut others = self.gossip.others_nearest_first(&topic).into_iter();
         others.find(|node| self.node.is_up(*node))

@@ -142,16 +142,9 @@ impl Directory {
     }
 
     async fn save(&self, profiles: Vec<Profile>) -> Result<(), TopicError> {
-        let rows: Vec<_> = profiles
-            .iter()
-            .map(|it| (it.node, it.to_stored()))
-            .collect();
+        let rows = Vec::from_iter(profiles.iter().map(|it| (it.node, it.to_stored())));
         let own = profiles.iter().find(|it| it.node == self.node.id());
-        let awaited: Option<Vec<_>> = own.map(|own| {
-            own.awaited()
-                .map(|(node, topic)| (node, topic.clone()))
-                .collect()
-        });
+        let awaited = own.map(|own| Vec::from_iter(own.awaited().map(|(to, it)| (to, it.clone()))));
         let metadata = &self.node.metadata;
         metadata
             .run(move |it| it.save_profiles(&rows, awaited.as_deref()))

@@ -37,17 +37,12 @@ const CONCURRENT_REPORTS_MAX: usize = 16;
 pub struct Watchdog {
     node: Arc<Node>,
     remote: Remote,
-    disks: DiskStates,
+    disk: Mutex<Option<DiskSpace>>,
+    /// The last exchange of health reports with each other node.
+    others: Mutex<BTreeMap<NodeId, HealthExchange>>,
     /// The silent nodes for which a task waits out the rest of the failure timeout.
     stalled: Mutex<BTreeSet<NodeId>>,
     pub clocks: Clocks,
-}
-
-/// The local disk space, and the health reported by other nodes.
-#[derive(Debug, Default)]
-pub(crate) struct DiskStates {
-    local: Mutex<Option<DiskSpace>>,
-    others: Mutex<BTreeMap<NodeId, HealthExchange>>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -70,7 +65,8 @@ fn describe_space(disk: Option<DiskSpace>) -> String {
 impl Watchdog {
     pub fn new(node: Arc<Node>, remote: Remote) -> Arc<Self> {
         Arc::new(Self {
-            disks: DiskStates::default(),
+            disk: Mutex::default(),
+            others: Mutex::default(),
             stalled: Mutex::default(),
             clocks: Clocks::default(),
             node,
@@ -89,21 +85,20 @@ impl Watchdog {
                     "the disk is full{}: this node refuses messages until there is room, but still serves readers",
                     describe_space(mine.disk)
                 ),
-                Some(DiskEvent::HasSpace) => {
-                    tracing::info!(
-                        "the disk has room again{}: this node takes messages",
-                        describe_space(mine.disk)
-                    );
-                }
+                Some(DiskEvent::HasSpace) => tracing::info!(
+                    "the disk has room again{}: this node takes messages",
+                    describe_space(mine.disk)
+                ),
                 None => {}
             }
             // Only stores in tests have no disk.
-            if mine.disk.is_some() {
-                tokio::select! {
-                    biased;
-                    () = stopped.changed() => return,
-                    () = self.report_health(mine) => {}
-                }
+            if mine.disk.is_some()
+                && stopped
+                    .unless_changed(self.report_health(mine))
+                    .await
+                    .is_none()
+            {
+                return;
             }
         }
     }
@@ -111,7 +106,7 @@ impl Watchdog {
     pub(crate) fn own_health(&self) -> NodeHealth {
         NodeHealth {
             condition: Condition::from(&self.node.health()),
-            disk: *self.disks.local.lock(),
+            disk: *self.disk.lock(),
         }
     }
 
@@ -120,7 +115,7 @@ impl Watchdog {
         if node == self.node.id() {
             return Some(self.own_health());
         }
-        let other = self.disks.others.lock().get(&node).copied()?;
+        let other = self.others.lock().get(&node).copied()?;
         let is_new = self.node.now().since(other.at) < self.report_interval() * INTERVALS_VALID;
         other
             .health
@@ -137,22 +132,16 @@ impl Watchdog {
     async fn sample_disk(&self) {
         let store = Arc::clone(&self.node.store);
         if let Ok(space) = unblock(move || store.space()).await {
-            *self.disks.local.lock() = space;
+            *self.disk.lock() = space;
         }
     }
 
     async fn report_health(&self, mine: NodeHealth) {
-        let reports =
-            stream::iter(self.nodes_to_notify(mine)).map(async |node| match rpc::exchange_health(
-                &self.remote,
-                node,
-                mine,
-            )
-            .await
-            {
-                Ok(health) => self.note_health(node, health, mine),
-                Err(why) => tracing::debug!(%node, %why, "could not send a health report"),
-            });
+        let report = async |node| match rpc::exchange_health(&self.remote, node, mine).await {
+            Ok(health) => self.note_health(node, health, mine),
+            Err(why) => tracing::debug!(%node, %why, "could not send a health report"),
+        };
+        let reports = stream::iter(self.nodes_to_notify(mine)).map(report);
         reports
             .buffer_unordered(CONCURRENT_REPORTS_MAX)
             .collect::<()>()
@@ -161,7 +150,7 @@ impl Watchdog {
 
     fn nodes_to_notify(&self, mine: NodeHealth) -> Vec<NodeId> {
         let (catalog, now, every) = (self.node.catalog(), self.node.now(), self.report_interval());
-        let others = self.disks.others.lock();
+        let others = self.others.lock();
         let is_due = |node: &&Arc<catalog::Node>| match others.get(&node.id) {
             Some(other) if other.incarnation == node.incarnation => {
                 other.health.is_some()
@@ -185,7 +174,7 @@ impl Watchdog {
             reported,
             at: self.node.now(),
         };
-        self.disks.others.lock().insert(node, other);
+        self.others.lock().insert(node, other);
     }
 
     fn report_interval(&self) -> Duration {

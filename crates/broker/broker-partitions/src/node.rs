@@ -94,6 +94,12 @@ impl Node {
         self.registration.check().is_ok() && self.cluster.has_majority()
     }
 
+    pub fn random_bytes<const N: usize>(&self) -> [u8; N] {
+        let mut bytes = [0; N];
+        self.entropy.fill(&mut bytes);
+        bytes
+    }
+
     pub fn now(&self) -> Instant {
         self.clock.now()
     }
@@ -250,6 +256,13 @@ impl Node {
         let down = others.find(|node| *node != self.id() && self.cluster.is_down(*node))?;
         (!self.cluster.has_majority()).then_some(down)
     }
+}
+
+/// Waits for the next change of the catalog, but no longer than `limit`.
+pub async fn until_catalog_change(cluster: &dyn Cluster, limit: Duration) {
+    let mut changes = cluster.changes();
+    changes.mark_unchanged();
+    let _ = timeout(limit, changes.changed()).await;
 }
 
 /// Returns the last measured round-trip time to a node, or zero.

@@ -185,17 +185,11 @@ pub(super) fn check_size(topic: &Topic, batch: &Batch) -> Result<(), PublishErro
 /// Checks that every record of a batch decodes within the limits, which the batch's own validation does not cover. A
 /// door calls this once before appending a client's batch. Costs as much as decompressing the batch.
 pub fn check_records(batch: &Batch) -> Result<FailedCopies, PublishError> {
-    let records = compress::records(batch);
-    let records = records.map_err(|error| PublishError::Undecodable {
-        why: error.to_string(),
-    })?;
+    let undecodable = |why: String| PublishError::Undecodable { why };
+    let records = compress::records(batch).map_err(|error| undecodable(error.to_string()))?;
     let copies = FailedCopies::in_batch(&records);
     let fault = records.without_contents().find_map(Result::err);
-    fault.map_or(Ok(copies), |error| {
-        Err(PublishError::Undecodable {
-            why: error.to_string(),
-        })
-    })
+    fault.map_or(Ok(copies), |error| Err(undecodable(error.to_string())))
 }
 
 /// Rejects attribute bits that clients may not set. Transactions are not supported, but Kafka's transaction markers are
@@ -208,14 +202,9 @@ pub(super) fn check_flags(batch: &Batch) -> Result<(), PublishError> {
         (header.is_control && !is_mark, CONTROL_BIT),
         (header.is_signed, SIGNED_BIT),
     ];
-    let bits = forbidden
-        .iter()
-        .filter(|(is_set, _)| *is_set)
-        .map(|(_, bit)| bit)
-        .sum();
-    if bits == 0 {
-        Ok(())
-    } else {
-        Err(PublishError::Invalid(BatchError::Attributes(bits)))
+    let set = forbidden.iter().filter(|(is_set, _)| *is_set);
+    match set.map(|(_, bit)| bit).sum() {
+        0 => Ok(()),
+        bits => Err(PublishError::Invalid(BatchError::Attributes(bits))),
     }
 }

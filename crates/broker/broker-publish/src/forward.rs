@@ -39,11 +39,8 @@ impl PublishService {
             return Err(why.into());
         }
         let to = leader.unwrap_or(me);
-        let memory = self
-            .node
-            .budget
-            .reserve_remote(to, batch.bytes().len())
-            .await?;
+        let memory = self.node.budget.reserve_remote(to, batch.bytes().len());
+        let memory = Box::new(memory.await?);
         let id = topic.partition_id(partition.index);
         let original = Box::new(batch.clone());
         let (batch, sent) = match options.acks {
@@ -51,13 +48,10 @@ impl PublishService {
             _ if is_idempotent(&batch) => (batch, None),
             _ => partition.senders.attach(batch, || self.producer_ids.next()),
         };
-        let outcome = self.forwarder.append(
-            id,
-            batch.clone(),
-            options.acks,
-            Box::new(memory),
-            options.until,
-        );
+        let AppendOptions { acks, until } = options;
+        let outcome = self
+            .forwarder
+            .append(id, batch.clone(), acks, memory, until);
         Ok(ForwardedBatch {
             outcome,
             original,

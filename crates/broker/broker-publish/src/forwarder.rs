@@ -15,7 +15,7 @@ use std::time::Duration;
 use broker_api::Acks;
 use broker_api::error::{Outage, PublishError};
 use broker_partitions::node::counts::Counts;
-use broker_partitions::node::round_trip;
+use broker_partitions::node::{round_trip, until_catalog_change};
 use broker_partitions::replica::ids::marker::is_marked;
 use broker_partitions::replica::{AppendOutcome, is_deposed};
 use broker_remote::{PartitionEpoch, Remote, RpcError};
@@ -24,7 +24,7 @@ use model::limits::PEER_APPEND_BYTES_MAX;
 use model::{NodeId, PartitionId};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use wire::Batch;
 
 use crate::rpc;
@@ -135,17 +135,12 @@ impl Forwarder {
         }
     }
 
+    /// Sends the outcome, and counts failures to reach the leader. The leader counts its own rejections.
     fn complete(&self, queued: QueuedBatch, outcome: AppendOutcome) {
-        self.count(&outcome);
-        let _ = queued.answer.send(outcome);
-    }
-
-    /// Counts failures to reach the leader. The leader counts its own rejections.
-    fn count(&self, outcome: &AppendOutcome) {
-        let error = outcome.as_ref().err();
-        if let Some(PublishError::LeaderUnavailable(_) | PublishError::OutcomeUnknown(_)) = error {
+        if let Err(PublishError::LeaderUnavailable(_) | PublishError::OutcomeUnknown(_)) = outcome {
             self.counts.publishes_failed.add(1);
         }
+        let _ = queued.answer.send(outcome);
     }
 
     /// Returns one outcome per batch. Batches rejected during a leadership transfer are retried with the next leader.
@@ -248,9 +243,7 @@ impl Forwarder {
     }
 
     async fn wait_for_catalog_change(&self) {
-        let mut changes = self.remote.cluster.changes();
-        changes.mark_unchanged();
-        let _ = timeout(RETRY_DELAY, changes.changed()).await;
+        until_catalog_change(&*self.remote.cluster, RETRY_DELAY).await;
     }
 
     /// Returns true if another remote node may become the leader soon. If this node becomes the leader, the caller

@@ -35,10 +35,8 @@ impl PublishService {
         let (own, mut header) = (checked.partition(index)?.index, batch.header());
         let is_other = |log: &Arc<Replica>| log.id.index != own;
         let known = header.producer.and_then(|_| {
-            topic
-                .replicas()
-                .filter(is_other)
-                .find_map(|log| log.receipt_of(&batch))
+            let mut others = topic.replicas().filter(is_other);
+            others.find_map(|log| log.receipt_of(&batch))
         });
         let mut receipt = if let Some(known) = known {
             self.with_origin(known)
@@ -93,10 +91,8 @@ impl PublishService {
         let Route::OwnLog { disks, .. } = checked.route else {
             return Ok(NodeSet::EMPTY);
         };
-        let (log, until) = (
-            checked.topic.partition_id(first.partition),
-            checked.options.until,
-        );
+        let log = checked.topic.partition_id(first.partition);
+        let until = checked.options.until;
         let end = first.offset.saturating_add(count.into());
         self.gossip.until_on_disks(log, end, disks, until).await
     }
@@ -145,20 +141,12 @@ impl PublishService {
         let mut why = Outage::Isolated;
         let mut is_older = Vec::new();
         for node in self.gossip.active_peers(topic) {
-            let _permit = self
-                .node
-                .budget
-                .reserve_remote(node, batch.bytes().len())
-                .await?;
-            let request_timeout = until.saturating_duration_since(Instant::now());
-            let taken = rpc::append_for_drained(
-                &self.remote,
-                node,
-                revision,
-                topic.id,
-                (batch.clone(), acks),
-                request_timeout,
-            );
+            let budget = &self.node.budget;
+            let _permit = budget.reserve_remote(node, batch.bytes().len()).await?;
+            let limit = until.saturating_duration_since(Instant::now());
+            let append = (batch.clone(), acks);
+            let taken =
+                rpc::append_for_drained(&self.remote, node, revision, topic.id, append, limit);
             match taken.await {
                 Ok(receipt) => return Ok(receipt),
                 // Without a producer id, a retry on another node could deliver the batch twice.

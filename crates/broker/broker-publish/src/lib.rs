@@ -202,10 +202,8 @@ impl PublishService {
         // Clone only if a retry is possible: a shared buffer must be copied to write the batch's offset.
         let is_held = topic.is_superseded() || topic.has_copies();
         let again = is_held.then(|| batch.clone());
-        match (
-            self.append_in(&topic, index, batch, acks, None).await,
-            again,
-        ) {
+        let appended = self.append_in(&topic, index, batch, acks, None).await;
+        match (appended, again) {
             (Err(PublishError::Superseded), Some(again)) => {
                 Box::pin(self.append_to_successors(topic, index, again, acks)).await
             }
@@ -286,10 +284,8 @@ impl PublishService {
                     });
                 } else {
                     let partition = checked.partition(index)?;
-                    accepted.push((
-                        partition,
-                        self.accept(topic, partition, batch, options).await?,
-                    ));
+                    let batch = self.accept(topic, partition, batch, options).await?;
+                    accepted.push((partition, batch));
                 }
             }
             Ok(())
@@ -337,11 +333,8 @@ impl PublishService {
             }
         }
         let sent = timeout_at(until, self.forward(topic, partition, batch, options)).await;
-        sent.unwrap_or_else(|_| {
-            self.count_refusal();
-            Err(too_late())
-        })
-        .map(AcceptedBatch::Remote)
+        let sent = sent.inspect_err(|_| self.count_refusal());
+        sent.map_err(|_| too_late())?.map(AcceptedBatch::Remote)
     }
 
     async fn append_local(
@@ -404,10 +397,8 @@ impl PublishService {
         accepted: AcceptedBatch<'_>,
         options: AppendOptions,
     ) -> AppendOutcome {
-        match (
-            accepted,
-            partition.replica().filter(|it| it.is_replicated()),
-        ) {
+        let replicated = partition.replica().filter(|it| it.is_replicated());
+        match (accepted, replicated) {
             (AcceptedBatch::Remote(sent), _) => {
                 self.forwarded_outcome(topic, partition, sent, options)
                     .await
@@ -417,18 +408,26 @@ impl PublishService {
         }
     }
 
+    /// Appends one batch to a partition, wherever its leader is, and waits for the outcome.
+    async fn append_and_wait(
+        &self,
+        topic: &Topic,
+        partition: &Partition,
+        batch: Batch,
+        options: AppendOptions,
+    ) -> AppendOutcome {
+        let accepted = self.accept(topic, partition, batch, options).await?;
+        self.outcome(topic, partition, accepted, options).await
+    }
+
     /// Reports a missing or leaderless partition as an unknown topic, by name, if the topic was deleted.
     fn or_unknown_topic(&self, error: PublishError, topic: &Topic) -> PublishError {
-        let is_gone = match &error {
-            PublishError::Topic(TopicError::Unknown(_)) => true,
-            PublishError::LeaderUnavailable(_) => self.node.catalog().is_deleted(topic.id),
-            _ => false,
-        };
-        if is_gone {
-            TopicError::Unknown(TopicRef::from(&topic.name)).into()
-        } else {
-            error
+        match &error {
+            PublishError::Topic(TopicError::Unknown(_)) => {}
+            PublishError::LeaderUnavailable(_) if self.node.catalog().is_deleted(topic.id) => {}
+            _ => return error,
         }
+        TopicError::Unknown(TopicRef::from(&topic.name)).into()
     }
 
     fn count_refusal(&self) {

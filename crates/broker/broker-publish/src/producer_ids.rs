@@ -48,10 +48,8 @@ impl ProducerIds {
     pub(crate) async fn grant(&self) -> Result<ProducerGrant, PublishError> {
         loop {
             if let Some(id) = self.next() {
-                return Ok(ProducerGrant {
-                    id,
-                    epoch: ProducerEpoch(0),
-                });
+                let epoch = ProducerEpoch(0);
+                return Ok(ProducerGrant { id, epoch });
             }
             self.fill_up_to(1).await?;
         }
@@ -105,10 +103,8 @@ impl PublishService {
                 0 => EMPTY_CHECK_INTERVAL,
                 _ => CHECK_INTERVAL,
             };
-            tokio::select! {
-                biased;
-                () = stopped.changed() => return,
-                () = sleep(pause) => {}
+            if stopped.unless_changed(sleep(pause)).await.is_none() {
+                return;
             }
             if self.producer_ids.left() >= IDS_MIN || !self.may_take_ids() {
                 continue;
@@ -143,10 +139,8 @@ impl PublishService {
     }
 
     fn random_producer(&self) -> ProducerGrant {
-        let mut drawn = [0; 8];
-        self.node.entropy.fill(&mut drawn);
         ProducerGrant {
-            id: ProducerId::drawn(u64::from_be_bytes(drawn)),
+            id: ProducerId::drawn(u64::from_be_bytes(self.node.random_bytes())),
             epoch: ProducerEpoch(0),
         }
     }

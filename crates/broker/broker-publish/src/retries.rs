@@ -129,10 +129,7 @@ impl PublishService {
             acks: Acks::All,
             until: Instant::now() + LOOKUP_TIMEOUT,
         };
-        found(match self.accept(link, partition, batch, options).await {
-            Ok(accepted) => self.outcome(link, partition, accepted, options).await,
-            Err(error) => Err(error),
-        })
+        found(self.append_and_wait(link, partition, batch, options).await)
     }
 
     /// Asks the live origins of a gossip predecessor whose logs this node does not have in full.
@@ -156,14 +153,8 @@ impl PublishService {
             let budget = &self.node.budget;
             let _memory = budget.reserve_remote(node, batch.bytes().len()).await?;
             let (revision, append) = (catalog.revision(), (batch.clone(), Acks::Usual));
-            let asked = rpc::append_for_drained(
-                &self.remote,
-                node,
-                revision,
-                link.id,
-                append,
-                LOOKUP_TIMEOUT,
-            );
+            let (remote, limit) = (&self.remote, LOOKUP_TIMEOUT);
+            let asked = rpc::append_for_drained(remote, node, revision, link.id, append, limit);
             if let Some(original) = found(asked.await)? {
                 return Ok(Some(original));
             }

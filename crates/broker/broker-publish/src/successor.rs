@@ -28,10 +28,9 @@ impl PublishService {
             self.topics.refresh().await?;
         }
         let topic = self.topics.find_topic(name).await?;
-        if topic.id == id {
-            Ok(topic)
-        } else {
-            Err(TopicError::Replaced(name.into()))
+        match topic.id == id {
+            true => Ok(topic),
+            false => Err(TopicError::Replaced(name.into())),
         }
     }
 
@@ -76,8 +75,7 @@ impl PublishService {
                     // Releases the producer's next batch, which has waited so as not to overtake this one.
                     first
                         .partition(from)
-                        .iter()
-                        .for_each(|partition| partition.sequencer.pass(&header));
+                        .inspect(|it| it.sequencer.pass(&header));
                     return appended;
                 }
             }
@@ -112,14 +110,8 @@ impl PublishService {
             return Err(PublishError::stopping());
         };
         let options = AppendOptions::new(Acks::All);
-        let appended = match self.accept(topic, partition, batch.clone(), options).await {
-            Ok(accepted) => self
-                .outcome(topic, partition, accepted, options)
-                .await
-                .map(drop),
-            Err(error) => Err(error),
-        };
-        match (appended, topic.as_gossip()) {
+        let appended = self.append_and_wait(topic, partition, batch.clone(), options);
+        match (appended.await.map(drop), topic.as_gossip()) {
             // An attempt before a crash already appended this batch and later ones.
             (Err(PublishError::OutOfOrder { .. }), _) => Ok(()),
             (Err(error), Some(topic)) if is_drained(&error) => {

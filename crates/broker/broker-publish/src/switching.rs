@@ -65,15 +65,8 @@ impl Switching {
     async fn close_superseded(&self) -> WaitingFor {
         let catalog = self.node.catalog();
         let mut awaited = WaitingFor::Nothing;
-        for (id, after) in catalog
-            .successions()
-            .filter(|(_, after)| !after.is_complete())
-        {
-            let Some(topic) = self
-                .topics
-                .any_by_id(id)
-                .filter(|topic| topic.is_superseded())
-            else {
+        for (id, after) in catalog.successions().filter(|(_, it)| !it.is_complete()) {
+            let Some(topic) = self.topics.any_by_id(id).filter(|it| it.is_superseded()) else {
                 awaited = WaitingFor::ThisNode;
                 continue;
             };
@@ -138,11 +131,13 @@ impl Switching {
             }
             self.move_late_messages(topic, &log).await?;
             // Ignore a remote end offset from after the change: those records have been republished.
-            let is_late = self
+            if self
                 .topics
                 .late_limit(topic)
-                .is_some_and(|limit| elsewhere > limit);
-            let elsewhere = if is_late { Offset::ZERO } else { elsewhere };
+                .is_some_and(|it| elsewhere > it)
+            {
+                elsewhere = Offset::ZERO;
+            }
             return Ok((epoch, elsewhere.max(log.end())));
         }
         let catalog = self.node.catalog();

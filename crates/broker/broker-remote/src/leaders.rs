@@ -35,17 +35,14 @@ impl Remote {
             ..Leaders::default()
         };
         let topic = catalog.topic_by_id(topic);
-        for index in partitions {
-            let state = topic.and_then(|topic| topic.partition(*index));
+        for &index in partitions {
+            let state = topic.and_then(|topic| topic.partition(index));
             match state.and_then(|state| Some((state.leader?, state.leader_epoch))) {
                 Some((leader, epoch)) if leader != me => {
-                    let led = PartitionEpoch {
-                        index: *index,
-                        epoch,
-                    };
+                    let led = PartitionEpoch { index, epoch };
                     leaders.others.entry(leader).or_default().push(led);
                 }
-                _ => leaders.no_leader.push(*index),
+                _ => leaders.no_leader.push(index),
             }
         }
         leaders

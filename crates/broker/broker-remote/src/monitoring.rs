@@ -20,14 +20,10 @@ impl Remote {
 
     /// Fails if a node runs a release without reports and surveys, which would log a warning for each request.
     pub fn check_monitoring(&self, node: NodeId) -> Result<(), RpcError> {
-        let version = VERSION_OF_MONITORING;
-        if self.cluster.is_down(node) || self.has_announced(node, version) {
-            return Ok(());
+        match self.cluster.is_down(node) {
+            true => Ok(()),
+            false => self.check_announced(node, VERSION_OF_MONITORING),
         }
-        Err(RpcError::Unavailable(Outage::UnknownVersion {
-            node,
-            version,
-        }))
     }
 
     /// Sends a request that fails after `limit`, whatever happens to its link.
@@ -40,11 +36,7 @@ impl Remote {
         self.check_monitoring(node)?;
         // The call's own timeout starts again when it is rerouted.
         let response = timeout(limit, self.request(node, 0, request, limit)).await;
-        response.unwrap_or_else(|_| {
-            Err(RpcError::Unknown(Outage::Call(
-                node,
-                Box::new(CallError::TimedOut),
-            )))
-        })
+        let timed_out = |_| RpcError::Unknown(Outage::Call(node, Box::new(CallError::TimedOut)));
+        response.map_err(timed_out)?
     }
 }

@@ -163,6 +163,15 @@ impl Remote {
             .is_some_and(|node| node.announced_version() >= Some(version))
     }
 
+    /// Fails unless a node [has announced](Self::has_announced) `version`.
+    pub fn check_announced(&self, node: NodeId, version: u8) -> Result<(), RpcError> {
+        let unknown = Outage::UnknownVersion { node, version };
+        match self.has_announced(node, version) {
+            true => Ok(()),
+            false => Err(RpcError::Unavailable(unknown)),
+        }
+    }
+
     /// Returns true if a node's release does not support this version, or `None` if the node does not respond.
     pub async fn is_older(&self, node: NodeId, version: u8) -> Option<bool> {
         match self.understands(node, version).await {

@@ -93,7 +93,11 @@ fn source_of(partition: &Partition, me: NodeId) -> Option<((NodeId, Lane), Leade
         let leader = agreed
             .leader
             .filter(|it| *it != me && agreed.is_held_by(me))?;
-        Some(((leader, lane_of(&agreed.isr, me)), agreed.leader_epoch))
+        let lane = match agreed.isr.contains(&me) {
+            true => Lane::Live,
+            false => Lane::CatchUp,
+        };
+        Some(((leader, lane), agreed.leader_epoch))
     })
 }
 
@@ -231,12 +235,8 @@ impl Replication {
         lane: Lane,
         replicas: &Arc<Vec<FollowerReplica>>,
     ) -> Result<(), String> {
-        let mut number = [0; 8];
-        self.node.entropy.fill(&mut number);
-        let session = Session {
-            lane,
-            number: u64::from_ne_bytes(number) | 1,
-        };
+        let number = u64::from_ne_bytes(self.node.random_bytes()) | 1;
+        let session = Session { lane, number };
         self.until_written(replicas).await;
         let mut changed: BTreeSet<usize> = (0..replicas.len()).collect();
         let mut begins = true;
@@ -451,14 +451,6 @@ impl Replication {
                 Ok(None)
             }
         }
-    }
-}
-
-fn lane_of(isr: &[NodeId], me: NodeId) -> Lane {
-    if isr.contains(&me) {
-        Lane::Live
-    } else {
-        Lane::CatchUp
     }
 }
 

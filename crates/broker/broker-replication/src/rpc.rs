@@ -237,10 +237,8 @@ pub(crate) async fn committed_batches(
     let limit = remote.request_timeout(node);
     match remote.request(node, 0, request, limit).await {
         Ok(Response::Fetched(parts)) => {
-            let batches = parts.into_iter().next().map(|part| part.batches);
-            batches
-                .unwrap_or(Ok(Vec::new()))
-                .map_err(|error| error.to_string())
+            let first = parts.into_iter().next();
+            first.map_or(Ok(Vec::new()), |it| it.batches.map_err(|it| it.to_string()))
         }
         other => Err(unexpected(node, other).to_string()),
     }

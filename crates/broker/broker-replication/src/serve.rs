@@ -189,10 +189,8 @@ impl Replication {
             let mut found = Vec::with_capacity(to_read.len());
             for (place, partition, extent, fits) in to_read {
                 let read = read(store, node, &partition, extent, fits, left);
-                if let Ok(StoreRead {
-                    next: Some(NextStep::Batches(batches)),
-                    ..
-                }) = &read
+                if let Ok(read) = &read
+                    && let Some(NextStep::Batches(batches)) = &read.next
                 {
                     left = left.saturating_sub(bytes_of(batches));
                 }
@@ -202,14 +200,14 @@ impl Replication {
         });
         let (now, found) = (self.node.now(), read.await.unwrap_or_default());
         for (place, read) in found {
-            let asked = copies.all.get(place).map(|entry| entry.asked);
-            if let (Some(asked), Err(ReadError::Damaged { at, .. })) = (asked, &read) {
+            let Some(entry) = copies.all.get_mut(place) else {
+                continue;
+            };
+            if let Err(ReadError::Damaged { at, .. }) = &read {
                 // A later fetch reads the repaired records.
-                self.repair_soon(asked.id(), *at);
+                self.repair_soon(entry.asked.id(), *at);
             }
-            if let Some(entry) = copies.all.get_mut(place) {
-                parts.extend(entry.found(place, node, read, now));
-            }
+            parts.extend(entry.found(place, node, read, now));
         }
         parts
     }
@@ -240,8 +238,7 @@ impl SessionReplicas {
             .iter_mut()
             .for_each(|entry| entry.is_unreadable = false);
         for ChangedReplica { place, extent } in moved {
-            let place = usize::try_from(*place).ok();
-            if let Some(entry) = place.and_then(|place| self.all.get_mut(place)) {
+            if let Some(entry) = self.all.get_mut(*place as usize) {
                 entry.asked.extent = *extent;
                 entry.acknowledge(node, now);
             }

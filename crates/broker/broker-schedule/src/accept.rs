@@ -52,8 +52,7 @@ impl Scheduler {
         }
         let now = self.clock.for_acceptance().await;
         let now = now.ok_or(TopicError::Unavailable(Outage::ClocksUnknown))?;
-        let mut random = [0; 12];
-        self.node.entropy.fill(&mut random);
+        let random: [u8; 12] = self.node.random_bytes();
         let prefix: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
         let numbered = messages.into_iter().zip(0_u32..);
         let checked = numbered.map(|(message, number)| {

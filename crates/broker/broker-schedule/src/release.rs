@@ -208,10 +208,7 @@ impl Scheduler {
             let stored: Vec<StoredMessage> = stored.collect();
             remove(shard, target, &stored).await?;
             let Some(refusal) = refusal else { continue };
-            if !matches!(
-                refusal.code(),
-                ErrorCode::MessageTooLarge | ErrorCode::IdReused
-            ) {
+            if ![ErrorCode::MessageTooLarge, ErrorCode::IdReused].contains(&refusal.code()) {
                 return Err(refusal);
             }
             match part.as_slice() {
@@ -286,12 +283,9 @@ impl Scheduler {
         // A provisional topic may have lost its name to another topic, which then gets its messages.
         let id = target.id;
         let stage = self.node.metadata.run(move |db| db.provisional_stage(id));
-        if !matches!(
-            stage.await?,
-            Some(AdoptionStage::Open | AdoptionStage::Merged)
-        ) {
+        let Some(AdoptionStage::Open | AdoptionStage::Merged) = stage.await? else {
             return Ok(None);
-        }
+        };
         let topic = self.topics.topic_to_publish(&target.name, Permit::Node);
         topic.await.map(Some)
     }

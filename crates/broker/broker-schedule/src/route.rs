@@ -148,11 +148,7 @@ impl Scheduler {
         &self,
         request: ScheduleRequest,
     ) -> Result<ScheduleResponse, ScheduleError> {
-        let ScheduleRequest {
-            log,
-            target,
-            operation,
-        } = request;
+        let (log, target, operation) = (request.log, request.target, request.operation);
         if log == ScheduleLog::Local && !self.shards.has_local_log() {
             return of_empty_log(&operation);
         }
@@ -241,9 +237,8 @@ impl Scheduler {
         let raised = match self.node.can_propose() {
             true => {
                 let raised = self.remote.require_version(VERSION_OF_QUEUES);
-                timeout(VERSION_TIMEOUT, raised)
-                    .await
-                    .unwrap_or(no_majority)
+                let raised = timeout(VERSION_TIMEOUT, raised).await;
+                raised.unwrap_or(no_majority)
             }
             false => no_majority,
         };

@@ -52,10 +52,8 @@ impl Scheduler {
         }
         let mut delivered = HashSet::new();
         let mut note = |record: &Record| {
-            let id = record
-                .headers
-                .last()
-                .filter(|it| it.name == ID_HEADER.as_bytes());
+            let last = record.headers.last();
+            let id = last.filter(|it| it.name == ID_HEADER.as_bytes());
             let waiting = id.and_then(|id| by_id.get(id.value.as_deref()?));
             let same = waiting.into_iter().flatten().filter(|stored| {
                 let waiting = &stored.message.record;

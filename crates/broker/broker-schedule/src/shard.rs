@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use broker_api::ScheduledMessage;
 use broker_api::error::{Outage, PublishError, ScheduleError};
-use broker_coordinator::{Coordinator, PendingAppend, Replayed};
+use broker_coordinator::{Coordinator, PendingAppend};
 use broker_partitions::replica::{Replica, deposed};
 use broker_partitions::revision::Revision;
 use model::{Offset, Record, Timestamp, TopicId};
@@ -79,11 +79,8 @@ impl Shard {
                 index.apply(offset, &entry, size);
                 Ok(())
             });
-        let Replayed {
-            state: index,
-            offsets: bounds,
-            bytes: log_bytes,
-        } = replayed.await?;
+        let replayed = replayed.await?;
+        let (index, bounds, log_bytes) = (replayed.state, replayed.offsets, replayed.bytes);
         let (writes, receiver) = mpsc::unbounded_channel();
         let progress = Revision::default();
         progress.raise(bounds.end.get());
@@ -405,9 +402,6 @@ impl Fingerprint {
 fn content_hash(record: &Record) -> u64 {
     let headers = record.headers.iter();
     let headers = headers.map(|it| hash_of(&(&it.name, &it.value)));
-    hash_of(&(
-        &record.key,
-        &record.value,
-        headers.fold(0, u64::wrapping_add),
-    ))
+    let headers = headers.fold(0, u64::wrapping_add);
+    hash_of(&(&record.key, &record.value, headers))
 }

@@ -77,13 +77,9 @@ impl Topics {
             }
             let (released, partitions) = (Arc::clone(&ids), ids.len());
             let dropped = async {
-                self.node
-                    .metadata
-                    .run(move |db| db.release(&released))
-                    .await?;
-                self.node
-                    .change_store(move |it| it.drop_partitions(&ids))
-                    .await
+                let node = &self.node;
+                node.metadata.run(move |db| db.release(&released)).await?;
+                node.change_store(move |it| it.drop_partitions(&ids)).await
             };
             let topic = &topic.name;
             match dropped.await {

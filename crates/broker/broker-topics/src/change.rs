@@ -72,15 +72,7 @@ impl Topics {
         new: NewTopic,
         permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
-        self.create_topic_as(self.new_topic_id(), new, permit).await
-    }
-
-    pub(crate) async fn create_topic_as(
-        &self,
-        id: TopicId,
-        new: NewTopic,
-        permit: Permit<'_>,
-    ) -> Result<TopicDescription, TopicError> {
+        let id = self.new_topic_id();
         self.create_with(id, new, None, &[], permit).await
     }
 
@@ -120,26 +112,18 @@ impl Topics {
                 places.map(|places| overridden(places, assignment))
             }
         };
-        let lacks_in_sync_min = in_sync_min.is_some() && properties.is_none();
+        let lacking_min = in_sync_min.filter(|_| properties.is_none());
         let command = match properties {
-            Some(properties) => definition(
-                id,
-                new,
-                places.ok_or(TopicError::NoPlace)?,
-                created,
-                properties,
-            ),
+            Some(properties) => {
+                let places = places.ok_or(TopicError::NoPlace)?;
+                definition(id, new, places, created, properties)
+            }
             None => creation(id, new, (partitions, places), created, None),
         };
         self.agree(&name, command, permit).await?;
         let mut failure = None;
-        if lacks_in_sync_min {
-            let changes = ReplicationChanges {
-                copies: None,
-                in_sync_min: Some(in_sync_min),
-            };
-            let command = Command::ConfigureReplication { id, changes };
-            failure = self.agree(&name, command, permit).await.err();
+        if let Some(min) = lacking_min {
+            failure = self.set_in_sync_min(&name, id, min, permit).await.err();
         }
         if let Some(error) = failure.or_else(|| self.applied.failure(id)) {
             // Roll back, so that a failed creation leaves no topic.
@@ -213,6 +197,22 @@ impl Topics {
         Ok(self.described(&topic))
     }
 
+    pub(crate) async fn set_in_sync_min(
+        &self,
+        name: &TopicName,
+        id: TopicId,
+        min: u16,
+        permit: Permit<'_>,
+    ) -> Result<Outcome, TopicError> {
+        let (copies, in_sync_min) = (None, Some(Some(min)));
+        let changes = ReplicationChanges {
+            copies,
+            in_sync_min,
+        };
+        let command = Command::ConfigureReplication { id, changes };
+        self.agree(name, command, permit).await
+    }
+
     /// Checks the replication settings that a topic would have after `changes`.
     pub fn check_copies(
         &self,
@@ -257,9 +257,7 @@ impl Topics {
     }
 
     pub(crate) fn new_topic_id(&self) -> TopicId {
-        let mut bytes = [0; 16];
-        self.node.entropy.fill(&mut bytes);
-        TopicId::from_bytes(bytes)
+        TopicId::from_bytes(self.node.random_bytes())
     }
 
     pub async fn create_compacted(
@@ -292,11 +290,9 @@ impl Topics {
         if is_on {
             self.remote.require_version(VERSION_OF_COMPACTION).await?;
         }
-        if self.node.catalog().is_compacted(topic.id) != is_on {
-            let command = Command::Compact {
-                id: topic.id,
-                is_on,
-            };
+        let id = topic.id;
+        if self.node.catalog().is_compacted(id) != is_on {
+            let command = Command::Compact { id, is_on };
             self.agree(name, command, permit).await?;
         }
         Ok(self.described(&topic))
@@ -314,7 +310,7 @@ impl Topics {
         let (id, name) = (self.new_topic_id(), new.name.clone());
         let sign = |is_on| Command::Sign { id, is_on };
         self.agree(&name, sign(true), permit).await?;
-        let made = self.create_topic_as(id, new, permit).await;
+        let made = self.create_with(id, new, None, &[], permit).await;
         if made.is_err() {
             // Best effort: a leftover flag for an unused id is harmless.
             let _ = self.agree(&name, sign(false), Permit::Node).await;

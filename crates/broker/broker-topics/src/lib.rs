@@ -161,19 +161,12 @@ impl Topics {
 
     pub fn index_replicas(&self, topic: &Arc<Topic>) {
         let mut maps = self.maps.write();
-        let Maps {
-            replicated, led, ..
-        } = &mut *maps;
-        for (topics, is_one) in [
-            (replicated, topic.is_replicated()),
-            (led, topic.leads_followers()),
-        ] {
-            if is_one {
-                topics.insert(topic.id, Arc::clone(topic));
-            } else {
-                topics.remove(&topic.id);
-            }
-        }
+        let index = |topics: &mut BTreeMap<_, _>, is_member| match is_member {
+            true => topics.insert(topic.id, Arc::clone(topic)),
+            false => topics.remove(&topic.id),
+        };
+        index(&mut maps.replicated, topic.is_replicated());
+        index(&mut maps.led, topic.leads_followers());
     }
 
     pub fn insert(&self, topic: &Arc<Topic>) {

@@ -101,10 +101,8 @@ impl Topics {
     /// Waits until this node has applied a revision that another node has reported. Succeeds too if the cluster has no
     /// such revision, as after it was restored from a backup.
     pub async fn catch_up_with(&self, revision: u64) -> Result<(), TopicError> {
-        if timeout(APPLY_WAIT, self.applied.reached(revision))
-            .await
-            .is_err()
-        {
+        let reached = timeout(APPLY_WAIT, self.applied.reached(revision));
+        if reached.await.is_err() {
             Box::pin(self.refresh()).await?;
         }
         Ok(())
@@ -148,11 +146,8 @@ impl Matches<'_> {
         while !self.service.node.is_closed() {
             self.changes.changed().await;
             let now = self.service.matching(self.set, self.may_read);
-            if !now
-                .iter()
-                .map(|it| it.id)
-                .eq(self.topics.iter().map(|it| it.id))
-            {
+            let ids = now.iter().map(|it| it.id);
+            if ids.ne(self.topics.iter().map(|it| it.id)) {
                 return;
             }
         }

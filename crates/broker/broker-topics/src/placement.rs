@@ -47,12 +47,8 @@ impl Topics {
         if changes.is_empty() {
             return true;
         }
-        if self
-            .remote
-            .require_version(VERSION_OF_REPLICATION)
-            .await
-            .is_err()
-        {
+        let known = self.remote.require_version(VERSION_OF_REPLICATION).await;
+        if known.is_err() {
             return false;
         }
         for changes in changes.chunks(CHANGES_PER_COMMAND_MAX) {
@@ -92,21 +88,10 @@ impl Topics {
         partitions: u32,
         copies: Option<u16>,
     ) -> Result<Option<Vec<Vec<NodeId>>>, TopicError> {
-        let catalog = self.node.catalog();
-        let there = available_nodes(&catalog);
-        let wanted = match copies {
-            Some(copies) => {
-                self.check_replication_factor(copies)?;
-                copies
-            }
-            None => self
-                .node
-                .options
-                .default_copies
-                .min(u16::try_from(there).unwrap_or(u16::MAX)),
-        };
+        copies.map_or(Ok(()), |copies| self.check_replication_factor(copies))?;
+        let wanted = copies.unwrap_or_else(|| self.placeable(None));
         let is_explicit = copies.is_some();
-        if wanted <= 1 && !is_explicit && catalog.version() < VERSION_OF_REPLICATION {
+        if wanted <= 1 && !is_explicit && self.node.catalog().version() < VERSION_OF_REPLICATION {
             return Ok(None);
         }
         let known = self.remote.require_version(VERSION_OF_REPLICATION).await;
@@ -115,10 +100,8 @@ impl Topics {
             return Ok(None);
         }
         known?;
-        let places = self
-            .node
-            .catalog()
-            .preview(topic, partitions, wanted.max(1));
+        let catalog = self.node.catalog();
+        let places = catalog.preview(topic, partitions, wanted.max(1));
         places.map(Some).map_err(|refusal| match refusal {
             catalog::Refusal::NoPlace => TopicError::NoPlace,
             other => TopicError::TooMany(Limit::Reported(other.to_string().into())),

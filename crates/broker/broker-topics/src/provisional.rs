@@ -75,7 +75,7 @@ impl Topics {
             mode,
             ..NewTopic::named(name.clone())
         };
-        match self.create_topic_as(id, topic, permit).await {
+        match self.create_with(id, topic, None, &[], permit).await {
             Ok(_) => Ok((self.find_topic(name).await?, true)),
             Err(TopicError::Exists(_)) => Ok((self.find_topic(name).await?, false)),
             Err(error) => Err(error),
@@ -130,10 +130,8 @@ impl Topics {
             return false;
         }
         let stage = self.node.metadata.run(move |db| db.provisional_stage(id));
-        matches!(
-            stage.await,
-            Ok(Some(AdoptionStage::Open | AdoptionStage::Merged))
-        )
+        let stage = stage.await.ok().flatten();
+        matches!(stage, Some(AdoptionStage::Open | AdoptionStage::Merged))
     }
 
     pub async fn until_opened(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {

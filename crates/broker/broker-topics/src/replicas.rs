@@ -258,10 +258,7 @@ impl OpenPlan {
         let open = self.open.into_iter();
         let found = open.map(|(id, saved, id_window_start)| {
             let ids = (IdTable::new(Arc::clone(&self.ids)), id_window_start);
-            Ok((
-                id.index,
-                find(store, id, saved, ids, self.duplicates.as_deref())?,
-            ))
+            find(store, id, saved, ids, self.duplicates.as_deref()).map(|it| (id.index, it))
         });
         found.collect()
     }
@@ -285,10 +282,7 @@ fn find(
 ) -> Result<RecoveredState, ReplicaOpenError> {
     let bounds = store.bounds(id).map_err(|error| unreadable(id, &error))?;
     let bytes = store.size(id).map_err(|error| unreadable(id, &error))?;
-    let producers = match saved {
-        Some(saved) => Some(replay(store, bounds, &saved)?),
-        None => None,
-    };
+    let producers = saved.map(|it| replay(store, bounds, &it)).transpose()?;
     // A window beyond the log's end belongs to another log.
     let id_window_start = id_window_start.filter(|start| *start <= bounds.end);
     if let Some(start) = id_window_start {

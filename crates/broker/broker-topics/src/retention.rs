@@ -57,12 +57,8 @@ impl Retention {
         self.watchdog.sample_clock();
         let this = Arc::clone(self);
         let retained = unblock(move || {
-            let AgeScan {
-                ages,
-                unsaved,
-                sources,
-            } = this.scan_ages();
-            if let Err(error) = this.node.store.retain(&ages) {
+            let scan = this.scan_ages();
+            if let Err(error) = this.node.store.retain(&scan.ages) {
                 tracing::warn!(%error, "retention failed; retrying at the next interval");
             }
             for topic in this.topics.with_internal() {
@@ -76,7 +72,7 @@ impl Retention {
                     }
                 }
             }
-            (unsaved, sources)
+            (scan.unsaved, scan.sources)
         });
         match retained.await {
             Ok((unsaved, sources)) => {

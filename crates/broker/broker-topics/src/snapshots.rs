@@ -55,12 +55,8 @@ impl Topics {
         batch: &Batch,
     ) -> Result<(), PublishError> {
         let size = batch.bytes().len() as u64;
-        let unsaved = self
-            .snapshots
-            .unsaved_bytes
-            .fetch_add(size, Ordering::Relaxed)
-            + size;
-        if unsaved >= PRODUCER_REPLAY_BYTES_MAX {
+        let unsaved = &self.snapshots.unsaved_bytes;
+        if unsaved.fetch_add(size, Ordering::Relaxed) + size >= PRODUCER_REPLAY_BYTES_MAX {
             self.snapshots.save_now.notify_one();
         }
         if replica.snapshot.has_producers.load(Ordering::Acquire) {
@@ -106,19 +102,13 @@ impl Topics {
             if saved.is_empty() {
                 return true;
             }
-            let written = self
-                .node
-                .metadata
-                .run(move |db| db.save_producers(&saved))
-                .await;
-            if let Err(error) = written {
+            let written = self.node.metadata.run(move |db| db.save_producers(&saved));
+            if let Err(error) = written.await {
                 tracing::warn!(%error, "could not save the producer snapshots; the next start replays more of the logs");
                 // Mark the replicas as dirty again.
                 for replica in partitions {
-                    replica
-                        .snapshot
-                        .unsaved_bytes
-                        .fetch_add(1, Ordering::Relaxed);
+                    let unsaved = &replica.snapshot.unsaved_bytes;
+                    unsaved.fetch_add(1, Ordering::Relaxed);
                 }
                 return false;
             }
@@ -129,17 +119,11 @@ impl Topics {
     fn changed_duplicates(&self) -> Vec<SavedProducers> {
         let changed = self.gossip_topics().into_iter().filter_map(|topic| {
             // Read the ends before encoding, so that a concurrent append is replayed rather than missed.
-            let ends: Vec<_> = topic
-                .replicas()
-                .map(|log| (log.id.index, log.synced_end()))
-                .collect();
+            let ends = topic.synced_ends().into_iter();
             Some(SavedProducers {
                 partition: duplicates_id(topic.id),
                 up_to: Offset::ZERO,
-                table: topic
-                    .gossip
-                    .duplicates
-                    .encode_if_changed(ends.into_iter())?,
+                table: topic.gossip.duplicates.encode_if_changed(ends)?,
             })
         });
         changed.collect()

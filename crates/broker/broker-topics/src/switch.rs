@@ -7,12 +7,13 @@ use std::time::Duration;
 use broker_access::Permit;
 use broker_api::error::{InvalidSetting, Outage, PublishError, TopicError};
 use broker_api::{Start, TopicDescription, is_unresolved};
+use broker_partitions::node::until_catalog_change;
 use broker_partitions::topic::{GossipTopic, Topic};
 use broker_remote::version::{VERSION_OF_REPARTITIONING, VERSION_OF_SWITCHING};
-use catalog::{Command, ReplicationChanges, SuccessorLink};
+use catalog::{Command, SuccessorLink};
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{Mode, Offset, OriginEpoch, PartitionIndex, Timestamp, TopicId, TopicName};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::Topics;
 
@@ -96,15 +97,8 @@ impl Topics {
         let min = before.and_then(|it| self.node.catalog().replication_of(it.id).in_sync_min);
         let fits = |min: &u16| self.check_in_sync_min(*min, topic.copies().copies).is_ok();
         if let Some(min) = min.filter(|min| topic.needs_leaders() && fits(min)) {
-            let changes = ReplicationChanges {
-                copies: None,
-                in_sync_min: Some(Some(min)),
-            };
-            let command = Command::ConfigureReplication {
-                id: topic.id,
-                changes,
-            };
-            self.agree(&topic.name, command, Permit::Node).await?;
+            self.set_in_sync_min(&topic.name, topic.id, min, Permit::Node)
+                .await?;
         }
         Ok(())
     }
@@ -150,9 +144,7 @@ impl Topics {
                 topic.open();
                 return;
             }
-            let mut changes = self.node.cluster.changes();
-            changes.mark_unchanged();
-            let _ = timeout(POLL_INTERVAL, changes.changed()).await;
+            until_catalog_change(&*self.node.cluster, POLL_INTERVAL).await;
         }
     }
 

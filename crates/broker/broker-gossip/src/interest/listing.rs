@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_api::{TopicSubscribers, map_of, set_of};
+use broker_nodes::directory::Profile;
 use broker_partitions::topic::Topic;
 use model::{NodeId, PartitionIndex, TopicName};
 
@@ -49,28 +50,18 @@ impl Gossip {
         let gossiped = self.subscribed().filter(|(it, _)| !it.is_superseded());
         let mut topics = map_of(gossiped.map(|(topic, why)| (topic.name.clone(), why)));
         let own = self.directory.own();
-        let explicit = own
-            .subscriptions
-            .iter()
-            .filter(|(_, id)| !self.is_deleted(**id));
-        topics.extend(explicit.map(|(topic, _)| (topic.clone(), Reason::Explicit)));
+        topics.extend(self.live_topics(&own).map(|it| (it, Reason::Explicit)));
         topics
     }
 
     fn all_subscriptions(&self) -> Vec<(NodeId, TopicName, Reason)> {
-        let (me, catalog, profiles) = (
-            self.node.id(),
-            self.node.catalog(),
-            self.directory.current(),
-        );
+        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let profiles = self.directory.current();
         let own = self.own_subscriptions().into_iter();
         let mut all: Vec<_> = own.map(|(topic, why)| (me, topic, why)).collect();
         for profile in &profiles {
-            let live = profile
-                .subscriptions
-                .iter()
-                .filter(|(_, id)| !self.is_deleted(**id));
-            all.extend(live.map(|(topic, _)| (profile.node, topic.clone(), Reason::Explicit)));
+            let live = self.live_topics(profile);
+            all.extend(live.map(|topic| (profile.node, topic, Reason::Explicit)));
             let pending = profile.pending.iter();
             let pending = pending.filter(|(node, _)| catalog.node(*node).is_some());
             all.extend(pending.map(|(node, topic)| (*node, topic.clone(), Reason::Explicit)));
@@ -89,6 +80,12 @@ impl Gossip {
             }));
         }
         all
+    }
+
+    /// Returns the topics that a profile subscribes to, except deleted ones.
+    fn live_topics(&self, profile: &Profile) -> impl Iterator<Item = TopicName> {
+        let all = profile.subscriptions.iter();
+        all.filter_map(|(topic, id)| (!self.is_deleted(*id)).then(|| topic.clone()))
     }
 
     /// Returns the nodes that store a topic regardless of subscriptions.

@@ -12,8 +12,7 @@ use model::{NodeId, Offset, PartitionIndex};
 use overlay::spread::Input;
 use tokio::time::{Instant as Deadline, timeout, timeout_at};
 
-use crate::Gossip;
-use crate::rpc;
+use crate::{Gossip, rpc};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum time that the first read waits for the catch-up. Remaining records arrive in the background.
@@ -26,7 +25,7 @@ impl Gossip {
     /// Returns true if this node has the topic's records without subscribing to it first.
     pub fn can_read_passively(&self, name: &model::TopicName) -> bool {
         let topic = self.topics.gossip_by_name(name);
-        topic.is_none_or(|it| self.storing_nodes(&it).contains(&self.node.id()))
+        topic.is_none_or(|it| self.is_stored_here(&it))
     }
 
     /// Records a read of the topic on this node, and catches up first if the local logs may be incomplete.
@@ -43,13 +42,13 @@ impl Gossip {
 
     /// Pulls the records that other nodes have. If they do not respond, consumers get only the local records.
     async fn catch_up(&self, topic: &GossipTopic) {
-        let until = Deadline::now() + CATCH_UP_TIMEOUT;
-        let Ok(mut last) = timeout_at(until, topic.gossip.demand.asking.lock()).await else {
+        let (until, demand) = (Deadline::now() + CATCH_UP_TIMEOUT, &topic.gossip.demand);
+        let Ok(mut last) = timeout_at(until, demand.asking.lock()).await else {
             return;
         };
         let now = self.node.now();
         let is_too_soon = last.is_some_and(|last| now.since(last) < RETRY_INTERVAL);
-        if topic.gossip.demand.is_whole() || is_too_soon {
+        if demand.is_whole() || is_too_soon {
             return;
         }
         *last = Some(now);
@@ -58,7 +57,7 @@ impl Gossip {
         let others = self.others_nearest_first(topic);
         if others.is_empty() {
             // No other live node stores the topic, so there is nothing to pull.
-            topic.gossip.demand.is_whole.store(true, Ordering::Release);
+            demand.is_whole.store(true, Ordering::Release);
             return;
         }
         let responses = self.fetch_heads(topic, others).await;
@@ -66,10 +65,7 @@ impl Gossip {
         for (node, heads) in &responses {
             for (index, end) in heads {
                 topic.grow(index.0 + 1);
-                topic
-                    .partition(*index)
-                    .into_iter()
-                    .for_each(|partition| partition.observe_end(*end));
+                topic.partition(*index).inspect(|it| it.observe_end(*end));
                 let best = furthest.entry(*index).or_insert((*end, *node));
                 *best = (*best).max((*end, *node));
             }
@@ -84,11 +80,7 @@ impl Gossip {
             self.feed_machine(Input::AnnounceResponse { by, topic, heads });
         }
         let is_whole = is_complete && !responses.is_empty();
-        topic
-            .gossip
-            .demand
-            .is_whole
-            .store(is_whole, Ordering::Release);
+        demand.is_whole.store(is_whole, Ordering::Release);
     }
 
     /// Queries a few nodes for the end offsets of the logs in which they are ahead of this node.
@@ -97,8 +89,7 @@ impl Gossip {
         topic: &GossipTopic,
         nodes: impl IntoIterator<Item = NodeId>,
     ) -> Vec<(NodeId, Vec<(PartitionIndex, Offset)>)> {
-        let heads = topic.replicas().map(|log| (log.id.index, log.synced_end()));
-        let (heads, revision): (Vec<_>, _) = (heads.collect(), topic.agreed().changed);
+        let (heads, revision) = (topic.synced_ends(), topic.agreed().changed);
         let request = nodes.into_iter().take(CONCURRENT_REQUESTS_MAX).map(|node| {
             let request =
                 rpc::exchange_heads(&self.remote, node, topic.id, revision, heads.clone(), true);

@@ -9,8 +9,7 @@ use futures_util::future::join_all;
 use overlay::spread::Input;
 use tokio::time::Instant;
 
-use crate::Gossip;
-use crate::rpc;
+use crate::{Gossip, rpc};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -28,7 +27,7 @@ impl Gossip {
 
     /// Returns the replicas of other nodes' logs if this node need not store the topic. Its own log is never dropped.
     fn unwanted_logs(&self, topic: &GossipTopic) -> Vec<Arc<Replica>> {
-        if self.storing_nodes(topic).contains(&self.node.id()) {
+        if self.is_stored_here(topic) {
             return Vec::new();
         }
         self.logs_of_others(topic).collect()
@@ -49,10 +48,8 @@ impl Gossip {
     /// Returns whether every assigned replica of the topic has these logs up to their local end offsets.
     async fn are_on_assigned_replicas(&self, topic: &GossipTopic, logs: &[Arc<Replica>]) -> bool {
         let max_wait = RESPONSE_TIMEOUT + self.node.farthest() * 2;
-        let (assigned, until) = (
-            self.topics.assigned_replicas(topic),
-            Instant::now() + max_wait,
-        );
+        let assigned = self.topics.assigned_replicas(topic);
+        let until = Instant::now() + max_wait;
         let asked = assigned.iter().flat_map(|node| {
             let logs = logs.iter();
             logs.map(|log| rpc::await_offset(&self.remote, *node, log.id, log.synced_end(), until))

@@ -152,10 +152,8 @@ impl Groups {
             let mut round = Round::new(&reading.lanes, &found.ready, limits);
             if !found.ready.is_empty() {
                 let reserve = memory.take(&self.node.budget, FETCH_BYTES_MAX);
-                if timeout(heartbeat_interval(poll.session), reserve)
-                    .await
-                    .is_ok()
-                {
+                let reserved = timeout(heartbeat_interval(poll.session), reserve);
+                if reserved.await.is_ok() {
                     Box::pin(self.read_ready(poll, &mut reading, &mut round, &mut backoff)).await;
                 }
             }
@@ -287,9 +285,7 @@ impl Groups {
 impl MemberPoll<'_> {
     /// Sends heartbeats until the member's assignment or its readable partitions change.
     async fn until_changed(&self, reading: &Reading) -> Result<(), GroupError> {
-        let Self {
-            coordinator, slot, ..
-        } = self;
+        let (coordinator, slot) = (self.coordinator, &self.slot);
         loop {
             let changed = slot.changed.notified();
             let membership = coordinator.heartbeat(slot, &reading.membership).await?;

@@ -16,25 +16,15 @@ impl Groups {
         &self,
         attempt: &PollAttempt<'_>,
     ) -> Result<Vec<(PartitionIndex, Offset)>, GroupError> {
-        let PollAttempt {
-            coordinator,
-            slot,
-            topic,
-            poll,
-            ..
-        } = attempt;
+        let (coordinator, slot) = (attempt.coordinator, attempt.slot);
+        let (topic, poll, membership) = (attempt.topic, attempt.poll, attempt.membership);
         let (granted, after) = (&attempt.grant.partitions, attempt.claim.after);
         let never_commits = attempt.options.never_commits;
         let mut commits = coordinator.commits(&slot.group, Some(granted.clone()));
         if poll.start != Start::Earliest && commits.len() < granted.len() && !never_commits {
-            let begun = self.commit_initial_offsets(
-                coordinator,
-                slot,
-                attempt.membership,
-                topic,
-                granted,
-                &poll.start,
-            );
+            let start = &poll.start;
+            let begun =
+                self.commit_initial_offsets(coordinator, slot, membership, topic, granted, start);
             commits = Box::pin(begun).await?;
         }
         let commits = commits.into_iter().map(|(id, at)| (id.index, at));

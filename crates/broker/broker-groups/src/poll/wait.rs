@@ -80,11 +80,8 @@ impl PollAttempt<'_> {
 
     /// Sends a heartbeat. Returns whether the member's assignment or its readable partitions have changed.
     async fn has_changed(&self) -> Result<bool, GroupError> {
-        let membership = self
-            .coordinator
-            .heartbeat(self.slot, self.membership)
-            .await?;
-        if membership.as_ref() != Some(self.membership) {
+        let membership = self.coordinator.heartbeat(self.slot, self.membership);
+        if membership.await?.as_ref() != Some(self.membership) {
             return Ok(true);
         }
         Ok(self.is_withheld() && self.coordinator.claim(self.slot, &self.claim) != self.grant)

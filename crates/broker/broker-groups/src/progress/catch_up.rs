@@ -1,9 +1,9 @@
 //! Pulls group progress from nodes that return after a network partition, to avoid delivering records twice.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_api::set_of;
 use broker_gossip::rpc::exchange_heads;
 use broker_partitions::topic::GossipTopic;
 use broker_read::{Decoder, Scan};
@@ -70,25 +70,15 @@ impl ProgressExchange {
     /// Returns the reachable nodes whose progress has not been pulled since they were last down.
     fn returned(&self) -> Vec<NodeId> {
         let others = self.node.others().into_iter();
-        let others: BTreeSet<NodeId> = others
-            .filter(|id| !self.node.cluster.is_down(*id))
-            .collect();
+        let others = set_of(others.filter(|id| !self.node.cluster.is_down(*id)));
         let mut pulled_from = self.progress.pulled_from.lock();
         pulled_from.retain(|node| others.contains(node));
         others.difference(&pulled_from).copied().collect()
     }
 
     async fn pull_progress(&self, node: NodeId, topic: &GossipTopic) {
-        let heads = topic.replicas().map(|log| (log.id.index, log.synced_end()));
-        let revision = topic.agreed().changed;
-        let request = exchange_heads(
-            &self.remote,
-            node,
-            topic.id,
-            revision,
-            heads.collect(),
-            true,
-        );
+        let (revision, heads) = (topic.agreed().changed, topic.synced_ends());
+        let request = exchange_heads(&self.remote, node, topic.id, revision, heads, true);
         let Ok(ahead) = request.await else {
             return;
         };

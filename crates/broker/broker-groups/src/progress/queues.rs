@@ -19,12 +19,8 @@ impl Progress {
         name: &GroupName,
         definition: Option<(&TopicName, &Settings)>,
     ) {
-        if self
-            .queue(name)
-            .as_ref()
-            .map(|(topic, settings)| (topic, settings))
-            == definition
-        {
+        let known = self.queue(name);
+        if known.as_ref().map(|(topic, settings)| (topic, settings)) == definition {
             return;
         }
         let mut queues = self.queues.lock();
@@ -44,11 +40,8 @@ impl Progress {
 
     /// Merges the definition in a record. Returns `None` for any other record.
     pub(super) fn learn_queue(&self, record: &Record) -> Option<()> {
-        let name = str::from_utf8(record.key.as_deref()?)
-            .ok()?
-            .strip_suffix('\0')?
-            .parse()
-            .ok()?;
+        let key = str::from_utf8(record.key.as_deref()?).ok()?;
+        let name = key.strip_suffix('\0')?.parse().ok()?;
         let shared = SharedQueue::parse(record.value.as_deref()?)?;
         let mut queues = self.queues.lock();
         let known = queues.entry(name).or_default();

@@ -15,9 +15,8 @@ use model::limits::QUEUES_PER_COORDINATOR_MAX;
 use queue::{Queue, Request, Settings, SettingsChange};
 use wire::Cursor;
 
-use super::QueueHost;
-use super::QueueService;
 use super::host::stored_reply;
+use super::{QueueHost, QueueService};
 use crate::coordinator::Coordinator;
 use crate::error::stopping;
 use crate::member::{name, new_name};
@@ -49,10 +48,8 @@ impl QueueService {
         take: &Take,
     ) -> Result<Arc<QueueHost>, GroupError> {
         let group = new_name(&take.group)?;
-        let (settings, start) = match (
-            self.progress.queue(&group),
-            self.topics.gossip_by_name(&take.topic),
-        ) {
+        let shared = self.progress.queue(&group);
+        let (settings, start) = match (shared, self.topics.gossip_by_name(&take.topic)) {
             (Some((topic, _)), _) if topic != take.topic => {
                 return Err(QueueError::WrongTopic.into());
             }
@@ -62,22 +59,23 @@ impl QueueService {
                 if coordinator.queues.is_fallback() {
                     self.check_unknown_to_fallback(&group, &take.start)?;
                 }
-                (
-                    Settings::default(),
-                    self.read
-                        .resolve(&take.topic, take.start.clone(), ReadMode::Subscribing)
-                        .await?,
-                )
+                let start = self.resolve(&take.topic, take.start.clone()).await?;
+                (Settings::default(), start)
             }
         };
         let host = self.add_queue(coordinator, group, settings).await?;
-        host.call(Request::Bind {
-            topic: take.topic.clone(),
-            start,
-        })
-        .await?;
+        let topic = take.topic.clone();
+        host.call(Request::Bind { topic, start }).await?;
         host.update(|state| host.exchange_marks(state));
         Ok(host)
+    }
+
+    pub(super) async fn resolve(
+        &self,
+        topic: &TopicName,
+        start: Start,
+    ) -> Result<Cursor, FetchError> {
+        self.read.resolve(topic, start, ReadMode::Subscribing).await
     }
 
     /// Checks that a fallback coordinator may create a queue, although the regular one may have a group of that name.
@@ -107,10 +105,7 @@ impl QueueService {
         let settings = Settings::default().changed(&new.settings, topic)?;
         let mut requests = Vec::new();
         if let Some((topic, start)) = new.topic {
-            let start = self
-                .read
-                .resolve(&topic, start, ReadMode::Subscribing)
-                .await?;
+            let start = self.resolve(&topic, start).await?;
             requests.push(Request::Bind { topic, start });
         }
         let group = new_name(&new.name)?;
@@ -143,10 +138,8 @@ impl QueueService {
             return Err(QueueError::TooManyQueues.into());
         }
         if !queues.is_fallback() {
-            self.remote
-                .require_version(VERSION_OF_QUEUES)
-                .await
-                .map_err(FetchError::from)?;
+            let known = self.remote.require_version(VERSION_OF_QUEUES).await;
+            known.map_err(FetchError::from)?;
         }
         // Checked again under the lock that creates consumer groups, so that no name gets both kinds.
         let machine = coordinator.machine.lock();
@@ -172,18 +165,13 @@ impl QueueService {
             .lock()
             .queue
             .topic()
-            .is_some_and(|own| own != topic)
+            .is_some_and(|it| it != topic)
         {
             return Err(QueueError::WrongTopic.into());
         }
-        self.topics
-            .find_topic(topic)
-            .await
-            .map_err(FetchError::from)?;
-        let start = self
-            .read
-            .resolve(topic, start.clone(), ReadMode::Subscribing)
-            .await?;
+        let found = self.topics.find_topic(topic).await;
+        found.map_err(FetchError::from)?;
+        let start = self.resolve(topic, start.clone()).await?;
         let bind = Request::Bind {
             topic: topic.clone(),
             start: start.clone(),
@@ -223,9 +211,8 @@ impl QueueHost {
             {
                 return Err(QueueError::FailedTopicInUse.into());
             }
-            requests.push(skip_copies(
-                self.services.end_of(after.failed_topic.as_ref()).await?,
-            ));
+            let end = self.services.end_of(after.failed_topic.as_ref()).await?;
+            requests.push(skip_copies(end));
         }
         self.call_all(requests).await
     }
@@ -233,10 +220,8 @@ impl QueueHost {
     /// Submits requests that are stored in one write.
     async fn call_all(&self, requests: Vec<Request>) -> Result<(), GroupError> {
         let replies: Vec<_> = self.update(|state| {
-            requests
-                .into_iter()
-                .map(|it| self.submit(state, it).1)
-                .collect()
+            let submit = |request| self.submit(state, request).1;
+            requests.into_iter().map(submit).collect()
         });
         for mut reply in replies {
             stored_reply(&mut reply).await?;
@@ -248,30 +233,15 @@ impl QueueHost {
     pub(crate) fn describe(&self) -> GroupDescription {
         let state = self.state.lock();
         let summary = state.queue.summary();
-        let positions = state
-            .queue
-            .cursor()
-            .positions()
-            .iter()
-            .filter(|(_, at)| !is_unresolved(*at));
+        let positions = state.queue.cursor().positions().iter();
+        let positions = positions.filter(|(_, at)| !is_unresolved(*at));
         let commits = positions.filter_map(|&(partition, offset)| {
-            let topic = summary.topic.clone()?;
-            Some(GroupCommit {
-                topic,
-                partition,
-                offset,
-                end: None,
-                lag: None,
-                reason: None,
-            })
+            Some(GroupCommit::new(summary.topic.clone()?, partition, offset))
         });
+        let has_workers = summary.waiting_takes + summary.open.leased > 0;
         GroupDescription {
             name: self.name.as_str().to_owned(),
-            state: if summary.waiting_takes + summary.open.leased > 0 {
-                "stable"
-            } else {
-                "empty"
-            },
+            state: if has_workers { "stable" } else { "empty" },
             generation: 0,
             members: Vec::new(),
             commits: commits.collect(),

@@ -3,21 +3,19 @@
 use std::sync::Arc;
 
 use broker_api::error::{GroupError, QueueError};
-use broker_api::free_oversized;
 use broker_api::{
     LeaseAnswer, LeaseResult, MessagePage, MessageQuery, QueueDescription, Redriven, Take, Taken,
+    free_oversized,
 };
 use groups::{GroupName, InstanceId};
 use model::limits::{REASON_BYTES_MAX, TAKE_RECORDS_MAX};
-use queue::LeaseError;
-use queue::{Verdict, check_delay, check_lease};
+use queue::{LeaseError, Verdict, check_delay, check_lease};
 
-use super::random;
 use crate::Groups;
+use crate::error::is_failover;
 use crate::member::{name, new_name};
 use crate::message::queues::{QueueRequest, QueueResponse, TakeId};
-use crate::message::wrong_response;
-use crate::message::{GroupRequest, GroupResponse};
+use crate::message::{GroupRequest, GroupResponse, wrong_response};
 
 /// The operations on queues, for clients of any node.
 #[derive(Debug)]
@@ -38,7 +36,7 @@ impl QueueClient {
         limit_leases(&mut take.acks)?;
         take.max_records = take.max_records.clamp(1, TAKE_RECORDS_MAX);
         let id = TakeId {
-            random: random(&self.groups.node),
+            random: u64::from_le_bytes(self.groups.node.random_bytes()),
             retries: 0,
         };
         match self.call(QueueRequest::Take(take, id)).await? {
@@ -52,11 +50,7 @@ impl QueueClient {
     pub async fn answer(&self, answer: LeaseAnswer) -> Result<Vec<LeaseResult>, GroupError> {
         let (group, count) = (answer.group.clone(), answer.leases.len());
         match self.send_answer(answer).await {
-            Err(
-                GroupError::CoordinatorUnavailable(_)
-                | GroupError::NotDurable(_)
-                | GroupError::Queue(QueueError::NotStored),
-            ) if self.groups.queue_uses_fallback(&group) => {
+            Err(error) if is_failover(&error) && self.groups.queue_uses_fallback(&group) => {
                 Ok(vec![Err(LeaseError::Foreign); count])
             }
             results => results,
@@ -98,20 +92,14 @@ impl QueueClient {
     pub async fn describe(&self, group: &str) -> Result<Option<Box<QueueDescription>>, GroupError> {
         name::<GroupName>(group)?;
         let group = group.to_owned();
-        let response = self
-            .groups
-            .call_group(GroupRequest::Describe { group })
-            .await?;
-        Ok(response.described()?.queue)
+        let response = self.groups.call_group(GroupRequest::Describe { group });
+        Ok(response.await?.described()?.queue)
     }
 
     async fn call(&self, request: QueueRequest) -> Result<QueueResponse, GroupError> {
         name::<GroupName>(request.group())?;
-        match self
-            .groups
-            .call_group(GroupRequest::Queue(Box::new(request)))
-            .await?
-        {
+        let request = GroupRequest::Queue(Box::new(request));
+        match self.groups.call_group(request).await? {
             GroupResponse::Queue(response) => Ok(*response),
             _ => Err(wrong_response()),
         }
@@ -129,9 +117,7 @@ fn limit_leases(leases: &mut [String]) -> Result<(), QueueError> {
 /// Truncates a reason instead of refusing it: a worker that sends a stack trace must still be able to answer.
 fn limit_reason(reason: &mut Option<Arc<str>>) {
     if let Some(text) = reason {
-        *text = text
-            .split_at(text.floor_char_boundary(REASON_BYTES_MAX))
-            .0
-            .into();
+        let (kept, _) = text.split_at(text.floor_char_boundary(REASON_BYTES_MAX));
+        *text = kept.into();
     }
 }

@@ -14,34 +14,19 @@ pub(super) fn copy(
     failed: &OpenMessage,
     original: Delivered,
 ) -> Record {
-    let Delivered {
-        partition,
-        offset,
-        mut record,
-    } = original;
+    let (partition, offset, mut record) = (original.partition, original.offset, original.record);
     // The headers of an earlier failure are replaced, so that a message that fails repeatedly does not grow.
-    record
-        .headers
-        .retain(|it| !it.name.starts_with(FAILURE_PREFIX.as_bytes()));
+    remove_facts(&mut record);
     rename(&mut record, ID_HEADER, &format!("{FAILURE_PREFIX}id"));
+    let timestamp = record.timestamp.take();
     let facts = [
         ("topic", Some(topic.to_string())),
         ("partition", Some(partition.to_string())),
         ("offset", Some(offset.to_string())),
-        (
-            "timestamp",
-            record.timestamp.take().map(|it| it.to_string()),
-        ),
+        ("timestamp", timestamp.map(|it| it.to_string())),
         ("queue", Some(queue.to_owned())),
         ("attempts", Some(failed.attempts.to_string())),
-        (
-            "consumer",
-            failed
-                .consumer
-                .as_deref()
-                .filter(|it| !it.is_empty())
-                .map(str::to_owned),
-        ),
+        ("consumer", consumer_of(failed)),
         ("reason", failed.reason.as_deref().map(str::to_owned)),
     ];
     let facts = facts
@@ -61,46 +46,28 @@ pub(super) fn is_of(queue: &str, topic: &TopicName, copy: &Record) -> bool {
     CopySource::of(copy).is_some_and(|it| it.queue == queue && it.topic == *topic)
 }
 
-pub(super) fn original(copy: Delivered) -> Delivered {
-    let Delivered {
-        partition,
-        offset,
-        mut record,
-    } = copy;
-    let partition = failure_fact(&record, "partition").map_or(partition, PartitionIndex);
-    let offset = failure_fact(&record, "offset")
-        .and_then(Offset::new)
-        .unwrap_or(offset);
-    record.timestamp = failure_fact(&record, "timestamp")
-        .and_then(Timestamp::from_millis)
-        .or(record.timestamp);
+pub(super) fn original(mut copy: Delivered) -> Delivered {
+    let record = &mut copy.record;
+    copy.partition = failure_fact(record, "partition").map_or(copy.partition, PartitionIndex);
+    let offset = failure_fact(record, "offset").and_then(Offset::new);
+    copy.offset = offset.unwrap_or(copy.offset);
+    let timestamp = failure_fact(record, "timestamp").and_then(Timestamp::from_millis);
+    record.timestamp = timestamp.or(record.timestamp);
     record.headers.retain(|it| it.name != ID_HEADER);
-    rename(&mut record, &format!("{FAILURE_PREFIX}id"), ID_HEADER);
-    record
-        .headers
-        .retain(|it| !it.name.starts_with(FAILURE_PREFIX.as_bytes()));
-    Delivered {
-        partition,
-        offset,
-        record,
-    }
+    rename(record, &format!("{FAILURE_PREFIX}id"), ID_HEADER);
+    remove_facts(record);
+    copy
 }
 
 pub(super) fn describe(copy: Delivered) -> QueueMessage {
     let attempts = failure_fact(&copy.record, "attempts").unwrap_or_default();
-    let (consumer, reason) = (
-        failure_fact(&copy.record, "consumer"),
-        failure_fact(&copy.record, "reason"),
-    );
-    let Delivered {
-        partition,
-        offset,
-        record,
-    } = original(copy);
+    let consumer = failure_fact(&copy.record, "consumer");
+    let reason = failure_fact(&copy.record, "reason");
+    let original = original(copy);
     QueueMessage {
-        partition,
-        offset,
-        record: Some(record),
+        partition: original.partition,
+        offset: original.offset,
+        record: Some(original.record),
         state: MessageState::Failed,
         attempts,
         consumer,
@@ -108,6 +75,17 @@ pub(super) fn describe(copy: Delivered) -> QueueMessage {
         remaining: None,
         is_in_failed_topic: true,
     }
+}
+
+/// Returns the name of the message's last worker, if it gave one.
+pub(super) fn consumer_of(message: &OpenMessage) -> Option<String> {
+    let consumer = message.consumer.as_deref();
+    consumer.filter(|it| !it.is_empty()).map(str::to_owned)
+}
+
+fn remove_facts(record: &mut Record) {
+    let prefix = FAILURE_PREFIX.as_bytes();
+    record.headers.retain(|it| !it.name.starts_with(prefix));
 }
 
 fn rename(record: &mut Record, from: &str, to: &str) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use broker_access::Permit;
 use broker_api::error::{FetchError, GroupError, Outage, PublishError};
-use broker_api::{Acks, Polled, Publish, ReadMode, Redriven, Start, is_unresolved};
+use broker_api::{Acks, Polled, Publish, Redriven, Start, is_unresolved};
 use model::limits::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
 use model::{Record, TopicName};
 use queue::{Input, Lease, MessageNumber, OpenMessage, QueueReply, Request, Verdict};
@@ -59,21 +59,14 @@ impl QueueHost {
             let Some((copies, is_at_end)) = self.read_copies(&cursor, wanted).await? else {
                 break;
             };
-            let messages = copies
-                .records
-                .iter()
-                .map(|it| message(copies.cursor.topic(), it))
-                .collect();
-            let cursor = copies.cursor;
-            count += count_of(
-                &self
-                    .call(Request::RedriveCopies {
-                        messages,
-                        cursor,
-                        is_at_end,
-                    })
-                    .await?,
-            );
+            let (records, cursor) = (copies.records.iter(), copies.cursor);
+            let messages = records.map(|it| message(cursor.topic(), it)).collect();
+            let request = Request::RedriveCopies {
+                messages,
+                cursor,
+                is_at_end,
+            };
+            count += count_of(&self.call(request).await?);
             if is_at_end {
                 break;
             }
@@ -85,9 +78,8 @@ impl QueueHost {
         let _lock = self.failed_lock.lock().await;
         let topic = self.state.lock().queue.settings().failed_topic.clone();
         let cursor = self.services.end_of(topic.as_ref()).await?;
-        Ok(self.redriven(count_of(
-            &self.call(Request::DiscardFailed { cursor }).await?,
-        )))
+        let reply = self.call(Request::DiscardFailed { cursor }).await?;
+        Ok(self.redriven(count_of(&reply)))
     }
 
     /// Reads up to `max` records of the failed topic, and keeps this queue's copies. Also returns whether the topic has
@@ -100,11 +92,9 @@ impl QueueHost {
         let Some((own, failed)) = self.topics().filter(|_| max > 0) else {
             return Ok(None);
         };
-        let is_deleted = self.services.node.catalog().is_deleted(cursor.topic());
-        let cursor = if is_deleted {
-            &Cursor::awaiting()
-        } else {
-            cursor
+        let cursor = match self.services.node.catalog().is_deleted(cursor.topic()) {
+            true => &Cursor::awaiting(),
+            false => cursor,
         };
         let mut polled = self
             .poll(&failed, cursor, None, max, Duration::ZERO)
@@ -122,10 +112,8 @@ impl QueueHost {
     /// Returns the queue's topic and its failed topic, if it has both.
     fn topics(&self) -> Option<(TopicName, TopicName)> {
         let queue = &self.state.lock().queue;
-        queue
-            .topic()
-            .cloned()
-            .zip(queue.settings().failed_topic.clone())
+        let failed = queue.settings().failed_topic.clone();
+        queue.topic().cloned().zip(failed)
     }
 
     fn redriven(&self, count: u64) -> Redriven {
@@ -186,22 +174,13 @@ impl QueueHost {
         if copies.is_empty() {
             return Ok(());
         }
-        let publish = Publish::new(
-            topic,
-            copies.iter().map(|(_, record)| record.clone()).collect(),
-        );
-        let published = self
-            .services
-            .publish
-            .publish_each(publish, Acks::Usual, Permit::Node)
-            .await?;
-        let stored = copies
-            .iter()
-            .zip(&published.receipts)
-            .filter(|(_, receipt)| receipt.is_some());
-        self.feed(Input::Copied(
-            stored.map(|((lease, _), _)| *lease).collect(),
-        ));
+        let records = copies.iter().map(|(_, record)| record.clone()).collect();
+        let (service, publish) = (&self.services.publish, Publish::new(topic, records));
+        let published = service.publish_each(publish, Acks::Usual, Permit::Node);
+        let published = published.await?;
+        let receipts = copies.iter().zip(&published.receipts);
+        let stored = receipts.filter_map(|((lease, _), receipt)| receipt.as_ref().map(|_| *lease));
+        self.feed(Input::Copied(stored.collect()));
         published.refusal.map_or(Ok(()), Err)
     }
 }
@@ -212,10 +191,7 @@ impl QueueService {
         let Some(topic) = topic else {
             return Ok(Cursor::awaiting());
         };
-        let end = self
-            .read
-            .resolve(topic, Start::Latest, ReadMode::Subscribing)
-            .await?;
+        let end = self.resolve(topic, Start::Latest).await?;
         match end.positions().iter().any(|(_, at)| is_unresolved(*at)) {
             true => Err(FetchError::LeaderUnavailable(Outage::NoLeader)),
             false => Ok(end),

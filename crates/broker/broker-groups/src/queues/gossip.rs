@@ -33,19 +33,14 @@ impl SharedQueue {
     pub(crate) fn definition(&self) -> Option<(TopicName, Settings)> {
         let (length, rest) = self.0.get(9..)?.split_first()?;
         let (name, settings) = rest.split_at_checked((*length).into())?;
-        Some((
-            str::from_utf8(name).ok()?.parse().ok()?,
-            Settings::decode(settings).ok()?,
-        ))
+        let topic = str::from_utf8(name).ok()?.parse().ok()?;
+        Some((topic, Settings::decode(settings).ok()?))
     }
 
     /// Returns the next revision, with this definition.
     pub(crate) fn revised(&self, definition: Option<(&TopicName, &Settings)>) -> Self {
-        let revision = self
-            .0
-            .get(1..)
-            .and_then(<[u8]>::first_chunk)
-            .map_or(0, |it| u64::from_be_bytes(*it));
+        let revision = self.0.get(1..).and_then(<[u8]>::first_chunk);
+        let revision = revision.map_or(0, |it| u64::from_be_bytes(*it));
         let mut bytes = [&[VERSION][..], &revision.saturating_add(1).to_be_bytes()].concat();
         if let Some((topic, settings)) = definition {
             bytes.push(topic.as_str().len() as u8);
@@ -69,16 +64,10 @@ impl QueueHost {
     /// Adopts the marks of other coordinators, and shares this queue's. Returns false if its topic is not a gossip topic.
     pub(super) fn exchange_marks(&self, state: &mut HostState) -> bool {
         let (topics, progress) = (&self.services.topics, &self.services.progress);
-        let Some(topic) = state
-            .queue
-            .topic()
-            .filter(|it| topics.gossip_by_name(it).is_some())
-        else {
+        let topic = state.queue.topic().filter(|_| !self.is_stopped());
+        let Some(topic) = topic.filter(|it| topics.gossip_by_name(it).is_some()) else {
             return false;
         };
-        if self.is_stopped() {
-            return false;
-        }
         let is_fallback = self.log.is_discarding();
         // A fallback coordinator must not replace settings that were changed on the other side.
         if !is_fallback || progress.queue(&self.name).is_none() {
@@ -104,10 +93,8 @@ impl QueueHost {
         let mut marks = state.marks.clone();
         self.services.progress.merge(&self.name, None, &mut marks);
         if marks != state.marks {
-            self.handle(
-                state,
-                Input::DoneBefore(marks.clone().into_iter().collect()),
-            );
+            let done = marks.clone().into_iter().collect();
+            self.handle(state, Input::DoneBefore(done));
             state.marks = marks;
             self.interrupt_reader();
         }

@@ -162,12 +162,8 @@ impl QueueHost {
 
     pub(super) fn free_bytes(&self) -> usize {
         let used = self.services.bytes.load(Ordering::Relaxed);
-        self.services
-            .node
-            .options
-            .memory
-            .queues
-            .saturating_sub(used)
+        let budget = self.services.node.options.memory.queues;
+        budget.saturating_sub(used)
     }
 
     fn carry_out(&self, state: &mut HostState) {

@@ -41,22 +41,15 @@ impl QueueHost {
         let open = {
             let queue = &self.state.lock().queue;
             let open = first_page(queue.messages(first, query.state), query.max);
-            let after = open
-                .last()
-                .map_or(first, |it| MessageNumber(it.lease.number.0 + 1));
-            page.next = queue
-                .messages(after, query.state)
-                .next()
-                .map(|it| it.lease.number.0.to_string());
+            let after = open.last().map(|it| MessageNumber(it.lease.number.0 + 1));
+            let next = queue.messages(after.unwrap_or(first), query.state).next();
+            page.next = next.map(|it| it.lease.number.0.to_string());
             open
         };
         let messages: Vec<_> = open.iter().map(|it| it.message).collect();
-        let records = self.look_up(&messages).await;
-        page.messages.extend(
-            open.into_iter()
-                .zip(records)
-                .map(|(it, lookup)| described(it, lookup)),
-        );
+        for (open, lookup) in open.into_iter().zip(self.look_up(&messages).await) {
+            page.messages.push(described(open, lookup));
+        }
     }
 
     async fn list_copies(
@@ -100,11 +93,7 @@ fn described(open: OpenMessage, lookup: Lookup) -> QueueMessage {
         record,
         state: open.state,
         attempts: open.attempts,
-        consumer: open
-            .consumer
-            .as_deref()
-            .filter(|it| !it.is_empty())
-            .map(str::to_owned),
+        consumer: copy::consumer_of(&open),
         reason: open.reason.as_deref().map(str::to_owned),
         remaining: open.remaining,
         is_in_failed_topic: false,

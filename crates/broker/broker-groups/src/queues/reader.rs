@@ -190,13 +190,7 @@ impl QueueHost {
     }
 
     fn on_read(&self, state: &mut HostState, read: PlannedRead, found: Result<Found, FetchError>) {
-        let Found {
-            messages,
-            records,
-            gaps,
-            unavailable,
-            cursor,
-        } = match found {
+        let found = match found {
             Ok(found) => found,
             Err(error) => {
                 tracing::debug!(queue = %self.name, %error, "a queue could not read its topic; retrying");
@@ -204,23 +198,17 @@ impl QueueHost {
                 return self.end_catch_up(read.catch_up);
             }
         };
-        state.reader.unavailable = Ok(unavailable);
+        state.reader.unavailable = Ok(found.unavailable);
         if *state.queue.cursor() != read.cursor {
             return;
         }
-        state.reader.add_gaps(gaps);
-        for (number, record) in state.queue.next_numbers().zip(records) {
+        state.reader.add_gaps(found.gaps);
+        for (number, record) in state.queue.next_numbers().zip(found.records) {
             state.cache.insert(number, record);
         }
-        let is_at_end = cursor == read.cursor;
-        self.handle(
-            state,
-            Input::Found {
-                from: read.cursor,
-                to: cursor,
-                messages,
-            },
-        );
+        let (from, to, messages) = (read.cursor, found.cursor, found.messages);
+        let is_at_end = from == to;
+        self.handle(state, Input::Found { from, to, messages });
         if is_at_end || state.queue.counts().ready > 0 {
             self.end_catch_up(read.catch_up);
         }
@@ -234,17 +222,10 @@ impl QueueHost {
 }
 
 pub(super) fn message(topic: TopicId, delivered: &Delivered) -> Message {
-    let Delivered {
-        partition: index,
-        offset,
-        record,
-    } = delivered;
+    let (index, record) = (delivered.partition, &delivered.record);
     Message {
-        partition: PartitionId {
-            topic,
-            index: *index,
-        },
-        offset: *offset,
+        partition: PartitionId { topic, index },
+        offset: delivered.offset,
         key: record.key.as_deref().map(KeyHash::of),
         bytes: u32::try_from(record.size()).unwrap_or(u32::MAX),
         timestamp: record.timestamp.unwrap_or_default(),

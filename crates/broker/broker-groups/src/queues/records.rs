@@ -50,10 +50,8 @@ impl QueueHost {
     pub(super) async fn look_up(&self, messages: &[Message]) -> Vec<Lookup> {
         let mut wanted = BTreeMap::<PartitionId, BTreeMap<Offset, Lookup>>::new();
         for message in messages {
-            wanted
-                .entry(message.partition)
-                .or_default()
-                .insert(message.offset, Lookup::Unavailable);
+            let of_partition = wanted.entry(message.partition).or_default();
+            of_partition.insert(message.offset, Lookup::Unavailable);
         }
         for (partition, records) in &mut wanted {
             if let Err(error) = self.read_partition(*partition, records).await {
@@ -107,14 +105,11 @@ impl QueueHost {
             for found in &polled.records {
                 if let Some(slot) = wanted.get_mut(&found.offset) {
                     // A copy releases the read buffer, so that the next read never waits for memory that this one holds.
-                    let found = Delivered {
-                        record: detached(&found.record),
-                        ..*found
-                    };
-                    *slot = Lookup::Found(if is_copy {
-                        copy::original(found)
-                    } else {
-                        found
+                    let record = detached(&found.record);
+                    let found = Delivered { record, ..*found };
+                    *slot = Lookup::Found(match is_copy {
+                        true => copy::original(found),
+                        false => found,
                     });
                 }
             }

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
+use broker_api::deadline;
 use broker_api::error::{GroupError, QueueError};
-use broker_api::{LeaseAnswer, deadline};
 use broker_coordinator::Coordinator as _;
 use broker_partitions::node::budget::ResponseMemory;
 use model::limits::TAKE_RECORDS_MAX;
 
-use super::QueueHost;
-use super::QueueService;
+use super::{QueueHost, QueueService};
 use crate::coordinator::Coordinator;
 use crate::member::name;
 use crate::message::GroupResponse;
@@ -32,15 +31,10 @@ impl QueueService {
                 }
                 QueueResponse::Taken(host.take(&take, id, until, memory).await?)
             }
-            QueueRequest::Answer(LeaseAnswer {
-                group,
-                leases,
-                verdict,
-            }) => QueueResponse::Answered(
-                existing(coordinator, &group)?
-                    .answer(&leases, verdict)
-                    .await?,
-            ),
+            QueueRequest::Answer(answer) => {
+                let host = existing(coordinator, &answer.group)?;
+                QueueResponse::Answered(host.answer(&answer.leases, answer.verdict).await?)
+            }
             QueueRequest::Create(new) => {
                 let host = Box::pin(self.create_queue(coordinator, new)).await?;
                 return Ok(GroupResponse::Described(host.describe()));
@@ -52,9 +46,8 @@ impl QueueService {
             }
             QueueRequest::Messages(mut query) => {
                 query.max = query.max.clamp(1, TAKE_RECORDS_MAX);
-                QueueResponse::Messages(
-                    Box::pin(existing(coordinator, &query.group)?.list(&query)).await?,
-                )
+                let host = existing(coordinator, &query.group)?;
+                QueueResponse::Messages(Box::pin(host.list(&query)).await?)
             }
             QueueRequest::Redrive { group, max } => QueueResponse::Redriven(
                 Box::pin(existing(coordinator, &group)?.redrive(max)).await?,

@@ -13,10 +13,7 @@ const KEY_TAG: u8 = 3;
 pub(crate) struct QueueLoaders(pub(super) BTreeMap<GroupName, Loader>);
 
 pub(crate) fn is_queue_record(record: &Record) -> bool {
-    record
-        .key
-        .as_ref()
-        .is_some_and(|key| key.starts_with(&[KEY_TAG]))
+    matches!(record.key.as_deref(), Some([KEY_TAG, ..]))
 }
 
 pub(super) fn encode(name: &GroupName, record: Option<&queue::Record>) -> Record {
@@ -29,10 +26,8 @@ pub(super) fn encode(name: &GroupName, record: Option<&queue::Record>) -> Record
 
 impl QueueLoaders {
     pub(crate) fn apply(&mut self, record: &Record) -> Result<(), String> {
-        let name = record
-            .key
-            .as_ref()
-            .and_then(|key| str::from_utf8(key.get(1..)?).ok()?.parse().ok());
+        let key = record.key.as_ref();
+        let name = key.and_then(|key| str::from_utf8(key.get(1..)?).ok()?.parse().ok());
         let name: GroupName = name.ok_or("a record has an invalid queue name")?;
         match &record.value {
             Some(value) => {

@@ -126,14 +126,9 @@ impl QueueHost {
         }
         taken.gaps = std::mem::take(&mut state.reader.gaps);
         drop(state);
-        let bytes = taken
-            .records
-            .iter()
-            .map(|it| it.delivered.record.size())
-            .sum();
-        self.services
-            .read
-            .count_delivery((taken.records.len(), bytes));
+        let sizes = taken.records.iter().map(|it| it.delivered.record.size());
+        let size = (taken.records.len(), sizes.sum());
+        self.services.read.count_delivery(size);
         Ok(taken)
     }
 
@@ -188,24 +183,16 @@ impl RunningTake<'_> {
         if self.grants.is_empty() {
             return Vec::new();
         }
-        let bytes = self
-            .grants
-            .iter()
+        let grants = || self.grants.iter();
+        let bytes = grants()
             .map(|it| it.message.bytes as usize + RECORD_OVERHEAD_BYTES)
             .sum();
         memory.take(&host.services.node.budget, bytes).await;
         let cached: Vec<_> = {
-            let mut state = host.state.lock();
-            self.grants
-                .iter()
-                .map(|it| state.cache.take(it.lease.number))
-                .collect()
+            let cache = &mut host.state.lock().cache;
+            grants().map(|it| cache.take(it.lease.number)).collect()
         };
-        let misses = self
-            .grants
-            .iter()
-            .zip(&cached)
-            .filter(|(_, record)| record.is_none());
+        let misses = grants().zip(&cached).filter(|(_, record)| record.is_none());
         let misses: Vec<_> = misses.map(|(grant, _)| grant.message).collect();
         let mut read = match misses.is_empty() {
             true => Vec::new().into_iter(),
@@ -214,13 +201,7 @@ impl RunningTake<'_> {
         let (mut records, mut missing, mut unreadable) =
             (Vec::with_capacity(cached.len()), Vec::new(), Vec::new());
         for (grant, cached) in std::mem::take(&mut self.grants).into_iter().zip(cached) {
-            let GrantedLease {
-                lease,
-                duration,
-                message,
-                attempt,
-            } = grant;
-            let (partition, offset) = (message.partition.index, message.offset);
+            let (partition, offset) = (grant.message.partition.index, grant.message.offset);
             let cached = cached.map(|record| {
                 Lookup::Found(Delivered {
                     partition,
@@ -231,11 +212,11 @@ impl RunningTake<'_> {
             match cached.or_else(|| read.next()) {
                 Some(Lookup::Found(delivered)) => records.push(LeasedRecord {
                     delivered,
-                    lease,
-                    duration,
-                    attempt,
+                    lease: grant.lease,
+                    duration: grant.duration,
+                    attempt: grant.attempt,
                 }),
-                Some(Lookup::Missing) => missing.push(lease),
+                Some(Lookup::Missing) => missing.push(grant.lease),
                 Some(Lookup::Unavailable) | None => unreadable.push(grant),
             }
         }

@@ -95,12 +95,10 @@ impl QueueHost {
                 }
                 self.exchange_marks(state)
             });
-            sleep(if is_gossip {
-                GOSSIP_INTERVAL
-            } else {
-                UPKEEP_INTERVAL
-            })
-            .await;
+            match is_gossip {
+                true => sleep(GOSSIP_INTERVAL).await,
+                false => sleep(UPKEEP_INTERVAL).await,
+            }
         }
     }
 }

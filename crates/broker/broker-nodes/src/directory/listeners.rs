@@ -62,11 +62,7 @@ impl Directory {
                 sleep(CHECK_INTERVAL).await;
             }
         };
-        tokio::select! {
-            biased;
-            () = stopped.changed() => {}
-            () = fetching => {}
-        }
+        stopped.unless_changed(fetching).await;
     }
 
     fn nodes_with_unknown_listeners(&self) -> Vec<(NodeId, Incarnation)> {

@@ -86,8 +86,8 @@ impl Clocks {
 
 impl Watchdog {
     pub async fn watch_clocks(self: Arc<Self>, mut stopped: RevisionWatcher) {
-        loop {
-            let compared = async {
+        let watching = async {
+            loop {
                 let have_all_answered = self.compare_clocks().await;
                 // Limit the fast retries, because nodes of earlier releases never respond.
                 let is_new = self.node.now() < Instant::ZERO.after(STARTUP_PERIOD);
@@ -96,13 +96,9 @@ impl Watchdog {
                     false => COMPARE_INTERVAL,
                 };
                 sleep(pause).await;
-            };
-            tokio::select! {
-                biased;
-                () = stopped.changed() => return,
-                () = compared => {}
             }
-        }
+        };
+        stopped.unless_changed(watching).await;
     }
 
     /// Returns the earliest and the latest value that the cluster's time may have now, or `None` if too few clocks have
@@ -127,11 +123,8 @@ impl Watchdog {
     /// Returns true if a live node has yet to report its time.
     pub fn awaits_clock(&self) -> bool {
         let known = self.clocks.known.lock();
-        let mut silent = known
-            .asked
-            .iter()
-            .filter(|node| !known.votes.has_reading(**node));
-        silent.any(|node| !self.node.cluster.is_down(*node))
+        let is_awaited = |node| !known.votes.has_reading(node) && !self.node.cluster.is_down(node);
+        known.asked.iter().copied().any(is_awaited)
     }
 
     /// Reads the local clock, warns if it has jumped, and selects the nodes to query.
@@ -166,10 +159,8 @@ impl Watchdog {
             .iter()
             .filter(|node| !self.node.cluster.is_down(**node));
         let answered = join_all(up.map(|node| self.query_time(*node))).await;
-        let correction = self
-            .clocks
-            .correction(self.node.clock.wall(), self.node.now());
-        self.node.correct_clock(correction);
+        let (wall, now) = (self.node.clock.wall(), self.node.now());
+        self.node.correct_clock(self.clocks.correction(wall, now));
         self.log_skew();
         answered.into_iter().all(|it| it)
     }
@@ -186,12 +177,8 @@ impl Watchdog {
         let Some(time) = rpc::time(&self.remote, node).await else {
             return false;
         };
-        let now = self.node.now();
-        self.clocks
-            .known
-            .lock()
-            .votes
-            .record_remote(node, time, asked, now);
+        let (now, mut known) = (self.node.now(), self.clocks.known.lock());
+        known.votes.record_remote(node, time, asked, now);
         true
     }
 

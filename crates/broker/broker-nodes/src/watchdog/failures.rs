@@ -15,8 +15,7 @@ use futures_util::future::{join, join_all};
 use model::{Incarnation, NodeId, PartitionId};
 use tokio::time::{sleep, timeout};
 
-use super::Watchdog;
-use super::rpc;
+use super::{Watchdog, rpc};
 
 /// The ping timeout on the node that first suspects a failure.
 const PING_TIMEOUT: Duration = Duration::from_millis(200);
@@ -185,12 +184,8 @@ impl Watchdog {
             fenced: true,
         };
         match self.node.cluster.propose(fence).await {
-            Ok(_) => {
-                tracing::info!("node {node} does not answer and is fenced");
-            }
-            Err(error) => {
-                tracing::debug!(%node, %error, "could not fence a failed node");
-            }
+            Ok(_) => tracing::info!("node {node} does not answer and is fenced"),
+            Err(error) => tracing::debug!(%node, %error, "could not fence a failed node"),
         }
     }
 }

@@ -98,6 +98,11 @@ impl Deref for GossipTopic {
 }
 
 impl GossipTopic {
+    /// Returns the durable end offset of each local log.
+    pub fn synced_ends(&self) -> Vec<(PartitionIndex, model::Offset)> {
+        let logs = self.replicas();
+        logs.map(|log| (log.id.index, log.synced_end())).collect()
+    }
     pub(super) const fn new(topic: Arc<Topic>, gossip: Arc<GossipState>) -> Self {
         Self { topic, gossip }
     }

@@ -51,12 +51,12 @@ impl Adoption {
         announced.retain(|(_, id)| self.node.provisional.contains(*id));
         let catalog = self.node.catalog();
         // Skip nodes of older releases: they learn of the topic from the catalog later.
+        let version = Some(VERSION_OF_PROVISIONAL_TOPICS);
         let current = catalog
             .nodes()
-            .filter(|node| node.announced_version() >= Some(VERSION_OF_PROVISIONAL_TOPICS));
-        let up = current
-            .map(|node| node.id)
-            .filter(|id| *id != self.node.id() && self.node.is_up(*id));
+            .filter(|it| it.announced_version() >= version);
+        let others = current.map(|it| it.id).filter(|id| *id != self.node.id());
+        let up = others.filter(|id| self.node.is_up(*id));
         let answered = join_all(up.map(|node| self.announce_to(node, &topics, announced))).await;
         announced.extend(answered.into_iter().flatten());
     }
@@ -69,10 +69,8 @@ impl Adoption {
         announced: &Announcements,
     ) -> Announcements {
         let mut answered = Announcements::new();
-        for topic in topics
-            .iter()
-            .filter(|it| !announced.contains(&(node, it.id)))
-        {
+        let is_due = |topic: &&ProvisionalTopic| !announced.contains(&(node, topic.id));
+        for topic in topics.iter().filter(is_due) {
             if rpc::announce(&self.remote, node, 0, topic).await.is_err() {
                 break;
             }

@@ -27,11 +27,7 @@ impl LateBoundary {
     /// Finds the boundary among the offset ranges skipped between epochs.
     pub(super) fn find(skipped: &[(Offset, Offset)], limit: Offset) -> Option<Self> {
         let late = skipped.iter().filter(|(_, first)| *first > limit);
-        let (end, first) = late.min()?;
-        Some(Self {
-            end: *end,
-            first: *first,
-        })
+        late.min().map(|&(end, first)| Self { end, first })
     }
 }
 

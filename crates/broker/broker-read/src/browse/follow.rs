@@ -84,7 +84,7 @@ impl ReadService {
             .topics
             .succession(topic)
             .is_some_and(|it| it.is_complete());
-        let is_stored = |it| self.gossip.storing_nodes(&it).contains(&self.node.id());
+        let is_stored = |it| self.gossip.is_stored_here(&it);
         !is_closed || topic.as_gossip().is_some_and(is_stored)
     }
 

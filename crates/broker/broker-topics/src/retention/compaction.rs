@@ -20,7 +20,7 @@ use model::{Offset, PartitionId};
 use seglog::{FinishedPart, Health, Store, StoreError};
 
 use self::offset_map::OffsetMap;
-use self::survivors::{ExpiryOffsets, Survivors};
+use self::survivors::{ExpiryOffsets, RecordFilter, Survivors};
 use super::Retention;
 
 /// The retention of tombstones, unless the topic asks for more. A replica that is down for longer may miss the deletion.
@@ -51,8 +51,7 @@ impl Retention {
         let catalog = self.node.catalog();
         let mut topics = self.topics.with_internal();
         topics.retain(|topic| catalog.is_compacted(topic.id) && !topic.is_deleted());
-        let is_there = |id: &PartitionId| topics.iter().any(|topic| topic.id == id.topic);
-        state.retain(|id, _| is_there(id));
+        state.retain(|id, _| topics.iter().any(|topic| topic.id == id.topic));
         for topic in &topics {
             for log in topic.replicas() {
                 let state = state.entry(log.id).or_default();
@@ -97,10 +96,9 @@ impl Retention {
         let before = log.bytes();
         while state.clean < finished {
             let (from, committed) = (state.clean.max(log.start()), log.end().min(aged));
-            let newest = self.reading(log, move |store, id| {
-                OffsetMap::find(store, id, from..committed)
-            });
-            let newest = newest.await?;
+            let id = log.id;
+            let find = move |store: &dyn Store| OffsetMap::find(store, id, from..committed);
+            let newest = self.node.try_on_disk(find).await?;
             let end = newest.end;
             if end <= state.clean {
                 return Err("the scan of the log made no progress".to_owned());
@@ -115,11 +113,8 @@ impl Retention {
             state.clean = end.min(finished);
         }
         let measured = Arc::clone(log);
-        let measured = self
-            .node
-            .on_disk(move |store| measured.measure(store))
-            .await;
-        measured.map_err(|error| error.to_string())?;
+        let measured = self.node.on_disk(move |store| measured.measure(store));
+        measured.await.map_err(|error| error.to_string())?;
         tracing::info!(topic = %topic.name, partition = %log.id.index, before, after = log.bytes(), "compacted");
         Ok(())
     }
@@ -135,10 +130,7 @@ impl Retention {
         end: Offset,
     ) -> Result<Vec<FinishedPart>, String> {
         let (id, end) = (log.id, end.min(log.end()));
-        let mut parts = self
-            .node
-            .try_on_disk(move |store| store.finished(id))
-            .await?;
+        let mut parts = self.node.try_on_disk(move |it| it.finished(id)).await?;
         parts.retain(|part| part.offsets.end <= end);
         Ok(parts)
     }
@@ -204,7 +196,7 @@ impl Retention {
         work: impl FnOnce(&mut Survivors<'_>) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
         let (topic, newest) = (Arc::clone(&pass.topic), Arc::clone(&pass.newest));
-        let start = pass.log.start();
+        let (id, start) = (pass.log.id, pass.log.start());
         // Keep tombstones if the deleted key may also occur in another log or in a predecessor topic.
         let holds_all_keys = !pass.is_full
             && self.topics.keeps_keys_together(&topic)
@@ -222,24 +214,17 @@ impl Retention {
             drop_tombstones_before: older_than(tombstone_retention),
             drop_before: older_than(retention),
         };
-        self.reading(&pass.log, move |store, id| {
+        let read = self.node.try_on_disk(move |store| {
             let duplicates = topic.duplicates();
             let is_pinned = |base| duplicates.is_some_and(|it| it.has_duplicate((id.index, base)));
-            let mut survivors = Survivors::new(store, id, start, offsets);
-            survivors.retention_filter(&newest, limits, &is_pinned);
-            work(&mut survivors)
-        })
-        .await
-    }
-
-    async fn reading<T: Send + 'static>(
-        &self,
-        log: &Replica,
-        read: impl FnOnce(&dyn Store, PartitionId) -> Result<T, String> + Send + 'static,
-    ) -> Result<T, String> {
-        let id = log.id;
-        let read = self.node.on_disk(move |store| read(store, id)).await;
-        read.map_err(|error| error.to_string())?
+            let filter = RecordFilter {
+                newest: &newest,
+                limits,
+                is_pinned: &is_pinned,
+            };
+            work(&mut Survivors::new(store, id, start, offsets, filter))
+        });
+        read.await
     }
 }
 
@@ -251,21 +236,10 @@ struct CompactionPass {
 }
 
 /// Adjacent parts that are merged into one.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct MergeRun {
     offsets: Range<Offset>,
     bytes: u64,
     parts: usize,
     is_changed: bool,
-}
-
-impl Default for MergeRun {
-    fn default() -> Self {
-        Self {
-            offsets: Offset::ZERO..Offset::ZERO,
-            bytes: 0,
-            parts: 0,
-            is_changed: false,
-        }
-    }
 }

@@ -53,18 +53,9 @@ impl Groups {
         poll: &MemberPoll<'_>,
         is_current: bool,
     ) -> Result<Joined, GroupError> {
-        let MemberPoll {
-            coordinator,
-            slot,
-            request,
-            ..
-        } = poll;
-        let current = || {
-            request
-                .names
-                .iter()
-                .filter_map(|it| self.topics.by_name(it))
-        };
+        let (coordinator, slot, request) = (poll.coordinator, &poll.slot, poll.request);
+        let by_name = |name| self.topics.by_name(name);
+        let current = || request.names.iter().filter_map(by_name);
         let topics: Vec<_> = current().collect();
         let sources = self.sources(poll, &topics).await;
         let names = self.subscription(poll, &sources);
@@ -102,12 +93,7 @@ impl Groups {
 
     /// Finds the topic to read under each name, and releases the records that the member no longer processes.
     async fn sources(&self, poll: &MemberPoll<'_>, topics: &[Arc<Topic>]) -> Vec<Source> {
-        let MemberPoll {
-            coordinator,
-            slot,
-            request,
-            ..
-        } = poll;
+        let (coordinator, slot, request) = (poll.coordinator, &poll.slot, poll.request);
         let named = |it: &Cursor| Some((self.topics.by_id(it.topic())?.name.clone(), it.clone()));
         let mut after: HashMap<_, _> = request.after.iter().filter_map(named).collect();
         let newest = self.newest_begun(poll, topics);
@@ -249,10 +235,10 @@ impl Groups {
             let grant = attempt.grant;
             let (positions, paused) = match positions {
                 Ok(positions) if grant.max_records > 0 => (positions, None),
-                Ok(known) | Err(known) => (
-                    Vec::new(),
-                    Some(Lane::new(Arc::clone(topic), known).cursor()),
-                ),
+                Ok(known) | Err(known) => {
+                    let paused = Lane::new(Arc::clone(topic), known).cursor();
+                    (Vec::new(), Some(paused))
+                }
             };
             lanes.push(Lane::new(Arc::clone(topic), positions));
             topics.push(MemberTopic {
@@ -311,11 +297,9 @@ impl Groups {
             }
         }
         sources.retain(|source| !unknown.contains(&source.topic.id));
-        let gossiped = self.in_gossip_topics(&positions);
-        poll.coordinator
-            .commit_as(Request::Begin, &poll.slot, membership, positions)
+        let (coordinator, slot) = (poll.coordinator, &poll.slot);
+        self.commit_and_gossip(Request::Begin, coordinator, slot, membership, positions)
             .await?;
-        self.progress.advance(&poll.slot.group, &gossiped);
         Ok(outages)
     }
 }

@@ -18,7 +18,7 @@ pub(super) struct Survivors<'a> {
     start: Offset,
     next: Offset,
     end: Offset,
-    retention_filter: Option<RecordFilter<'a>>,
+    filter: RecordFilter<'a>,
     /// Removed offsets for which no gap batch has been emitted yet.
     gap: Option<CompactedRange>,
     ready: VecDeque<Batch>,
@@ -34,11 +34,11 @@ pub(super) struct ExpiryOffsets {
     pub(super) drop_before: Offset,
 }
 
-struct RecordFilter<'a> {
-    newest: &'a OffsetMap,
-    limits: ExpiryOffsets,
+pub(super) struct RecordFilter<'a> {
+    pub(super) newest: &'a OffsetMap,
+    pub(super) limits: ExpiryOffsets,
     /// Returns whether the batch at a base offset must stay unchanged.
-    is_pinned: &'a dyn Fn(Offset) -> bool,
+    pub(super) is_pinned: &'a dyn Fn(Offset) -> bool,
 }
 
 impl RecordFilter<'_> {
@@ -61,6 +61,7 @@ impl<'a> Survivors<'a> {
         id: PartitionId,
         start: Offset,
         offsets: Range<Offset>,
+        filter: RecordFilter<'a>,
     ) -> Self {
         Self {
             store,
@@ -68,24 +69,11 @@ impl<'a> Survivors<'a> {
             start,
             next: offsets.start,
             end: offsets.end,
-            retention_filter: None,
+            filter,
             gap: None,
             ready: VecDeque::new(),
             is_changed: false,
         }
-    }
-
-    pub(super) fn retention_filter(
-        &mut self,
-        newest: &'a OffsetMap,
-        limits: ExpiryOffsets,
-        is_pinned: &'a dyn Fn(Offset) -> bool,
-    ) {
-        self.retention_filter = Some(RecordFilter {
-            newest,
-            limits,
-            is_pinned,
-        });
     }
 
     pub(super) const fn is_changed(&self) -> bool {
@@ -103,10 +91,9 @@ impl<'a> Survivors<'a> {
             self.add_gap(gap.offsets, epoch);
             return;
         }
-        let is_pinned = |retention_filter: &RecordFilter<'_>| (retention_filter.is_pinned)(base);
         let is_pinned = !Visibility::Published.includes(&header)
             || header.is_transactional
-            || self.retention_filter.as_ref().is_none_or(is_pinned);
+            || (self.filter.is_pinned)(base);
         let filter_batch = (!is_pinned).then(|| self.filter_batch(&batch)).flatten();
         let Some(runs) = filter_batch else {
             self.keep(batch);
@@ -130,13 +117,12 @@ impl<'a> Survivors<'a> {
     /// Returns the surviving records as new batches, or `None` if the batch is unchanged or cannot be decoded. The
     /// producer id is dropped, because its sequence numbers would have gaps.
     fn filter_batch(&self, batch: &Batch) -> Option<Vec<Batch>> {
-        let (header, retention_filter) = (batch.header(), self.retention_filter.as_ref()?);
+        let header = batch.header();
         let records = compress::records(batch).ok()?;
-        let records = records.collect::<Result<Vec<_>, _>>().ok()?;
+        let mut records = records.collect::<Result<Vec<_>, _>>().ok()?;
         let all = records.len();
-        let mut records = records;
         records.retain(|(offset, record)| {
-            *offset >= self.start && retention_filter.is_kept(*offset, record)
+            *offset >= self.start && self.filter.is_kept(*offset, record)
         });
         if records.len() == all && header.producer.is_none() {
             return None;
@@ -148,13 +134,10 @@ impl<'a> Survivors<'a> {
             Some(batch.placed_at(base, header.leader_epoch))
         };
         for (offset, record) in records {
-            let follows = |(base, builder): &(Offset, BatchBuilder)| {
-                offset == base.saturating_add(builder.record_count().into())
-            };
-            let is_added = open.as_ref().is_some_and(follows)
-                && open
-                    .as_mut()
-                    .is_some_and(|(_, it)| it.push(&record).is_ok());
+            let is_added = open.as_mut().is_some_and(|(base, builder)| {
+                let follows = offset == base.saturating_add(builder.record_count().into());
+                follows && builder.push(&record).is_ok()
+            });
             if !is_added {
                 let mut builder = BatchBuilder::new(header.max_timestamp);
                 builder.push(&record).ok()?;
