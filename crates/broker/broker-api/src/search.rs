@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_found_in_any_case() {
+    fn search_ignores_case() {
         let across_chunks = format!("{}Näh", "x".repeat(CHUNK_BYTES - 2));
         let cases: [(&str, &[u8], bool); 7] = [
             ("OrDer", b"an oRDER", true),

@@ -24,10 +24,7 @@ pub fn check_new(topic: &NewTopic, default_partitions: u32) -> Result<u32, Topic
         return Err(TopicError::Partitions(partitions));
     }
     let is_possible = |copies: u16| (1..=REPLICAS_MAX).contains(&usize::from(copies));
-    if let Some(copies) = topic
-        .replication_factor
-        .filter(|copies| !is_possible(*copies))
-    {
+    if let Some(copies) = topic.replication_factor.filter(|it| !is_possible(*it)) {
         return Err(TopicError::Replication(copies));
     }
     let copies = ReplicationSettings {
@@ -113,13 +110,10 @@ mod tests {
 
     use super::*;
 
-    fn topic() -> NewTopic {
-        NewTopic::named("t".parse().unwrap())
-    }
-
     #[test]
     fn new_topics_are_validated() {
         type Change = fn(&mut NewTopic);
+        let (invalid, factor) = (Err("invalid_setting"), Err("invalid_replication_factor"));
         let cases: &[(Change, Result<u32, &str>)] = &[
             (|_| {}, Ok(4)),
             (|t| t.partitions = Some(1), Ok(1)),
@@ -129,24 +123,21 @@ mod tests {
             (|t| t.name = "__mine".parse().unwrap(), Err("reserved_name")),
             (|t| t.replication_factor = Some(1), Ok(4)),
             (|t| t.replication_factor = Some(3), Ok(4)),
-            (
-                |t| t.replication_factor = Some(0),
-                Err("invalid_replication_factor"),
-            ),
+            (|t| t.replication_factor = Some(0), factor),
             (
                 |t| t.replication_factor = u16::try_from(REPLICAS_MAX + 1).ok(),
-                Err("invalid_replication_factor"),
+                factor,
             ),
             (|t| t.in_sync_min = Some(2), Ok(4)),
-            (|t| t.in_sync_min = Some(0), Err("invalid_setting")),
+            (|t| t.in_sync_min = Some(0), invalid),
             (
                 |t| (t.replication_factor, t.in_sync_min) = (Some(2), Some(3)),
-                Err("invalid_setting"),
+                invalid,
             ),
             (|t| t.mode = Mode::Gossip, Ok(4)),
             (
                 |t| (t.mode, t.partitions) = (Mode::Gossip, Some(1)),
-                Err("invalid_setting"),
+                invalid,
             ),
             (
                 |t| (t.mode, t.replication_factor) = (Mode::Gossip, Some(1)),
@@ -154,35 +145,20 @@ mod tests {
             ),
             (
                 |t| (t.mode, t.in_sync_min) = (Mode::Gossip, Some(1)),
-                Err("invalid_setting"),
+                invalid,
             ),
-            (
-                |t| t.settings.retention = Some(Duration::ZERO),
-                Err("invalid_setting"),
-            ),
-            (
-                |t| t.settings.segment_bytes = Some(1),
-                Err("invalid_setting"),
-            ),
-            (
-                |t| t.settings.segment_bytes = Some(u64::MAX),
-                Err("invalid_setting"),
-            ),
-            (
-                |t| t.settings.max_message_bytes = Some(0),
-                Err("invalid_setting"),
-            ),
-            (
-                |t| t.settings.max_message_bytes = Some(usize::MAX),
-                Err("invalid_setting"),
-            ),
+            (|t| t.settings.retention = Some(Duration::ZERO), invalid),
+            (|t| t.settings.segment_bytes = Some(1), invalid),
+            (|t| t.settings.segment_bytes = Some(u64::MAX), invalid),
+            (|t| t.settings.max_message_bytes = Some(0), invalid),
+            (|t| t.settings.max_message_bytes = Some(usize::MAX), invalid),
             (
                 |t| t.settings.max_message_bytes = Some(BATCH_BYTES_MAX),
                 Ok(4),
             ),
         ];
         for (number, (change, expected)) in cases.iter().enumerate() {
-            let mut topic = topic();
+            let mut topic = NewTopic::named("t".parse().unwrap());
             change(&mut topic);
             let checked = check_new(&topic, 4).map_err(|error| error.code().as_str());
             assert_eq!(checked, *expected, "case {number}");

@@ -270,32 +270,18 @@ fn pushed(part: &PushedRange, log: &Replica, batches: Vec<Batch>) -> PushPart {
 
 #[cfg(test)]
 mod tests {
-    use broker_partitions::replica::testing::replica;
-    use model::{LeaderEpoch, Record, Timestamp};
-    use wire::BatchBuilder;
+    use broker_partitions::replica::testing::{batch_of, offset, partition, replica};
+    use model::LeaderEpoch;
 
     use super::*;
 
     /// Returns a log with this number of batches of about 1 KB each, all cached in memory.
     fn log(index: u32, batches: u64) -> (PushedRange, Option<Arc<Replica>>) {
-        let id = PartitionId {
-            topic: TopicId::from_bytes([1; 16]),
-            index: PartitionIndex(index),
-        };
-        let offset = |offset| Offset::new(offset).unwrap();
+        let id = partition(1, index);
         let log = replica(id, model::Mode::Gossip, offset(batches));
         for base in 0..batches {
-            let mut builder = BatchBuilder::new(Timestamp::default());
-            let value = Some(vec![7; 1000].into());
-            let record = Record {
-                value,
-                ..Record::default()
-            };
-            builder.push(&record).unwrap();
-            let batch = builder.build().unwrap();
-            log.cache
-                .tail
-                .push(batch.placed_at(offset(base), LeaderEpoch(0)));
+            let batch = batch_of(1, 1000).placed_at(offset(base), LeaderEpoch(0));
+            log.cache.tail.push(batch);
         }
         let part = PushedRange {
             log: id,

@@ -3,8 +3,7 @@
 use broker_api::error::{FetchError, GroupError, Outage};
 use model::{NodeId, PartitionIndex};
 
-use super::GROUPS;
-use super::Groups;
+use super::{GROUPS, Groups};
 use crate::message::GroupRequest;
 
 impl Groups {

@@ -24,9 +24,8 @@ use super::coordinator::Coordinator;
 use super::error::stopping;
 use super::member::new_name;
 use super::{FALLBACK_PARTITION, Groups};
-use crate::message::GroupRequest;
-use crate::message::GroupResponse;
 use crate::message::classic::{ClassicRequest, ClassicResponse};
+use crate::message::{GroupRequest, GroupResponse};
 
 /// The time that a sync waits for other members to commit the records that they hold. It is below the usual session and
 /// request timeouts of clients. After it, the member joins again.

@@ -217,11 +217,8 @@ mod tests {
 
     /// Runs a poll that takes `time` milliseconds, and that its client abandons after `limit`.
     async fn poll(shared: &DuplicateNames, topic: &str, time: u64, limit: u64) {
-        let reader = (
-            "g".parse().unwrap(),
-            "one".parse().unwrap(),
-            topic.parse().unwrap(),
-        );
+        let (group, consumer) = ("g".parse().unwrap(), "one".parse().unwrap());
+        let reader = (group, consumer, topic.parse().unwrap());
         let answer = async {
             sleep(Duration::from_millis(time)).await;
             Ok(())
@@ -239,7 +236,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_overlapping_polls_of_one_topic_flag_a_name() {
+    async fn only_overlapping_polls_of_one_topic_mark_a_consumer_name_as_shared() {
         // Columns: second client's topic, poll duration, client timeout, pause between polls, expected detection.
         let cases = [
             ("t", 9000, 9999, 0, true),

@@ -362,7 +362,7 @@ impl Groups {
             GroupRequest::Queue(_)
             | GroupRequest::PollTopics(_)
             | GroupRequest::CommitTopics(_) => {
-                self.remote.check_announced(node, VERSION_OF_QUEUES)?
+                self.remote.check_announced(node, VERSION_OF_QUEUES)?;
             }
             _ => {}
         }

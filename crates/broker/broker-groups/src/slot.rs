@@ -267,7 +267,7 @@ mod tests {
 
     /// A late rejection of an old membership must not drop a newer one that another request has cached.
     #[test]
-    fn only_the_rejected_membership_is_dropped() {
+    fn a_late_rejection_keeps_a_newer_membership() {
         let (group, consumer) = ("g".parse().unwrap(), "one".parse().unwrap());
         let slot = ConsumerSlots::default().slot(&group, &consumer, Instant::ZERO);
         let membership = |generation| Membership {

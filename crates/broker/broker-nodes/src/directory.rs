@@ -10,7 +10,7 @@ mod profile;
 pub mod rpc;
 mod sharing;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use broker_api::error::{Corruption, Limit, OpenError, TopicError};
@@ -35,7 +35,7 @@ pub struct Directory {
     profiles: Mutex<BTreeMap<NodeId, Arc<Profile>>>,
     /// Held from reading a profile until its replacement is stored.
     write_lock: tokio::sync::Mutex<()>,
-    peers: Mutex<BTreeMap<NodeId, Peer>>,
+    peers: Mutex<HashMap<NodeId, Peer>>,
     changed: Notify,
     listeners: Listeners,
 }

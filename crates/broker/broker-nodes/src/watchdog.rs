@@ -8,7 +8,7 @@ mod disk_events;
 mod failures;
 pub mod rpc;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ pub struct Watchdog {
     remote: Remote,
     disk: Mutex<Option<DiskSpace>>,
     /// The last exchange of health reports with each other node.
-    others: Mutex<BTreeMap<NodeId, HealthExchange>>,
+    others: Mutex<HashMap<NodeId, HealthExchange>>,
     /// The silent nodes for which a task waits out the rest of the failure timeout.
     stalled: Mutex<BTreeSet<NodeId>>,
     pub clocks: Clocks,

@@ -7,7 +7,7 @@
 pub mod lifetime;
 pub mod marks;
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use model::{Offset, PartitionId};
 use parking_lot::Mutex;
@@ -25,7 +25,7 @@ pub struct RecordAges {
     /// True if no lifetime was saved: the node is new, or an older release that tracked no ages ran here.
     is_first: bool,
     /// The saved age marks of logs that are not open yet.
-    saved: Mutex<BTreeMap<PartitionId, Vec<u8>>>,
+    saved: Mutex<HashMap<PartitionId, Vec<u8>>>,
     /// Logs written by an older release that kept no age marks, with their end offsets at startup.
     pub unknown: Mutex<Vec<(PartitionId, Offset)>>,
     pub last_saved: Mutex<Option<RunTimePoint>>,

@@ -154,15 +154,13 @@ pub fn unreadable(error: impl ToString) -> ReadError {
 
 #[cfg(test)]
 mod tests {
-    use model::{LeaderEpoch, PartitionIndex, Record, Timestamp, TopicId};
-    use wire::{BatchBuilder, CompactedRange};
+    use model::LeaderEpoch;
+    use wire::CompactedRange;
 
     use super::*;
+    use crate::replica::testing::{batch_of, offset, partition};
 
-    const LOG: PartitionId = PartitionId {
-        topic: TopicId::from_bytes([1; 16]),
-        index: PartitionIndex(0),
-    };
+    const LOG: PartitionId = partition(1, 0);
 
     /// A log with one letter for each offset: a record, a marker, damage, or a failing disk. A read returns two batches.
     struct Letters(&'static str);
@@ -174,7 +172,7 @@ mod tests {
             for (at, letter) in letters.filter(|(at, _)| *at >= from).take(2) {
                 let resume_at = at.saturating_add(1);
                 match letter {
-                    'r' => batches.push(record().placed_at(at, LeaderEpoch(0))),
+                    'r' => batches.push(batch_of(1, 0).placed_at(at, LeaderEpoch(0))),
                     'm' => batches.push(marker(at)),
                     _ if !batches.is_empty() => break,
                     'd' => return Err(ReadError::Damaged { at, resume_at }),
@@ -183,16 +181,6 @@ mod tests {
             }
             Ok(batches)
         }
-    }
-
-    fn offset(number: u64) -> Offset {
-        Offset::new(number).unwrap()
-    }
-
-    fn record() -> Batch {
-        let mut builder = BatchBuilder::new(Timestamp::default());
-        builder.push(&Record::default()).unwrap();
-        builder.build().unwrap()
     }
 
     fn marker(at: Offset) -> Batch {

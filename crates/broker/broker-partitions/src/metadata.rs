@@ -29,14 +29,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use broker_api::TopicSettings;
 use broker_api::error::{OpenError, PublishError, StoreFailure, TopicError};
-use broker_api::{TopicSettings, map_of};
 use model::{
     BootId, ClusterId, Offset, PartitionId, PartitionIndex, StorageId, Timestamp, TopicId,
     TopicName,
 };
 use parking_lot::Mutex;
-use rusqlite::{OptionalExtension, Params, Transaction, params};
+use rusqlite::{OptionalExtension, Params, Row, Transaction, params};
 use statedb::StateDb;
 
 use self::rows::SavedAges;
@@ -57,11 +57,7 @@ pub struct TopicRow {
 impl TopicRow {
     pub fn held_ids(&self) -> Vec<PartitionId> {
         let topic = self.id;
-        let ids = self.held.iter().map(|index| PartitionId {
-            topic,
-            index: *index,
-        });
-        ids.collect()
+        Vec::from_iter(self.held.iter().map(|&index| PartitionId { topic, index }))
     }
 }
 
@@ -169,10 +165,12 @@ impl Metadata {
     pub fn topics(&self) -> rusqlite::Result<BTreeMap<TopicId, TopicRow>> {
         let database = self.database.lock();
         let connection = database.connection();
+        let mut topics = BTreeMap::new();
         let mut query = connection.prepare(rows::SELECT_TOPICS)?;
-        let topics = query.query_map([], rows::topic)?;
-        let topics = topics.map(|topic| topic.map(|topic| (topic.id, topic)));
-        let mut topics = map_of(topics.collect::<Result<Vec<_>, _>>()?);
+        for topic in query.query_map([], rows::topic)? {
+            let topic = topic?;
+            topics.insert(topic.id, topic);
+        }
         let mut query = connection.prepare("SELECT topic, partition FROM held")?;
         for partition in query.query_map([], rows::partition)? {
             let partition = partition?;
@@ -204,12 +202,10 @@ impl Metadata {
         )?;
         let grow = "UPDATE topics SET partitions = ?2 WHERE id = ?1 AND partitions < ?2";
         change.execute(grow, params![topic.id.as_bytes(), topic.partitions])?;
-        {
-            let mut insert = change.prepare("INSERT OR IGNORE INTO held VALUES (?1, ?2)")?;
-            for PartitionIndex(index) in &topic.held {
-                insert.execute(params![topic.id.as_bytes(), index])?;
-            }
-        }
+        let mut insert = change.prepare("INSERT OR IGNORE INTO held VALUES (?1, ?2)")?;
+for PartitionIndex(index) in &topic.held {
+insert.execute(params![topic.id.as_bytes(), index])?;
+}
             Ok(())
         })
     }
@@ -241,17 +237,11 @@ impl Metadata {
 
     /// Stores a topic's new settings, and marks them as not yet applied to the store.
     pub fn configure_topic(&self, id: TopicId, settings: &TopicSettings) -> rusqlite::Result<()> {
-        let settings = rows::settings(settings);
+        let [retention, bytes, segment, message] = rows::settings(settings);
         self.execute(
             "UPDATE topics SET applied = 0, retention_ms = ?2, retention_bytes = ?3, \
              segment_bytes = ?4, max_message_bytes = ?5 WHERE id = ?1",
-            params![
-                id.as_bytes(),
-                settings[0],
-                settings[1],
-                settings[2],
-                settings[3]
-            ],
+            params![id.as_bytes(), retention, bytes, segment, message],
         )
     }
 
@@ -282,27 +272,20 @@ impl Metadata {
     }
 
     pub fn saved_producers(&self) -> rusqlite::Result<Vec<SavedProducers>> {
-        let database = self.database.lock();
-        let mut query = database
-            .connection()
-            .prepare("SELECT topic, partition, up_to, state FROM producers")?;
-        query.query_map([], rows::producers)?.collect()
+        let query = "SELECT topic, partition, up_to, state FROM producers";
+        self.select(query, [], rows::producers)
     }
 
     pub fn save_producers(&self, saved: &[SavedProducers]) -> rusqlite::Result<()> {
         self.change(|change| {
-            {
-                // Skip topics that were deleted concurrently, to leave no orphaned rows.
-                let mut insert = change.prepare(
-                    "INSERT OR REPLACE INTO producers (topic, partition, up_to, state) \
+            // Skip topics that were deleted concurrently, to leave no orphaned rows.
+            let mut insert = change.prepare(
+                "INSERT OR REPLACE INTO producers (topic, partition, up_to, state) \
                  SELECT ?1, ?2, ?3, ?4 WHERE EXISTS (SELECT 1 FROM topics WHERE id = ?1)",
-                )?;
-                for one in saved {
-                    let PartitionIndex(index) = one.partition.index;
-                    let up_to = one.up_to.to_wire();
-                    let topic = one.partition.topic;
-                    insert.execute(params![topic.as_bytes(), index, up_to, one.table])?;
-                }
+            )?;
+            for one in saved {
+                let (PartitionId { topic, index }, up_to) = (one.partition, one.up_to.to_wire());
+                insert.execute(params![topic.as_bytes(), index.0, up_to, one.table])?;
             }
             Ok(())
         })
@@ -316,7 +299,7 @@ impl Metadata {
         let lifetime = lifetime.optional()?;
         let mut query = connection.prepare("SELECT topic, partition, marks FROM ages")?;
         let logs = query.query_map([], |row| Ok((rows::partition(row)?, row.get(2)?)))?;
-        let logs = map_of(logs.collect::<Result<Vec<_>, _>>()?);
+        let logs = logs.collect::<Result<_, _>>()?;
         Ok(SavedAges { lifetime, logs })
     }
 
@@ -338,6 +321,21 @@ impl Metadata {
             }
             Ok(())
         })
+    }
+
+    fn has_table(&self, name: &str) -> rusqlite::Result<bool> {
+        self.database.lock().connection().table_exists(None, name)
+    }
+
+    fn select<T, C: FromIterator<T>>(
+        &self,
+        query: &str,
+        values: impl Params,
+        decode: fn(&Row<'_>) -> rusqlite::Result<T>,
+    ) -> rusqlite::Result<C> {
+        let database = self.database.lock();
+        let mut query = database.connection().prepare(query)?;
+        query.query_map(values, decode)?.collect()
     }
 
     fn change(

@@ -199,10 +199,9 @@ impl Node {
         let correction = self.state.clock_correction.load(Ordering::Relaxed);
         let by = Duration::from_millis(correction.unsigned_abs());
         let wall = self.clock.wall();
-        if correction < 0 {
-            wall.before(by)
-        } else {
-            wall.after(by)
+        match correction {
+            ..0 => wall.before(by),
+            0.. => wall.after(by),
         }
     }
 

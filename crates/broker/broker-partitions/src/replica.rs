@@ -270,12 +270,9 @@ impl Replica {
         if self.leader_epoch() != agreed.leader_epoch {
             self.role.resigns.store(false, Ordering::Release);
         }
-        self.role
-            .leader_epoch
-            .store(agreed.leader_epoch.0, Ordering::Release);
-        self.role
-            .is_replicated
-            .store(agreed.replicas.len() > 1, Ordering::Relaxed);
+        let (epoch, has_others) = (agreed.leader_epoch.0, agreed.replicas.len() > 1);
+        self.role.leader_epoch.store(epoch, Ordering::Release);
+        self.role.is_replicated.store(has_others, Ordering::Relaxed);
         let mut outcomes = self.outcomes.lock();
         outcomes.replica.apply_state(agreed, log.next, now);
         let due = self.commit(&mut outcomes);
@@ -454,6 +451,7 @@ fn check_producer(
     let Some(producer) = header.producer else {
         return Ok(None);
     };
+    let first_sequences = log.first_sequences.as_ref();
     match log.producers.check(producer, header.record_count) {
         Verdict::Append => Ok(None),
         Verdict::Duplicate(original) => Ok(Some(Original {
@@ -465,12 +463,7 @@ fn check_producer(
             Ok(None)
         }
         // Accept a batch that was delayed across a mode change: it predates its producer's first batch here.
-        Verdict::OutOfOrder { .. }
-            if log
-                .first_sequences
-                .as_ref()
-                .is_some_and(|it| it.is_before(producer)) =>
-        {
+        Verdict::OutOfOrder { .. } if first_sequences.is_some_and(|it| it.is_before(producer)) => {
             Ok(None)
         }
         Verdict::OutOfOrder { expected, given } => {

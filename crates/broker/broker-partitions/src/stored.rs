@@ -90,12 +90,8 @@ impl PartitionScan<'_> {
                 return Ok(());
             }
         };
-        let mut batches = LogReader::new(
-            self.store,
-            self.id,
-            bounds.start..bounds.end,
-            Visibility::Stored,
-        );
+        let offsets = bounds.start..bounds.end;
+        let mut batches = LogReader::new(self.store, self.id, offsets, Visibility::Stored);
         while let Some(batch) = batches.next() {
             match batch {
                 Ok(batch) => self.read_batch(&batch, bounds.start, take)?,
@@ -120,11 +116,8 @@ impl PartitionScan<'_> {
             return Ok(());
         }
         let number = header.producer.filter(|_| self.is_origin_log);
-        if let Some(producer) = number
-            && !self
-                .seen
-                .insert((producer.id, producer.epoch, producer.base_sequence))
-        {
+        let key = number.map(|it| (it.id, it.epoch, it.base_sequence));
+        if key.is_some_and(|key| !self.seen.insert(key)) {
             return Ok(());
         }
         let records = match compress::records(batch) {

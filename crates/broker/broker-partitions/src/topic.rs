@@ -9,10 +9,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use broker_api::Unavailable;
 use broker_api::error::{FetchError, Outage};
 use broker_api::settings::effective;
-use broker_api::{EffectiveSettings, TopicDescription, TopicSettings};
+use broker_api::{EffectiveSettings, TopicDescription, TopicSettings, Unavailable};
 use catalog::ReplicationSettings;
 use model::{Instant, NodeId, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
 use parking_lot::RwLock;
@@ -284,9 +283,7 @@ pub fn led_locally(topic: &Topic, index: PartitionIndex) -> Result<Arc<Replica>,
 }
 
 pub(crate) fn led_elsewhere(topic: &Topic, index: PartitionIndex) -> FetchError {
-    let leader = topic
-        .partition(index)
-        .and_then(|partition| partition.agreed().leader);
+    let leader = topic.partition(index).and_then(|it| it.agreed().leader);
     FetchError::LeaderUnavailable(Outage::LedElsewhere {
         topic: Box::new(topic.name.clone()),
         partition: index,

@@ -251,7 +251,7 @@ mod tests {
 
     /// Notifications that arrive while the task is waking readers still reach every reader.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn no_notification_is_lost() {
+    async fn notifications_during_a_wake_up_reach_every_reader() {
         let waiters = Arc::new(Waiters::new(Handle::current(), Arc::default()));
         let (sent, mut followers) = (Arc::new(AtomicUsize::new(0)), JoinSet::new());
         for _ in 0..100 {

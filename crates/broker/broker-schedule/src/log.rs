@@ -10,8 +10,7 @@ use broker_partitions::node::Node;
 use broker_partitions::replica::deposed;
 use broker_publish::PublishService;
 use bytes::Bytes;
-use model::Record;
-use model::{Offset, PartitionId, PartitionIndex, TopicId};
+use model::{Offset, PartitionId, PartitionIndex, Record, TopicId};
 use seglog::{Health, ReadError, Store};
 use wire::Batch;
 

@@ -10,9 +10,8 @@ use broker_remote::version::VERSION_OF_QUEUES;
 use futures_util::{StreamExt as _, stream};
 use model::{Mode, NodeId, Timestamp, TopicName};
 
-use super::SCHEDULED;
-use super::Scheduler;
 use super::route::{FAILOVER_TIMEOUT, of_empty_log};
+use super::{SCHEDULED, Scheduler};
 use crate::rpc::{Position, ScheduleLog, ScheduleOperation, ScheduleResponse, Target};
 
 const CONCURRENT_CALLS_MAX: usize = 8;

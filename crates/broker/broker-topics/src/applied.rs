@@ -1,6 +1,6 @@
 //! Tracks the catalog revision that this node has applied, and the replicas in its store.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use broker_api::error::{Corruption, OpenError, TopicError};
@@ -34,9 +34,9 @@ pub struct AppliedCatalog {
 pub struct Inventory {
     pub rows: BTreeMap<TopicId, TopicRow>,
     /// The producer snapshots of partitions that are not open yet.
-    pub saved_producers: BTreeMap<PartitionId, SavedProducers>,
+    pub saved_producers: HashMap<PartitionId, SavedProducers>,
     /// The saved windows of message ids, for partitions that are not open yet.
-    pub id_windows: BTreeMap<PartitionId, Offset>,
+    pub id_windows: HashMap<PartitionId, Offset>,
     /// True while topics from this node's standalone time have yet to be imported into the catalog.
     pub is_import_due: bool,
     /// Deleted topics whose local data remains, because updating `hark.db` failed.

@@ -400,7 +400,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_limit_has_its_own_code() {
+    fn topic_and_partition_limits_have_different_error_codes() {
         let refused_with = |limit| {
             let name = "t".parse::<TopicName>().unwrap();
             let refusal = Refusal::Limit(limit);

@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use broker_api::BrokerOptions;
 use broker_api::environment::Cluster;
 use broker_api::error::{Corruption, ForeignData, OpenError};
 use broker_api::settings::{check_settings, effective};
-use broker_api::{BrokerOptions, map_of};
 use broker_groups::legacy_log;
 use broker_partitions::blocking::unblock;
 use broker_partitions::metadata::rows::SavedAges;
@@ -88,7 +88,7 @@ impl Restorer {
             provisional,
             inventory: Inventory {
                 rows,
-                saved_producers: map_of(saved),
+                saved_producers: saved.collect(),
                 id_windows,
                 is_import_due: was_standalone(owner.cluster),
                 undropped: BTreeSet::new(),

@@ -85,7 +85,8 @@ impl Gossip {
     /// Returns the topics that a profile subscribes to, except deleted ones.
     fn live_topics(&self, profile: &Profile) -> impl Iterator<Item = TopicName> {
         let all = profile.subscriptions.iter();
-        all.filter_map(|(topic, id)| (!self.is_deleted(*id)).then(|| topic.clone()))
+        let live = all.filter(|(_, id)| !self.is_deleted(**id));
+        live.map(|(topic, _)| topic.clone())
     }
 
     /// Returns the nodes that store a topic regardless of subscriptions.

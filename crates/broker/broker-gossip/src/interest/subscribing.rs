@@ -12,8 +12,7 @@ use broker_topics::internal::SUBSCRIPTIONS_ID;
 use model::{NodeId, TopicId, TopicName};
 
 use super::not_known_yet;
-use crate::Gossip;
-use crate::rpc;
+use crate::{Gossip, rpc};
 
 impl Gossip {
     /// Subscribes a node to topics, or unsubscribes it. Returns once the change is on disk.

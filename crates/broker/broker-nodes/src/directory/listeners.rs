@@ -3,7 +3,7 @@
 //! They cannot change while a node runs, and clients are sent only to live nodes. So they are not stored: a node that has
 //! extra ports asks each other node once per incarnation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ type Addresses = Vec<Option<String>>;
 pub(super) struct Listeners {
     /// `None` until this node has opened its ports.
     own: watch::Sender<Option<Addresses>>,
-    others: Mutex<BTreeMap<NodeId, (Incarnation, Addresses)>>,
+    others: Mutex<HashMap<NodeId, (Incarnation, Addresses)>>,
 }
 
 impl Directory {

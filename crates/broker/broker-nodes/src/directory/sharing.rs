@@ -4,7 +4,7 @@
 //! is how a new node learns of nodes that are down. It also returns each node's own profile to it, in case that node has lost
 //! its disk. Nothing is sent while nothing changes.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,8 +14,7 @@ use model::{Incarnation, Instant, NodeId};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::rpc;
-use super::{Directory, Profile};
+use super::{Directory, Profile, rpc};
 
 /// Interval between checks for restarted nodes, and between retries of failed calls.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -35,7 +34,7 @@ pub(super) struct Peer {
     /// True if the peer's release supports profiles; `None` until the peer has responded.
     has_profiles: Option<bool>,
     /// The version of each node's profile that the peer has acknowledged.
-    acknowledged: BTreeMap<NodeId, u64>,
+    acknowledged: HashMap<NodeId, u64>,
     is_call_running: bool,
     retry_at: Option<Instant>,
 }

@@ -86,8 +86,8 @@ impl Clocks {
 
 impl Watchdog {
     pub async fn watch_clocks(self: Arc<Self>, mut stopped: RevisionWatcher) {
-        let watching = async {
-            loop {
+        loop {
+            let compared = async {
                 let have_all_answered = self.compare_clocks().await;
                 // Limit the fast retries, because nodes of earlier releases never respond.
                 let is_new = self.node.now() < Instant::ZERO.after(STARTUP_PERIOD);
@@ -96,9 +96,13 @@ impl Watchdog {
                     false => COMPARE_INTERVAL,
                 };
                 sleep(pause).await;
+            };
+            tokio::select! {
+                biased;
+                () = stopped.changed() => return,
+                () = compared => {}
             }
-        };
-        stopped.unless_changed(watching).await;
+        }
     }
 
     /// Returns the earliest and the latest value that the cluster's time may have now, or `None` if too few clocks have

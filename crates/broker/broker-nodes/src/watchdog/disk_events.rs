@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_change_is_reported_once_and_flapping_is_debounced() {
+    fn each_change_of_disk_state_is_reported_once_and_flapping_is_debounced() {
         use Condition::{DiskFull, Ok, Stopped};
         let mut events = DiskEvents::default();
         let steps = [

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_counts_once_its_length_is_known() {
+    fn downtime_adds_to_ages_once_its_length_is_known() {
         let mut lifetime = after(&[0]);
         let (now, old) = (lifetime.at(Instant::ZERO), RunTimePoint(5));
         for (known, away) in [
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_bytes_are_refused() {
+    fn a_damaged_saved_lifetime_is_rejected() {
         let bytes = after(&[0, 2 * HOUR]).encode(RunTimePoint(9 * HOUR), &time(5));
         assert!(Lifetime::resume(&bytes).is_some());
         assert!(Lifetime::resume(&bytes[..15]).is_none());

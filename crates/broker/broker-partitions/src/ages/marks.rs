@@ -199,12 +199,9 @@ pub fn millis_of(time: Duration) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replica::testing::offset;
 
     const MINUTE: i64 = 60_000;
-
-    fn offset(value: u64) -> Offset {
-        Offset::new(value).unwrap()
-    }
 
     fn marks(marks: &[(u64, i64)]) -> AgeMarks {
         let marks = marks.iter().map(|(end, at)| AgeMark {

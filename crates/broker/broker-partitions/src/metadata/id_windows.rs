@@ -1,23 +1,19 @@
 //! The table `id_windows`: the offset from which a restart rebuilds a partition's message ids.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
-use broker_api::map_of;
 use model::{Offset, PartitionId};
 use rusqlite::params;
 
 use super::{Metadata, rows};
 
 impl Metadata {
-    pub fn id_windows(&self) -> rusqlite::Result<BTreeMap<PartitionId, Offset>> {
-        let database = self.database.lock();
+    pub fn id_windows(&self) -> rusqlite::Result<HashMap<PartitionId, Offset>> {
         let query = "SELECT topic, partition, start FROM id_windows";
-        let mut query = database.connection().prepare(query)?;
-        let windows = query.query_map([], |row| {
+        self.select(query, [], |row| {
             let start = Offset::from_wire(row.get(2)?).unwrap_or_default();
             Ok((rows::partition(row)?, start))
-        })?;
-        windows.collect::<Result<Vec<_>, _>>().map(map_of)
+        })
     }
 
     pub fn save_id_windows(&self, windows: &[(PartitionId, Offset)]) -> rusqlite::Result<()> {

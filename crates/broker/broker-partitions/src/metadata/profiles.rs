@@ -7,7 +7,7 @@ use model::{NodeId, TopicName};
 use rusqlite::params;
 
 use super::Metadata;
-use super::rows::invalid_column;
+use super::rows::topic_name;
 
 const TABLES: &str = "
 CREATE TABLE IF NOT EXISTS profiles (
@@ -23,30 +23,19 @@ CREATE TABLE IF NOT EXISTS awaited (
 
 impl Metadata {
     pub fn profiles(&self) -> rusqlite::Result<Vec<Vec<u8>>> {
-        let database = self.database.lock();
-        let connection = database.connection();
-        if !connection.table_exists(None, "profiles")? {
+        if !self.has_table("profiles")? {
             return Ok(Vec::new());
         }
-        let mut query = connection.prepare("SELECT profile FROM profiles")?;
-        query.query_map([], |row| row.get(0))?.collect()
+        self.select("SELECT profile FROM profiles", [], |row| row.get(0))
     }
 
     pub fn awaited(&self) -> rusqlite::Result<Vec<(NodeId, TopicName)>> {
-        let database = self.database.lock();
-        let connection = database.connection();
-        if !connection.table_exists(None, "awaited")? {
+        if !self.has_table("awaited")? {
             return Ok(Vec::new());
         }
-        let mut query = connection.prepare("SELECT name, node FROM awaited")?;
-        let rows = query.query_map([], |row| {
-            let name: String = row.get(0)?;
-            let name = name
-                .parse::<TopicName>()
-                .map_err(|error| invalid_column(0, error))?;
-            Ok((NodeId(row.get(1)?), name))
-        })?;
-        rows.collect()
+        self.select("SELECT name, node FROM awaited", [], |row| {
+            Ok((NodeId(row.get(1)?), topic_name(row, 0)?))
+        })
     }
 
     /// Stores encoded profiles and, if given, replaces the rows of `awaited`, in one transaction.

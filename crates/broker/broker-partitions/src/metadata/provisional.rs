@@ -2,11 +2,11 @@
 //! releases still open the database. Rows are never deleted, because a returning node may query a topic's stage.
 
 use catalog::ProvisionalTopic;
-use model::{Timestamp, TopicId, TopicName};
+use model::{Timestamp, TopicId};
 use rusqlite::{Params, Row, params};
 
 use super::Metadata;
-use super::rows::invalid_column;
+use super::rows::topic_name;
 
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS provisional (
     id BLOB PRIMARY KEY CHECK (length(id) = 16),
@@ -63,24 +63,18 @@ impl Metadata {
         filter: &str,
         values: impl Params,
     ) -> rusqlite::Result<Vec<Entry>> {
-        let database = self.database.lock();
-        let connection = database.connection();
-        if !connection.table_exists(None, "provisional")? {
+        if !self.has_table("provisional")? {
             return Ok(Vec::new());
         }
         let query = format!("SELECT id, name, created_ms, stage FROM provisional WHERE {filter}");
-        let mut query = connection.prepare(&query)?;
-        query.query_map(values, entry)?.collect()
+        self.select(&query, values, entry)
     }
 }
 
 fn entry(row: &Row<'_>) -> rusqlite::Result<Entry> {
-    let name: String = row.get(1)?;
     let topic = ProvisionalTopic {
         id: TopicId::from_bytes(row.get(0)?),
-        name: name
-            .parse::<TopicName>()
-            .map_err(|error| invalid_column(1, error))?,
+        name: topic_name(row, 1)?,
         created: Timestamp::from_millis(row.get(2)?).unwrap_or_default(),
     };
     let stage = match row.get::<_, u8>(3)? {

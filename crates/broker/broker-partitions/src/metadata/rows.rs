@@ -1,6 +1,6 @@
 //! Converts between rows of `hark.db` and Rust values.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use broker_api::TopicSettings;
@@ -18,18 +18,14 @@ pub struct SavedAges {
     /// An encoded [`Lifetime`](crate::ages::Lifetime); `None` on a new node or after an older release.
     pub(crate) lifetime: Option<Vec<u8>>,
     /// Encoded [`AgeMarks`](crate::ages::AgeMarks).
-    pub(crate) logs: BTreeMap<PartitionId, Vec<u8>>,
+    pub(crate) logs: HashMap<PartitionId, Vec<u8>>,
 }
 
 /// Decodes a row of [`SELECT_TOPICS`], leaving `held` empty.
 pub(super) fn topic(row: &Row<'_>) -> rusqlite::Result<TopicRow> {
-    let name: String = row.get(1)?;
-    let name = name
-        .parse::<TopicName>()
-        .map_err(|error| invalid_column(1, error))?;
     Ok(TopicRow {
         id: TopicId::from_bytes(row.get(0)?),
-        name,
+        name: topic_name(row, 1)?,
         partitions: row.get(2)?,
         created: Timestamp::from_millis(row.get(3)?).ok_or_else(|| invalid_column(3, Negative))?,
         applied: row.get(4)?,
@@ -78,7 +74,12 @@ fn unsigned(row: &Row<'_>, column: usize) -> rusqlite::Result<Option<u64>> {
     checked.transpose()
 }
 
-pub(super) fn invalid_column(
+pub(super) fn topic_name(row: &Row<'_>, column: usize) -> rusqlite::Result<TopicName> {
+    let name = row.get::<_, String>(column)?.parse::<TopicName>();
+    name.map_err(|error| invalid_column(column, error))
+}
+
+fn invalid_column(
     column: usize,
     error: impl std::error::Error + Send + Sync + 'static,
 ) -> rusqlite::Error {

@@ -105,11 +105,9 @@ pub(super) fn open(path: &Path, new_identity: Option<[u8; 16]>) -> Result<StateD
     let version = with_step("reading its version", version_of(database.connection()))?;
     match version {
         0 => {
-            let identity = new_identity.ok_or_else(missing)?;
-            with_step(
-                "creating its tables",
-                create_tables(&mut database, identity),
-            )?;
+            let identity = new_identity.ok_or(OpenError::Foreign(ForeignData::Missing))?;
+            let created = create_tables(&mut database, identity);
+            with_step("creating its tables", created)?;
         }
         1..VERSION => with_step("migrating it", migrate(&mut database, version))?,
         VERSION => {}
@@ -134,10 +132,6 @@ fn add_optional_tables(database: &mut StateDb) -> rusqlite::Result<()> {
         database.change(|change| change.execute_batch(OPTIONAL_TABLES))?;
     }
     Ok(())
-}
-
-const fn missing() -> OpenError {
-    OpenError::Foreign(ForeignData::Missing)
 }
 
 fn version_of(connection: &Connection) -> rusqlite::Result<i64> {

@@ -20,14 +20,19 @@ fn row(name: &str) -> TopicRow {
     }
 }
 
+fn created() -> (tempfile::TempDir, Metadata) {
+    let dir = tempfile::tempdir().unwrap();
+    let metadata = Metadata::open(dir.path(), [1; 16]).unwrap();
+    (dir, metadata)
+}
+
 fn rows(metadata: &Metadata) -> Vec<TopicRow> {
     metadata.topics().unwrap().into_values().collect()
 }
 
 #[test]
 fn topics_survive_a_reopen() {
-    let dir = tempfile::tempdir().unwrap();
-    let metadata = Metadata::open(dir.path(), [1; 16]).unwrap();
+    let (dir, metadata) = created();
     metadata.hold(&row("a")).unwrap();
     let held = rows(&metadata).remove(0).settings;
     let expected = TopicSettings {
@@ -60,8 +65,7 @@ fn topics_survive_a_reopen() {
 
 #[test]
 fn recording_a_topic_again_adds_its_new_partitions() {
-    let dir = tempfile::tempdir().unwrap();
-    let metadata = Metadata::open(dir.path(), [1; 16]).unwrap();
+    let (_dir, metadata) = created();
     metadata.hold(&row("a")).unwrap();
     let more = TopicRow {
         held: [1].map(PartitionIndex).into(),
@@ -82,9 +86,8 @@ fn recording_a_topic_again_adds_its_new_partitions() {
 }
 
 #[test]
-fn producer_ids_only_grow() {
-    let dir = tempfile::tempdir().unwrap();
-    let metadata = Metadata::open(dir.path(), [1; 16]).unwrap();
+fn the_next_producer_id_never_decreases() {
+    let (dir, metadata) = created();
     assert_eq!(metadata.next_producer_id().unwrap(), 0);
     metadata.raise_next_producer_id(2000).unwrap();
     metadata.raise_next_producer_id(1000).unwrap();
@@ -94,9 +97,8 @@ fn producer_ids_only_grow() {
 }
 
 #[test]
-fn the_owner_is_stored() {
-    let dir = tempfile::tempdir().unwrap();
-    let metadata = Metadata::open(dir.path(), [1; 16]).unwrap();
+fn the_storage_boot_and_cluster_ids_are_stored() {
+    let (_dir, metadata) = created();
     let mut expected = DatabaseOwner {
         storage: StorageId::from_bytes([1; 16]),
         boot: None,
@@ -117,34 +119,25 @@ fn the_owner_is_stored() {
 }
 
 #[test]
-fn snapshots_are_deleted_with_their_topic() {
-    let dir = tempfile::tempdir().unwrap();
-    let metadata = Metadata::open(dir.path(), [1; 16]).unwrap();
+fn producer_snapshots_are_deleted_with_their_topic() {
+    let (_dir, metadata) = created();
     metadata.hold(&row("a")).unwrap();
     let saved = SavedProducers {
-        partition: PartitionId {
-            topic: row("a").id,
-            index: PartitionIndex(2),
-        },
+        partition: crate::replica::testing::partition(7, 2),
         up_to: Offset::new(9).unwrap(),
         table: vec![1, 2, 3],
     };
-    metadata
-        .save_producers(std::slice::from_ref(&saved))
-        .unwrap();
-    assert_eq!(
-        metadata.saved_producers().unwrap(),
-        std::slice::from_ref(&saved)
-    );
+    let saved = [saved];
+    metadata.save_producers(&saved).unwrap();
+    assert_eq!(metadata.saved_producers().unwrap(), saved);
     metadata.delete_topic(row("a").id).unwrap();
-    metadata.save_producers(&[saved]).unwrap();
+    metadata.save_producers(&saved).unwrap();
     assert_eq!(metadata.saved_producers().unwrap(), []);
 }
 
 #[test]
 fn new_defaults_affect_only_topics_that_inherit_them() {
-    let dir = tempfile::tempdir().unwrap();
-    let metadata = Metadata::open(dir.path(), [1; 16]).unwrap();
+    let (_dir, metadata) = created();
     let independent = TopicRow {
         id: TopicId::from_bytes([8; 16]),
         settings: TopicSettings {
@@ -245,8 +238,7 @@ fn older_databases_are_migrated() {
 
 #[test]
 fn version_3_is_migrated_without_a_boot_id() {
-    let dir = tempfile::tempdir().unwrap();
-    drop(Metadata::open(dir.path(), [1; 16]).unwrap());
+    let dir = created().0;
     let raw = Connection::open(dir.path().join("hark.db")).unwrap();
     raw.execute_batch("ALTER TABLE node DROP COLUMN boot; ALTER TABLE node DROP COLUMN opened")
         .unwrap();
@@ -258,8 +250,7 @@ fn version_3_is_migrated_without_a_boot_id() {
 
 #[test]
 fn a_newer_schema_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
-    drop(Metadata::open(dir.path(), [1; 16]).unwrap());
+    let dir = created().0;
     let raw = Connection::open(dir.path().join("hark.db")).unwrap();
     raw.pragma_update(None, "user_version", 99).unwrap();
     drop(raw);

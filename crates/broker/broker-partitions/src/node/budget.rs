@@ -70,10 +70,8 @@ impl Budget {
         to: NodeId,
         bytes: usize,
     ) -> Result<PeerPermit, PublishError> {
-        self.remote
-            .take(to, bytes)
-            .await
-            .ok_or_else(PublishError::stopping)
+        let taken = self.remote.take(to, bytes).await;
+        taken.ok_or_else(PublishError::stopping)
     }
 
     /// Reserves memory for a response to another node. Call it before reading the data, and while holding no other
@@ -109,10 +107,8 @@ impl PeerBudget {
 
     fn of_node(&self, node: NodeId) -> Arc<Semaphore> {
         let mut by_node = self.by_node.lock();
-        let memory = by_node
-            .entry(node)
-            .or_insert_with(|| Arc::new(Semaphore::new(self.node_bytes)));
-        Arc::clone(memory)
+        let new = || Arc::new(Semaphore::new(self.node_bytes));
+        Arc::clone(by_node.entry(node).or_insert_with(new))
     }
 
     fn taken(&self) -> usize {
@@ -180,24 +176,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn one_peer_cannot_exhaust_the_budget() {
         let budget = Budget::new(&MemoryPlan::default());
-        let first = budget
-            .reserve_response(NodeId(1), usize::MAX)
-            .await
-            .unwrap();
-        let mut waiting = Box::pin(budget.reserve_response(NodeId(1), 1));
+        let reserve = |node, bytes| budget.reserve_response(NodeId(node), bytes);
+        let first = reserve(1, usize::MAX).await.unwrap();
+        let mut waiting = Box::pin(reserve(1, 1));
         assert!(waiting.as_mut().now_or_never().is_none());
         let all_nodes = MemoryPlan::default().peer_answers / PEER_ANSWER_BYTES_PER_NODE_MAX;
         let mut others = Vec::new();
-        for node in 2..=all_nodes {
-            let node = NodeId(u16::try_from(node).unwrap());
-            others.push(budget.reserve_response(node, usize::MAX).await.unwrap());
+        for node in 2..=u16::try_from(all_nodes).unwrap() {
+            others.push(reserve(node, usize::MAX).await.unwrap());
         }
-        assert!(
-            budget
-                .reserve_response(NodeId(99), 1)
-                .now_or_never()
-                .is_none()
-        );
+        assert!(reserve(99, 1).now_or_never().is_none());
         assert_eq!(
             budget.in_flight(),
             0,
@@ -208,7 +196,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn shrinking_releases_the_surplus() {
+    async fn shrinking_a_reservation_releases_its_surplus() {
         let budget = Budget::new(&MemoryPlan::default());
         let mut memory = budget.reserve_remote(NodeId(1), 1000).await.unwrap();
         memory.shrink_to(2000);

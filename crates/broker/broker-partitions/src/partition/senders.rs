@@ -96,24 +96,8 @@ impl Drop for IdLease<'_> {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-    use model::Record;
-    use model::Timestamp;
-    use wire::batch::BatchBuilder;
-
     use super::*;
-
-    fn batch(records: usize) -> Batch {
-        let mut builder = BatchBuilder::new(Timestamp::default());
-        for _ in 0..records {
-            let record = Record {
-                value: Some(Bytes::from_static(b"v")),
-                ..Record::default()
-            };
-            builder.push(&record).unwrap();
-        }
-        builder.build().unwrap()
-    }
+    use crate::replica::testing::batch_of;
 
     fn sequence(batch: &Batch) -> Option<(u64, i32)> {
         let producer = batch.header().producer?;
@@ -124,7 +108,8 @@ mod tests {
     fn an_id_is_reused_until_one_of_its_batches_is_lost() {
         let senders = ForwardingIds::default();
         let mut ids = 10..;
-        let mut attach = |records| senders.attach(batch(records), || ids.next().map(ProducerId));
+        let mut attach =
+            |records| senders.attach(batch_of(records, 1), || ids.next().map(ProducerId));
         let (first, sent) = attach(3);
         assert_eq!(sequence(&first), Some((10, 0)));
         sent.unwrap().placed();
@@ -134,14 +119,9 @@ mod tests {
         let (third, sent) = attach(1);
         assert_eq!(sequence(&third), Some((11, 0)));
         // A batch that already has a producer id keeps it.
-        let (same, none) = give_again(&senders, &third);
-        assert_eq!((same, none), (third, false));
+        let (same, lease) = senders.attach(third.clone(), || None);
+        assert_eq!((same, lease.is_some()), (third, false));
         drop(sent);
-    }
-
-    fn give_again(senders: &ForwardingIds, batch: &Batch) -> (Batch, bool) {
-        let (same, sent) = senders.attach(batch.clone(), || None);
-        (same, sent.is_some())
     }
 
     #[test]
@@ -150,7 +130,7 @@ mod tests {
         let mut ids = 0..;
         let mut sent = Vec::new();
         for _ in 0..IDS_MAX * PRODUCER_BATCHES_REMEMBERED + 1 {
-            sent.push(senders.attach(batch(1), || ids.next().map(ProducerId)));
+            sent.push(senders.attach(batch_of(1, 1), || ids.next().map(ProducerId)));
         }
         let plain = sent.pop().unwrap();
         assert!(plain.1.is_none() && sequence(&plain.0).is_none());

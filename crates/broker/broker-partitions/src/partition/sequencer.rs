@@ -74,25 +74,14 @@ impl Sequencer {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
-    use model::{Record, Timestamp};
-    use wire::{Batch, BatchBuilder};
 
     use super::*;
-
-    fn batch(id: u64, number: u32) -> Batch {
-        let mut builder = BatchBuilder::new(Timestamp::default()).producer(Producer {
-            id: ProducerId(id),
-            epoch: ProducerEpoch(0),
-            base_sequence: Sequence::ZERO.wrapping_add(number),
-        });
-        builder.push(&Record::default()).unwrap();
-        builder.build().unwrap()
-    }
+    use crate::replica::testing::produced;
 
     #[tokio::test(start_paused = true)]
     async fn a_batch_waits_for_the_one_before_it() {
         let sequencer = Sequencer::default();
-        let [first, second, third] = [0, 1, 2].map(|number| batch(7, number).header());
+        let [first, second, third] = [0, 1, 2].map(|number| produced(7, number, 1));
         assert!(
             sequencer.wait(&second).now_or_never().is_some(),
             "nothing is known yet"
@@ -100,7 +89,7 @@ mod tests {
         sequencer.pass(&first);
         let mut waiting = Box::pin(sequencer.wait(&third));
         assert!(waiting.as_mut().now_or_never().is_none());
-        sequencer.pass(&batch(8, 1).header());
+        sequencer.pass(&produced(8, 1, 1));
         assert!(
             waiting.as_mut().now_or_never().is_none(),
             "another publisher's"
@@ -112,7 +101,7 @@ mod tests {
         sequencer.pass(&first);
         assert!(sequencer.wait(&third).now_or_never().is_some());
         let before = Instant::now();
-        sequencer.wait(&batch(7, 9).header()).await;
+        sequencer.wait(&produced(7, 9, 1)).await;
         assert_eq!(before.elapsed(), REORDER_TIMEOUT);
     }
 
@@ -120,7 +109,7 @@ mod tests {
     fn the_number_of_remembered_publishers_is_bounded() {
         let sequencer = Sequencer::default();
         for id in 0..1000 {
-            sequencer.pass(&batch(id, 0).header());
+            sequencer.pass(&produced(id, 0, 1));
         }
         assert_eq!(sequencer.next.lock().len(), PUBLISHERS_MAX);
     }

@@ -248,10 +248,7 @@ impl Replica {
     fn lost(&self, attempt: u64, base: Offset) -> Vec<oneshot::Sender<AppendOutcome>> {
         let mut outcomes = self.outcomes.lock();
         // Failures of one attempt arrive in order, so the first one has the lowest offset.
-        if outcomes
-            .lost_from
-            .is_none_or(|(earlier, _)| earlier < attempt)
-        {
+        if outcomes.lost_from.is_none_or(|lost| lost.0 < attempt) {
             outcomes.lost_from = Some((attempt, base));
         }
         outcomes.take_retries(attempt, base)
@@ -270,10 +267,8 @@ impl Replica {
         let at = outcomes.waiting.partition_point(|it| it.end <= base);
         let waiting = outcomes.waiting.get_mut(at);
         if base < self.end() {
-            let nodes: NodeSet = outcomes
-                .replica
-                .synced_replicas(base.saturating_add(1))
-                .collect();
+            let end = base.saturating_add(1);
+            let nodes: NodeSet = outcomes.replica.synced_replicas(end).collect();
             let receipt = Receipt {
                 duplicate: true,
                 copies: nodes.copies(),

@@ -83,11 +83,16 @@ impl PartialBatchCache {
     }
 
     /// Caches a batch that a read has consumed up to `until`.
-    pub fn keep(&self, partition: PartitionId, batch: PartialBatch, until: Offset, version: u64) {
+    pub fn keep(
+        &self,
+        partition: PartitionId,
+        mut batch: PartialBatch,
+        until: Offset,
+        version: u64,
+    ) {
         if version != self.version() {
             return;
         }
-        let mut batch = batch;
         if !batch.is_detached {
             (batch.records, batch.is_detached) = (batch.records.detached(), true);
         }
@@ -148,33 +153,12 @@ impl CacheEntry {
 
 #[cfg(test)]
 mod tests {
-    use model::{PartitionIndex, Record, Timestamp, TopicId};
-    use wire::BatchBuilder;
-
     use super::*;
-
-    fn partition(index: u32) -> PartitionId {
-        PartitionId {
-            topic: TopicId::from_bytes([1; 16]),
-            index: PartitionIndex(index),
-        }
-    }
-
-    fn offset(value: u64) -> Offset {
-        Offset::new(value).unwrap()
-    }
+    use crate::replica::testing::{batch_of, offset, partition};
 
     /// Caches a batch with offsets 0 to 99, as after a read of ten records.
     fn keep(partial: &PartialBatchCache, index: u32, from: u64, value_bytes: usize) {
-        let mut builder = BatchBuilder::new(Timestamp::default());
-        for _ in 0..100 {
-            let record = Record {
-                value: Some(vec![0; value_bytes].into()),
-                ..Record::default()
-            };
-            builder.push(&record).unwrap();
-        }
-        let mut records = compress::records(&builder.build().unwrap()).unwrap();
+        let mut records = compress::records(&batch_of(100, value_bytes)).unwrap();
         records.skip_to(offset(from));
         let batch = PartialBatch {
             records,
@@ -183,11 +167,11 @@ mod tests {
             last: offset(99),
             is_detached: false,
         };
-        partial.keep(partition(index), batch, offset(from + 10), 0);
+        partial.keep(partition(1, index), batch, offset(from + 10), 0);
     }
 
     fn next_of(partial: &PartialBatchCache, index: u32, next: u64) -> Option<u64> {
-        let mut rest = partial.at(partition(index), offset(next))?;
+        let mut rest = partial.at(partition(1, index), offset(next))?;
         Some(rest.batch.records.next().unwrap().unwrap().0.get())
     }
 

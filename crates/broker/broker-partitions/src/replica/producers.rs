@@ -165,11 +165,6 @@ impl ProducerTable {
         self.producers.is_empty()
     }
 
-    #[cfg(test)]
-    pub(crate) fn len(&self) -> usize {
-        self.producers.len()
-    }
-
     fn make_room_for(&mut self, newcomer: ProducerId) {
         if self.producers.len() < PRODUCERS_PER_PARTITION_MAX
             || self.producers.contains_key(&newcomer)

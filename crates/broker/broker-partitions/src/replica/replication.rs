@@ -200,15 +200,10 @@ impl Replica {
         self.marks.lock().cut(bounds.end);
         let mut outcomes = self.outcomes.lock();
         outcomes.replica.truncate(bounds.end);
-        self.extent
-            .start
-            .store(bounds.start.get(), Ordering::SeqCst);
-        self.extent
-            .synced_end
-            .store(bounds.end.get(), Ordering::SeqCst);
-        self.extent
-            .end
-            .fetch_min(bounds.end.get(), Ordering::SeqCst);
+        let (extent, end) = (&self.extent, bounds.end.get());
+        extent.start.store(bounds.start.get(), Ordering::SeqCst);
+        extent.synced_end.store(end, Ordering::SeqCst);
+        extent.end.fetch_min(end, Ordering::SeqCst);
         Ok(())
     }
 
@@ -239,19 +234,12 @@ impl Replica {
         follower: NodeId,
         tip: LogEnd,
     ) -> Result<LogMatch, ReadError> {
-        if self.knows(follower, tip) {
+        let (start, outcomes) = (self.start(), self.outcomes.lock());
+        if outcomes.replica.can_skip_compare(follower, tip, start) {
             return Ok(LogMatch::Matches);
         }
+        drop(outcomes);
         compare(&StoredHistory::of(self, store)?, tip)
-    }
-
-    /// Returns true if a follower's log is known to match this one, without reading the disk.
-    pub(crate) fn knows(&self, follower: NodeId, tip: LogEnd) -> bool {
-        let start = self.start();
-        self.outcomes
-            .lock()
-            .replica
-            .can_skip_compare(follower, tip, start)
     }
 
     /// Returns true if no in-sync replica retains records before `start`.
@@ -302,11 +290,8 @@ impl Replica {
 
     /// Returns the actual and the required ISR size, if the ISR is too small to commit.
     pub fn isr_shortfall(&self) -> Option<(usize, usize)> {
-        if self.is_replicated() {
-            self.outcomes.lock().replica.isr_shortfall()
-        } else {
-            None
-        }
+        let shortfall = || self.outcomes.lock().replica.isr_shortfall();
+        self.is_replicated().then(shortfall).flatten()
     }
 }
 

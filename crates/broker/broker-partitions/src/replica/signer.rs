@@ -75,18 +75,10 @@ fn digest(log: PartitionId, covered: [&[u8]; 3]) -> Digest {
 
 #[cfg(test)]
 mod tests {
-    use model::TopicId;
-    use model::{LeaderEpoch, Offset, PartitionIndex, Record, Timestamp};
-    use wire::BatchBuilder;
+    use model::LeaderEpoch;
 
     use super::*;
-
-    fn log(topic: u8, index: u32) -> PartitionId {
-        PartitionId {
-            topic: TopicId::from_bytes([topic; 16]),
-            index: PartitionIndex(index),
-        }
-    }
+    use crate::replica::testing::{batch_of, offset, partition as log};
 
     #[test]
     fn a_signature_is_valid_only_for_its_key_log_and_offset() {
@@ -97,9 +89,7 @@ mod tests {
         let elsewhere = tempfile::tempdir().unwrap();
         let other = Signer::open(elsewhere.path(), [9; SEED_BYTES]).unwrap();
 
-        let mut builder = BatchBuilder::new(Timestamp::default());
-        builder.push(&Record::default()).unwrap();
-        let plain = builder.build().unwrap();
+        let plain = batch_of(1, 0);
         let signed = signer.sign(log(1, 2), plain.clone());
         let keys = [other.public, signer.public];
         assert!(is_genuine(log(1, 2), &signed, &keys));
@@ -107,7 +97,7 @@ mod tests {
         assert!(!is_genuine(log(1, 3), &signed, &keys));
         assert!(!is_genuine(log(2, 2), &signed, &keys));
         assert!(!is_genuine(log(1, 2), &plain, &keys));
-        let moved = signed.placed_at(Offset::new(5).unwrap(), LeaderEpoch(0));
+        let moved = signed.placed_at(offset(5), LeaderEpoch(0));
         assert!(!is_genuine(log(1, 2), &moved, &keys));
     }
 

@@ -43,11 +43,7 @@ impl SkippedOffsets {
 
     /// Returns the half-open ranges.
     pub fn ranges(&self) -> Vec<(Offset, Offset)> {
-        let ranges = self.0.lock();
-        ranges
-            .iter()
-            .map(|range| (range.start, range.end))
-            .collect()
+        self.0.lock().iter().map(|it| (it.start, it.end)).collect()
     }
 
     pub(crate) fn within(&self, offsets: &Range<Offset>) -> u64 {

@@ -214,30 +214,18 @@ impl Run {
 
 #[cfg(test)]
 mod tests {
-    use model::{LeaderEpoch, Record, Timestamp};
-    use wire::BatchBuilder;
+    use model::LeaderEpoch;
 
     use super::*;
+    use crate::replica::testing::{batch_of, builder_of, offset};
 
     fn batch(base: u64, count: usize, value: usize) -> Batch {
-        let mut builder = BatchBuilder::new(Timestamp::default());
-        for _ in 0..count {
-            let value = Some(vec![0; value].into());
-            let record = Record {
-                value,
-                ..Record::default()
-            };
-            builder.push(&record).unwrap();
-        }
-        let batch = builder.build().unwrap();
-        batch.placed_at(Offset::new(base).unwrap(), LeaderEpoch(0))
+        batch_of(count, value).placed_at(offset(base), LeaderEpoch(0))
     }
 
     fn bases(tail: &TailCache, from: u64) -> Vec<u64> {
-        let kept = tail.from(Offset::new(from).unwrap());
-        kept.iter()
-            .map(|kept| kept.batch().header().base_offset.get())
-            .collect()
+        let base = |kept: &Arc<DecodedBatch>| kept.batch().header().base_offset.get();
+        tail.from(offset(from)).iter().map(base).collect()
     }
 
     #[test]
@@ -284,13 +272,7 @@ mod tests {
 
     #[test]
     fn concurrent_decodes_are_counted_once() {
-        let mut builder = BatchBuilder::new(Timestamp::default());
-        let value = Some(vec![0; 100_000].into());
-        let record = Record {
-            value,
-            ..Record::default()
-        };
-        builder.push(&record).unwrap();
+        let builder = builder_of(1, 100_000);
         let plain = builder.size() - wire::batch::HEADER_BYTES;
         let batch = compress::build(builder, Compression::Zstd).unwrap();
         for _ in 0..50 {

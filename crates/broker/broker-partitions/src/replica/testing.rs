@@ -1,6 +1,10 @@
-//! A replica without a store, for tests.
+//! Batches, ids and a replica without a store, for tests.
 
+#![expect(clippy::unwrap_used, reason = "only tests call this")]
+
+use model::{PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence, Timestamp, TopicId};
 use tokio::runtime::Handle;
+use wire::BatchBuilder;
 
 use super::ids::{IdPool, IdTable};
 use super::partial::PartialBatchCache;
@@ -15,9 +19,44 @@ impl model::Clock for StoppedClock {
         Instant::ZERO
     }
 
-    fn wall(&self) -> model::Timestamp {
-        model::Timestamp::default()
+    fn wall(&self) -> Timestamp {
+        Timestamp::default()
     }
+}
+
+pub const fn offset(value: u64) -> Offset {
+    Offset::new(value).unwrap()
+}
+
+pub const fn partition(topic: u8, index: u32) -> PartitionId {
+    PartitionId {
+        topic: TopicId::from_bytes([topic; 16]),
+        index: PartitionIndex(index),
+    }
+}
+
+pub fn builder_of(records: usize, value_bytes: usize) -> BatchBuilder {
+    let mut builder = BatchBuilder::new(Timestamp::default());
+    let record = Record {
+        value: Some(vec![0; value_bytes].into()),
+        ..Record::default()
+    };
+    (0..records).for_each(|_| builder.push(&record).unwrap());
+    builder
+}
+
+pub fn batch_of(records: usize, value_bytes: usize) -> Batch {
+    builder_of(records, value_bytes).build().unwrap()
+}
+
+/// Returns the header of a batch of an idempotent producer, in its first epoch.
+pub fn produced(id: u64, sequence: u32, records: usize) -> wire::BatchHeader {
+    let producer = Producer {
+        id: ProducerId(id),
+        epoch: ProducerEpoch(0),
+        base_sequence: Sequence::ZERO.wrapping_add(sequence),
+    };
+    batch_of(records, 0).produced_by(producer).header()
 }
 
 /// Returns a replica on node 0 whose log ends at `end`.

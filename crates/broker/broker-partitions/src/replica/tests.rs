@@ -1,8 +1,6 @@
 //! Tests of a replica's changes of leadership.
 
-use model::{PartitionIndex, TopicId};
-
-use super::testing::replica;
+use super::testing::{partition, replica};
 use super::*;
 
 #[tokio::test(start_paused = true)]
@@ -10,11 +8,7 @@ async fn a_resignation_ends_with_its_leader_epoch() {
     // Columns: the leader and its epoch at the resignation, the epoch in which node 0 leads later, whether it serves.
     let cases = [((0, 1), 1, false), ((0, 1), 3, true), ((1, 2), 3, true)];
     for ((leader, epoch), later_epoch, serves) in cases {
-        let id = PartitionId {
-            topic: TopicId::from_bytes([1; 16]),
-            index: PartitionIndex(0),
-        };
-        let replica = replica(id, Mode::Leader, Offset::ZERO);
+        let replica = replica(partition(1, 0), Mode::Leader, Offset::ZERO);
         let elect = |leader, epoch| {
             let nodes = vec![NodeId(0), NodeId(1)];
             let state = PartitionState {

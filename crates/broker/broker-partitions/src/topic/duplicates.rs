@@ -187,49 +187,22 @@ pub const fn duplicates_id(topic: TopicId) -> PartitionId {
 
 #[cfg(test)]
 mod tests {
-    use model::{Record, Sequence, Timestamp};
-    use wire::batch::Producer;
-    use wire::{Batch, BatchBuilder};
-
     use super::*;
-
-    fn batch(producer: u64, number: u32, records: u32) -> Batch {
-        let mut builder = BatchBuilder::new(Timestamp::default()).producer(Producer {
-            id: ProducerId(producer),
-            epoch: ProducerEpoch(0),
-            base_sequence: Sequence::ZERO.wrapping_add(number),
-        });
-        for _ in 0..records {
-            builder.push(&Record::default()).unwrap();
-        }
-        builder.build().unwrap()
-    }
-
-    fn at(offset: u64) -> Offset {
-        Offset::new(offset).unwrap()
-    }
+    use crate::replica::testing::{offset as at, produced};
 
     #[test]
     fn only_a_batch_in_another_log_is_a_duplicate() {
         let (duplicates, [a, b]) = (Duplicates::default(), [0, 1].map(PartitionIndex));
-        assert_eq!(duplicates.note(a, &batch(7, 0, 3).header()), None);
-        assert_eq!(duplicates.note(a, &batch(7, 3, 2).header()), None);
-        assert_eq!(
-            duplicates.note(a, &batch(7, 3, 2).header()),
-            None,
-            "the same log again"
-        );
-        assert_eq!(
-            duplicates.note(b, &batch(8, 3, 2).header()),
-            None,
-            "another producer"
-        );
-        assert_eq!(
-            duplicates.note(b, &batch(7, 5, 2).header()),
-            None,
-            "the producer continues in another log"
-        );
-        assert_eq!(duplicates.note(b, &batch(7, 3, 2).header()), Some(a));
+        for (case, log, batch, expected) in [
+            ("the first batch", a, produced(7, 0, 3), None),
+            ("the next batch", a, produced(7, 3, 2), None),
+            ("the same log again", a, produced(7, 3, 2), None),
+            ("another producer", b, produced(8, 3, 2), None),
+            ("the producer moves on", b, produced(7, 5, 2), None),
+            ("a retry in another log", b, produced(7, 3, 2), Some(a)),
+        ] {
+            assert_eq!(duplicates.note(log, &batch), expected, "{case}");
+        }
     }
 
     #[test]
@@ -259,13 +232,13 @@ mod tests {
     }
 
     #[test]
-    fn the_table_round_trips() {
+    fn the_duplicates_table_round_trips() {
         let (duplicates, [a, b]) = (Duplicates::default(), [0, 1].map(PartitionIndex));
-        duplicates.note(a, &batch(7, 0, 3).header());
+        duplicates.note(a, &produced(7, 0, 3));
         duplicates.pair((a, at(10)), (b, at(70)));
         let bytes = duplicates.encode([(a, at(13))].into_iter());
         let back = Duplicates::decode(&bytes).unwrap();
-        assert_eq!(back.note(b, &batch(7, 0, 3).header()), Some(a));
+        assert_eq!(back.note(b, &produced(7, 0, 3)), Some(a));
         assert!(back.is_passed((a, at(10)), &[(b, at(71))]));
         assert_eq!(back.known.lock().ends, BTreeMap::from([(a, at(13))]));
         for end in 0..bytes.len() {

@@ -185,9 +185,7 @@ pub fn find_time(
         Err(ReadError::Damaged { .. }) => return Ok(base),
         Err(error) => return Err(failed(error)),
     };
-    let records = batch
-        .as_ref()
-        .and_then(|batch| compress::records(batch).ok());
+    let records = batch.as_ref().and_then(|it| compress::records(it).ok());
     let mut records = records.into_iter().flatten().map_while(Result::ok);
     let first = records.find(|(offset, record)| *offset >= base && record.timestamp >= Some(time));
     Ok(first.map_or(base, |(offset, _)| offset))

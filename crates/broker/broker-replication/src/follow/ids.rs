@@ -5,8 +5,7 @@ use std::sync::Arc;
 use broker_partitions::replica::Replica;
 use model::{LeaderEpoch, NodeId};
 
-use crate::Replication;
-use crate::rpc;
+use crate::{Replication, rpc};
 
 impl Replication {
     /// A follower that `catches_up` asks where the leader's window starts. It would otherwise take every old id in the

@@ -8,8 +8,7 @@ use broker_partitions::replica::producers::ProducerTable;
 use model::{LeaderEpoch, NodeId, Offset};
 use wire::Batch;
 
-use crate::Replication;
-use crate::rpc;
+use crate::{Replication, rpc};
 
 impl Replication {
     /// Fetches the producer table if `batches` may not be enough to rebuild it.

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_while_the_node_runs_is_noticed() {
+    fn a_jump_of_the_local_clock_is_detected() {
         let mut votes = ClockVotes::default();
         let later = NOW.after(Duration::from_secs(5));
         assert_eq!(votes.record_local(time(20_000).unwrap(), NOW), 0);

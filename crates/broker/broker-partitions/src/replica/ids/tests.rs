@@ -4,11 +4,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use broker_api::error::PublishError;
 use broker_api::set_id;
 use bytes::Bytes;
-use model::{Clock, Header, Instant, LeaderEpoch, Offset, Record, Timestamp};
+use model::{Clock, Header, Instant, LeaderEpoch, Record, Timestamp};
 use wire::{Batch, BatchBuilder};
 
 use super::marker::{Fingerprint, is_marked, mark, unmark};
 use super::{IdPool, IdTable};
+use crate::replica::testing::offset;
 
 #[derive(Debug, Default)]
 struct Seconds(AtomicU64);
@@ -21,10 +22,6 @@ impl Clock for Seconds {
     fn wall(&self) -> Timestamp {
         Timestamp::default()
     }
-}
-
-fn offset(value: u64) -> Offset {
-    Offset::new(value).unwrap()
 }
 
 fn plain(id: u64, mut record: Record) -> Batch {
@@ -123,7 +120,7 @@ fn an_id_lasts_for_the_window_and_then_frees_its_memory() {
 }
 
 #[test]
-fn the_latest_use_of_an_id_counts() {
+fn a_reused_id_belongs_to_its_latest_message() {
     for second in [0, 60] {
         let (mut table, _, clock) = table(1 << 20);
         add(&mut table, 1, "old", 0);

@@ -63,11 +63,8 @@ impl ProducerTable {
 impl Entry {
     /// Omits uncommitted batches, so the encoded next sequence is that of the first omitted batch.
     fn encode(&self, id: ProducerId, committed_end: Offset, out: &mut Writer) {
-        let durable = self
-            .batches
-            .iter()
-            .take_while(|batch| batch.base_offset < committed_end)
-            .count();
+        let is_committed = |batch: &&Remembered| batch.base_offset < committed_end;
+        let durable = self.batches.iter().take_while(is_committed).count();
         let next = self.batches.get(durable);
         let next = next.map_or(self.next, |batch| batch.base_sequence);
         let skipped = durable.saturating_sub(PRODUCER_BATCHES_REMEMBERED);

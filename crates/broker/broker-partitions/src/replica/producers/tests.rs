@@ -1,10 +1,10 @@
 use std::collections::BTreeMap;
 
-use model::{LeaderEpoch, Record};
+use model::LeaderEpoch;
 use proptest::prelude::*;
-use wire::{Batch, BatchBuilder};
 
 use super::*;
+use crate::replica::testing::{batch_of, offset};
 
 fn producer(id: u64, epoch: u16, base: i32) -> Producer {
     Producer {
@@ -12,15 +12,6 @@ fn producer(id: u64, epoch: u16, base: i32) -> Producer {
         epoch: ProducerEpoch(epoch),
         base_sequence: Sequence::from_wire(base).unwrap(),
     }
-}
-
-fn batch(producer: Producer, count: u32, base: u64) -> Batch {
-    let mut builder = BatchBuilder::new(Timestamp::default()).producer(producer);
-    for _ in 0..count {
-        builder.push(&Record::default()).unwrap();
-    }
-    let batch = builder.build().unwrap();
-    batch.placed_at(Offset::new(base).unwrap(), LeaderEpoch(0))
 }
 
 /// A model of one partition's log, with its end and its durable end.
@@ -36,9 +27,9 @@ impl Log {
         let producer = producer(id, epoch, base);
         let verdict = self.table.check(producer, count);
         if verdict == Verdict::Append {
-            let header = batch(producer, count, self.next).header();
-            self.table
-                .record(&header, Offset::new(self.durable).unwrap());
+            let batch = batch_of(count as usize, 0).produced_by(producer);
+            let header = batch.placed_at(offset(self.next), LeaderEpoch(0)).header();
+            self.table.record(&header, offset(self.durable));
             self.next += u64::from(count);
         }
         verdict
@@ -50,7 +41,7 @@ impl Log {
 
     fn lose(&mut self) {
         self.next = self.durable;
-        self.table.roll_back(Offset::new(self.durable).unwrap());
+        self.table.roll_back(offset(self.durable));
     }
 }
 
@@ -102,7 +93,7 @@ fn batches_are_checked_by_epoch_and_sequence() {
 }
 
 #[test]
-fn sequences_wrap() {
+fn sequence_numbers_wrap_around() {
     let mut log = Log::default();
     assert_eq!(log.offer(1, 0, i32::MAX - 1, 3), Verdict::Append);
     assert_eq!(word(log.offer(1, 0, 2, 1)), "2 is not 1");
@@ -132,7 +123,7 @@ fn the_least_recently_used_producer_is_evicted() {
     assert_eq!(log.offer(0, 0, 1, 1), Verdict::Append);
     assert_eq!(log.offer(u64::MAX >> 1, 0, 0, 1), Verdict::Append);
     log.sync();
-    assert_eq!(log.table.len(), PRODUCERS_PER_PARTITION_MAX);
+    assert_eq!(log.table.producers.len(), PRODUCERS_PER_PARTITION_MAX);
     assert_eq!(word(log.offer(0, 0, 0, 1)), "duplicate of 0");
     assert_eq!(log.offer(1, 0, 77, 1), Verdict::Append, "1 was forgotten");
 }
@@ -142,7 +133,7 @@ fn only_a_complete_snapshot_decodes() {
     let mut log = Log::default();
     log.offer(1, 2, 3, 4);
     log.sync();
-    let whole = log.table.encode(Offset::new(log.durable).unwrap());
+    let whole = log.table.encode(offset(log.durable));
     assert_eq!(ProducerTable::decode(&whole), Some(log.table));
     for end in 2..whole.len() {
         assert_eq!(ProducerTable::decode(&whole[..end]), None, "cut at {end}");
@@ -234,8 +225,7 @@ proptest! {
                     log.lose();
                     open.clear();
                     if matches!(step, Step::Restart) {
-                        let durable = Offset::new(log.durable).unwrap();
-                        let saved = log.table.encode(durable);
+                        let saved = log.table.encode(offset(log.durable));
                         log.table = ProducerTable::decode(&saved).unwrap();
                     }
                 }
@@ -247,7 +237,7 @@ proptest! {
     fn decoding_arbitrary_bytes_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         if let Some(table) = ProducerTable::decode(&bytes) {
             let again = ProducerTable::decode(&table.encode(Offset::MAX));
-            prop_assert_eq!(again.map(|t| t.len()), Some(table.len()));
+            prop_assert_eq!(again.map(|t| t.producers.len()), Some(table.producers.len()));
         }
     }
 }
