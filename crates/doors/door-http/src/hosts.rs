@@ -184,15 +184,16 @@ mod tests {
             let text = String::from_utf8_lossy(host);
             assert_eq!(is_accepted(&hosts, "/status", &[host]), expected, "{text}");
         }
+        // Only HTTP/1.0 may omit the host.
         assert!(is_accepted_with(Version::HTTP_10, &hosts, "/status", &[]));
         assert!(!is_accepted(&hosts, "/status", &[]));
         assert!(!is_accepted(&hosts, "/", &[b"localhost", b"localhost"]));
         assert!(!is_accepted(&hosts, "/", &[b"localhost", b"evil.example"]));
-        for (uri, expected) in [
-            ("http://evil.example/", false),
-            ("http://localhost:1/", true),
+        for (uri, host, expected) in [
+            ("http://evil.example/", "localhost", false),
+            ("http://localhost:1/", "localhost:1", true),
         ] {
-            assert_eq!(is_accepted(&hosts, uri, &[b"localhost:1"]), expected);
+            assert_eq!(is_accepted(&hosts, uri, &[host.as_bytes()]), expected);
         }
     }
 

@@ -43,17 +43,19 @@ fn an_invalid_line_is_reported_and_ends_the_chunk() {
             syntax,
             "EOF while parsing a value at column 11",
         ),
-        ("null\n", content, ""),
+        ("null", content, ""),
         (r#"{"message":"b"} x"#, syntax, "trailing characters"),
         (r#"{"message":"b","topic":"u"}"#, content, "'topic'"),
         (r#"{"message":"b","colour":1}"#, content, "unknown field"),
         (r#"{"message":"b","partition":"1"}"#, content, wrong_type),
     ];
     for (bad, code, message) in cases {
-        let (chunk, fault) = parse(&format!("{{\"message\":\"a\"}}\n{bad}"));
-        assert_eq!(chunk.next_line(), 11, "{bad}");
-        let (fault, expected) = (fault.unwrap(), format!("{code} line 11: {message}"));
-        assert!(fault.starts_with(&expected), "{bad}: {fault}");
+        for end in ["", "\n"] {
+            let (chunk, fault) = parse(&format!("{{\"message\":\"a\"}}\n{bad}{end}"));
+            assert_eq!(chunk.next_line(), 11, "{bad}");
+            let (fault, expected) = (fault.unwrap(), format!("{code} line 11: {message}"));
+            assert!(fault.starts_with(&expected), "{bad}{end}: {fault}");
+        }
     }
 }
 

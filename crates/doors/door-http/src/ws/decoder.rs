@@ -263,7 +263,7 @@ mod tests {
     fn invalid_frames_are_refused() {
         let whole = |opcode, payload: &[u8]| masked(0x80 | opcode, [1, 2, 3, 4], payload);
         let part = |opcode, payload: &[u8]| masked(opcode, [1, 2, 3, 4], payload);
-
+        let rule = |rule| FrameError::Protocol(rule);
         let rows = [
             (whole(TEXT, &[b' '; MAX + 1]), FrameError::TooLarge),
             (
@@ -272,25 +272,33 @@ mod tests {
             ),
             (whole(TEXT, b"\xff"), FrameError::NotUtf8),
             (whole(CLOSE, b"\x03\xe8\xff"), FrameError::NotUtf8),
-        ];
-        let violations = [
-            (whole(CLOSE, b"\x03"), "a code of two bytes"),
-            (whole(CONTINUATION, b""), "no message to continue"),
+            (
+                whole(CLOSE, b"\x03"),
+                rule("a close frame has a code of two bytes"),
+            ),
+            (
+                whole(CONTINUATION, b""),
+                rule("a continuation frame has no message to continue"),
+            ),
             (
                 [part(TEXT, b"a"), whole(TEXT, b"b")].concat(),
-                "began before",
+                rule("a new message began before the previous one ended"),
             ),
-            (part(PING, b""), "fragmented or too long"),
-            (whole(PING, &[0; 126]), "fragmented or too long"),
-            (whole(3, b""), "unknown type"),
-            (whole(0x40 | TEXT, b""), "uses an extension"),
-            (vec![0x81, 0], "not masked"),
+            (
+                part(PING, b""),
+                rule("a control frame is fragmented or too long"),
+            ),
+            (
+                whole(PING, &[0; 126]),
+                rule("a control frame is fragmented or too long"),
+            ),
+            (whole(3, b""), rule("a frame has an unknown type")),
+            (
+                whole(0x40 | TEXT, b""),
+                rule("a frame uses an extension that was not agreed on"),
+            ),
+            (vec![0x81, 0], rule("a client frame is not masked")),
         ];
-        for (bytes, rule) in violations {
-            let fault = read(&bytes, &[1_000_000]).1;
-            let is_named = matches!(fault, Some(FrameError::Protocol(it)) if it.contains(rule));
-            assert!(is_named, "{rule}: {fault:?}");
-        }
         for (bytes, fault) in rows {
             assert_eq!(read(&bytes, &[1_000_000]).1, Some(fault));
         }
