@@ -159,8 +159,11 @@ pub(crate) fn assignment<'de, D: Deserializer<'de>>(
     #[derive(Deserialize)]
     struct TopicPartitions(#[serde(deserialize_with = "list::<AllPartitions, _, _>")] Vec<u32>);
     let visitor = MapVisitor::<Assignment, TopicPartitions>(PhantomData);
-    let topics = deserializer.deserialize_map(visitor)?.into_iter();
-    Ok(topics.map(|(topic, it)| (topic, it.0)).collect())
+    let mut topics = BTreeMap::new();
+    for (topic, partitions) in deserializer.deserialize_map(visitor)? {
+        topics.insert(topic, partitions.0);
+    }
+    Ok(topics)
 }
 
 /// Deserializes an [`assignment`] that may be null.

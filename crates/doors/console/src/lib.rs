@@ -2,7 +2,6 @@
 //!
 //! `build.rs` joins the modules, so building Hark needs no Node.js. The pages use only the public HTTP API.
 
-use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 /// The content security policy of the console. It allows nothing inline and no other origin, and Trusted Types make the
@@ -31,9 +30,10 @@ pub struct File {
 
 /// Returns the file at `path` below `/ui/`. The empty path is the page itself.
 pub fn file(path: &str) -> Option<&'static File> {
-    static BY_PATH: LazyLock<BTreeMap<&str, File>> =
-        LazyLock::new(|| BTreeMap::from(FILES.map(|(path, bytes)| (path, File::new(path, bytes)))));
-    BY_PATH.get(if path.is_empty() { "index.html" } else { path })
+    static BY_PATH: LazyLock<[(&str, File); FILES.len()]> =
+        LazyLock::new(|| FILES.map(|(path, bytes)| (path, File::new(path, bytes))));
+    let path = if path.is_empty() { "index.html" } else { path };
+    BY_PATH.iter().find(|it| it.0 == path).map(|it| &it.1)
 }
 
 impl File {

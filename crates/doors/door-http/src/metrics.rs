@@ -6,6 +6,8 @@ mod groups;
 mod page;
 mod queues;
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode};
@@ -62,10 +64,10 @@ fn clients(page: &mut Page, door: &Door) {
 fn publishers(page: &mut Page, monitor: &Monitor) {
     let help = "Clients that published to a topic through this node in the last five minutes";
     page.gauge("topic_publishers", help);
-    let mut topics = monitor.active_publishers(PUBLISHER_PERIOD);
-    topics.sort_unstable_by(|a, b| (b.1, &a.0).cmp(&(a.1, &b.0)));
-    for (topic, count) in topics.iter().take(SERIES_MAX) {
-        page.labelled(&[("topic", topic)], count);
+    let topics = monitor.active_publishers(PUBLISHER_PERIOD).into_iter();
+    let mut topics = BinaryHeap::from_iter(topics.map(|(topic, count)| (count, Reverse(topic))));
+    for (count, Reverse(topic)) in std::iter::from_fn(|| topics.pop()).take(SERIES_MAX) {
+        page.labelled(&[("topic", &topic)], count);
     }
 }
 

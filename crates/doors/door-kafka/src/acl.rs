@@ -56,7 +56,7 @@ const OTHER_OPERATIONS: [Operation; 4] = [
 ];
 
 /// A rule in Kafka's terms. Its host is always `*`. The order keeps the bindings of one resource together.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Binding {
     pub(crate) resource_type: i8,
     pub(crate) name: StrBytes,

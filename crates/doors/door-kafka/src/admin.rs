@@ -1,7 +1,8 @@
 //! The common parts of requests that administer many topics at once.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::hash::Hash;
 
 use broker::{ChangeMode, TopicError};
 use kafka_protocol::ResponseError;
@@ -35,12 +36,12 @@ impl Sequence {
 }
 
 /// Keeps the first item of each key, in order. As in Kafka, an item whose key is repeated comes with an error.
-pub(crate) fn distinct<T, K: Ord>(
+pub(crate) fn distinct<T, K: Hash + Eq>(
     items: Vec<T>,
     key: impl Fn(&T) -> K,
 ) -> Vec<(T, Result<(), KafkaError>)> {
     let repeated = invalid_request("the request names this more than once");
-    let (mut kept, mut places) = (Vec::new(), BTreeMap::new());
+    let (mut kept, mut places) = (Vec::new(), HashMap::new());
     for item in items {
         match places.entry(key(&item)) {
             Entry::Vacant(place) => {

@@ -1,6 +1,6 @@
 //! Validates a manual replica assignment. It decides where partitions start; the balancer may move them later.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::BrokerId;
@@ -16,7 +16,7 @@ pub(crate) fn parse<'a>(
     replicas: usize,
 ) -> Result<Vec<Vec<NodeId>>, KafkaError> {
     let nodes = cx.client().node_routes()?.nodes.into_iter();
-    let live: BTreeSet<NodeId> = nodes.filter(|it| !it.is_fenced).map(|it| it.id).collect();
+    let live: HashSet<NodeId> = nodes.filter(|it| !it.is_fenced).map(|it| it.id).collect();
     let node = |id: &BrokerId| {
         let node = u16::try_from(id.0).ok().map(NodeId);
         let node = node.filter(|it| live.contains(it));
@@ -29,7 +29,7 @@ pub(crate) fn parse<'a>(
             ));
         }
         let nodes: Vec<NodeId> = ids.iter().map(node).collect::<Result<_, _>>()?;
-        match BTreeSet::from_iter(&nodes).len() == nodes.len() {
+        match HashSet::<NodeId>::from_iter(nodes.iter().copied()).len() == nodes.len() {
             true => Ok(nodes),
             false => Err(invalid("a partition names a broker twice")),
         }

@@ -12,7 +12,7 @@
 //! Nodes that share an address, behind a tunnel or a load balancer, are presented as one broker. librdkafka 2.0 identifies a
 //! broker by its address, and would read the partitions of only one of them.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 
 use broker::{Denied, NodeRoute};
@@ -114,13 +114,23 @@ pub(crate) fn brokers(cx: &Context) -> Result<Vec<Broker>, Denied> {
 
 /// Lets the live node with the lowest id stand for all nodes at its address, so that every node gives the same answer.
 fn merge_shared_addresses(brokers: &mut [Broker], is_guessed: impl Fn(NodeId) -> bool) {
-    let mut preferred = Vec::from_iter(brokers);
-    preferred.sort_by_key(|it| (it.is_fenced, is_guessed(it.id), it.id));
-    let mut by_address = BTreeMap::new();
-    for broker in preferred {
-        let address = (broker.host.clone(), broker.port);
-        broker.listed_as = *by_address.entry(address).or_insert(broker.id);
+    let rank = |it: &Broker| (it.is_fenced, is_guessed(it.id), it.id);
+    let mut best = HashMap::new();
+    for broker in &*brokers {
+        let (address, own) = ((broker.host.clone(), broker.port), rank(broker));
+        let best = best.entry(address).or_insert(own);
+        *best = own.min(*best);
     }
+    for broker in brokers {
+        let best = best.get(&(broker.host.clone(), broker.port));
+        broker.listed_as = best.map_or(broker.id, |(.., id)| *id);
+    }
+}
+
+/// Looks up a node that is not fenced in the result of [`brokers`].
+pub(crate) fn live(brokers: &[Broker], id: NodeId) -> Option<&Broker> {
+    let at = brokers.binary_search_by_key(&id, |it| it.id).ok()?;
+    brokers.get(at).filter(|it| !it.is_fenced)
 }
 
 /// Returns the id under which clients know this node.

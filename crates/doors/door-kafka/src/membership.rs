@@ -1,6 +1,6 @@
 //! The conversions that the group and offset APIs share.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 
 use broker::{ClassicError, GroupError, OffsetError, PartitionMap, PartitionSet};
 use bytes::Bytes;
@@ -48,7 +48,7 @@ pub(crate) fn fence(
 
 /// Removes repeated names, each of which could otherwise add a large entry to a response.
 pub(crate) fn distinct<T>(mut all: Vec<T>, name: fn(&T) -> &GroupId) -> Vec<T> {
-    let mut seen = BTreeSet::new();
+    let mut seen = HashSet::new();
     all.retain(|it| seen.insert(name(it).clone()));
     all
 }

@@ -57,20 +57,25 @@ pub async fn publish<E: From<Refusal>>(
     let mut outcomes = Vec::with_capacity(messages.len());
     let mut waves = Vec::<Wave>::new();
     for (position, message) in messages.into_iter().enumerate() {
-        match message {
-            Err(refusal) => outcomes.push((position, Err(refusal))),
-            Ok(message) => match waves.last_mut().filter(|it| it.has_room_for(&message)) {
-                Some(wave) => wave.add(position, message),
-                None => waves.push_mut(Wave::default()).add(position, message),
-            },
-        }
+        outcomes.push(match message {
+            Err(refusal) => Some(Err(refusal)),
+            Ok(message) => {
+                match waves.last_mut().filter(|it| it.has_room_for(&message)) {
+                    Some(wave) => wave.add(position, message),
+                    None => waves.push_mut(Wave::default()).add(position, message),
+                }
+                None
+            }
+        });
     }
     for wave in waves {
-        let published = wave.publish(client).await.into_iter().flatten();
-        outcomes.extend(published.map(|(position, it)| (position, it.map_err(E::from))));
+        for (position, outcome) in wave.publish(client).await.into_iter().flatten() {
+            if let Some(place) = outcomes.get_mut(position) {
+                *place = Some(outcome.map_err(E::from));
+            }
+        }
     }
-    outcomes.sort_unstable_by_key(|(position, _)| *position);
-    outcomes.into_iter().map(|(_, outcome)| outcome).collect()
+    outcomes.into_iter().flatten().collect()
 }
 
 /// Returns the error for a publish that has neither a receipt nor a refusal.

@@ -37,7 +37,9 @@ pub(crate) fn cluster_answer(monitor: &Monitor) -> ClusterAnswer {
 /// Returns the node names that are unique in the cluster.
 pub(crate) fn node_names(client: &Client) -> NodeNameMap {
     let names = client.node_names().unambiguous().into_iter();
-    NodeNameMap(names.map(|(node, name)| (node.0, name)).collect())
+    let mut map = NodeNameMap::default();
+    map.0.extend(names.map(|(node, name)| (node.0, name)));
+    map
 }
 
 pub(crate) type Addresses = BTreeMap<NodeId, String>;

@@ -188,11 +188,11 @@ pub(crate) fn assignment(assignment: &Assignment) -> BTreeMap<String, Vec<u32>> 
 pub(super) fn by_topic(
     partitions: &[(TopicName, Vec<model::PartitionIndex>)],
 ) -> BTreeMap<String, Vec<u32>> {
-    let numbers = |indexes: &[model::PartitionIndex]| indexes.iter().map(|p| p.0).collect();
-    partitions
-        .iter()
-        .map(|(topic, list)| (topic.to_string(), numbers(list)))
-        .collect()
+    let mut map = BTreeMap::new();
+    for (topic, indexes) in partitions {
+        map.insert(topic.to_string(), indexes.iter().map(|it| it.0).collect());
+    }
+    map
 }
 
 pub(crate) fn cursor(text: &str) -> Result<Cursor, HttpError> {

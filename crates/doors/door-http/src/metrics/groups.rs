@@ -1,7 +1,7 @@
 //! The lag and the members of consumer groups. A node exports only the groups that it coordinates, so each appears once.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
 
 use broker::{GroupDescription, Monitor};
@@ -90,25 +90,25 @@ impl LagSnapshot {
                 }
             }
         }
-        let mut lags: Vec<_> = lags.into_iter().collect();
-        // Nonzero lags first, so that a group with thousands of idle partitions cannot crowd them out.
-        lags.sort_by_key(|(_, lag)| *lag == 0);
         let left_out = lags.len().saturating_sub(SERIES_MAX);
-        let rows = lags.into_iter().take(SERIES_MAX);
+        // Nonzero lags first, so that a group with thousands of idle partitions cannot crowd them out.
+        let (behind, idle): (Vec<_>, Vec<_>) = lags.into_iter().partition(|(_, lag)| *lag > 0);
+        let rows = behind.into_iter().chain(idle).take(SERIES_MAX);
         let rows = rows.map(|((group, topic, partition), lag)| Row {
             group: group.to_owned(),
             topic: topic.to_string(),
             partition: partition.to_string(),
             lag,
         });
-        let members = groups.iter().map(|it| (it.name.clone(), it.members.len()));
-        let mut members: Vec<_> = members.collect();
-        members.sort_by_key(|(_, count)| Reverse(*count));
-        members.truncate(SERIES_MAX);
+        let sizes = groups.iter().enumerate();
+        let mut sizes =
+            BinaryHeap::from_iter(sizes.map(|(at, it)| (it.members.len(), Reverse(at))));
+        let largest = std::iter::from_fn(|| sizes.pop()).take(SERIES_MAX);
+        let members = largest.filter_map(|(size, at)| Some((groups.get(at.0)?.name.clone(), size)));
         Self {
             rows: rows.collect(),
             left_out,
-            members,
+            members: members.collect(),
         }
     }
 }

@@ -82,9 +82,10 @@ impl QueueSnapshot {
                 name: group.name,
             })
         });
-        let mut rows = Vec::from_iter(rows);
         // Empty queues last, so that they cannot crowd out those that may need an alert.
-        rows.sort_by_key(|it| it.is_drained() && it.queue.failed() == 0);
+        let is_empty = |it: &Row| it.is_drained() && it.queue.failed() == 0;
+        let (mut empty, mut rows): (Vec<_>, Vec<_>) = rows.partition(is_empty);
+        rows.append(&mut empty);
         let left_out = rows.len().saturating_sub(SERIES_MAX);
         rows.truncate(SERIES_MAX);
         Self { rows, left_out }

@@ -25,8 +25,11 @@ pub(crate) fn respond(version: i16, request: ApiVersionsRequest) -> ApiVersionsR
     // Its language bindings name the library in either field.
     let is_librdkafka = software.iter().any(|text| text.contains("rdkafka"));
     let is_shown = |api: &&Api| is_librdkafka || api.key != ApiKey::ConsumerGroupHeartbeat as i16;
-    let mut apis: Vec<ApiVersion> = SERVED.iter().filter(is_shown).map(advertised).collect();
-    apis.sort_by_key(|api| api.api_key);
+    let mut apis = Vec::<ApiVersion>::with_capacity(SERVED.len());
+    for api in SERVED.iter().filter(is_shown) {
+        let by_key = apis.partition_point(|it| it.api_key < api.key);
+        apis.insert(by_key, advertised(api));
+    }
     response.with_api_keys(apis)
 }
 

@@ -110,15 +110,18 @@ fn parse_assignment(
             "a gossip topic takes no replica assignment",
         ));
     }
-    let mut rows = Vec::from_iter(&topic.assignments);
-    rows.sort_by_key(|row| row.partition_index);
-    if !(0..).zip(&rows).all(|(at, it)| it.partition_index == at) {
+    let mut rows = vec![None; topic.assignments.len()];
+    for row in &topic.assignments {
+        if let Some(place) = rows.get_mut(row.partition_index.cast_unsigned() as usize) {
+            *place = Some(&row.broker_ids);
+        }
+    }
+    if rows.contains(&None) {
         return Err(assignment::invalid(
             "the partitions must be numbered from 0, without a gap",
         ));
     }
-    let partitions = rows.into_iter().map(|row| &row.broker_ids);
-    assignment::parse(cx, partitions, first.broker_ids.len())
+    assignment::parse(cx, rows.into_iter().flatten(), first.broker_ids.len())
 }
 
 fn configuration(cx: &Context, topic: &CreatableTopic) -> Result<TopicConfiguration, String> {

@@ -2,7 +2,7 @@
 //!
 //! A rule for `admin` appears as several bindings. If only some are deleted, the others become rules of their own.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 
 use broker::{AccessError, Client, Operation, Resource};
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -23,17 +23,18 @@ type Matches<'a> = Result<Vec<&'a Binding>, KafkaError>;
 pub(super) async fn handle(cx: &Context, request: DeleteAclsRequest) -> DeleteAclsResponse {
     let response = DeleteAclsResponse::default();
     if let Err(denied) = cx.client().check(Operation::Alter, Resource::Cluster) {
-        let result = filter_result(Err(acl::access_error(denied)), &BTreeMap::new());
+        let result = filter_result(Err(acl::access_error(denied)), &HashMap::new());
         return response.with_filter_results(vec![result; request.filters.len()]);
     }
     cx.client().refresh_access().await;
     let rules = cx.client().rules();
     let bindings: Vec<_> = rules.iter().map(acl::bindings).collect();
-    let distinct: BTreeSet<&Binding> = bindings.iter().flatten().map(|(_, it)| it).collect();
+    let (mut distinct, mut deleted) = (BTreeSet::new(), BTreeSet::<&Binding>::new());
+    distinct.extend(bindings.iter().flatten().map(|(_, it)| it));
     let matches = find_matches(request.filters, &distinct).await;
-    let deleted: BTreeSet<&Binding> = matches.iter().flatten().flatten().copied().collect();
+    deleted.extend(matches.iter().flatten().flatten().copied());
 
-    let (mut changes, mut failures) = (Changes::default(), BTreeMap::new());
+    let (mut changes, mut failures) = (Changes::default(), HashMap::new());
     for (rule, bindings) in rules.iter().zip(&bindings) {
         let (gone, kept): (Vec<_>, Vec<_>) =
             bindings.iter().partition(|it| deleted.contains(&it.1));
@@ -97,7 +98,7 @@ async fn narrow(client: &Client, rule: &AclEntry, kept: Vec<Operation>) -> Resul
 
 fn filter_result(
     matches: Matches<'_>,
-    failures: &BTreeMap<&Binding, KafkaError>,
+    failures: &HashMap<&Binding, KafkaError>,
 ) -> DeleteAclsFilterResult {
     let acls = matches.iter().flatten().map(|binding| {
         let (code, message) = status(&failures.get(binding).cloned().map_or(Ok(()), Err));

@@ -2,6 +2,8 @@
 //!
 //! Unlike Kafka, shows a client that may describe but not alter the cluster only the rules that apply to it.
 
+use std::collections::BTreeSet;
+
 use broker::{Operation, Resource};
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
@@ -30,10 +32,10 @@ pub(super) async fn handle(cx: &Context, request: DescribeAclsRequest) -> Descri
     }
     cx.client().refresh_access().await;
     let rules = cx.client().rules();
-    let all = rules.iter().flat_map(acl::bindings).map(|(_, it)| it);
-    let mut found: Vec<Binding> = all.filter(|it| filter.matches(it)).collect();
-    found.sort();
-    found.dedup();
+    let all = Vec::from_iter(rules.iter().flat_map(acl::bindings).map(|(_, it)| it));
+    let mut found = BTreeSet::new();
+    found.extend(all.iter().filter(|it| filter.matches(it)));
+    let found: Vec<&Binding> = found.into_iter().collect();
     let by_resource = found.chunk_by(|a, b| {
         (a.resource_type, &a.name, a.pattern_type) == (b.resource_type, &b.name, b.pattern_type)
     });
@@ -41,7 +43,7 @@ pub(super) async fn handle(cx: &Context, request: DescribeAclsRequest) -> Descri
     response.with_error_message(None).with_resources(resources)
 }
 
-fn describe(bindings: &[Binding]) -> Option<DescribeAclsResource> {
+fn describe(bindings: &[&Binding]) -> Option<DescribeAclsResource> {
     let first = bindings.first()?;
     let acls = bindings.iter().map(|binding| {
         AclDescription::default()

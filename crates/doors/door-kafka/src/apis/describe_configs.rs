@@ -3,7 +3,7 @@
 //! - A broker lists only the settings that mean something in Hark, all read-only. It has no loggers.
 //! - A resource that is repeated with the same keys gets one result.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 
 use broker::{ConfiguredTopic, TopicError};
 use kafka_protocol::ResponseError;
@@ -24,7 +24,7 @@ pub(super) async fn handle(
     cx: &Context,
     mut request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
-    let (mut resources, mut seen) = (std::mem::take(&mut request.resources), BTreeSet::new());
+    let (mut resources, mut seen) = (std::mem::take(&mut request.resources), HashSet::new());
     resources.retain(|it| {
         seen.insert((
             it.resource_type,

@@ -3,7 +3,7 @@
 //! - A node has one log directory, which is always called `/data` here.
 //! - Only topics that the client may describe are listed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{HashMap, HashSet};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_log_dirs_response::{
@@ -26,12 +26,10 @@ pub(super) async fn handle(
     let Ok(sizes) = cx.client().replica_sizes() else {
         return response.with_error_code(ResponseError::ClusterAuthorizationFailed.code());
     };
-    let mut asked: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+    let mut asked: HashMap<&str, HashSet<i32>> = HashMap::new();
     for topic in request.topics.iter().flatten() {
-        asked
-            .entry(topic.topic.as_str())
-            .or_default()
-            .extend(&topic.partitions);
+        let indexes = asked.entry(topic.topic.as_str()).or_default();
+        indexes.extend(topic.partitions.iter().copied());
     }
     let topics = sizes.topics.iter().filter_map(|(name, replicas)| {
         let asked = asked.get(name.as_str());

@@ -2,7 +2,7 @@
 //!
 //! Unlike Kafka, shows a client that may describe but not alter the cluster only its own user.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use broker::{Operation, Resource};
 use kafka_protocol::ResponseError;
@@ -26,7 +26,7 @@ pub(super) async fn handle(
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
     let (client, response) = (cx.client(), DescribeUserScramCredentialsResponse::default());
-    let (mut is_repeated, mut names) = (BTreeMap::new(), Vec::new());
+    let (mut is_repeated, mut names) = (HashMap::new(), Vec::new());
     for user in request.users.into_iter().flatten() {
         let entry = is_repeated.entry(user.name.clone());
         if !*entry.and_modify(|it| *it = true).or_insert(false) {
@@ -42,10 +42,10 @@ pub(super) async fn handle(
             .with_error_message(Some(error.message));
     }
     client.refresh_access().await;
-    let users = client.users().into_iter().filter(|user| user.has_password);
-    let users: BTreeMap<_, _> = users.map(|it| (it.name, it.scram_iterations)).collect();
+    let mut users = client.users();
+    users.retain(|user| user.has_password);
     if names.is_empty() {
-        names.extend(users.keys().map(|name| StrBytes::from(name.clone())));
+        names.extend(users.iter().map(|it| StrBytes::from(it.name.clone())));
     }
     let repeated = "the request names this user twice";
     let repeated = KafkaError::new(ResponseError::DuplicateResource, repeated);
@@ -55,9 +55,10 @@ pub(super) async fn handle(
     let hidden = hidden.map(acl::access_error);
     let own = client.caller().principal.user();
     let results = names.into_iter().map(|name| {
-        let found = match (users.get(name.as_str()), &hidden) {
+        let at = users.binary_search_by(|it| it.name.as_str().cmp(&name));
+        let found = match (at.ok().and_then(|at| users.get(at)), &hidden) {
             _ if is_repeated.get(&name) == Some(&true) => Err(&repeated),
-            (Some(credentials), _) => Ok(credentials.as_slice()),
+            (Some(user), _) => Ok(user.scram_iterations.as_slice()),
             (None, Some(hidden)) if own != Some(name.as_str()) => Err(hidden),
             (None, _) => Err(&missing),
         };

@@ -8,8 +8,8 @@
 //! - There are no transactions, so the last stable offset is the high watermark.
 //! - A request with a replica id is served like a consumer's.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use broker::{ChainPart, ChainPosition, ChainRead, FetchError, TopicKey};
@@ -90,8 +90,8 @@ pub(super) async fn handle(
 
 /// Keeps each partition once, as Kafka does: in the place of its first mention, with the values of its last.
 fn distinct(topics: Vec<FetchTopic>) -> Vec<FetchTopic> {
-    let (mut all, mut places) = (Vec::<FetchTopic>::new(), BTreeMap::new());
-    let mut numbers = BTreeMap::new();
+    let (mut all, mut places) = (Vec::<FetchTopic>::new(), HashMap::new());
+    let mut numbers = HashMap::new();
     for mut topic in topics {
         let count = numbers.len();
         let key = (topic.topic_id, topic.topic.clone());
@@ -139,7 +139,7 @@ fn plan(
     let (client, redirects) = (cx.client(), &cx.session.redirects);
     let mut moved = client.routes_elsewhere(&key, &indexes);
     moved.retain(|(id, index, route)| redirects.is_due(client.node(), (*id, *index), route));
-    let mut moved: BTreeSet<_> = moved.into_iter().map(|(_, index, _)| index).collect();
+    let mut moved: HashSet<_> = moved.into_iter().map(|(_, index, _)| index).collect();
     if checks_majority {
         let cut_off = client.cut_off_partitions(&key, &indexes);
         if !cut_off.is_empty() {

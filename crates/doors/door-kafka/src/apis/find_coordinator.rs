@@ -3,8 +3,6 @@
 //! Only groups have coordinators. A transactional id gets `CLUSTER_AUTHORIZATION_FAILED`: it is the one error at which
 //! both Java and librdkafka stop at once and show the message. They would retry others, or show only their own text.
 
-use std::collections::BTreeMap;
-
 use broker::GroupError;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
@@ -12,7 +10,7 @@ use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinator
 use kafka_protocol::protocol::StrBytes;
 use model::NodeId;
 
-use crate::brokers::{Broker, brokers};
+use crate::brokers::{brokers, live};
 use crate::convert::broker_id;
 use crate::error::KafkaError;
 use crate::membership::group_code;
@@ -56,14 +54,13 @@ async fn find_groups(cx: &Context, keys: &[StrBytes]) -> Vec<Coordinator> {
     let names: Vec<&str> = keys.iter().map(StrBytes::as_str).collect();
     let nodes = cx.client().group_coordinators(&names).await;
     let brokers = brokers(cx).unwrap_or_default();
-    let brokers: BTreeMap<NodeId, &Broker> = brokers.iter().map(|it| (it.id, it)).collect();
-    let coordinator = |node: Result<NodeId, GroupError>| match node.map(|id| brokers.get(&id)) {
-        Ok(Some(broker)) if !broker.is_fenced => Coordinator::default()
+    let coordinator = |node: Result<NodeId, GroupError>| match node.map(|id| live(&brokers, id)) {
+        Ok(Some(broker)) => Coordinator::default()
             .with_error_message(None)
             .with_node_id(broker_id(broker.listed_as))
             .with_host(broker.host.clone())
             .with_port(broker.port),
-        Ok(_) => {
+        Ok(None) => {
             let why = "the group's coordinator is down; try again";
             failed(&KafkaError::new(
                 ResponseError::CoordinatorNotAvailable,

@@ -23,9 +23,12 @@ pub(super) async fn handle(cx: &Context, request: ListGroupsRequest) -> ListGrou
         return response.with_error_code(ResponseError::CoordinatorLoadInProgress.code());
     };
     // The filter may be long, so it is searched once for each state and not for each group.
-    let mut states = Vec::from_iter(groups.iter().map(|group| group.state));
-    states.sort_unstable();
-    states.dedup();
+    let mut states = Vec::new();
+    for group in &groups {
+        if !states.contains(&group.state) {
+            states.push(group.state);
+        }
+    }
     states.retain(|state| passes(&request.states_filter, state.as_str()));
     groups.retain(|group| states.contains(&group.state));
     response.with_groups(groups.iter().map(listed).collect())

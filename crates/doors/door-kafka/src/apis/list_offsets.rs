@@ -4,7 +4,7 @@
 //! - There is no tiered storage: the earliest local offset is the earliest, and there is no latest tiered one.
 //! - There are no transactions, so both isolation levels give the same offsets.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use broker::{FetchError, FoundOffset, OffsetQuery};
 use kafka_protocol::ResponseError;
@@ -25,7 +25,7 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 
 pub(super) async fn handle(cx: &Context, request: ListOffsetsRequest) -> ListOffsetsResponse {
-    let mut mentions: BTreeMap<_, BTreeMap<i32, usize>> = BTreeMap::new();
+    let mut mentions: HashMap<_, HashMap<i32, usize>> = HashMap::new();
     for topic in &request.topics {
         let counts = mentions.entry(&topic.name).or_default();
         for partition in &topic.partitions {

@@ -4,7 +4,7 @@
 //! - The node that responds names itself as the controller, because every node accepts administrative requests.
 //! - A topic that the request creates is returned at once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::HashSet;
 
 use broker::{PartitionRoute, Resource, TopicRoute};
 use kafka_protocol::ResponseError;
@@ -16,7 +16,7 @@ use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, Topi
 use model::NodeId;
 use uuid::Uuid;
 
-use crate::brokers::{Broker, brokers, own_id};
+use crate::brokers::{Broker, brokers, live, own_id};
 use crate::convert::{
     authorized_operations, broker_id, cluster_id, kafka_name, topic_id, topic_name, uuid,
 };
@@ -24,9 +24,6 @@ use crate::error::{Close, KafkaError};
 use crate::session::Context;
 
 const FIRST_VERSION_WITH_IDS: i16 = 12;
-
-/// The live nodes, each with the id under which it is listed.
-type Online = BTreeMap<NodeId, NodeId>;
 
 /// A topic's route, or its row with an error.
 type Found = Result<TopicRoute, MetadataResponseTopic>;
@@ -45,11 +42,10 @@ pub(super) async fn handle(
     };
     let mut brokers = brokers(cx).map_err(|denied| Close::Refused(denied.into()))?;
     brokers.retain(|broker| !broker.is_fenced);
-    let online: Online = brokers.iter().map(|it| (it.id, it.listed_as)).collect();
     let controller = own_id(cx, &brokers);
-    brokers.retain(|broker| broker.listed_as == broker.id);
+    let listed = brokers.iter().filter(|it| it.listed_as == it.id);
     let row = |route: TopicRoute| {
-        let mut row = topic_row(&route, &online);
+        let mut row = topic_row(&route, &brokers);
         if request.include_topic_authorized_operations {
             let topic = Resource::Topic(&route.name);
             row.topic_authorized_operations = authorized_operations(client, topic);
@@ -61,7 +57,7 @@ pub(super) async fn handle(
         .map(|it| it.map_or_else(|failed| failed, row));
     let mut response = MetadataResponse::default()
         .with_topics(topics.collect())
-        .with_brokers(brokers.into_iter().map(broker_row).collect())
+        .with_brokers(listed.map(broker_row).collect())
         .with_cluster_id(client.cluster().map(cluster_id))
         .with_controller_id(broker_id(controller));
     if request.include_cluster_authorized_operations {
@@ -72,7 +68,7 @@ pub(super) async fn handle(
 
 /// Looks up each distinct topic once. As in Kafka, an id takes precedence over a name.
 async fn find(cx: &Context, topics: Vec<MetadataRequestTopic>, may_create: bool) -> Vec<Found> {
-    let (mut found, mut names, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let (mut found, mut names, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
     for MetadataRequestTopic { name, topic_id, .. } in topics {
         let name = name.filter(|_| topic_id.is_nil());
         if !seen.insert((topic_id, name.clone())) {
@@ -116,38 +112,38 @@ fn failed(name: TopicName, code: ResponseError) -> MetadataResponseTopic {
         .with_error_code(code.code())
 }
 
-fn topic_row(route: &TopicRoute, online: &Online) -> MetadataResponseTopic {
+fn topic_row(route: &TopicRoute, brokers: &[Broker]) -> MetadataResponseTopic {
     let partitions = (0..).zip(&route.partitions);
     let partitions =
-        partitions.map(|(index, it)| partition_row(it, online).with_partition_index(index));
+        partitions.map(|(index, it)| partition_row(it, brokers).with_partition_index(index));
     MetadataResponseTopic::default()
         .with_name(Some(kafka_name(&route.name)))
         .with_topic_id(uuid(route.id))
         .with_partitions(partitions.collect())
 }
 
-fn partition_row(route: &PartitionRoute, online: &Online) -> MetadataResponsePartition {
+fn partition_row(route: &PartitionRoute, brokers: &[Broker]) -> MetadataResponsePartition {
     let ids = |nodes: &[NodeId]| nodes.iter().copied().map(broker_id).collect();
     let offline = route
         .replicas
         .iter()
-        .filter(|node| !online.contains_key(node));
+        .filter(|node| live(brokers, **node).is_none());
     let row = MetadataResponsePartition::default()
         .with_replica_nodes(ids(&route.replicas))
         .with_isr_nodes(ids(&route.isr))
         .with_offline_replicas(offline.copied().map(broker_id).collect());
-    match route.leader.and_then(|leader| online.get(&leader).copied()) {
-        Some(leader) => row.with_leader_id(broker_id(leader)),
+    match route.leader.and_then(|leader| live(brokers, leader)) {
+        Some(leader) => row.with_leader_id(broker_id(leader.listed_as)),
         None => row
             .with_leader_id(BrokerId(-1))
             .with_error_code(ResponseError::LeaderNotAvailable.code()),
     }
 }
 
-fn broker_row(broker: Broker) -> MetadataResponseBroker {
+fn broker_row(broker: &Broker) -> MetadataResponseBroker {
     MetadataResponseBroker::default()
         .with_node_id(broker_id(broker.id))
-        .with_host(broker.host)
+        .with_host(broker.host.clone())
         .with_port(broker.port)
-        .with_rack(broker.rack)
+        .with_rack(broker.rack.clone())
 }

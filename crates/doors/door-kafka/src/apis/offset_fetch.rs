@@ -2,7 +2,7 @@
 //!
 //! A group, or a partition of a group, that a request repeats is answered once.
 
-use std::collections::BTreeSet;
+use std::collections::{HashMap, HashSet};
 
 use broker::{CommittedOffset, OffsetError, PartitionMap};
 use futures_util::{StreamExt as _, stream};
@@ -93,10 +93,11 @@ fn rows(
         });
         topics.collect()
     });
-    let mut seen = BTreeSet::new();
+    let mut seen: HashMap<&str, HashSet<i32>> = HashMap::new();
     let topics = wanted.iter().map(|(name, indexes)| {
         let known = name.parse().ok().and_then(|it| found.0.get(&it));
-        let indexes = indexes.iter().filter(|index| seen.insert((name, **index)));
+        let seen = seen.entry(name.as_str()).or_default();
+        let indexes = indexes.iter().filter(|index| seen.insert(**index));
         let partitions = indexes.map(|&index| {
             let row = OffsetFetchResponsePartitions::default()
                 .with_partition_index(index)

@@ -1,6 +1,6 @@
 //! Changes the settings of resources, for both `AlterConfigs` and `IncrementalAlterConfigs`.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 
 use broker::{ChangeMode, ConfiguredTopic, Operation, Resource};
 use kafka_protocol::ResponseError;
@@ -92,9 +92,9 @@ async fn alter(
 }
 
 fn edits(alteration: &Alteration) -> Result<Vec<(StrBytes, Edit)>, KafkaError> {
-    let (mut edits, mut seen) = (Vec::new(), BTreeSet::new());
+    let (mut edits, mut seen) = (Vec::new(), HashSet::new());
     for (name, operation, value) in &alteration.changes {
-        if !seen.insert(name) {
+        if !seen.insert(name.as_str()) {
             return Err(invalid_request(format!(
                 "the request names {name} more than once"
             )));

@@ -22,25 +22,24 @@ pub(crate) fn entries(id: NodeId, options: &BrokerOptions, nodes: usize) -> Vec<
         .default_copies
         .min(u16::try_from(nodes).unwrap_or(u16::MAX))
         .max(1);
-    let (configured, mut entries) = (configured(id, options, replicas), Vec::new());
+    let mut entries = Vec::<Entry>::new();
+    let mut add = |kind, value: Sourced| {
+        let by_name = entries.partition_point(|it| it.value.name < value.name);
+        entries.insert(by_name, read_only(kind, value));
+    };
+    let configured = configured(id, options, replicas);
     for (source, all) in [(Source::Node, configured), (Source::Default, fixed())] {
         for (name, kind, text) in all {
             let text = text.into();
-            entries.push(read_only(kind, Sourced { name, text, source }));
+            add(kind, Sourced { name, text, source });
         }
     }
-    entries.extend(SETTINGS.iter().filter_map(|setting| {
-        let (text, source) = default_of(setting, &options.topic_defaults, replicas)?;
-        Some(read_only(
-            setting.kind,
-            Sourced {
-                name: setting.synonym?,
-                text,
-                source,
-            },
-        ))
-    }));
-    entries.sort_unstable_by_key(|entry| entry.value.name);
+    for setting in SETTINGS {
+        let default = default_of(setting, &options.topic_defaults, replicas);
+        if let Some((name, (text, source))) = setting.synonym.zip(default) {
+            add(setting.kind, Sourced { name, text, source });
+        }
+    }
     entries
 }
 

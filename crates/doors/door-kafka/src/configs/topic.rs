@@ -4,7 +4,7 @@
 //! properties. A property also keeps the client's value where the field holds a different one: a rounded value, or no
 //! retention limit while the cleanup policy lacks `delete`. It is shown only as long as it explains the field.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use broker::{
@@ -28,7 +28,7 @@ const CLEANUP: [&str; 3] = [CLEANUP_POLICY, RETENTION_MS, RETENTION_BYTES];
 
 /// The settings that a topic overrides, with valid values in canonical form.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Overrides(BTreeMap<&'static str, String>);
+pub(crate) struct Overrides(HashMap<&'static str, String>);
 
 /// A change of one setting.
 #[derive(Debug, Clone)]
@@ -135,7 +135,7 @@ impl Overrides {
             }
             Edit::Append(text) => format!("{current},{text}"),
             Edit::Subtract(text) => {
-                let removed: BTreeSet<&str> = items(text).collect();
+                let removed: HashSet<&str> = items(text).collect();
                 let kept: Vec<&str> = items(current).filter(|it| !removed.contains(it)).collect();
                 kept.join(",")
             }

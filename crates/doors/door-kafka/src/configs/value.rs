@@ -80,7 +80,7 @@ pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
 
 /// Joins the distinct items of a list, if all are valid.
 fn list(text: &str, is_valid: impl Fn(&str) -> bool) -> Option<String> {
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = std::collections::HashSet::new();
     let distinct: Vec<&str> = items(text).filter(|item| seen.insert(*item)).collect();
     distinct
         .iter()
