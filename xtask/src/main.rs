@@ -12,7 +12,7 @@ mod tidy;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 const HELP: &str = "\
 cargo xtask TASK
@@ -44,14 +44,15 @@ fn main() -> ExitCode {
 }
 
 fn run(task: &str, rest: &[String]) -> Result<()> {
+    let root = &root();
     match task {
-        "test" => test::run(&root(), rest),
-        "containers" => containers::run(&root(), rest),
-        "ci" => ci::run(&root()),
-        "kafka" => kafka::run(&root(), rest),
-        "mutants" => mutants::run(&root(), rest),
-        "tidy" => tidy::run(&root()),
-        "sim" => cargo(&root(), &["run", "--quiet", "--package", "sim", "--"], rest),
+        "test" => test::run(root, rest),
+        "containers" => containers::run(root, rest),
+        "ci" => ci::run(root),
+        "kafka" => kafka::run(root, rest),
+        "mutants" => mutants::run(root, rest),
+        "tidy" => tidy::run(root),
+        "sim" => cargo(root, &["run", "--quiet", "--package", "sim", "--"], rest),
         _ => bail!("no such task\n\n{HELP}"),
     }
 }
@@ -69,9 +70,7 @@ fn cargo(root: &Path, args: &[&str], more: &[String]) -> Result<()> {
         .current_dir(root)
         .status()
         .context("start cargo")?;
-    if !status.success() {
-        bail!("cargo {} failed", args.join(" "));
-    }
+    ensure!(status.success(), "cargo {} failed", args.join(" "));
     Ok(())
 }
 
@@ -80,10 +79,8 @@ fn cargo(root: &Path, args: &[&str], more: &[String]) -> Result<()> {
 fn cargo_command() -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     for (name, _) in std::env::vars_os() {
-        let of_package = name.to_str().is_some_and(|name| {
-            name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
-        });
-        if of_package {
+        let text = name.to_str().unwrap_or_default();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
             cargo.env_remove(name);
         }
     }

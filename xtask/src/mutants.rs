@@ -14,10 +14,9 @@ mod scheduled;
 mod seeds;
 mod storage;
 
-use std::collections::VecDeque;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -84,7 +83,7 @@ pub(crate) fn run(root: &Path, names: &[String]) -> Result<()> {
         mutant: None,
     });
     let count = chosen.len();
-    let survivors = check_all(&binary, controls.into_iter().chain(chosen).collect());
+    let survivors = check_all(&binary, &[&controls[..], &chosen].concat());
     ensure!(survivors.is_empty(), "{}", survivors.join("\n"));
     say(&format!(
         "{count} mutants, all caught, in {:.0?}",
@@ -104,17 +103,11 @@ fn all() -> impl Iterator<Item = Check> {
 }
 
 /// Runs the checks on all cores, and returns their failures.
-fn check_all(binary: &Path, checks: VecDeque<Check>) -> Vec<String> {
-    let checks = Mutex::new(checks);
-    let next = || {
-        checks
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .pop_front()
-    };
+fn check_all(binary: &Path, checks: &[Check]) -> Vec<String> {
+    let next = AtomicUsize::new(0);
     let work = || {
         let mut survivors = Vec::new();
-        while let Some(check) = next() {
+        while let Some(check) = checks.get(next.fetch_add(1, Ordering::Relaxed)) {
             survivors.extend(check.run(binary).err().map(|error| format!("{error:#}")));
         }
         survivors
@@ -122,12 +115,9 @@ fn check_all(binary: &Path, checks: VecDeque<Check>) -> Vec<String> {
     thread::scope(|scope| {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         let workers: Vec<_> = (0..cores).map(|_| scope.spawn(work)).collect();
-        let join = |worker: thread::ScopedJoinHandle<'_, _>| {
-            worker
-                .join()
-                .unwrap_or_else(|_| vec!["a check panicked".to_owned()])
-        };
-        workers.into_iter().flat_map(join).collect()
+        let panicked = |_| vec!["a check panicked".to_owned()];
+        let results = workers.into_iter().map(|worker| worker.join());
+        results.flat_map(|it| it.unwrap_or_else(panicked)).collect()
     })
 }
 
@@ -176,10 +166,8 @@ impl Mutant {
     /// Returns the id of the violated invariant, if it is an expected one.
     fn judge(&self, output: &Output) -> Result<String> {
         let report = text(output);
-        let first = report
-            .lines()
-            .find(|line| line.contains("is broken"))
-            .unwrap_or_default();
+        let first = report.lines().find(|line| line.contains("is broken"));
+        let first = first.unwrap_or_default();
         ensure!(
             output.status.code() == Some(1) && !first.is_empty(),
             "{}: NOT CAUGHT ({})\n{report}",
@@ -199,11 +187,9 @@ impl Mutant {
 
 /// Runs the simulator with mutant `number` switched on, or with none if it is 0.
 fn simulate(binary: &Path, arguments: &str, number: u32) -> Result<Output> {
+    let limited = format!(r#"ulimit -t {CPU_SECONDS_MAX}; exec "$0" "$@""#);
     let mut child = Command::new("sh")
-        .args([
-            "-c",
-            &format!(r#"ulimit -t {CPU_SECONDS_MAX}; exec "$0" "$@""#),
-        ])
+        .args(["-c", &limited])
         .arg(binary)
         .args(arguments.split(' '))
         .env(plant::SWITCH, number.to_string())
@@ -229,11 +215,8 @@ fn simulate(binary: &Path, arguments: &str, number: u32) -> Result<Output> {
 }
 
 fn text(output: &Output) -> String {
-    let (out, err) = (
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr),
-    );
-    format!("{out}{err}")
+    let streams = [&output.stdout, &output.stderr];
+    streams.map(|it| String::from_utf8_lossy(it)).concat()
 }
 
 #[cfg(test)]

@@ -118,14 +118,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_name_cannot_shift_the_fields() {
+    fn parentheses_in_a_program_name_do_not_shift_the_stat_fields() {
         let stat = Stat::parse("7 (a) R 1 (b) S 42 7").unwrap();
         assert_eq!(stat.field(STATE), Some('S'));
         assert_eq!(stat.field(PARENT), Some(42));
     }
 
     #[test]
-    fn a_reused_id_is_not_signalled() {
+    fn a_process_with_a_reused_pid_is_not_signalled() {
         let pid = getpid().as_raw_pid();
         let started = u64::MAX;
         assert!(!Process { started, pid }.signal(Signal::CONT));

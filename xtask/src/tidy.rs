@@ -9,10 +9,11 @@ mod modules;
 mod probes;
 mod sources;
 
+use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 
 use crate::say;
 
@@ -26,12 +27,8 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     found.extend(logs::check(root)?);
     found.extend(probes::check(root)?);
     found.extend(clocks::check(root)?);
-    for line in &found {
-        say(line);
-    }
-    if !found.is_empty() {
-        bail!("{} problems found", found.len());
-    }
+    found.iter().for_each(|line| say(line));
+    ensure!(found.is_empty(), "{} problems found", found.len());
     Ok(())
 }
 
@@ -42,10 +39,7 @@ fn files(dir: &Path, extension: &str) -> Result<Vec<PathBuf>> {
     while let Some(dir) = open.pop() {
         for entry in fs::read_dir(&dir).with_context(|| format!("list {}", dir.display()))? {
             let path = entry?.path();
-            let name = path
-                .file_name()
-                .and_then(|name| name.to_str())
-                .unwrap_or_default();
+            let name = file_name(&path);
             if path.is_dir() {
                 if !matches!(name, "target" | "node_modules") && !name.starts_with('.') {
                     open.push(path);
@@ -63,12 +57,14 @@ fn read(path: &Path) -> Result<String> {
     fs::read_to_string(path).with_context(|| format!("read {}", path.display()))
 }
 
+fn file_name(path: &Path) -> &str {
+    path.file_name().and_then(OsStr::to_str).unwrap_or_default()
+}
+
 /// Formats a path relative to `root`.
 fn shown(root: &Path, path: &Path) -> String {
-    path.strip_prefix(root)
-        .unwrap_or(path)
-        .display()
-        .to_string()
+    let relative = path.strip_prefix(root).unwrap_or(path);
+    relative.display().to_string()
 }
 
 #[cfg(test)]

@@ -180,7 +180,7 @@ impl It {
     }
 
     #[test]
-    fn a_function_has_its_body_with_each_mutant_and_without() {
+    fn a_function_gets_one_body_per_mutant_and_keeps_the_original() {
         let (plus, two) = (mutant("first()+", "first() -"), mutant("2", "3"));
         let planted = plant(TEXT, &[(1, &plus), (2, &two)]).unwrap();
         let words: Vec<&str> = planted.split_whitespace().collect();
@@ -190,7 +190,7 @@ impl It {
     }
 
     #[test]
-    fn what_is_not_there_or_in_no_function_is_refused() {
+    fn a_mutant_must_match_once_and_inside_a_function() {
         for find in ["absent", "impl It", "self"] {
             let mutant = mutant(find, "");
             assert!(plant(TEXT, &[(1, &mutant)]).is_err(), "{find}");

@@ -103,24 +103,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_rule_of_the_workspace_is_supported() {
-        let Config {
-            threads,
-            groups,
-            rules,
-        } = Config::read(&crate::root()).unwrap();
+    fn every_rule_of_the_nextest_configuration_is_supported() {
+        let mut config = Config::read(&crate::root()).unwrap();
         let (program, name) = (&Program::default(), String::new());
         let test = Test { program, name };
-        for (_, rule) in rules {
-            let rules = vec![(Filter::All(Vec::new()), rule)];
-            let groups = groups.clone();
-            let settings = Config {
-                threads,
-                groups,
-                rules,
-            }
-            .settings(&test)
-            .unwrap();
+        for (_, rule) in std::mem::take(&mut config.rules) {
+            config.rules = vec![(Filter::All(Vec::new()), rule)];
+            let settings = config.settings(&test).unwrap();
             assert!(settings.timeout >= Duration::from_secs(60));
         }
     }

@@ -92,11 +92,8 @@ impl Parser<'_> {
         let (name, rest) = self.0.split_at(end);
         self.0 = rest;
         let name = escape(name);
-        Ok(Regex::new(&if is_exact {
-            format!("^{name}$")
-        } else {
-            name
-        })?)
+        let regex = if is_exact { format!("^{name}$") } else { name };
+        Ok(Regex::new(&regex)?)
     }
 
     fn eat(&mut self, token: &str) -> bool {

@@ -175,13 +175,8 @@ mod tests {
         let (config, log) = (Config::parse(CONFIG).unwrap(), at("log"));
         let tests = programs::list(&programs, &[]).unwrap();
         let totals = Runner::new(&supervisor, &config, &log).run(tests, None);
-        assert_eq!(
-            totals.unwrap(),
-            Totals {
-                passed: 2,
-                failed: 2
-            }
-        );
+        let Totals { passed, failed } = totals.unwrap();
+        assert_eq!((passed, failed), (2, 2));
         assert_eq!(fs::read_to_string(log).unwrap(), "fails\n");
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::{files, read, shown};
+use super::{file_name, files, read, shown};
 
 const INDEX_HEADING: &str = "\n## Documentation\n";
 
@@ -18,11 +18,10 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     for path in files(root, "md")? {
         let mut problems = dead_links(&path)?;
         let dir = path.parent().unwrap_or(root);
-        let name = path.file_name().and_then(|name| name.to_str());
         if dir == root.join("docs") && !indexed.contains(&path) {
             problems.push("add it to the index in README.md".to_owned());
         }
-        if dir.ends_with("docs/decisions") && !name.is_some_and(dated) {
+        if dir.ends_with("docs/decisions") && !dated(file_name(&path)) {
             problems.push("name it YYYY-MM-DD-slug.md".to_owned());
         }
         let page = shown(root, &path);
@@ -80,25 +79,19 @@ fn anchors(text: &str) -> BTreeSet<String> {
 }
 
 fn dated(name: &str) -> bool {
-    let pattern = b"0000-00-00-";
-    name.len() > pattern.len()
-        && pattern
-            .iter()
-            .zip(name.bytes())
-            .all(|(shape, byte)| match shape {
-                b'0' => byte.is_ascii_digit(),
-                _ => byte == *shape,
-            })
+    let shape = name.replace(|it: char| it.is_ascii_digit(), "0");
+    let slug = shape.strip_prefix("0000-00-00-");
+    slug.is_some_and(|it| !it.is_empty())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::{env, fs, process};
+    use std::fs;
 
     use super::{anchors, check, dated, links};
 
     #[test]
-    fn links_are_found_and_the_outside_is_left_alone() {
+    fn only_links_within_the_repository_are_listed() {
         let text = "see [a](a.md#b), [d](#e) and [c](https://example.org) or `x](y z)`";
         assert_eq!(Vec::from_iter(links(text)), [("a.md", "b"), ("", "e")]);
     }
@@ -112,7 +105,8 @@ mod tests {
 
     #[test]
     fn dead_links_and_pages_outside_the_index_are_reported() {
-        let root = env::temp_dir().join(format!("hark-tidy-docs-{}", process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
         fs::create_dir_all(root.join("docs")).unwrap();
         for (name, text) in [
             (
@@ -124,15 +118,13 @@ mod tests {
         ] {
             fs::write(root.join(name), text).unwrap();
         }
-        let found = check(&root);
-        fs::remove_dir_all(&root).unwrap();
         let expected = [
             "docs/a.md: no heading for the link to #two",
             "docs/a.md: dead link to c.md",
             "docs/b.md: no heading for the link to a.md#two",
             "docs/b.md: add it to the index in README.md",
         ];
-        assert_eq!(found.unwrap(), expected);
+        assert_eq!(check(root).unwrap(), expected);
     }
 
     #[test]

@@ -165,11 +165,7 @@ fn metadata(root: &Path) -> Result<Value> {
 }
 
 fn list<'a>(value: &'a Value, key: &str) -> impl Iterator<Item = &'a Value> {
-    value
-        .get(key)
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten()
+    value[key].as_array().into_iter().flatten()
 }
 
 fn text(value: &Value) -> &str {

@@ -85,7 +85,7 @@ mod tests {
     use super::{Imports, add, faults};
 
     #[test]
-    fn every_way_to_close_a_cycle_is_found() {
+    fn import_cycles_are_found_in_every_form_of_path() {
         let cases = [
             ("node.rs", "", 0),
             ("node.rs", "use crate::read::Reading;", 3),

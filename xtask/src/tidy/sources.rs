@@ -4,12 +4,16 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::{files, read, shown};
+use super::{file_name, files, read, shown};
 
 /// The most lines of a source file, without its tests.
 const FILE_LINES_MAX: usize = 500;
 /// Every crate depends on `model`, so it must stay small.
 const MODEL_LINES_MAX: usize = 1_500;
+
+/// Files that no `mod` line needs to name, and folders of such files.
+const ROOT_FILES: [&str; 4] = ["main", "lib", "build", "mod"];
+const TARGET_FOLDERS: [&str; 5] = ["doc", "examples", "benches", "fuzz_targets", "bin"];
 
 /// Markers of unfinished work, split so that this file does not match them.
 const UNFINISHED: &[&str] = &[
@@ -70,35 +74,19 @@ fn own_lines(text: &str) -> usize {
 
 /// Reports a source file that no `mod` line declares, and that is therefore never compiled.
 fn forgotten(root: &Path, path: &Path) -> Result<Option<String>> {
-    let stem = path
-        .file_stem()
-        .and_then(|stem| stem.to_str())
-        .unwrap_or_default();
+    let stem = file_name(path).trim_end_matches(".rs");
     let dir = path.parent().unwrap_or(root);
-    let dir_name = dir
-        .file_name()
-        .and_then(|name| name.to_str())
-        .unwrap_or_default();
-    let is_root = matches!(stem, "main" | "lib" | "build" | "mod");
-    if is_root
-        || matches!(
-            dir_name,
-            "doc" | "examples" | "benches" | "fuzz_targets" | "bin"
-        )
-    {
+    if ROOT_FILES.contains(&stem) || TARGET_FOLDERS.contains(&file_name(dir)) {
         return Ok(None);
     }
-    let mut parents = vec![dir.join("lib.rs"), dir.join("main.rs"), dir.join("mod.rs")];
-    parents.push(dir.with_extension("rs"));
-    for parent in parents.iter().filter(|parent| parent.exists()) {
-        if declares(&read(parent)?, stem) {
+    let parents = ["lib.rs", "main.rs", "mod.rs"].map(|name| dir.join(name));
+    for parent in parents.into_iter().chain([dir.with_extension("rs")]) {
+        if parent.exists() && declares(&read(&parent)?, stem) {
             return Ok(None);
         }
     }
-    Ok(Some(format!(
-        "{}: no 'mod {stem};' names it",
-        shown(root, path)
-    )))
+    let name = shown(root, path);
+    Ok(Some(format!("{name}: no 'mod {stem};' names it")))
 }
 
 fn declares(text: &str, stem: &str) -> bool {
@@ -122,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn tests_do_not_count() {
+    fn the_test_module_does_not_count_towards_the_file_length() {
         assert_eq!(own_lines("a\nb\n#[cfg(test)]\nmod tests {}\n"), 2);
     }
 }
