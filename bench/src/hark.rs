@@ -37,7 +37,7 @@ pub(crate) struct Cluster {
     addresses: Vec<SocketAddr>,
     topics: &'static [&'static str],
     /// Partition count of the measured topic. The background topic has one partition.
-    partitions: u32,
+    pub partitions: u32,
     /// Selects the protocol for single messages.
     pub kind: Kind,
 }
@@ -45,9 +45,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts the nodes, creates the topics and waits until all replicas are in sync.
     pub(crate) async fn start(program: &Path, dir: &Path, run: &Run) -> Result<Self> {
-        let count = usize::from(run.nodes);
-        let mut addresses = free_addresses(2 * count)?;
-        let peers = addresses.split_off(count);
+        let (addresses, peers) = free_addresses(run.nodes)?;
         let mut cluster = Self {
             processes: Vec::new(),
             addresses,
@@ -74,19 +72,9 @@ impl Cluster {
 
     pub(crate) async fn writer(&self, index: usize) -> Result<Writer> {
         let writer = Writer::connect(self.addresses.clone(), index, TOPIC, self.partitions);
-        Ok(writer.await?.with_socket(self.kind == Kind::HarkSocket))
-    }
-
-    pub(crate) async fn grpc_writer(&self, index: usize) -> Result<GrpcWriter> {
-        GrpcWriter::open(self.address(index)?, index, self.partitions).await
-    }
-
-    pub(crate) async fn worker(&self, index: usize) -> Result<Worker> {
-        Worker::open(self.address(index)?).await
-    }
-
-    pub(crate) async fn grpc_worker(&self, index: usize) -> Result<GrpcWorker> {
-        GrpcWorker::open(self.address(index)?).await
+        let mut writer = writer.await?;
+        writer.uses_socket = self.kind == Kind::HarkSocket;
+        Ok(writer)
     }
 
     /// Creates the queue without a topic, so that it cannot read ahead before the first take.
@@ -102,10 +90,6 @@ impl Cluster {
         let group = self.ask(&format!("/admin/groups/{QUEUE}")).await?;
         let acked = group.pointer("/queue/totals/acked").and_then(Value::as_u64);
         Ok(self.stored().await?.abs_diff(acked.context("not a queue")?))
-    }
-
-    pub(crate) async fn grpc_reader(&self, start: Start) -> Result<GrpcReader> {
-        GrpcReader::open(*self.addresses.first().context("no node runs")?, start).await
     }
 
     /// Connects the background publisher.
@@ -184,7 +168,7 @@ impl Cluster {
     }
 
     /// Returns the address of the node that client `index` uses.
-    fn address(&self, index: usize) -> Result<SocketAddr> {
+    pub(crate) fn address(&self, index: usize) -> Result<SocketAddr> {
         let address = self.addresses.iter().cycle().nth(index);
         address.copied().context("no node runs")
     }

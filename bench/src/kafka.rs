@@ -169,19 +169,16 @@ async fn warm_up(cluster: &mut Cluster, servers: &Run, limit: Duration) -> Resul
         partitions: 16,
         ..*servers
     };
+    let large = Run {
+        size: 1000,
+        partitions: 1,
+        ..produce
+    };
     let steps = [
         (produce, &SMALL_REQUESTS[..], 4),
         (produce.with_kind(synced), &[], 1),
         (servers.with_load(Load::Delivery), &[], 1),
-        (
-            Run {
-                size: 1000,
-                partitions: 1,
-                ..produce
-            },
-            &[],
-            1,
-        ),
+        (large, &[], 1),
     ];
     let (meter, began) = (cluster.meter(), Instant::now());
     loop {
@@ -213,7 +210,7 @@ mod tests {
     use super::{Kind, Load, Run, writing_runs};
 
     #[test]
-    fn delivery_comes_first_and_both_consumers_share_one_producer() {
+    fn delivery_runs_first_and_both_consumer_loads_read_one_produced_topic() {
         let run = |load| Run::servers(Kind::Kafka, 3).with_load(load);
         let runs = [
             Load::ConsumeNew,

@@ -75,12 +75,7 @@ async fn compare_until_signal(args: &Args) -> Result<()> {
 }
 
 async fn compare(args: &Args) -> Result<()> {
-    let Args {
-        programs,
-        dir,
-        plan,
-        ..
-    } = args;
+    let (programs, dir, plan) = (&args.programs, &args.dir, &args.plan);
     let runs = plan.runs(&programs.peers());
     ensure!(
         !runs.is_empty(),
@@ -117,12 +112,7 @@ async fn compare(args: &Args) -> Result<()> {
 
 /// Measures each run on newly started servers.
 async fn compare_with_nats(args: &Args, runs: &[Run], report: &mut Report) {
-    let Args {
-        programs,
-        dir,
-        plan,
-        ..
-    } = args;
+    let (programs, dir, plan) = (&args.programs, &args.dir, &args.plan);
     let mut backlogs = vec![queue::FIRST_BACKLOG; runs.len()];
     for _ in 0..plan.rounds {
         for (run, backlog) in runs.iter().zip(&mut backlogs) {

@@ -18,7 +18,7 @@ pub(crate) use self::reader::Reader;
 pub(crate) use self::worker::Worker;
 pub(crate) use self::writer::Writer;
 use crate::process::{Process, free_addresses};
-use crate::run::{Load, Run};
+use crate::run::{Kind, Load, Run};
 use crate::system::{Start, until};
 
 const CONSUMER: &str = "workers";
@@ -39,15 +39,8 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Starts the servers, creates the streams and waits until all replicas are current.
-    pub(crate) async fn start(
-        program: &Path,
-        dir: &Path,
-        run: &Run,
-        is_synced: bool,
-    ) -> Result<Self> {
-        let count = usize::from(run.nodes);
-        let mut addresses = free_addresses(2 * count)?;
-        let peers = addresses.split_off(count);
+    pub(crate) async fn start(program: &Path, dir: &Path, run: &Run) -> Result<Self> {
+        let (addresses, peers) = free_addresses(run.nodes)?;
         let mut cluster = Self {
             processes: Vec::new(),
             addresses,
@@ -60,8 +53,8 @@ impl Cluster {
         };
         for (id, (address, peer)) in cluster.addresses.iter().zip(&peers).enumerate() {
             let mut config = format!("server_name: node-{id}\nlisten: \"{address}\"\n");
-            config += &storage(&dir.join(id.to_string()), is_synced);
-            if count > 1 {
+            config += &storage(&dir.join(id.to_string()), run.kind);
+            if run.nodes > 1 {
                 config += &routes(*peer, &peers);
             }
             let file = dir.join(format!("{id}.conf"));
@@ -75,10 +68,8 @@ impl Cluster {
             until("create a stream", async || cluster.make(n).await).await?;
         }
         for n in streams {
-            until("replicate a stream", async || {
-                cluster.check_replicas(n).await
-            })
-            .await?;
+            let copied = async || cluster.check_replicas(n).await;
+            until("replicate a stream", copied).await?;
         }
         Ok(cluster)
     }
@@ -196,11 +187,10 @@ fn subject(stream: u32) -> String {
 }
 
 /// Returns the `jetstream` block of a server's configuration.
-fn storage(data: &Path, is_synced: bool) -> String {
-    let sync = if is_synced {
-        "sync_interval: always"
-    } else {
-        ""
+fn storage(data: &Path, kind: Kind) -> String {
+    let sync = match kind {
+        Kind::NatsSynced => "sync_interval: always",
+        _ => "",
     };
     format!("jetstream {{\n store_dir: {data:?}\n {sync}\n}}\n")
 }

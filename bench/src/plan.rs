@@ -87,15 +87,11 @@ impl Plan {
     }
 
     fn sizes_under(&self, load: Load, kind: Kind) -> &[u32] {
-        match load {
-            Load::Beside | Load::Crash | Load::Queue | Load::QueueSingles => {
-                or_default(&self.sizes, &[100])
-            }
-            _ if matches!(kind, Kind::KafkaSynced | Kind::NatsSynced) => {
-                or_default(&self.sizes, &[100])
-            }
-            _ => or_default(&self.sizes, &[100, 1000]),
-        }
+        let has_one_size = load.is_queue()
+            || matches!(load, Load::Beside | Load::Crash)
+            || matches!(kind, Kind::KafkaSynced | Kind::NatsSynced);
+        let default: &[u32] = if has_one_size { &[100] } else { &[100, 1000] };
+        or_default(&self.sizes, default)
     }
 
     fn partitions_under(&self, load: Load) -> &[u32] {

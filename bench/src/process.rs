@@ -61,10 +61,10 @@ impl Drop for Process {
     }
 }
 
-/// Returns loopback addresses whose ports are free for both TCP and UDP.
-pub(crate) fn free_addresses(count: usize) -> Result<Vec<SocketAddr>> {
-    let mut taken = Vec::new();
-    while taken.len() < count {
+/// Returns the nodes' loopback addresses for clients and for each other. The ports are free for both TCP and UDP.
+pub(crate) fn free_addresses(nodes: u16) -> Result<(Vec<SocketAddr>, Vec<SocketAddr>)> {
+    let (count, mut taken) = (usize::from(nodes), Vec::new());
+    while taken.len() < 2 * count {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("find a port")?;
         let address = listener.local_addr().context("find a port")?;
         // Keep the sockets open until the end, so that no port is returned twice.
@@ -72,5 +72,7 @@ pub(crate) fn free_addresses(count: usize) -> Result<Vec<SocketAddr>> {
             taken.push((address, listener, socket));
         }
     }
-    Ok(taken.into_iter().map(|(address, ..)| address).collect())
+    let mut addresses = Vec::from_iter(taken.into_iter().map(|(address, ..)| address));
+    let peers = addresses.split_off(count);
+    Ok((addresses, peers))
 }

@@ -42,15 +42,9 @@ impl Report {
     }
 
     fn rows(&self, peer: Peer) -> Vec<Row> {
-        let runs = self
-            .samples
-            .iter()
-            .map(|(run, _)| run)
-            .chain(&self.failures);
-        let mut runs: Vec<Run> = runs
-            .copied()
-            .filter(|run| run.kind.peer() == peer)
-            .collect();
+        let measured = self.samples.iter().map(|(run, _)| run);
+        let mut runs = Vec::from_iter(measured.chain(&self.failures).copied());
+        runs.retain(|run| run.kind.peer() == peer);
         // Hark sorts before its peers, whose runs then merge into its row.
         runs.sort_unstable();
         runs.dedup_by(|next, kept| {

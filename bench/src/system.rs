@@ -50,7 +50,6 @@ pub(crate) enum Writer {
 }
 
 /// A reader of all partitions.
-#[derive(Debug)]
 pub(crate) enum Reader {
     Hark(hark::Reader),
     Grpc(Box<hark::GrpcReader>),
@@ -107,13 +106,12 @@ impl Start {
 impl System {
     /// Starts the run's system with its data in `dir`.
     pub(crate) async fn start(run: &Run, programs: &Programs, dir: &Path) -> Result<Self> {
-        let is_synced = run.kind == Kind::NatsSynced;
         let program = programs.path(run.kind)?;
         // Keeps the write-back of the previous run out of this one.
         disk::sync(dir)?;
         Ok(match run.kind.is_hark() {
             true => Self::Hark(hark::Cluster::start(&program, dir, run).await?),
-            false => Self::Nats(nats::Cluster::start(&program, dir, run, is_synced).await?),
+            false => Self::Nats(nats::Cluster::start(&program, dir, run).await?),
         })
     }
 
@@ -121,7 +119,9 @@ impl System {
     pub(crate) async fn writer(&self, index: usize) -> Result<Writer> {
         match self {
             Self::Hark(cluster) if cluster.kind == Kind::HarkGrpc => {
-                Ok(Writer::Grpc(Box::new(cluster.grpc_writer(index).await?)))
+                let writer =
+                    hark::GrpcWriter::open(cluster.address(index)?, index, cluster.partitions);
+                Ok(Writer::Grpc(Box::new(writer.await?)))
             }
             _ => self.batch_writer(index).await,
         }
@@ -147,7 +147,8 @@ impl System {
         until("open a reader", async || {
             Ok(match self {
                 Self::Hark(cluster) if cluster.kind == Kind::HarkGrpc => {
-                    Reader::Grpc(Box::new(cluster.grpc_reader(start).await?))
+                    let reader = hark::GrpcReader::open(cluster.address(0)?, start);
+                    Reader::Grpc(Box::new(reader.await?))
                 }
                 Self::Hark(cluster) => Reader::Hark(cluster.reader(start).await?),
                 Self::Nats(cluster) => Reader::Nats(cluster.reader(start).await?),
@@ -169,9 +170,10 @@ impl System {
     pub(crate) async fn worker(&self, index: usize) -> Result<Worker> {
         Ok(match self {
             Self::Hark(cluster) if cluster.kind == Kind::HarkGrpc => {
-                Worker::Grpc(Box::new(cluster.grpc_worker(index).await?))
+                let worker = hark::GrpcWorker::open(cluster.address(index)?);
+                Worker::Grpc(Box::new(worker.await?))
             }
-            Self::Hark(cluster) => Worker::Hark(cluster.worker(index).await?),
+            Self::Hark(cluster) => Worker::Hark(hark::Worker::open(cluster.address(index)?).await?),
             Self::Nats(cluster) => Worker::Nats(Box::new(cluster.worker(index).await?)),
         })
     }
@@ -200,7 +202,11 @@ impl System {
             Self::Nats(cluster) => cluster.leader().await,
         })
         .await?;
-        match self.processes_mut().get_mut(leader) {
+        let processes = match self {
+            Self::Hark(cluster) => &mut cluster.processes,
+            Self::Nats(cluster) => &mut cluster.processes,
+        };
+        match processes.get_mut(leader) {
             Some(process) => process.kill(),
             None => bail!("the leader is node {leader}, which was not started"),
         }
@@ -213,13 +219,6 @@ impl System {
             Self::Nats(cluster) => &cluster.processes,
         };
         processes.iter().map(Process::processor_time).sum()
-    }
-
-    const fn processes_mut(&mut self) -> &mut Vec<Process> {
-        match self {
-            Self::Hark(cluster) => &mut cluster.processes,
-            Self::Nats(cluster) => &mut cluster.processes,
-        }
     }
 }
 

@@ -18,6 +18,7 @@ use tonic::client::Grpc;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Streaming};
 use tonic_prost::ProstCodec;
+use tonic_prost::prost::Message;
 
 use super::{QUEUE, TOPIC};
 use crate::clock::{Clock, Tally};
@@ -51,19 +52,11 @@ pub(crate) struct GrpcWorker {
 }
 
 impl GrpcWriter {
-    pub(super) async fn open(address: SocketAddr, index: usize, partitions: u32) -> Result<Self> {
+    pub(crate) async fn open(address: SocketAddr, index: usize, partitions: u32) -> Result<Self> {
         let (requests, sent) = mpsc::unbounded_channel();
-        let (request, path) = (
-            Request::new(UnboundedReceiverStream::new(sent)),
-            "/hark.v1.Hark/PublishStream".parse()?,
-        );
-        let opened = connect(address)
-            .await?
-            .streaming(request, path, ProstCodec::default())
-            .await;
         Ok(Self {
             requests,
-            responses: opened?.into_inner(),
+            responses: open_stream(address, "/hark.v1.Hark/PublishStream", sent).await?,
             partitions,
             partition: u32::try_from(index)? % partitions,
         })
@@ -111,7 +104,7 @@ impl GrpcWriter {
 
 impl GrpcReader {
     /// Subscribes, and returns once the node has fixed the start offset.
-    pub(super) async fn open(address: SocketAddr, start: Start) -> Result<Self> {
+    pub(crate) async fn open(address: SocketAddr, start: Start) -> Result<Self> {
         let request = Request::new(SubscribeRequest {
             topic: TOPIC.to_owned(),
             start: start.word().to_owned(),
@@ -148,24 +141,16 @@ impl GrpcReader {
 }
 
 impl GrpcWorker {
-    pub(super) async fn open(address: SocketAddr) -> Result<Self> {
+    pub(crate) async fn open(address: SocketAddr) -> Result<Self> {
         let (requests, sent) = mpsc::unbounded_channel();
         requests.send(WorkRequest {
             topic: TOPIC.to_owned(),
             group: QUEUE.to_owned(),
             ..WorkRequest::default()
         })?;
-        let (request, path) = (
-            Request::new(UnboundedReceiverStream::new(sent)),
-            "/hark.v1.Hark/Work".parse()?,
-        );
-        let opened = connect(address)
-            .await?
-            .streaming(request, path, ProstCodec::default())
-            .await;
         Ok(Self {
             requests,
-            responses: opened?.into_inner(),
+            responses: open_stream(address, "/hark.v1.Hark/Work", sent).await?,
             leases: Vec::new(),
         })
     }
@@ -202,12 +187,21 @@ impl GrpcWorker {
     }
 }
 
+/// Starts a call that streams in both directions.
+async fn open_stream<Q: Message + 'static, A: Message + Default + 'static>(
+    address: SocketAddr,
+    path: &str,
+    requests: mpsc::UnboundedReceiver<Q>,
+) -> Result<Streaming<A>> {
+    let request = Request::new(UnboundedReceiverStream::new(requests));
+    let mut grpc = connect(address).await?;
+    let opened = grpc.streaming(request, path.parse()?, ProstCodec::default());
+    Ok(opened.await?.into_inner())
+}
+
 async fn connect(address: SocketAddr) -> Result<Grpc<Channel>> {
-    let mut grpc = Grpc::new(
-        Endpoint::from_shared(format!("http://{address}"))?
-            .connect()
-            .await?,
-    );
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
+    let mut grpc = Grpc::new(endpoint.connect().await?);
     grpc.ready().await?;
     Ok(grpc)
 }

@@ -17,7 +17,7 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    pub(super) async fn open(address: SocketAddr) -> Result<Self> {
+    pub(crate) async fn open(address: SocketAddr) -> Result<Self> {
         Ok(Self {
             connection: Connection::open(address).await?,
             leases: Vec::new(),

@@ -28,7 +28,8 @@ pub(crate) struct Writer {
     connection: Option<Connection>,
     /// Taken out like `connection`. Always `None` unless `uses_socket` is set.
     socket: Option<Socket>,
-    uses_socket: bool,
+    /// True if single messages use a WebSocket.
+    pub(super) uses_socket: bool,
     topic: &'static str,
     partitions: u32,
     /// The round-robin position.
@@ -54,14 +55,6 @@ impl Writer {
         };
         writer.connection = Some(writer.open().await?);
         Ok(writer)
-    }
-
-    /// Selects whether single messages use a WebSocket.
-    pub(super) fn with_socket(self, uses_socket: bool) -> Self {
-        Self {
-            uses_socket,
-            ..self
-        }
     }
 
     pub(crate) async fn publish(&mut self, message: Bytes) -> Result<()> {

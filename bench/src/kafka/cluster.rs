@@ -54,9 +54,7 @@ impl Cluster {
         settings: &[(String, String)],
     ) -> Result<(Self, Figures)> {
         let scratch = TempDir::new_in(dir).context("create a directory for the data")?;
-        let count = usize::from(run.nodes);
-        let mut addresses = free_addresses(2 * count)?;
-        let peers = addresses.split_off(count);
+        let (addresses, peers) = free_addresses(run.nodes)?;
         let program = programs.path(run.kind)?;
         let commands = match run.kind.is_hark() {
             true => hark::commands(&program, scratch.path(), &addresses, &peers),
@@ -241,11 +239,8 @@ fn leader_in_sync(admin: &Admin, name: &str, run: &Run) -> Result<usize> {
         ready == run.partitions as usize,
         "{ready} partitions are in sync"
     );
-    Ok(partitions
-        .first()
-        .context("no partition")?
-        .leader()
-        .try_into()?)
+    let first = partitions.first().context("no partition")?;
+    Ok(first.leader().try_into()?)
 }
 
 /// Drops the client in the background. That takes up to 100 ms, which must not count as start time.

@@ -139,12 +139,9 @@ impl<'a> Stopwatch<'a> {
 
     /// Returns the rate and the CPU time. JIT compilation is reported separately, because it ends eventually.
     fn figures(&self, messages: u64, took: Duration) -> Result<Figures> {
-        let mut used = self.topic.meter.cpu_time()?.since(self.cpu);
-        let compiler = self
-            .topic
-            .meter
-            .compiler_time()
-            .saturating_sub(self.compiler);
+        let meter = &self.topic.meter;
+        let mut used = meter.cpu_time()?.since(self.cpu);
+        let compiler = meter.compiler_time().saturating_sub(self.compiler);
         let share = 100.0 * compiler.div_duration_f64(used.servers + used.client);
         used.servers = used.servers.saturating_sub(compiler);
         let mut figures = figure::throughput(messages, took, used);

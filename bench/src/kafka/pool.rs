@@ -8,10 +8,10 @@
 
 use std::time::Instant;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 
-use super::producer::{POLL_INTERVAL, Producer};
-use super::topic::{TIMEOUT, Topic};
+use super::producer::{Producer, pause};
+use super::topic::Topic;
 
 const PRODUCERS: usize = 8;
 /// The limit on each producer's unacknowledged batches.
@@ -99,10 +99,4 @@ impl Pool {
         }
         Ok(())
     }
-}
-
-fn pause(waiting_since: Instant) -> Result<()> {
-    ensure!(waiting_since.elapsed() < TIMEOUT, "no acknowledgement");
-    std::thread::sleep(POLL_INTERVAL);
-    Ok(())
 }

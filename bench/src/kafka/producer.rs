@@ -28,7 +28,7 @@ pub(super) const FAST_RETRIES: [(&str, &str); 7] = [
 ];
 const DEFAULTS: [(&str, &str); 2] = [("acks", "all"), ("enable.idempotence", "true")];
 /// `BaseProducer::poll` always waits for its whole timeout, so the producer polls without one and sleeps instead.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_micros(500);
+const POLL_INTERVAL: Duration = Duration::from_micros(500);
 
 pub(super) struct Producer {
     client: BaseProducer<DeliveryReports>,
@@ -121,8 +121,7 @@ impl Producer {
             if let Some(sent) = self.poll()? {
                 return Ok(Some(sent));
             }
-            ensure!(began.elapsed() < TIMEOUT, "no acknowledgement");
-            std::thread::sleep(POLL_INTERVAL);
+            pause(began)?;
         }
         Ok(None)
     }
@@ -135,6 +134,13 @@ impl Producer {
     pub(super) fn is_sending_to(&self, partition: i32) -> bool {
         self.in_flight.iter().any(|(it, _)| *it == partition)
     }
+}
+
+/// Sleeps until the next poll. Fails if an acknowledgement is overdue.
+pub(super) fn pause(waiting_since: Instant) -> Result<()> {
+    ensure!(waiting_since.elapsed() < TIMEOUT, "no acknowledgement");
+    std::thread::sleep(POLL_INTERVAL);
+    Ok(())
 }
 
 impl ClientContext for DeliveryReports {}

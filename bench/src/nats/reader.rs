@@ -1,7 +1,5 @@
 //! Follows the first stream with an ordered consumer.
 
-use std::fmt;
-
 use anyhow::{Context as _, Result};
 use async_nats::jetstream::consumer::{DeliverPolicy, pull};
 use async_nats::jetstream::stream::Stream;
@@ -32,11 +30,5 @@ impl Reader {
     pub(crate) async fn next(&mut self) -> Result<u64> {
         let message = self.messages.next().await.context("the stream has ended")?;
         number(&message?.payload).context("not a message")
-    }
-}
-
-impl fmt::Debug for Reader {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Reader").finish_non_exhaustive()
     }
 }

@@ -184,13 +184,13 @@ mod tests {
     use crate::run::{Kind, Load, Run};
 
     #[test]
-    fn a_loss_is_as_long_as_the_same_win() {
+    fn reciprocal_ratios_get_bars_of_equal_length() {
         let expected = [(30.0, 0.0), (-30.0, 0.0), (120.0, 7.0), (-120.0, -7.0)];
         assert_eq!([2.0, 0.5, 100.0, 0.01].map(extent), expected);
     }
 
     #[test]
-    fn a_higher_rate_wins_and_a_higher_latency_loses() {
+    fn a_higher_rate_is_drawn_as_ahead_and_a_higher_latency_as_behind() {
         for (load, metric, class) in [
             (Load::Produce, Metric::Rate, "'ahead'"),
             (Load::Delivery, Metric::P50, "'behind'"),
