@@ -161,8 +161,7 @@ pub struct Acl {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
-#[cfg_attr(feature = "schema", schemars(transform = crate::schema::plain_enum))]
+#[cfg_attr(feature = "schema", schemars(inline, transform = crate::schema::plain_enum))]
 pub enum EffectName {
     /// Permits the operation.
     #[default]

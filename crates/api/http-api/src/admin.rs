@@ -9,8 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
-#[cfg_attr(feature = "schema", schemars(transform = crate::schema::plain_enum))]
+#[cfg_attr(feature = "schema", schemars(inline, transform = crate::schema::plain_enum))]
 pub enum ModeName {
     /// Each partition has one leader, and no acknowledged message is lost.
     #[default]
@@ -116,8 +115,7 @@ impl<'de> Visitor<'de> for KnownSettings {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
-#[cfg_attr(feature = "schema", schemars(transform = crate::schema::plain_enum))]
+#[cfg_attr(feature = "schema", schemars(inline, transform = crate::schema::plain_enum))]
 pub enum IntegrityName {
     /// Only the connections are protected, and the nodes trust each other.
     Link,
@@ -129,8 +127,7 @@ pub enum IntegrityName {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
-#[cfg_attr(feature = "schema", schemars(transform = crate::schema::plain_enum))]
+#[cfg_attr(feature = "schema", schemars(inline, transform = crate::schema::plain_enum))]
 pub enum CleanupName {
     /// Deletes records that exceed the retention limits.
     Delete,
@@ -144,52 +141,34 @@ pub enum CleanupName {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ConfigRequest {
     /// The time for which records are retained. Unlimited by default.
-    #[serde(
-        default,
-        deserialize_with = "present",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(default, deserialize_with = "present")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(transform = crate::schema::nullable))]
     pub retention_ms: Option<Option<u64>>,
     /// The number of bytes retained in each partition. Unlimited by default.
-    #[serde(
-        default,
-        deserialize_with = "present",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(default, deserialize_with = "present")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(transform = crate::schema::nullable))]
     pub retention_bytes: Option<Option<u64>>,
     /// The size of a segment file.
-    #[serde(
-        default,
-        deserialize_with = "present",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(default, deserialize_with = "present")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(transform = crate::schema::nullable))]
     pub segment_bytes: Option<Option<u64>>,
     /// The maximum size of a batch.
-    #[serde(
-        default,
-        deserialize_with = "present",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(default, deserialize_with = "present")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(transform = crate::schema::nullable))]
     pub max_message_bytes: Option<Option<u64>>,
     /// The minimum number of in-sync replicas needed to acknowledge a message. Defaults to half of the replicas.
-    #[serde(
-        default,
-        deserialize_with = "present",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(default, deserialize_with = "present")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(transform = crate::schema::nullable))]
     #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub min_isr: Option<Option<u16>>,
     /// The cleanup policy. `compact` retains only the newest message of each key.
-    #[serde(
-        default,
-        deserialize_with = "present",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(default, deserialize_with = "present")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(transform = crate::schema::nullable))]
     pub cleanup: Option<Option<CleanupName>>,
     /// The new number of partitions. Readers finish the old partitions first, so each key stays in order.
@@ -197,12 +176,8 @@ pub struct ConfigRequest {
     #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub partitions: Option<u32>,
     /// The number of replicas of each partition. Defaults to one per node, up to three. `rf` is an alias.
-    #[serde(
-        default,
-        alias = "rf",
-        deserialize_with = "present",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(default, alias = "rf", deserialize_with = "present")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(transform = crate::schema::nullable))]
     #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub replication_factor: Option<Option<u16>>,

@@ -107,8 +107,7 @@ pub struct TopicAnswer {
 
 /// A client that has published to a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct PublisherAnswer {
     /// The client's address.
     pub client: String,
@@ -199,8 +198,7 @@ pub struct ReplicasAnswer {
 
 /// The replicas of one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct ReplicaAnswer {
     pub partition: u32,
     /// The leader's node id. Null if the partition has no leader.
@@ -410,8 +408,7 @@ pub struct StatusAnswer {
 
 /// The clock skew of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct ClockAnswer {
     /// The node id.
     pub node: u16,
@@ -421,8 +418,7 @@ pub struct ClockAnswer {
 
 /// Totals since the node started. `polls_waiting` and `bytes_in_flight` are current values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct CountersAnswer {
     /// Acknowledged records.
     pub records_published: u64,

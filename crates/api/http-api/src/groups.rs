@@ -35,8 +35,7 @@ pub struct GroupsAnswer {
 
 /// A group coordinator that did not respond.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct SilentCoordinatorAnswer {
     /// The coordinator's node id. Null if these groups currently have no coordinator.
     pub node: Option<u16>,
@@ -93,8 +92,7 @@ pub struct GroupAnswer {
 
 /// One reason why a group does not advance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct FindingAnswer {
     /// A stable code. Later releases may add codes.
     #[cfg_attr(feature = "schema", schemars(extend("examples" = [
@@ -111,8 +109,7 @@ pub struct FindingAnswer {
 
 /// One member of a consumer group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct GroupMemberAnswer {
     pub member_id: String,
     /// The consumer name, if the member gave one.
@@ -134,8 +131,7 @@ pub struct GroupMemberAnswer {
 
 /// A group's position in one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct GroupCommitAnswer {
     #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
     pub topic: String,

@@ -34,8 +34,7 @@ pub enum HeaderValue {
 /// Bytes that are not UTF-8, as `{"base64": "…"}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct Base64 {
     /// The bytes in the standard base64 alphabet, with padding.
     pub base64: String,

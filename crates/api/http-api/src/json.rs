@@ -230,7 +230,7 @@ mod tests {
 
     /// Each repair parses the whole input again, so without a limit a long list of floats would take hours.
     #[test]
-    fn only_a_few_numbers_are_repaired() {
+    fn the_number_of_floats_rewritten_as_integers_is_limited() {
         let brokers = |count| {
             let broker = r#"{"id":1.0,"peer":"a:1","http":"http://a:2"}"#;
             format!(
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_copied_only_for_a_repair() {
+    fn the_input_is_copied_only_to_rewrite_a_float() {
         let parsed = parse_repairing::<CreateTopicRequest>(br#"{"name":1}"#);
         assert!(matches!(parsed, Err((Cow::Borrowed(_), _))));
         // These numbers grow longer when they are rewritten.

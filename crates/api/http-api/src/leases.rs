@@ -154,8 +154,7 @@ pub struct LeasesAnswer {
 
 /// The outcome of an answer for one lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct LeaseResultAnswer {
     /// True if the answer is on disk.
     pub ok: bool,

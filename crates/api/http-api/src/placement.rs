@@ -7,8 +7,7 @@ use crate::lists::{InSync, Replicas, list};
 
 /// The nodes that hold one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct PlacementAnswer {
     pub partition: u32,
     /// The leader's node id. Null if the partition has no leader.
@@ -23,8 +22,7 @@ pub struct PlacementAnswer {
 
 /// The part of a topic from before a change of its mode or partition count.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct PredecessorAnswer {
     /// The topic id before the change.
     pub id: String,

@@ -90,8 +90,7 @@ pub struct QueueConfigRequest {
 
 /// The settings of a queue, including defaults. They are described in [`QueueConfigRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct QueueConfigAnswer {
     pub lease_ms: u64,
     pub max_attempts: u32,
@@ -133,8 +132,7 @@ pub struct QueueAnswer {
 
 /// Counters over the lifetime of a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct QueueTotalsAnswer {
     pub acked: u64,
     pub nacked: u64,
@@ -159,8 +157,7 @@ pub struct QueueMessagesAnswer<'a> {
 
 /// An open or failed message of a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct QueueMessageAnswer<'a> {
     pub partition: u32,
     pub offset: u64,

@@ -61,13 +61,13 @@ mod tests {
     const TOTAL_BYTES_MAX: usize = 300_000;
 
     #[test]
-    fn the_files_stay_small() {
+    fn the_embedded_files_fit_their_size_limit() {
         let total: usize = FILES.iter().map(|(_, bytes)| bytes.len()).sum();
         assert!(total < TOTAL_BYTES_MAX, "{total} bytes");
     }
 
     #[test]
-    fn the_entity_tag_follows_the_content() {
+    fn the_entity_tag_changes_with_the_content() {
         let etag = |bytes| File::new("a.js", bytes).etag;
         assert_eq!(etag(b"let a"), etag(b"let a"));
         assert_ne!(etag(b"let a"), etag(b"let b"));

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_timeout_is_digits_and_a_unit() {
+    fn a_grpc_timeout_is_parsed_from_digits_and_a_unit() {
         let valid = [
             ("99999999H", Duration::from_secs(99_999_999 * 3600)),
             ("2M", Duration::from_secs(120)),

@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_has_exactly_the_methods_of_the_schema() {
+    fn the_served_methods_are_exactly_those_of_the_schema() {
         let described = grpc_api::SCHEMA.iter().flat_map(|file| {
             let names = file.symbols.iter();
             let methods = names.filter_map(|it| it.strip_prefix(file.service)?.strip_prefix('.'));

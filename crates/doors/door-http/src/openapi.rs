@@ -98,13 +98,13 @@ fn render(key: &str, value: &Value, depth: usize) -> String {
 }
 
 #[test]
-fn the_committed_file_is_current() {
+fn the_committed_openapi_document_is_up_to_date() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/openapi.json");
     expect_file![path].assert_eq(&(render("document", &document(), 0) + "\n"));
 }
 
 #[test]
-fn the_operations_are_exactly_the_routes() {
+fn the_documented_operations_are_exactly_the_routes() {
     let operations = operations::by_tag().into_iter().flat_map(|(_, list)| list);
     let mut described = Vec::from_iter(operations.map(|it| (it.method, it.path)));
     described.sort_unstable();

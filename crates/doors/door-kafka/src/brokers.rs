@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_used_host_is_one_that_the_client_can_reach() {
+    fn the_host_given_to_a_client_is_one_that_it_can_reach() {
         // The local address, the name in the TLS handshake, the advertised host, the bound name, and the result.
         let cases = [
             ("10.0.0.3:1", None, None, None, "10.0.0.3"),

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn names_ports_and_impossible_ranges_are_refused() {
+    fn a_trusted_proxy_must_be_an_address_or_a_valid_range() {
         for text in [
             "",
             "*",

@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_printable_and_short() {
+    fn error_messages_are_made_printable_and_truncated() {
         let refusal = Refusal::new(ErrorCode::InvalidQuery, "a\u{1b}[31m\0\u{202e}b");
         assert_eq!(refusal.message(), "a\\u{1b}[31m\\u{0}\\u{202e}b");
         let long = Refusal::new(ErrorCode::InvalidQuery, "é".repeat(100_000));

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_becomes_slices_of_its_block() {
+    fn an_ndjson_line_becomes_a_record_without_copying() {
         let block = Bytes::from(r#"{"message":"hello","key":"","headers":{"a":null}}"#);
         let line: PublishLine<'_> = serde_json::from_slice(&block).unwrap();
         let record = line_record(line, &block).unwrap();

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_first_release_is_detected() {
+    fn only_the_command_of_the_first_release_is_detected() {
         let cases = [
             (Some("*/*"), None, true),
             (Some("*/*"), Some("curl/8.5.0"), false),

@@ -90,7 +90,7 @@ mod tests {
 
     /// The example in RFC 6455, section 1.3.
     #[test]
-    fn the_accept_value_matches_the_rfc() {
+    fn the_websocket_accept_header_matches_the_rfc_example() {
         let accept = accept_of(&HeaderValue::from_static("dGhlIHNhbXBsZSBub25jZQ=="));
         assert_eq!(accept.unwrap(), "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
     }
