@@ -100,23 +100,25 @@ pub fn parse_repairing<T: DeserializeOwned>(
             Ok(value) => return Ok(value),
             Err(error) => error,
         };
-        let number = whole_number(&text, &error).filter(|_| repairs_left > 0);
-        let Some((place, whole)) = number else {
+        if repairs_left == 0 || !repair(&mut text, &error) {
             return Err((text, error));
-        };
+        }
         repairs_left -= 1;
-        let mut repaired = match text {
-            Cow::Owned(text) => text,
-            Cow::Borrowed(text) => {
-                let spare = REPAIRS_MAX * WHOLE_BYTES_MAX;
-                let mut copy = Vec::with_capacity(text.len() + spare);
-                copy.extend_from_slice(text);
-                copy
-            }
-        };
-        repaired.splice(place, whole.into_bytes());
-        text = Cow::Owned(repaired);
     }
+}
+
+/// Rewrites the integral float at `error` as an integer. Returns false if there is none.
+fn repair(text: &mut Cow<'_, [u8]>, error: &serde_json::Error) -> bool {
+    let Some((place, whole)) = whole_number(text, error) else {
+        return false;
+    };
+    if let Cow::Borrowed(original) = *text {
+        let mut copy = Vec::with_capacity(original.len() + REPAIRS_MAX * WHOLE_BYTES_MAX);
+        copy.extend_from_slice(original);
+        *text = Cow::Owned(copy);
+    }
+    text.to_mut().splice(place, whole.into_bytes());
+    true
 }
 
 /// Returns a user-friendly message for a parse error in `text`.

@@ -92,6 +92,40 @@ impl HttpError {
     pub(crate) fn into_body(self) -> ErrorBody {
         self.0.body
     }
+
+    fn of(refusal: Refusal) -> Self {
+        let code = refusal.code();
+        let mut body = ErrorBody {
+            code: Cow::Borrowed(code.as_str()),
+            message: refusal.message().to_owned(),
+            ..ErrorBody::default()
+        };
+        match refusal.details() {
+            Some(RefusalDetails::OutOfRange {
+                partition,
+                start,
+                end,
+            }) => {
+                body.partition = Some(partition.0);
+                body.start = Some(start.get());
+                body.end = Some(end.get());
+            }
+            Some(RefusalDetails::Damaged {
+                partition,
+                resume_at,
+            }) => {
+                body.partition = Some(partition.0);
+                body.resume_at = Some(resume_at.get());
+            }
+            None => {}
+        }
+        Self(Box::new(ErrorParts {
+            status: status_of(code),
+            code,
+            body,
+            header: None,
+        }))
+    }
 }
 
 impl IntoResponse for HttpError {
@@ -131,38 +165,7 @@ impl IntoResponse for HttpError {
 
 impl<E: Into<Refusal>> From<E> for HttpError {
     fn from(error: E) -> Self {
-        let refusal: Refusal = error.into();
-        let code = refusal.code();
-        let mut body = ErrorBody {
-            code: Cow::Borrowed(code.as_str()),
-            message: refusal.message().to_owned(),
-            ..ErrorBody::default()
-        };
-        match refusal.details() {
-            Some(RefusalDetails::OutOfRange {
-                partition,
-                start,
-                end,
-            }) => {
-                body.partition = Some(partition.0);
-                body.start = Some(start.get());
-                body.end = Some(end.get());
-            }
-            Some(RefusalDetails::Damaged {
-                partition,
-                resume_at,
-            }) => {
-                body.partition = Some(partition.0);
-                body.resume_at = Some(resume_at.get());
-            }
-            None => {}
-        }
-        Self(Box::new(ErrorParts {
-            status: status_of(code),
-            code,
-            body,
-            header: None,
-        }))
+        Self::of(error.into())
     }
 }
 

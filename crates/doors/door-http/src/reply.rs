@@ -34,11 +34,12 @@ pub(crate) fn json(status: StatusCode, body: &impl Serialize) -> Response {
 }
 
 pub(crate) fn to_json(body: &impl Serialize) -> Result<Vec<u8>, HttpError> {
-    serde_json::to_vec(body).map_err(|error| {
-        tracing::error!(%error, "a response cannot be written as JSON");
-        let message = "the response cannot be written as JSON";
-        HttpError::internal(message)
-    })
+    serde_json::to_vec(body).map_err(unwritable)
+}
+
+fn unwritable(error: serde_json::Error) -> HttpError {
+    tracing::error!(%error, "a response cannot be written as JSON");
+    HttpError::internal("the response cannot be written as JSON")
 }
 
 /// Builds the response to a HEAD request for which the body length is unknown without reading records.

@@ -106,15 +106,27 @@ pub(crate) fn encode<R: Encodable + HeaderVersion>(
     version: i16,
     correlation_id: i32,
 ) -> Result<SegmentedBuf, Close> {
+    let body =
+        |frame: &mut SegmentedBuf| response.encode(frame, version).map_err(|it| it.to_string());
+    let frame = encode_frame(correlation_id, R::header_version(version), &body);
+    frame.map_err(Close::Unencodable)
+}
+
+/// Has no type parameter, so that it is compiled once for all APIs.
+fn encode_frame(
+    correlation_id: i32,
+    header_version: i16,
+    body: &dyn Fn(&mut SegmentedBuf) -> Result<(), String>,
+) -> Result<SegmentedBuf, String> {
     let mut frame = SegmentedBuf::new();
     frame.put_i32(0);
     let header = ResponseHeader::default().with_correlation_id(correlation_id);
-    let encoded = header.encode(&mut frame, R::header_version(version));
-    let encoded = encoded.and_then(|()| response.encode(&mut frame, version));
+    let encoded = header.encode(&mut frame, header_version);
+    encoded.map_err(|error| error.to_string())?;
+    body(&mut frame)?;
     let length = i32::try_from(frame.remaining() - size_of::<i32>());
-    let length = length.map_err(|error| Close::Unencodable(error.to_string()))?;
-    let encoded = encoded.and_then(|()| frame.patch_i32(0, length));
-    encoded.map_err(|error| Close::Unencodable(error.to_string()))?;
+    let patched = frame.patch_i32(0, length.map_err(|error| error.to_string())?);
+    patched.map_err(|error| error.to_string())?;
     Ok(frame)
 }
 

@@ -1,7 +1,9 @@
 //! Parses JSON request bodies, and chooses the error code for invalid ones.
 
 use axum::extract::{FromRequest, Request};
+use bytes::Bytes;
 use files::text::{Utf16Error, utf_8_text};
+use futures_util::FutureExt as _;
 use http_api::{explained, parse_repairing};
 use listener_http::BodyReader;
 use memory::Reservation;
@@ -25,23 +27,32 @@ pub(crate) struct Json<T>(pub(crate) T, pub(crate) Reservation);
 impl<T: DeserializeOwned> FromRequest<()> for Json<T> {
     type Rejection = HttpError;
 
-    async fn from_request(request: Request, (): &()) -> Result<Self, HttpError> {
-        let door = &Door::of(request.extensions())?;
-        let (parts, body) = request.into_parts();
-        let coding = coding(&parts.headers)?;
-        if !media_type(&parts.headers).is_none_or(|media| counts_as_json(&media)) {
-            let message = "this route reads JSON: send 'content-type: application/json'";
-            return Err(HttpError::new(ErrorCode::UnsupportedMediaType, message));
-        }
-        drop(parts);
-        let limit = door.limits().body_bytes_max;
-        let (bytes, mut memory) = BodyReader::whole(body, coding, door.budget(), limit).await?;
-        // Parsing copies the strings, so reserve twice the size.
-        door.budget().grow(&mut memory, 2 * bytes.len()).await?;
-        let value = parse_json(&bytes)?;
-        memory.shrink_to(bytes.len());
-        Ok(Self(value, memory))
+    // An `async fn` would keep a second copy of the request in its future.
+    fn from_request(request: Request, (): &()) -> impl Future<Output = Result<Self, HttpError>> {
+        receive(request).map(|received| {
+            let (bytes, mut memory) = received?;
+            let value = parse_json(&bytes)?;
+            memory.shrink_to(bytes.len());
+            Ok(Self(value, memory))
+        })
     }
+}
+
+/// Reads a JSON body, and reserves the memory for parsing it.
+async fn receive(request: Request) -> Result<(Bytes, Reservation), HttpError> {
+    let door = &Door::of(request.extensions())?;
+    let (parts, body) = request.into_parts();
+    let coding = coding(&parts.headers)?;
+    if !media_type(&parts.headers).is_none_or(|media| counts_as_json(&media)) {
+        let message = "this route reads JSON: send 'content-type: application/json'";
+        return Err(HttpError::new(ErrorCode::UnsupportedMediaType, message));
+    }
+    drop(parts);
+    let limit = door.limits().body_bytes_max;
+    let (bytes, mut memory) = BodyReader::whole(body, coding, door.budget(), limit).await?;
+    // Parsing copies the strings, so reserve twice the size.
+    door.budget().grow(&mut memory, 2 * bytes.len()).await?;
+    Ok((bytes, memory))
 }
 
 fn counts_as_json(media: &str) -> bool {
@@ -50,6 +61,11 @@ fn counts_as_json(media: &str) -> bool {
 }
 
 pub(crate) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, HttpError> {
+    parse_repairing(checked(bytes)?).map_err(|(text, error)| json_refusal(&text, &error))
+}
+
+/// Applies the checks that do not depend on the type, and returns the text without a byte order mark.
+fn checked(bytes: &[u8]) -> Result<&[u8], HttpError> {
     let bytes = json_text(bytes)?;
     if is_too_deep(bytes) {
         let message = format!(
@@ -58,7 +74,7 @@ pub(crate) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, HttpErr
         return Err(HttpError::new(ErrorCode::JsonTooDeep, message));
     }
     refuse_list(bytes)?;
-    parse_repairing(bytes).map_err(|(text, error)| json_refusal(&text, &error))
+    Ok(bytes)
 }
 
 /// Rejects a JSON array where an object is expected. serde would otherwise fill the fields by position.

@@ -1,6 +1,6 @@
 //! Extractors for path and query parameters.
 
-use axum::extract::rejection::PathRejection;
+use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{FromRequestParts, Path};
 use axum::http::Uri;
 use axum::http::request::Parts;
@@ -24,12 +24,13 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
 
 pub(crate) fn read_query<T: DeserializeOwned>(uri: &Uri) -> Result<T, HttpError> {
     let parsed = axum::extract::Query::<T>::try_from_uri(uri);
-    parsed.map(|query| query.0).map_err(|rejection| {
-        let text = rejection.body_text();
-        let why = text.split_once(": ").map_or(text.as_str(), |(_, why)| why);
-        let why = plain_words(why.to_owned());
-        HttpError::invalid_query(format!("query: {why}"))
-    })
+    parsed.map(|query| query.0).map_err(query_refusal)
+}
+
+fn query_refusal(rejection: QueryRejection) -> HttpError {
+    let text = rejection.body_text();
+    let why = text.split_once(": ").map_or(text.as_str(), |(_, why)| why);
+    HttpError::invalid_query(format!("query: {}", plain_words(why.to_owned())))
 }
 
 #[derive(Debug)]

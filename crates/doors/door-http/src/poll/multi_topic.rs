@@ -1,5 +1,7 @@
 //! `/poll` with several topics or a pattern.
 
+use std::collections::BTreeMap;
+
 use broker::{MultiGroupPoll, MultiPoll, MultiPolled, MultiStart, TopicRecords, TopicSet};
 use door::{session_timeout, wait_time};
 use http_api::{GapAnswer, PollAnswer, RecordAnswer, record_answer};
@@ -122,18 +124,21 @@ fn group_poll(
 }
 
 fn respond(door: &Door, polled: MultiPolled, has_ids: bool) -> Reply {
-    let ids = polled.ids.iter();
-    let ids = ids.map(|(name, id)| (name.to_string(), id.to_string()));
     let given = polled.assignment.as_ref();
     let mut answer = PollAnswer {
         records: Vec::new(),
         gaps: polled.topics.iter().flat_map(gaps).collect(),
         unavailable: unavailable_in(&polled.unavailable),
         cursor: polled.cursor.encode(),
-        topic_ids: has_ids.then(|| ids.collect()),
+        topic_ids: has_ids.then(BTreeMap::new),
         generation: given.map(|given| given.generation),
         assignment: given.map(assignment),
     };
+    if let Some(ids) = &mut answer.topic_ids {
+        for (name, id) in &polled.ids {
+            ids.insert(name.to_string(), id.to_string());
+        }
+    }
     // Each record repeats its topic's name.
     let sizes = polled.topics.iter().flat_map(|topic| {
         let records = topic.records.iter();
