@@ -14,7 +14,8 @@ fn a_reader_waits_for_its_topic_with_a_notice_and_gets_all_messages() {
         ("by-time", "--order hlc"),
         ("group", "--group g --from latest"),
     ] {
-        let mut sub = node.hark(&format!("sub {topic} -n 2 --timeout 60s {args}"));
+        // No longer than one poll, so that a reader fails if the new topic does not wake it.
+        let mut sub = node.hark(&format!("sub {topic} -n 2 --timeout 20s {args}"));
         // With a pipe, a group member would depend on what `/proc` shows of this process.
         let output = data.path().join(topic);
         sub.stdout(File::create(&output).unwrap());

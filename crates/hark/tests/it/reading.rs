@@ -26,11 +26,8 @@ fn end(child: Child) -> (Option<i32>, String) {
 }
 
 fn count_to_end(node: &Node, more: &str) -> usize {
-    // A file, because a member cannot observe this process behind a pipe, and would wait a session for each predecessor.
-    let output = tempfile::NamedTempFile::new().unwrap();
-    let mut sub = node.hark(&format!("sub t --until end --from earliest -t 60 {more}"));
-    run(sub.stdout(output.reopen().unwrap())).exits(0);
-    read_to_string(output).unwrap().lines().count()
+    let read = format!("sub t --until end --from earliest -t 60 {more}");
+    node.ok(&read).lines().count()
 }
 
 /// Returns a group's member count and its committed offset in partition 0.
@@ -169,6 +166,9 @@ fn until_end_includes_the_predecessors_of_a_topic() {
     let (_data, node) = node();
     node.ok("topic create t --partitions 3");
     let read = |more: &str| count_to_end(&node, more);
+    // The session outlasts `--timeout`, so a member must not wait for it in a predecessor. It needs `/proc` for that.
+    let session = if cfg!(target_os = "linux") { 120 } else { 5 };
+    let as_member = |group: usize| read(&format!("--group {group} --session-timeout {session}s"));
     for (change, count) in [
         ("topic config t --partitions 5", 10),
         ("topic mode t gossip", 20),
@@ -177,11 +177,11 @@ fn until_end_includes_the_predecessors_of_a_topic() {
         node.ok(change);
         assert_eq!(read(""), count, "{change:?}");
         assert_eq!(read("--order hlc"), count, "{change:?}");
-        assert_eq!(read(&format!("--group {count}")), count, "{change:?}");
+        assert_eq!(as_member(count), count, "{change:?}");
     }
     numbers(&node, "t", 3, 1);
     assert_eq!(read(""), 23);
-    assert_eq!(read("--group 10"), 13);
+    assert_eq!(as_member(10), 13);
 }
 
 #[test]
