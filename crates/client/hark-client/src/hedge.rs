@@ -116,7 +116,8 @@ mod tests {
         let request = Request::post(&["x"]);
         let begun = std::time::Instant::now();
         assert_eq!(client.call_hedged::<u8>(&request).await, Ok(7));
-        assert!(begun.elapsed() >= HEDGE_DELAY);
+        let took = begun.elapsed();
+        assert!(took >= HEDGE_DELAY && took < 5 * HEDGE_DELAY, "{took:?}");
         // The client keeps using the server that responded.
         assert_eq!(client.ask::<u8>(&request).await, Ok(7));
     }
