@@ -245,13 +245,16 @@ fn an_idle_log_notices_when_a_full_disk_has_space_again() {
     // Leave no space for the checkpoint that retention triggers.
     disk.set_capacity(Some(disk.used()));
     store.retain(&BTreeMap::new()).unwrap();
-    eventually("the disk is full", TIMEOUT, || {
-        store.health() == Health::Full
-    });
+    // Sooner than the periodic checkpoint, which would hide a missing wake-up.
+    let soon_becomes = |what: &str, health: Health| {
+        let begun = test_support::running_time();
+        eventually(what, TIMEOUT, || store.health() == health);
+        let took = test_support::running_time() - begun;
+        assert!(took < Duration::from_secs(5), "{what}: {took:?}");
+    };
+    soon_becomes("the disk is full", Health::Full);
     disk.set_capacity(None);
-    eventually("the disk has space again", TIMEOUT, || {
-        store.health() == Health::Ok
-    });
+    soon_becomes("the disk has space again", Health::Ok);
 }
 
 #[test]
