@@ -113,6 +113,7 @@ fn print_banner(
         args.file.display(),
         start_command(&args.listen, address)
     );
-    let answer = json!({"address": address.to_string(), "file": args.file, "brokers": brokers});
+    let file = args.file.to_string_lossy();
+    let answer = json!({"address": address.to_string(), "file": file, "brokers": brokers});
     Out::new(format)?.show_text(&answer, || text)
 }

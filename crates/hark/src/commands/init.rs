@@ -87,10 +87,10 @@ pub(crate) fn run(args: InitArgs, settings: &Settings) -> Outcome {
         output::note(&format!("warning: {}: {open}", args.dir.display()));
     }
     let answer = json!({
-        "dir": args.dir,
+        "dir": args.dir.to_string_lossy(),
         "authority_is_new": made.authority_is_new,
-        "for_clients": sides.iter().map(|(_, path)| path).collect::<Vec<_>>(),
-        "nodes": made.nodes.iter().map(|(_, path)| path).collect::<Vec<_>>(),
+        "for_clients": Vec::from_iter(sides.iter().map(|(_, path)| path.to_string_lossy())),
+        "nodes": Vec::from_iter(made.nodes.iter().map(|(_, path)| path.to_string_lossy())),
     });
     Out::new(settings.format)?.show_text(&answer, || match holders.is_empty() && sides.is_empty() {
         true => format!("{} has all these certificates.", args.dir.display()),
@@ -110,7 +110,8 @@ fn renew(args: &InitArgs, settings: &Settings) -> Outcome {
         "Renewed {}.\nCopy it over the --tls-cert of each node. The key is unchanged, and no restart is needed.",
         certificate.display()
     );
-    let answer = json!({ "dir": args.dir, "renewed": certificate });
+    let (dir, renewed) = (args.dir.to_string_lossy(), certificate.to_string_lossy());
+    let answer = json!({ "dir": dir, "renewed": renewed });
     Out::new(settings.format)?.show_text(&answer, || text)
 }
 

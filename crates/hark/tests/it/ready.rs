@@ -94,3 +94,20 @@ fn init_if_missing_keeps_existing_certificates() {
     init("2");
     assert!(key(0) == first && key(1) != first);
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn init_accepts_a_directory_whose_name_is_not_utf8() {
+    use std::os::unix::ffi::OsStrExt as _;
+
+    let parent = test_support::memory_dir().unwrap();
+    let latin1 = parent.path().join(std::ffi::OsStr::from_bytes(b"caf\xe9"));
+    for options in [
+        "--nodes 1",
+        "--nodes 2 --if-missing --output json",
+        "--renew",
+    ] {
+        let mut init = hark(&format!("init --hosts h {options} --dir"));
+        run(init.arg(&latin1)).exits(0).prints("caf\u{fffd}");
+    }
+}
