@@ -98,6 +98,7 @@ impl GroupCommit {
             reason: None,
         }
     }
+
     pub fn key(&self) -> PositionKey {
         (self.topic.clone(), self.partition, self.end)
     }

@@ -225,9 +225,11 @@ impl Gossip {
         let is_new = !machine.knows(topic.id);
         let (replicas, topic) = (topic.replicas(), topic.id);
         machine.handle(now, Input::Members { topic, members });
-        for replica in replicas.take_while(|_| is_new) {
-            let (log, end, arrival) = (replica.id, replica.synced_end(), RecordSource::Found);
-            machine.handle(now, Input::Stored { log, end, arrival });
+        if is_new {
+            for replica in replicas {
+                let (log, end, arrival) = (replica.id, replica.synced_end(), RecordSource::Found);
+                machine.handle(now, Input::Stored { log, end, arrival });
+            }
         }
     }
 

@@ -26,15 +26,12 @@ impl Groups {
     pub(super) fn other_coordinators(&self) -> (Vec<NodeId>, Option<SilentCoordinator>) {
         let catalog = self.node.cluster.catalog();
         let states = GROUPS.states(&catalog);
-        let leaders = states.iter().map(|state| state.leader);
-        let leaderless = leaders
-            .clone()
-            .any(|it| it.is_none())
-            .then(|| SilentCoordinator {
-                node: None,
-                reason: no_leader().into_text(),
-            });
-        let others = set_of(leaders.flatten()).into_iter();
+        let is_leaderless = states.iter().any(|state| state.leader.is_none());
+        let leaderless = is_leaderless.then(|| SilentCoordinator {
+            node: None,
+            reason: no_leader().into_text(),
+        });
+        let others = set_of(states.iter().filter_map(|state| state.leader)).into_iter();
         let others = others.filter(|node| *node != self.node.cluster.me());
         (others.collect(), leaderless)
     }

@@ -92,13 +92,11 @@ impl Watchdog {
                 None => {}
             }
             // Only stores in tests have no disk.
-            if mine.disk.is_some()
-                && stopped
-                    .unless_changed(self.report_health(mine))
-                    .await
-                    .is_none()
-            {
-                return;
+            if mine.disk.is_some() {
+                let reported = stopped.unless_changed(self.report_health(mine)).await;
+                if reported.is_none() {
+                    return;
+                }
             }
         }
     }

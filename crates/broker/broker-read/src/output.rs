@@ -62,6 +62,7 @@ pub trait Output: Sized + Send + 'static {
     fn resume(&mut self, _span: &mut Span<'_>, _partition: &Replica) -> bool {
         false
     }
+
     /// Reports that the records before `to` are missing.
     fn gap(&mut self, span: &mut Span<'_>, to: Offset, reason: GapReason);
     /// Reports that a partition cannot be read. Returns the error if it fails the whole read.
@@ -75,6 +76,7 @@ pub trait Output: Sized + Send + 'static {
     fn held(&self) -> Option<Duration> {
         None
     }
+
     fn is_empty(&self) -> bool;
     fn is_enough(&self) -> bool;
 }

@@ -36,35 +36,35 @@ impl Topics {
         Ok(self.topic_found_or_created(name, permit).await?.0)
     }
 
-    pub fn topic_found_or_created<'a>(
+    pub async fn topic_found_or_created(
+        &self,
+        name: &TopicName,
+        permit: Permit<'_>,
+    ) -> Result<(Arc<Topic>, bool), TopicError> {
+        match self.by_name(name) {
+            Some(topic) => Ok((topic, false)),
+            None if name.is_internal() => Err(TopicError::Reserved),
+            None => self.find_or_create(name, permit).await,
+        }
+    }
+
+    /// Finds or creates a topic. If publishers race, on any nodes, one creates the topic and all use it.
+    fn find_or_create<'a>(
         &'a self,
         name: &'a TopicName,
         permit: Permit<'a>,
     ) -> BoxFuture<'a, Result<(Arc<Topic>, bool), TopicError>> {
         Box::pin(async move {
-            match self.by_name(name) {
-                Some(topic) => Ok((topic, false)),
-                None if name.is_internal() => Err(TopicError::Reserved),
-                None => Box::pin(self.find_or_create(name, permit)).await,
+            if self.would_create_gossip(name) {
+                return self.find_or_create_gossip(name, permit).await;
             }
+            self.node.registration.check()?;
+            if !self.would_create(name) {
+                return Ok((self.find_topic(name).await?, false));
+            }
+            self.find_or_agree_on(self.new_topic_id(), name, Mode::Leader, permit)
+                .await
         })
-    }
-
-    /// Finds or creates a topic. If publishers race, on any nodes, one creates the topic and all use it.
-    async fn find_or_create(
-        &self,
-        name: &TopicName,
-        permit: Permit<'_>,
-    ) -> Result<(Arc<Topic>, bool), TopicError> {
-        if self.would_create_gossip(name) {
-            return self.find_or_create_gossip(name, permit).await;
-        }
-        self.node.registration.check()?;
-        if !self.would_create(name) {
-            return Ok((self.find_topic(name).await?, false));
-        }
-        self.find_or_agree_on(self.new_topic_id(), name, Mode::Leader, permit)
-            .await
     }
 
     pub async fn create_topic(

@@ -103,7 +103,7 @@ impl Topics {
     pub async fn catch_up_with(&self, revision: u64) -> Result<(), TopicError> {
         let reached = timeout(APPLY_WAIT, self.applied.reached(revision));
         if reached.await.is_err() {
-            Box::pin(self.refresh()).await?;
+            self.refresh().await?;
         }
         Ok(())
     }

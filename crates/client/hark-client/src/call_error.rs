@@ -172,6 +172,7 @@ impl CallError {
     }
 
     /// Creates the error that a server returns for a partition without a leader.
+    #[doc(hidden)]
     pub fn leader_unavailable(message: String) -> Self {
         Self::Refused {
             status: StatusCode::SERVICE_UNAVAILABLE,

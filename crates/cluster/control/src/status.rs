@@ -77,8 +77,7 @@ impl Status {
     }
 
     fn with_engine(mut self, running: &RaftNode, lease: Duration) -> Self {
-        let metrics = running.raft.metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = running.raft.metrics().borrow_watched().clone();
         let membership = metrics.membership_config.membership();
         let heard = quorum_heard(running.me, &metrics);
         let unheard = metrics.state.is_leader() && heard.is_none_or(|heard| heard > lease);

@@ -103,6 +103,7 @@ impl GossipTopic {
         let logs = self.replicas();
         logs.map(|log| (log.id.index, log.synced_end())).collect()
     }
+
     pub(super) const fn new(topic: Arc<Topic>, gossip: Arc<GossipState>) -> Self {
         Self { topic, gossip }
     }

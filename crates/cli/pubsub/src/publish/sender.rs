@@ -90,7 +90,6 @@ pub(super) async fn run(
     };
     let unit = if args.csv { "row" } else { "line" };
     let text = || summary.text(unit, elapsed, &uncertain_lines, &missing_lines);
-
     context.out.show_text(&summary, text)?;
     end
 }

@@ -84,8 +84,9 @@ fn nodes_are_installed_restarted_under_load_upgraded_and_cleaned() {
     let verify = shell.begin_verify();
     for command in ["restart --rolling", "upgrade new"] {
         let before = pids();
-        let printed = shell.ok(&format!("hark fleet {command} | cut -c1-8"));
-        assert_eq!(printed, "a  ready\nb  ready\nc  ready");
+        let printed = shell.ok(&format!("hark fleet {command}"));
+        let states = Vec::from_iter(printed.lines().map(|line| &line[..8]));
+        assert_eq!(states, ["a  ready", "b  ready", "c  ready"]);
         assert!(
             pids()
                 .iter()

@@ -173,7 +173,8 @@ impl RowSplitter {
 
     /// Checks that the field consumed its value, a second quote for each quote in it, and the two around it.
     fn close_quote(&mut self, is_at_end: bool) -> Outcome {
-        let (_, value) = self.row.text.split_at(self.row.field_start());
+        let start = self.row.field_start();
+        let value = self.row.text.get(start..).unwrap_or_default();
         let escaped = value.len() + value.iter().filter(|byte| **byte == b'"').count();
         if self.field.ends_with_quote && self.field.bytes == escaped + 2 {
             let end = self.row.text.len() - self.field.trailing_spaces;

@@ -95,8 +95,8 @@ impl QueuePrinter {
         self.source.cancel_take().await;
         let reader = &mut self.source.reader;
         let is_queued = std::mem::take(reader.context.out.kept()).is_empty();
-        let taken = timeout(FLUSH_TIMEOUT, reader.stdout.taken());
-        if self.printed == 0 || !is_queued || taken.await != Ok(Ok(())) {
+        let has_printed = self.printed > 0 && is_queued;
+        if !has_printed || timeout(FLUSH_TIMEOUT, reader.stdout.taken()).await != Ok(Ok(())) {
             return;
         }
         if timeout(ANSWER_TIMEOUT, self.acknowledge()).await != Ok(Ok(())) {
