@@ -164,7 +164,8 @@ impl<'a> User<'a> {
 
     fn is_refused(&mut self) {
         eventually("small records are refused", TIMEOUT, || {
-            self.append(KEPT, 1_000) == Err(AppendError::Full)
+            // These appends use up what space is left, which may be megabytes, so each poll makes many.
+            (0..100).any(|_| self.append(KEPT, 1_000) == Err(AppendError::Full))
         });
         assert_eq!(self.store().health(), Health::Full);
         self.check();
