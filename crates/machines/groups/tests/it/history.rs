@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use proptest::strategy::ValueTree;
+use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
 
 use self::world::World;
 
@@ -92,8 +94,16 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
+fn config() -> ProptestConfig {
+    ProptestConfig {
+        // Unoptimised, the default generator takes longer than the histories.
+        rng_algorithm: RngAlgorithm::XorShift,
+        ..ProptestConfig::with_cases(1000)
+    }
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1000, ..ProptestConfig::default() })]
+    #![proptest_config(config())]
 
     #[test]
     fn the_invariants_hold_in_every_history(ops in vec(op(), 1..120)) {
@@ -117,10 +127,8 @@ proptest! {
 /// Checks that the random histories reach each outcome of interest, so that the property tests are meaningful.
 #[test]
 fn random_histories_are_not_trivial() {
-    use proptest::strategy::ValueTree;
-    use proptest::test_runner::TestRunner;
-
-    let mut runner = TestRunner::deterministic();
+    let rng = TestRng::deterministic_rng(RngAlgorithm::XorShift);
+    let mut runner = TestRunner::new_with_rng(config(), rng);
     let mut seen = BTreeMap::new();
     for _ in 0..150 {
         let ops = vec(op(), 150).new_tree(&mut runner).unwrap().current();
