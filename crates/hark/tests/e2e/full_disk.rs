@@ -64,8 +64,11 @@ async fn alone(root: &Path, file_system: FileSystem, store: &str) {
     while send().await.is_ok_and(|it| it.status().is_success()) {}
     fill_disk(&root.join("other"));
     until("small records are refused", async || {
-        let refused = publish(&node, "large", "x").await;
-        refused.is_err_and(|error| error.to_string().contains("disk_full"))
+        loop {
+            if let Err(error) = publish(&node, "large", "x").await {
+                return error.to_string().contains("disk_full");
+            }
+        }
     })
     .await;
     node.kill();
