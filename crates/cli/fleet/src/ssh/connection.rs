@@ -139,6 +139,10 @@ fn attempt(
             LOGIN_TIMEOUT.as_secs()
         )),
         (false, true) => StepEnd::Exited(code),
+        // At its log level, `ssh` says nothing about a connection that is closed after the exchange of versions.
+        (false, false) if code == SSH_FAILED && login_errors.trim_ascii().is_empty() => {
+            StepEnd::Unreachable("Connection closed by the server during the login".to_owned())
+        }
         (false, false) => StepEnd::Unreachable(String::from_utf8_lossy(&login_errors).into_owned()),
     })
 }

@@ -75,6 +75,18 @@ fn each_machine_runs_a_command_once_despite_the_limits_of_sshd() {
 }
 
 #[test]
+fn a_login_that_the_server_drops_silently_is_retried() {
+    let Some(mut network) = Network::with(&[]) else {
+        return;
+    };
+    let drop_first = r#"-o 'ForceCommand=mkdir ~/first 2>/dev/null && kill -KILL $$; eval "$SSH_ORIGINAL_COMMAND"'"#;
+    network.serve("a", TRUSTING, drop_first);
+    network.shell.write("fleet.toml", "[hosts.a]");
+    let script = "hark fleet run 'echo $HARK_HOST >>~/visits' >&2; ls -d first; cat visits";
+    assert_eq!(network.shell.ok(script), "first\na");
+}
+
+#[test]
 fn an_unknown_jump_host_fails_instead_of_prompting() {
     let Some(mut network) = Network::with(&["script"]) else {
         return;
