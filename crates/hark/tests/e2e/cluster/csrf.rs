@@ -19,9 +19,11 @@ const GROUP: &str = "work";
 /// The time to read a response body. Streams never end on their own.
 const ANSWER_WAIT: Duration = Duration::from_millis(20);
 /// Response fields that change without any request, and are excluded from the comparison. Sorted.
-const VOLATILE_FIELDS: [&str; 11] = [
+const VOLATILE_FIELDS: [&str; 12] = [
     "bytes",
     "client",
+    // Unknown for a moment after a stall. An election still shows in `term`.
+    "controller",
     "diagnosis",
     "disk",
     "followers",
