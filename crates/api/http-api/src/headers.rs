@@ -10,7 +10,7 @@ use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The accepted forms of a header value, for use in error messages.
-const VALUE: &str = "a header's value is a string, null, {\"base64\": …} or a list of those";
+const VALUE: &str = "a header's value: a string, null, {\"base64\": …} or a list of those";
 
 /// A record's headers, serialized as a JSON object from name to value.
 ///

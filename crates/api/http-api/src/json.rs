@@ -13,7 +13,7 @@ const WHOLE_MAX: f64 = 9_007_199_254_740_992.0;
 /// input again, and no request has this many numeric fields.
 const REPAIRS_MAX: usize = 16;
 
-const REPLACEMENTS: [(&str, &str); 15] = [
+const REPLACEMENTS: [(&str, &str); 16] = [
     (
         "invalid digit found in string",
         "write a whole number, 0 or more",
@@ -43,6 +43,7 @@ const REPLACEMENTS: [(&str, &str); 15] = [
         "expected a whole number from 0 to 4294967295",
     ),
     ("expected u64", "expected a whole number, 0 or more"),
+    ("expected usize", "expected a whole number, 0 or more"),
     ("expected i64", "expected a whole number"),
 ];
 

@@ -84,7 +84,7 @@ fn invalid_lines_are_rejected() {
         ),
         (
             r#"{"message":"a","headers":{"x":5}}"#,
-            "a header's value is a string",
+            "a header's value: a string",
         ),
     ];
     for (text, expected) in cases {

@@ -198,8 +198,8 @@ pub struct ServeOptions {
     #[arg(help_heading = CLUSTER, long, env = "HARK_RACK", value_name = "NAME")]
     #[serde(deserialize_with = "name")]
     pub rack: Option<String>,
-    /// Time for which a node may be silent without counting as failed, up to 1m; raise it for busy
-    /// machines or slow links [default: 300ms].
+    /// Time for which a node may be silent without counting as failed, from 300ms to 1m; raise it
+    /// for busy machines or slow links [default: 300ms].
     #[arg(help_heading = CLUSTER, long, env = "HARK_FAILURE_TIMEOUT", value_name = "DURATION")]
     pub failure_timeout: Option<Span>,
     /// Directory with the certificate and the key of the cluster (see `hark init`).
