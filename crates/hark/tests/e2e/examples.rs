@@ -74,7 +74,7 @@ impl Example {
     async fn check(&self, python: &Path) {
         let (dir, mut node) = single(&[]).await;
         let topic = self.name(["news", "jobs"]);
-        let group = format!("/admin/groups/{}", self.name(["mail", "workers"]));
+        let group = format!("/admin/groups/{}", self.name(["indexer", "workers"]));
         let new = json!({"name": topic, "partitions": 2});
         node.post("/admin/topics", Some(new)).await.unwrap();
         let publish = async |node: &Node, round: usize| {
