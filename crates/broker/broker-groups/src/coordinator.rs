@@ -156,7 +156,7 @@ impl Coordinator {
         self.slots.forget_silent(self.node.now());
         let catalog = self.node.catalog();
         self.ledgers
-            .prune(self.node.now(), |topic| catalog.is_deleted(topic));
+            .prune(self.log.clock.now(), |topic| catalog.is_deleted(topic));
         self.duplicate_names.forget();
     }
 
@@ -221,7 +221,7 @@ impl Coordinator {
 
     pub(super) fn step(&self, machine: &mut Machine, input: Input) {
         let before = machine.coordinator.deadline();
-        machine.coordinator.handle(self.node.now(), input);
+        machine.coordinator.handle(self.log.clock.now(), input);
         while let Some(output) = machine.coordinator.poll() {
             match output {
                 Output::Reply { token, result } => {

@@ -15,6 +15,7 @@ use groups::Options;
 use model::{PartitionIndex, TopicId, TopicName};
 
 use super::Groups;
+use super::clock::CoordinatorClock;
 use super::coordinator::Coordinator;
 use super::fallback::FALLBACK_PARTITION;
 use super::log::{Loaders, Log};
@@ -29,7 +30,7 @@ impl Service<Coordinator> for Groups {
             let (replayed, index) = (replayed.await?, log.index());
             // Hold the lock so that no topic is created or deleted before the coordinator can be notified of it.
             let inventory = self.topics.applied.inventory.lock().await;
-            let log = Log::new(Some(log), replayed.bytes);
+            let log = Log::new(Some(log), replayed.bytes, self.new_clock());
             let coordinator = self.restored(replayed.state, &inventory, log);
             self.coordinators.insert(index, &coordinator);
             let driver: Driver = Box::pin(Arc::clone(&coordinator).drive().map(Ok));
@@ -40,7 +41,11 @@ impl Service<Coordinator> for Groups {
 
 impl Groups {
     pub async fn run_coordinators(self: Arc<Self>, stopped: RevisionWatcher) {
-        self.coordinators.run(self.clone(), stopped).await;
+        tokio::select! {
+            biased;
+            () = self.pauses.run() => {}
+            () = self.coordinators.run(self.clone(), stopped) => {}
+        }
     }
 
     pub fn stop_coordinators(&self) {
@@ -111,6 +116,10 @@ impl Groups {
         })
     }
 
+    pub(super) fn new_clock(&self) -> CoordinatorClock {
+        CoordinatorClock::new(Arc::clone(&self.node.clock), Arc::clone(&self.pauses))
+    }
+
     pub(super) fn restored(
         &self,
         loaders: Loaders,
@@ -129,7 +138,7 @@ impl Groups {
             records.supersede(topic, succession.next);
         }
         // The local catalog may be stale, so drop commits only for topics that it lists as deleted.
-        let (now, topics) = (self.node.now(), self.known_topics(inventory));
+        let (now, topics) = (log.clock.now(), self.known_topics(inventory));
         let is_deleted = |topic| catalog.is_deleted(topic);
         let coordinator = records.start_keeping(now, options, seed, topics, is_deleted);
         let log = Arc::new(log);

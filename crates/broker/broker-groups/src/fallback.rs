@@ -112,7 +112,8 @@ impl Groups {
         if let Some(known) = self.coordinators.get(FALLBACK_PARTITION) {
             return Ok(known);
         }
-        let groups = self.restored(Loaders::default(), &inventory, Log::new(None, 0));
+        let log = Log::new(None, 0, self.new_clock());
+        let groups = self.restored(Loaders::default(), &inventory, log);
         self.coordinators.insert(FALLBACK_PARTITION, &groups);
         tracing::info!(
             "group coordinators are unreachable; this node is the fallback coordinator for gossip topics"

@@ -67,7 +67,7 @@ impl Coordinator {
     ) -> T {
         let ledger = self.ledgers.of(&slot.group);
         let mut deliveries = ledger.deliveries.lock();
-        let result = change(&mut deliveries, self.node.now());
+        let result = change(&mut deliveries, self.log.clock.now());
         if deliveries.take_released() {
             slot.changed.notify_waiters();
         }
@@ -76,7 +76,10 @@ impl Coordinator {
 
     pub(super) fn stalls(&self, group: &GroupName, age_min: Duration) -> Vec<PartitionStall> {
         let ledger = self.ledgers.of(group);
-        ledger.deliveries.lock().stalls(self.node.now(), age_min)
+        ledger
+            .deliveries
+            .lock()
+            .stalls(self.log.clock.now(), age_min)
     }
 
     pub(super) fn claim(
@@ -108,7 +111,7 @@ impl Coordinator {
         };
         let ledger = self.ledgers.of(group);
         let mut deliveries = ledger.deliveries.lock();
-        deliveries.hand_over(self.node.now(), partitions, to, &view)
+        deliveries.hand_over(self.log.clock.now(), partitions, to, &view)
     }
 
     /// Records a poll response. If `will_commit`, its records count as held by the member until it commits them.

@@ -8,6 +8,7 @@ mod admin;
 mod backlog;
 mod blocked;
 mod classic;
+mod clock;
 mod commit;
 mod compat;
 mod coordinator;
@@ -56,6 +57,7 @@ use model::limits::GROUPS_PARTITIONS;
 
 pub(crate) use self::activity::ConsumerActivity;
 pub use self::classic::unexpected_answer;
+use self::clock::PauseMeter;
 pub use self::compat::{legacy_log, migrate_legacy_groups};
 use self::coordinator::Coordinator;
 use self::fallback::FALLBACK_PARTITION;
@@ -82,6 +84,7 @@ pub struct Groups {
     gossip: Arc<Gossip>,
     read: Arc<ReadService>,
     coordinators: Arc<Host<Coordinator>>,
+    pauses: Arc<PauseMeter>,
     progress: Arc<Progress>,
     exchange: Arc<ProgressExchange>,
     queues: Arc<QueueService>,
@@ -118,6 +121,7 @@ impl Groups {
                 exchange: exchange.clone(),
                 bytes: 0.into(),
             }),
+            pauses: Arc::default(),
             exchange,
             progress,
             visits: ConsumerActivity::default(),

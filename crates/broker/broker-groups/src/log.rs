@@ -14,6 +14,7 @@ use model::{Instant, Offset, Record, Timestamp};
 use tokio::sync::Notify;
 use wire::{Batch, BatchBuilder, BatchError};
 
+use super::clock::CoordinatorClock;
 use super::growth::LogGrowth;
 use super::queues::{QueueLoaders, is_queue_record};
 
@@ -37,6 +38,7 @@ impl Loaders {
 pub(super) struct Log {
     /// `None` for the fallback coordinator, which persists nothing.
     stored: Option<StateLog>,
+    pub(super) clock: CoordinatorClock,
     pub(super) growth: LogGrowth,
     /// Wakes the coordinator's task when the writes of queues have made a rewrite due.
     pub(super) rewrite_due: Notify,
@@ -47,9 +49,10 @@ pub(super) struct Log {
 pub(crate) type PendingBatch = Result<PendingAppend, PublishError>;
 
 impl Log {
-    pub(super) fn new(stored: Option<StateLog>, bytes: u64) -> Self {
+    pub(super) fn new(stored: Option<StateLog>, bytes: u64, clock: CoordinatorClock) -> Self {
         Self {
             stored,
+            clock,
             growth: LogGrowth::new(bytes),
             rewrite_due: Notify::new(),
             is_failing: AtomicBool::new(false),
@@ -58,12 +61,22 @@ impl Log {
 
     /// Waits for a write, and returns whether it was committed. Logs only the first of consecutive failures.
     pub(super) async fn is_committed(&self, batches: Vec<PendingBatch>) -> bool {
-        let outcome = committed(batches).await;
+        let outcome = self.committed(batches).await;
         let was_failing = self.is_failing.swap(outcome.is_err(), Ordering::Relaxed);
         if let (Err(why), false) = (&outcome, was_failing) {
             tracing::warn!(why, "could not persist the state of a group or queue");
         }
         outcome.is_ok()
+    }
+
+    pub(super) async fn committed(&self, batches: Vec<PendingBatch>) -> Result<(), String> {
+        let _pending = self.clock.begin_write();
+        let mut result = Ok(());
+        for batch in batches {
+            let committed = async { batch?.committed().await.map(drop) }.await;
+            result = result.and(committed);
+        }
+        result.map_err(|error| error.to_string())
     }
 
     pub(super) const fn is_discarding(&self) -> bool {
@@ -132,15 +145,6 @@ pub(super) fn batches(
     }
     built.extend(builder.build());
     Ok(built)
-}
-
-pub(super) async fn committed(batches: Vec<PendingBatch>) -> Result<(), String> {
-    let mut result = Ok(());
-    for batch in batches {
-        let committed = async { batch?.committed().await.map(drop) }.await;
-        result = result.and(committed);
-    }
-    result.map_err(|error| error.to_string())
 }
 
 pub(super) fn encode(record: &StateRecord) -> Record {

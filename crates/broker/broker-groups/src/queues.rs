@@ -95,7 +95,7 @@ impl QueueTable {
             to_drive: Mutex::new(Some(to_drive)),
         };
         for (name, loader) in loaders.0 {
-            if let Some(queue) = loader.start(this.services.node.now(), this.new_id()) {
+            if let Some(queue) = loader.start(this.log.clock.now(), this.new_id()) {
                 this.add(name, queue);
             }
         }

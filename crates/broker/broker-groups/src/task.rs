@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::coordinator::{Coordinator, SubmittedWrite};
-use super::log::{PendingBatch, committed, encode};
+use super::log::{PendingBatch, encode};
 
 const IDLE_SLEEP: Duration = Duration::from_secs(3600);
 
@@ -51,7 +51,7 @@ impl Coordinator {
 
     fn until_deadline(&self) -> Duration {
         let deadline = self.machine.lock().coordinator.deadline();
-        deadline.map_or(IDLE_SLEEP, |deadline| deadline.since(self.node.now()))
+        deadline.map_or(IDLE_SLEEP, |deadline| self.log.clock.until(deadline))
     }
 
     async fn report(&self, write: SubmittedWrite) {
@@ -77,7 +77,7 @@ impl Coordinator {
         }
         let (first, pending) = self.write_all();
         let (groups, queues) =
-            tokio::join!(biased; committed(pending), self.queues.write_snapshots());
+            tokio::join!(biased; self.log.committed(pending), self.queues.write_snapshots());
         let rewritten = match groups.and_then(|()| queues.map_err(|error| error.to_string())) {
             Ok(()) => self.log.delete_before(first).await,
             Err(why) => Err(why),

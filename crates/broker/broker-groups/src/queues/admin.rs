@@ -150,7 +150,7 @@ impl QueueService {
             // An expired consumer group of this name may have left offsets, which are not this queue's marks.
             self.progress.forget(&group);
         }
-        let queue = Queue::new(self.node.now(), queues.new_id(), settings);
+        let queue = Queue::new(queues.log.clock.now(), queues.new_id(), settings);
         queues.add(group, queue).ok_or_else(stopping)
     }
 

@@ -150,7 +150,7 @@ impl QueueHost {
     }
 
     pub(super) fn handle(&self, state: &mut HostState, input: Input) {
-        state.queue.handle(self.services.node.now(), input);
+        state.queue.handle(self.log.clock.now(), input);
     }
 
     /// Returns the number of further messages that the queue may open, within its own limit and the node's budget.

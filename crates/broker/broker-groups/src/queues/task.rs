@@ -74,7 +74,7 @@ impl QueueHost {
             });
             let due = async {
                 match deadline {
-                    Some(deadline) => sleep(deadline.since(self.services.node.now())).await,
+                    Some(deadline) => sleep(self.log.clock.until(deadline)).await,
                     None => pending().await,
                 }
             };

@@ -31,7 +31,7 @@ const NACK: Verdict = Verdict::Nack {
 on_both_engines!(leases_attempts_and_acks_survive_a_restart);
 
 /// Returns a take from the queue "q" on the topic "t".
-fn request(max_records: usize, wait: Duration) -> Take {
+pub(crate) fn request(max_records: usize, wait: Duration) -> Take {
     Take {
         group: "q".to_owned(),
         consumer: "worker".to_owned(),
@@ -81,7 +81,7 @@ async fn take<const N: usize>(broker: &Broker, expected: [&str; N]) -> [LeasedRe
     jobs.try_into().unwrap()
 }
 
-async fn answer(broker: &Broker, job: &LeasedRecord, verdict: Verdict) -> LeaseResult {
+pub(crate) async fn answer(broker: &Broker, job: &LeasedRecord, verdict: Verdict) -> LeaseResult {
     let answered = async || broker.answer(answer_to(job, verdict.clone())).await;
     until(answered, Result::is_ok).await.unwrap()[0]
 }

@@ -1,0 +1,136 @@
+//! The clock of a coordinator's state machines, which stands still while the coordinator stalls.
+//!
+//! Workers and members cannot renew a lease or a session while the process is paused, or while their requests wait for
+//! a write that does not finish. If that time counted, a stall that is too short for a failover would repeat their work.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::{Clock, Instant};
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+// Both tolerances are below two thirds of the shortest lease, which is what a worker has left when it extends one.
+/// The time for which the clock runs on while writes are pending and none finishes.
+const WRITE_TOLERANCE: Duration = Duration::from_millis(500);
+/// The time for which the clock runs on after the process was last seen running.
+const PAUSE_TOLERANCE: Duration = Duration::from_millis(400);
+const TICK_INTERVAL: Duration = Duration::from_millis(250);
+/// The shortest sleep while a write is overdue, so that a timer that is almost due does not spin.
+const STALLED_SLEEP_MIN: Duration = Duration::from_millis(50);
+
+#[derive(Debug)]
+pub(super) struct CoordinatorClock {
+    clock: Arc<dyn Clock>,
+    pauses: Arc<PauseMeter>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The last reading of this clock.
+    now: Instant,
+    /// The node's time at the last reading, without pauses.
+    read_at: Instant,
+    pending_writes: usize,
+    /// The time for which writes have been pending without one finishing.
+    waited: Duration,
+}
+
+/// Counts a write as pending until it is dropped.
+pub(super) struct PendingWrite<'a>(&'a CoordinatorClock);
+
+/// Measures the time for which the process did not run, by the lateness of a periodic timer.
+#[derive(Debug, Default)]
+pub(super) struct PauseMeter(Mutex<Pauses>);
+
+#[derive(Debug, Default)]
+struct Pauses {
+    last_tick: Option<tokio::time::Instant>,
+    /// The length of all pauses before `last_tick`.
+    earlier: Duration,
+}
+
+impl CoordinatorClock {
+    pub(super) fn new(clock: Arc<dyn Clock>, pauses: Arc<PauseMeter>) -> Self {
+        Self {
+            clock,
+            pauses,
+            state: Mutex::default(),
+        }
+    }
+
+    pub(super) fn now(&self) -> Instant {
+        self.update(|state| state.now)
+    }
+
+    /// Returns the time to sleep before `deadline` can be due.
+    pub(super) fn until(&self, deadline: Instant) -> Duration {
+        self.update(|state| match state.waited >= WRITE_TOLERANCE {
+            true => deadline.since(state.now).max(STALLED_SLEEP_MIN),
+            false => deadline.since(state.now),
+        })
+    }
+
+    pub(super) fn begin_write(&self) -> PendingWrite<'_> {
+        self.update(|state| state.pending_writes += 1);
+        PendingWrite(self)
+    }
+
+    /// Advances the clock, then runs `change`.
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.lock();
+        let uptime = self.clock.now().since(Instant::ZERO);
+        state.advance(Instant::ZERO.after(uptime.saturating_sub(self.pauses.total())));
+        change(&mut state)
+    }
+}
+
+impl State {
+    fn advance(&mut self, to: Instant) {
+        let elapsed = to.since(self.read_at);
+        self.read_at = self.read_at.max(to);
+        let mut counted = elapsed;
+        if self.pending_writes > 0 {
+            counted = elapsed.min(WRITE_TOLERANCE.saturating_sub(self.waited));
+            self.waited += elapsed;
+        }
+        self.now = self.now.after(counted);
+    }
+}
+
+impl Drop for PendingWrite<'_> {
+    fn drop(&mut self) {
+        self.0.update(|state| {
+            state.pending_writes -= 1;
+            state.waited = Duration::ZERO;
+        });
+    }
+}
+
+impl PauseMeter {
+    /// Runs until the future is dropped.
+    pub(super) async fn run(&self) {
+        loop {
+            self.0.lock().tick();
+            sleep(TICK_INTERVAL).await;
+        }
+    }
+
+    fn total(&self) -> Duration {
+        self.0.lock().total()
+    }
+}
+
+impl Pauses {
+    fn tick(&mut self) {
+        self.earlier = self.total();
+        self.last_tick = Some(tokio::time::Instant::now());
+    }
+
+    /// Includes a pause that has just ended, because other timers may fire before the tick does.
+    fn total(&self) -> Duration {
+        let silence = self.last_tick.map(|it| it.elapsed()).unwrap_or_default();
+        self.earlier + silence.saturating_sub(PAUSE_TOLERANCE)
+    }
+}
