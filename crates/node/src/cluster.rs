@@ -34,6 +34,10 @@ const NO_MAJORITY_TIMEOUT: Duration = Duration::from_millis(800);
 /// Timeout for the TCP connection that tests whether a node's process has exited.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 const EXIT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The time for which progress of a slow transfer replaces a ping.
+const PROGRESS_PROVES_LIFE: Duration = Duration::from_secs(2);
+/// The time for which a link counts as slow after such progress. It covers repeated retransmissions on a lossy link.
+const SLOW_FOR: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(crate) struct NodeCluster {
@@ -110,6 +114,11 @@ impl Cluster for NodeCluster {
     }
 
     fn answers(&self, node: NodeId, limit: Duration) -> BoxFuture<'_, bool> {
+        // On a full link a ping is easily delayed or lost, but the transfer that fills it proves that the node runs.
+        let progress = self.links.peers().link_speed(node).since_slow_progress;
+        if progress.is_some_and(|it| it < PROGRESS_PROVES_LIFE) {
+            return Box::pin(async { true });
+        }
         Box::pin(self.links.routes().answers(&self.links, node, limit))
     }
 
@@ -134,6 +143,15 @@ impl Cluster for NodeCluster {
 
     fn is_relayed(&self, node: NodeId) -> bool {
         self.links.routes().relay_for(node).is_some()
+    }
+
+    fn link_speed(&self, node: NodeId) -> environment::LinkSpeed {
+        let speed = self.links.link_speed(node);
+        environment::LinkSpeed {
+            send_bytes: speed.send_bytes,
+            receive_bytes: speed.receive_bytes,
+            is_slow: speed.since_slow_progress.is_some_and(|it| it < SLOW_FOR),
+        }
     }
 
     fn overview(&self) -> ClusterOverview {

@@ -16,8 +16,8 @@ use model::{Entropy as _, NodeId};
 use parking_lot::Mutex;
 use peer::membership::{Gossip, Liveness, MemberSyncClient, Membership as _};
 use peer::{
-    Admission, CallError, DeliveryState, DirectLinks, Lane, PeerOptions, Peers, Rejection,
-    RejectionCode, Routes, Security, SentFlag, Service, Side, Target,
+    Admission, CallError, DeliveryState, DirectLinks, Lane, LinkSpeed, PeerOptions, Peers,
+    Rejection, RejectionCode, Routes, Security, SentFlag, Service, Side, Target,
 };
 use redact::escape::escaped;
 use system::OsEntropy;
@@ -108,6 +108,12 @@ impl Links {
             Some(relay) => Some(self.direct_round_trip(relay)? * 2),
             None => self.direct_round_trip(to),
         }
+    }
+
+    /// Returns the estimates for the link that carries the calls to a node. For a relayed node that is the first hop.
+    pub(crate) fn link_speed(&self, to: NodeId) -> LinkSpeed {
+        let next_hop = self.0.routes.relay_for(to).unwrap_or(to);
+        self.0.peers.link_speed(next_hop)
     }
 
     /// Returns a member's permanent rejection of this process. A removed or replaced node gets no catalog updates, so

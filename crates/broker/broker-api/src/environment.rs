@@ -7,5 +7,6 @@ pub use model::{Clock, Entropy, Uptime};
 pub use system::{OsEntropy, SystemClock};
 
 pub use self::cluster::{
-    CallError, Cluster, ClusterError, ClusterOverview, Liveness, NodeOverview, ProposeError, Role,
+    CallError, Cluster, ClusterError, ClusterOverview, LinkSpeed, Liveness, NodeOverview,
+    ProposeError, Role,
 };

@@ -20,6 +20,7 @@ mod sending;
 mod serving;
 pub(crate) mod signing;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -64,6 +65,8 @@ pub struct Gossip {
     directory: Arc<Directory>,
     machine: Mutex<Disseminator>,
     grown: Arc<GrownLogs>,
+    /// Makes the pulls from a node on a slow link take turns, so that together they queue only one transfer.
+    pull_turns: Mutex<BTreeMap<NodeId, Arc<tokio::sync::Mutex<()>>>>,
     membership_inputs: Mutex<Option<MembershipInputs>>,
     /// Until this time, in nanoseconds, this node accepts publishes although it is drained, because all other nodes run
     /// an older release that cannot accept them on its behalf.
@@ -96,6 +99,7 @@ impl Gossip {
         Arc::new(Self {
             machine: Mutex::new(Disseminator::new(node.id().into(), TIMINGS)),
             grown: Arc::clone(&topics.shared.grown),
+            pull_turns: Mutex::default(),
             membership_inputs: Mutex::default(),
             only_old_peers_until: AtomicU64::new(0),
             holds_scheduled: AtomicBool::new(false),
@@ -114,6 +118,7 @@ impl Gossip {
         loop {
             self.update_members();
             self.report_local_appends();
+            self.report_slow_pushes();
             self.feed_machine(Input::Tick);
             while let Some(output) = self.next_output() {
                 let gossip = Arc::clone(&self);
@@ -241,6 +246,20 @@ impl Gossip {
                 self.report_stored(id, log.synced_end(), RecordSource::Written);
             }
         }
+    }
+
+    /// Keeps pushes on slow links from timing out. A second push would only queue behind the first.
+    fn report_slow_pushes(&self) {
+        let delayed = self.machine.lock().delayed_peers(self.node.now());
+        for peer in delayed {
+            if peer.node().is_some_and(|node| self.is_slow(node)) {
+                self.feed_machine(Input::Progress(peer));
+            }
+        }
+    }
+
+    fn is_slow(&self, node: NodeId) -> bool {
+        self.node.cluster.link_speed(node).is_slow
     }
 
     /// Returns whether a recent attempt found only nodes too old to accept publishes on this node's behalf.

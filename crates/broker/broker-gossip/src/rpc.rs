@@ -162,7 +162,7 @@ impl RpcHandler for Gossip {
                     log,
                     from,
                     max_bytes,
-                } => Box::pin(self.handle_pull(log, from, max_bytes, memory)).await,
+                } => Box::pin(self.handle_pull(caller, log, from, max_bytes, memory)).await,
                 Request::AwaitOffset { log, end, wait } => {
                     let end = self.until_stored(log, end, deadline(wait)).await;
                     Response::EndOffsets(vec![end])

@@ -11,6 +11,7 @@ use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use overlay::Peer;
 use overlay::spread::{Input, OriginEnds, Output, PushReply, PushedRange, RecordSource};
 use seglog::Store;
+use tokio::sync::OwnedMutexGuard;
 use tokio::time::sleep;
 use wire::Batch;
 
@@ -64,8 +65,9 @@ impl Gossip {
 
     async fn push(&self, node: NodeId, peer: Peer, parts: Vec<PushedRange>) -> Input {
         let revision = self.revision_of(parts.iter().map(|part| part.log.topic));
+        let bytes_max = MESSAGE_BYTES.min(self.node.cluster.link_speed(node).send_bytes);
         let (mut pushed, mut kinds) = (Vec::new(), Vec::with_capacity(parts.len()));
-        for found in self.read_parts(parts).await {
+        for found in self.read_parts(parts, bytes_max).await {
             kinds.push(match found {
                 PushPart::Batches(part) => {
                     pushed.push(part);
@@ -115,12 +117,12 @@ impl Gossip {
         topics.map(|it| it.agreed().changed).max().unwrap_or(0)
     }
 
-    async fn read_parts(&self, parts: Vec<PushedRange>) -> Vec<PushPart> {
+    async fn read_parts(&self, parts: Vec<PushedRange>, bytes_max: usize) -> Vec<PushPart> {
         let logs = parts.into_iter().map(|part| {
             let log = self.topics.replica(part.log);
             (part, log)
         });
-        let mut push = PushBuilder::new(logs.collect(), MESSAGE_BYTES);
+        let mut push = PushBuilder::new(logs.collect(), bytes_max);
         if push.fill(None) {
             return push.found;
         }
@@ -165,13 +167,21 @@ impl Gossip {
 
     pub(crate) async fn pull(&self, node: NodeId, log: &Arc<Replica>) -> Result<(), String> {
         let revision = self.revision_of([log.id.topic].into_iter());
+        let turn = self.wait_for_pull_turn(node).await;
         let from = log.synced_end();
-        let part = rpc::pull(&self.remote, node, revision, log.id, from, MESSAGE_BYTES).await?;
+        let bytes_max = MESSAGE_BYTES.min(self.node.cluster.link_speed(node).receive_bytes);
+        let part = rpc::pull(&self.remote, node, revision, log.id, from, bytes_max).await?;
+        drop(turn);
         let batches = part.batches.map_err(|error| error.to_string())?;
         if !batches.is_empty() {
             log.marks.lock().source_node = Some(node);
         }
         self.store_batches(log, part.start, batches).await
+    }
+
+    async fn wait_for_pull_turn(&self, node: NodeId) -> Option<OwnedMutexGuard<()>> {
+        let lock = || Arc::clone(self.pull_turns.lock().entry(node).or_default());
+        Some(self.is_slow(node).then(lock)?.lock_owned().await)
     }
 
     /// Pulls a log from another node up to `end`. Returns false if records are still missing.

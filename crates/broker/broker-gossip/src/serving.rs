@@ -135,6 +135,7 @@ impl Gossip {
 
     pub(crate) async fn handle_pull(
         &self,
+        caller: NodeId,
         id: PartitionId,
         from: Offset,
         max_bytes: u32,
@@ -149,7 +150,13 @@ impl Gossip {
         let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
         memory.take(&self.node.budget, max_bytes).await;
         let (start, end) = (log.start(), log.synced_end());
+        // On a slow link the caller pulls because a push takes long. Answering would send the same records twice.
+        let is_on_its_way =
+            self.is_slow(caller) && self.machine.lock().is_pushing(id, caller.into());
         let read = self.node.on_disk(move |store| {
+            if is_on_its_way {
+                return Ok(Vec::new());
+            }
             let from = from.max(start).min(end);
             let read = store.read(id, from, max_bytes);
             read.map_err(|error| read_failed(error, &topic, &log))

@@ -249,7 +249,9 @@ impl Replication {
             };
             begins = false;
             let asked = Instant::now();
-            let answer = rpc::follow(&self.remote, leader, session, listing, RESPONSE_BYTES, WAIT);
+            let bytes_max = self.node.cluster.link_speed(leader).receive_bytes;
+            let bytes_max = RESPONSE_BYTES.min(bytes_max.try_into().unwrap_or(u32::MAX));
+            let answer = rpc::follow(&self.remote, leader, session, listing, bytes_max, WAIT);
             let Some(parts) = self.or_check_alive(leader, answer).await? else {
                 return Ok(());
             };

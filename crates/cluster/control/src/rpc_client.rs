@@ -22,7 +22,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::heartbeat::{HeartbeatThrottle, RaftMembers};
 use crate::raft_types::{Snapshot, TypeConfig, Vote};
@@ -109,9 +109,16 @@ impl RpcClient {
             .factory
             .network
             .call(self.to, request.encode(), deadline);
-        let answer = match tokio::time::timeout(deadline, call).await {
-            Ok(answer) => answer,
-            Err(_) => Err(NetworkError::TimedOut),
+        // Entries and snapshots take as long as the link needs, whereas a late vote or heartbeat is useless.
+        let is_bulk = match request {
+            Request::Append(append) => !append.entries.is_empty(),
+            other => matches!(other, Request::Snapshot(_)),
+        };
+        let answer = match is_bulk {
+            true => call.await,
+            false => timeout(deadline, call)
+                .await
+                .unwrap_or(Err(NetworkError::TimedOut)),
         };
         let bytes = answer.map_err(|error| match error {
             NetworkError::Unreachable(why) => RPCError::Unreachable(Unreachable::from_string(why)),
@@ -167,10 +174,13 @@ impl RpcClient {
         let checksum = crc32c::crc32c(&snapshot.snapshot);
         let mut offset = 0;
         // Bound the attempts, with room for the receiver to start over once.
-        let parts = snapshot.snapshot.len() / limits::SNAPSHOT_CHUNK_BYTES;
-        for _ in 0..2 * parts + 8 {
+        let mut budget = 2 * snapshot.snapshot.len() + 8 * limits::SNAPSHOT_CHUNK_BYTES;
+        while budget > 0 {
             self.pass_gate()?;
-            let bytes = chunk(&snapshot.snapshot, offset);
+            let bytes_max = self.factory.network.request_bytes_max(self.to);
+            let bytes_max = bytes_max.min(limits::SNAPSHOT_CHUNK_BYTES);
+            budget = budget.saturating_sub(bytes_max);
+            let bytes = chunk(&snapshot.snapshot, offset, bytes_max);
             let length = snapshot.snapshot.len() as u64;
             let timeout = match offset.saturating_add(bytes.len() as u64) >= length {
                 true => self.factory.timeout() * install_timeout_factor(snapshot.snapshot.len()),
@@ -206,9 +216,9 @@ fn install_timeout_factor(length: usize) -> u32 {
     more.saturating_add(1).min(INSTALL_TIMEOUT_FACTOR)
 }
 
-fn chunk(contents: &Bytes, offset: u64) -> Bytes {
+fn chunk(contents: &Bytes, offset: u64, bytes_max: usize) -> Bytes {
     let start = usize::try_from(offset).map_or(contents.len(), |at| at.min(contents.len()));
-    let end = start.saturating_add(limits::SNAPSHOT_CHUNK_BYTES);
+    let end = start.saturating_add(bytes_max);
     contents.slice(start..end.min(contents.len()))
 }
 
@@ -223,7 +233,7 @@ impl RaftNetworkV2<TypeConfig> for RpcClient {
         self.pass_gate()?;
         self.throttle_heartbeat(&request)?;
         let begin = Instant::now();
-        // A late heartbeat is useless, whereas entries need time to reach the disk.
+        // Entries need time to reach the disk.
         let deadline = if request.entries.is_empty() {
             self.factory.wait(&option)
         } else {

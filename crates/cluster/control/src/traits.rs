@@ -21,7 +21,8 @@ pub struct ControlDeps {
 
 pub trait Network: fmt::Debug + Send + Sync + 'static {
     /// Delivers `request` to `Control::handle` on node `to`, and returns the response. Must verify the receiver's full
-    /// Raft id, which changes when a node's disk is replaced.
+    /// Raft id, which changes when a node's disk is replaced. Must enforce `deadline`, but may leave out the time
+    /// that a message spends on a slow link.
     fn call(
         &self,
         to: RaftId,
@@ -33,6 +34,12 @@ pub trait Network: fmt::Debug + Send + Sync + 'static {
     fn round_trip(&self, to: RaftId) -> Option<Duration> {
         let _ = to;
         None
+    }
+
+    /// Returns the size of a request that the link to a node carries without delaying heartbeats for long.
+    fn request_bytes_max(&self, to: RaftId) -> usize {
+        let _ = to;
+        usize::MAX
     }
 }
 

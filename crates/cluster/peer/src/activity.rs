@@ -1,4 +1,4 @@
-//! Tracks how long the peer on a connection has been silent.
+//! Tracks how long the peer on a connection has been silent, and whether a backlog is moving.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,39 +6,85 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The time at which the peer last sent data or unblocked a write.
+use crate::link_meter::{Direction, LinkMeter};
+use crate::protocol::Rate;
+
 #[derive(Debug)]
-pub(crate) struct Activity(Mutex<State>);
+pub(crate) struct Activity {
+    state: Mutex<State>,
+    pub(crate) link: Arc<LinkMeter>,
+}
 
 #[derive(Debug)]
 struct State {
+    /// The time at which the peer last sent data or unblocked a write.
     last: Instant,
     pauses: usize,
+    /// True while the reader waits for the rest of a frame.
+    is_in_frame: bool,
+    /// The last times at which frames that take long to arrive made progress, in each direction.
+    send_progress: Option<Instant>,
+    receive_progress: Option<Instant>,
 }
 
 impl Activity {
-    pub(crate) fn new() -> Arc<Self> {
-        let last = Instant::now();
-        Arc::new(Self(Mutex::new(State { last, pauses: 0 })))
+    pub(crate) fn new(link: Arc<LinkMeter>) -> Arc<Self> {
+        let state = Mutex::new(State {
+            last: Instant::now(),
+            pauses: 0,
+            is_in_frame: false,
+            send_progress: None,
+            receive_progress: None,
+        });
+        Arc::new(Self { state, link })
     }
 
     pub(crate) fn touch(&self) {
-        self.0.lock().last = Instant::now();
+        self.state.lock().last = Instant::now();
+    }
+
+    pub(crate) fn on_read(&self) {
+        let mut state = self.state.lock();
+        (state.last, state.is_in_frame) = (Instant::now(), false);
+    }
+
+    pub(crate) fn on_partial_frame(&self) {
+        self.state.lock().is_in_frame = true;
+    }
+
+    pub(crate) fn on_progress(&self, direction: Direction, rate: Rate) {
+        self.link.on_rate(direction, rate);
+        let (mut state, now) = (self.state.lock(), Some(Instant::now()));
+        match direction {
+            Direction::Send => state.send_progress = now,
+            Direction::Receive => state.receive_progress = now,
+        }
+    }
+
+    /// Returns whether the peer has reported after `time` that it is reading a backlog.
+    pub(crate) fn had_send_backlog(&self, time: Instant) -> bool {
+        self.state.lock().send_progress > Some(time)
+    }
+
+    /// Returns whether a backlog in either direction may have delayed a frame after `time`.
+    pub(crate) fn had_backlog(&self, time: Instant) -> bool {
+        let state = self.state.lock();
+        state.is_in_frame || state.send_progress.max(state.receive_progress) > Some(time)
     }
 
     /// Stops counting silence until the guard is dropped. Used while this node deliberately does not read.
     pub(crate) fn pause(&self) -> Paused<'_> {
-        self.0.lock().pauses += 1;
+        self.state.lock().pauses += 1;
         Paused(self)
     }
 
     pub(crate) fn is_paused(&self) -> bool {
-        self.0.lock().pauses > 0
+        self.state.lock().pauses > 0
     }
 
     /// Returns the time since the last activity, or zero while paused.
     pub(crate) fn silence(&self) -> Duration {
-        let state = self.0.lock();
+        let state = self.state.lock();
         match state.pauses {
             0 => state.last.elapsed(),
             _ => Duration::ZERO,
@@ -50,7 +96,7 @@ pub(crate) struct Paused<'a>(&'a Activity);
 
 impl Drop for Paused<'_> {
     fn drop(&mut self) {
-        let mut state = self.0.0.lock();
+        let mut state = self.0.state.lock();
         state.pauses -= 1;
         state.last = Instant::now();
     }

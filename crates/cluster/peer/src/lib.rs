@@ -15,6 +15,7 @@ mod error;
 mod handshake;
 mod incoming;
 mod key;
+mod link_meter;
 mod log_limiter;
 pub mod membership;
 pub mod names;
@@ -36,6 +37,7 @@ mod transport;
 
 pub use error::{CallError, DeliveryState, Rejection, RejectionCode, SentFlag, Side, StartError};
 pub use key::{ClusterKey, ClusterKeys, KeyError};
+pub use link_meter::LinkSpeed;
 pub use peers::{PeerOptions, PeerTimings, Peers, Target};
 pub use relay::{DirectLinks, ForwardedCall, RelayRequest, Routes, answer_passed};
 pub use release::Release;

@@ -12,7 +12,7 @@ use model::limits;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc};
 use tokio::task::{JoinHandle, unconstrained};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::DeliveryState;
 use crate::activity::Activity;
@@ -22,6 +22,9 @@ use crate::protocol::Frame;
 const BATCH_BYTES: usize = 64 * 1024;
 /// Bodies up to this size are copied into the batch. Larger ones are written without a copy.
 const COPIED_BYTES_MAX: usize = 16 * 1024;
+/// The same on a very slow link. TLS delivers only whole records, so the receiver can measure a body only if its
+/// header arrives in an earlier record.
+const COPIED_BYTES_MAX_WHEN_SLOW: usize = 1024;
 /// Large bodies are written in chunks of this size, each with its own stall timeout.
 const CHUNK_BYTES: usize = 256 * 1024;
 /// Responses up to this size are always queued. The limit on calls in flight bounds their memory.
@@ -116,7 +119,7 @@ impl OutboxReceiver {
     }
 
     /// Writes queued frames until every [`Outbox`] is dropped, then shuts down the stream. Fails if a write blocks for
-    /// `stall`.
+    /// `stall` and the peer reports no progress.
     async fn write_to<W>(
         mut self,
         io: W,
@@ -204,7 +207,11 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         }
         let (header, body) = item.frame.into_parts();
         self.batch.put_slice(&header);
-        if body.len() <= COPIED_BYTES_MAX {
+        let copied_bytes_max = match self.activity.link.is_very_slow() {
+            true => COPIED_BYTES_MAX_WHEN_SLOW,
+            false => COPIED_BYTES_MAX,
+        };
+        if body.len() <= copied_bytes_max {
             self.batch.put(body);
             return Ok(());
         }
@@ -244,9 +251,13 @@ async fn step(
     if let Poll::Ready(done) = poll_fn(|context| Poll::Ready(step.as_mut().poll(context))).await {
         return done;
     }
-    timeout(stall, step).await??;
-    activity.touch();
-    Ok(())
+    loop {
+        let blocked_at = Instant::now();
+        match timeout(stall, &mut step).await {
+            Err(_) if activity.had_send_backlog(blocked_at) => {}
+            done => return done?.inspect(|()| activity.touch()),
+        }
+    }
 }
 
 /// The state of a request: queued, being written, or cancelled. Holds the call's permits for as long as the caller
@@ -254,7 +265,7 @@ async fn step(
 #[derive(Debug)]
 pub(crate) struct Ticket {
     state: AtomicU8,
-    _permits: [OwnedSemaphorePermit; 2],
+    _permits: Option<[OwnedSemaphorePermit; 2]>,
 }
 
 const QUEUED: u8 = 0;
@@ -262,7 +273,7 @@ const STARTED: u8 = 1;
 const CANCELLED: u8 = 2;
 
 impl Ticket {
-    pub(crate) const fn new(permits: [OwnedSemaphorePermit; 2]) -> Self {
+    pub(crate) const fn new(permits: Option<[OwnedSemaphorePermit; 2]>) -> Self {
         Self {
             state: AtomicU8::new(QUEUED),
             _permits: permits,

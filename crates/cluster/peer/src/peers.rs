@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout};
 use crate::error::{CallError, SentFlag, StartError};
 use crate::handshake::Session;
 use crate::incoming::{self, Server};
+use crate::link_meter::{LinkMeter, LinkSpeed};
 use crate::outgoing::Outgoing;
 use crate::sources::{KnownSources, Source};
 use crate::{Admission, Lane, Release, Security, Service, Services};
@@ -113,6 +114,7 @@ pub(crate) struct PeerContext {
     pub(crate) admission: Arc<dyn Admission>,
     pub(crate) known_sources: KnownSources,
     releases: Mutex<BTreeMap<NodeId, Release>>,
+    link_meters: Mutex<BTreeMap<NodeId, Arc<LinkMeter>>>,
     own_ip: Mutex<Option<IpAddr>>,
 }
 
@@ -123,9 +125,16 @@ impl PeerContext {
         }
     }
 
+    /// Returns the meter of the link to a node, or a new one for a process without an id.
+    pub(crate) fn link_meter(&self, node: Option<NodeId>) -> Arc<LinkMeter> {
+        let shared = |id| Arc::clone(self.link_meters.lock().entry(id).or_default());
+        node.map(shared).unwrap_or_default()
+    }
+
     pub(crate) fn record_handshake(&self, session: &Session, address: IpAddr) {
         let Some(id) = session.they.id else { return };
         self.known_sources.add(Source::of(address));
+        self.link_meter(Some(id)).on_handshake();
         let mut releases = self.releases.lock();
         match &session.release {
             Some(release) => releases.insert(id, release.clone()),
@@ -148,6 +157,7 @@ impl Peers {
             admission,
             known_sources: KnownSources::default(),
             releases: Mutex::default(),
+            link_meters: Mutex::default(),
             own_ip: Mutex::default(),
         });
         Self(Arc::new(Inner {
@@ -181,6 +191,9 @@ impl Peers {
     ///
     /// Connects if necessary; concurrent callers share one attempt. A request that may have arrived is never resent.
     /// Dropping the future cancels the call on the peer too.
+    ///
+    /// Time that the request or the response spends on a slow link does not count towards `deadline`, unless the
+    /// service is [`Service::Ping`].
     ///
     /// # Errors
     /// [`CallError::delivery`] says whether the request may have had an effect.
@@ -223,6 +236,10 @@ impl Peers {
     /// Returns the minimum recent round-trip time to `address`, if a connection is open.
     pub fn distance(&self, address: &str) -> Option<Duration> {
         self.0.outgoing.distance(address)
+    }
+
+    pub fn link_speed(&self, node: NodeId) -> LinkSpeed {
+        self.0.shared.link_meter(Some(node)).speed()
     }
 
     /// Returns the time since the last activity on any open connection to this address.

@@ -3,12 +3,14 @@
 mod claim;
 mod frame;
 mod message;
+mod rate;
 
-pub use frame::{FRAME_HEADER_BYTES, Frame, FrameError, FrameHeader, FrameKind};
+pub use frame::{FRAME_HEADER_BYTES, Frame, FrameError, FrameHeader, FrameKind, Role};
 pub use message::{
     Hello, MESSAGE_HEADER_BYTES, Message, MessageError, NEWEST_VERSION, NONCE_BYTES, PROOF_BYTES,
     VERSION, body_bytes,
 };
+pub use rate::Rate;
 
 use wire::codec::Format;
 

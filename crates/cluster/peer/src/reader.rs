@@ -1,17 +1,22 @@
 //! Reads frames from a byte stream, with backpressure and memory budgets.
 
+mod transit;
+
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, Stream};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
+use self::transit::TransitMeter;
 use crate::activity::Activity;
 use crate::outbox::Outbox;
-use crate::protocol::{FRAME_HEADER_BYTES, Frame, FrameError, FrameHeader};
+use crate::protocol::{FRAME_HEADER_BYTES, Frame, FrameError, FrameHeader, Role};
 
 const READ_BYTES: usize = 64 * 1024;
 /// The buffer grows if it has less spare capacity than this, to avoid tiny reads.
@@ -37,8 +42,6 @@ pub(crate) struct ReadLimits {
     pub(crate) own: Arc<Semaphore>,
     /// The byte budget shared by all connections of the lane.
     pub(crate) shared: Arc<Semaphore>,
-    /// The connection's write queue. Reading pauses while it is congested.
-    pub(crate) outbox: Outbox,
     /// The maximum frame size, including the header.
     pub(crate) frame_bytes_max: usize,
 }
@@ -53,24 +56,22 @@ pub(crate) enum ReadError {
     Frame(#[from] FrameError),
 }
 
-/// Returns a stream of frames that ends after the first error. With `read_limits`, a frame acquires its budget
-/// before its body is buffered.
+/// Returns a stream of frames that ends after the first error. `outbox` is the connection's write queue.
+///
+/// A server has `read_limits`: a frame acquires its budget before its body is buffered, and reading pauses while the
+/// write queue is congested.
 ///
 /// Poll the stream continuously: the semaphores are fair, so a stalled waiter blocks other connections.
 pub(crate) fn frames<R>(
     io: R,
     read_limits: Option<ReadLimits>,
     activity: Arc<Activity>,
+    outbox: Outbox,
 ) -> impl Stream<Item = Result<Received, ReadError>>
 where
     R: AsyncRead + Unpin,
 {
-    let reader = FrameReader {
-        io,
-        buffer: BytesMut::new(),
-        read_limits,
-        activity,
-    };
+    let reader = FrameReader::new(io, read_limits, activity, outbox);
     stream::unfold(Some(reader), |reader| async {
         let mut reader = reader?;
         match reader.next().await {
@@ -85,9 +86,28 @@ struct FrameReader<R> {
     buffer: BytesMut,
     read_limits: Option<ReadLimits>,
     activity: Arc<Activity>,
+    outbox: Outbox,
+    transit: TransitMeter,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
+    fn new(
+        io: R,
+        read_limits: Option<ReadLimits>,
+        activity: Arc<Activity>,
+        outbox: Outbox,
+    ) -> Self {
+        let role = read_limits.as_ref().map_or(Role::Caller, |_| Role::Server);
+        Self {
+            io,
+            buffer: BytesMut::new(),
+            read_limits,
+            transit: TransitMeter::new(Arc::clone(&activity), outbox.clone(), role),
+            activity,
+            outbox,
+        }
+    }
+
     async fn next(&mut self) -> Result<Received, ReadError> {
         let header = loop {
             match FrameHeader::decode(&self.buffer)? {
@@ -101,6 +121,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             self.read_more(total - self.buffer.len()).await?;
         }
         let mut frame = self.buffer.split_to(total);
+        if self.buffer.is_empty() {
+            self.transit.on_drained();
+        }
         let body = frame.split_off(FRAME_HEADER_BYTES);
         let body = if body.len() <= SMALL_BYTES_MAX {
             Bytes::copy_from_slice(&body)
@@ -120,12 +143,12 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             return Err(FrameError::Length(permits));
         }
         let is_small = bytes <= SMALL_BYTES_MAX;
-        if is_small && !read_limits.outbox.is_congested() {
+        if is_small && !self.outbox.is_congested() {
             return Ok(None);
         }
         let _paused = self.activity.pause();
-        while read_limits.outbox.is_congested() {
-            read_limits.outbox.drained().await;
+        while self.outbox.is_congested() {
+            self.outbox.drained().await;
         }
         if is_small {
             return Ok(None);
@@ -144,8 +167,14 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             let believed = self.buffer.len().max(PREALLOCATED_BYTES_MAX);
             self.buffer.reserve(wanted.clamp(READ_BYTES, believed));
         }
+        let in_frame_since = (!self.buffer.is_empty()).then(Instant::now);
+        if in_frame_since.is_some() {
+            self.activity.on_partial_frame();
+        }
         let bytes = self.io.read_buf(&mut self.buffer).await?;
-        self.activity.touch();
+        self.activity.on_read();
+        let waited = in_frame_since.map_or(Duration::ZERO, |it| it.elapsed());
+        self.transit.on_read(bytes, waited);
         match bytes {
             0 => Err(ReadError::Ended),
             _ => Ok(()),

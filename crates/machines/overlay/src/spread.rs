@@ -28,7 +28,7 @@ use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 pub use self::announce::ahead_of;
 use crate::{Members, Peer};
 use announce::{Announcer, PendingPull};
-use links::{ForwardTask, Link};
+use links::{ForwardTask, InFlightPush, Link};
 use push::SubcubeProgress;
 
 /// The end offsets of a topic's origin logs.
@@ -73,6 +73,8 @@ pub enum Input {
     },
     /// A peer has timed out, or its connection broke.
     Silent(Peer),
+    /// The push to a peer is still crossing a slow link, so its timeout starts again.
+    Progress(Peer),
     /// A peer has shown that it is alive.
     Heard(Peer),
     /// A peer has responded to an [`Output::Announce`].
@@ -191,6 +193,11 @@ impl Disseminator {
             Input::Stored { log, end, arrival } => self.stored(now, log, end, arrival),
             Input::Acknowledged { by, answers } => self.acknowledged(now, by, &answers),
             Input::Silent(peer) => self.silent(now, peer),
+            Input::Progress(peer) => {
+                if let Some(push) = self.links.get_mut(&peer).and_then(|it| it.sending.as_mut()) {
+                    push.since = now;
+                }
+            }
             Input::Heard(peer) => self.heard(now, peer),
             Input::AnnounceResponse { by, topic, heads } => {
                 self.heard(now, by);
@@ -226,6 +233,24 @@ impl Disseminator {
             wanted.chain([topic.announcer.next])
         });
         links.chain(topics).min()
+    }
+
+    /// Returns the peers whose push has used up half of its timeout, and may need an [`Input::Progress`].
+    pub fn delayed_peers(&self, now: Instant) -> Vec<Peer> {
+        let is_delayed =
+            |push: &InFlightPush| now.since(push.since) >= self.timings.ack_timeout / 2;
+        let links = self.links.iter();
+        let delayed = links.filter(|(_, link)| link.sending.as_ref().is_some_and(is_delayed));
+        delayed.map(|(peer, _)| *peer).collect()
+    }
+
+    /// Returns whether a push of this log to a peer is in flight or queued.
+    pub fn is_pushing(&self, log: PartitionId, to: Peer) -> bool {
+        self.links.get(&to).is_some_and(|link| {
+            let sent = link.sending.iter().flat_map(|push| &push.tasks);
+            let mut tasks = sent.map(|(task, _)| task).chain(&link.queue);
+            tasks.any(|task| task.log == log)
+        })
     }
 
     /// Returns a log's local end offset, as last reported by the host.

@@ -212,6 +212,10 @@ impl Network for Links {
     fn round_trip(&self, to: RaftId) -> Option<Duration> {
         self.round_trip(to.node())
     }
+
+    fn request_bytes_max(&self, to: RaftId) -> usize {
+        self.link_speed(to.node()).send_bytes
+    }
 }
 
 fn decode_control_response(response: Result<Bytes, CallError>) -> Result<Bytes, NetworkError> {

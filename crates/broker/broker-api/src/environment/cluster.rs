@@ -44,6 +44,7 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         let _ = node;
         Box::pin(async {})
     }
+    /// Calls a node. Time that the request or the response spends on a slow link does not count towards `deadline`.
     fn call(
         &self,
         to: NodeId,
@@ -55,6 +56,10 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         let _ = node;
         false
     }
+    fn link_speed(&self, node: NodeId) -> LinkSpeed {
+        let _ = node;
+        LinkSpeed::UNLIMITED
+    }
     fn overview(&self) -> ClusterOverview;
     /// Returns true if a majority of the voters is believed to be reachable.
     fn has_majority(&self) -> bool {
@@ -65,6 +70,23 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
     fn waits_for(&self) -> Option<String> {
         None
     }
+}
+
+/// The sizes of transfers that suit the link to a node, so that other messages do not wait long behind them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LinkSpeed {
+    pub send_bytes: usize,
+    pub receive_bytes: usize,
+    /// True if the link has recently held up a transfer that was making progress.
+    pub is_slow: bool,
+}
+
+impl LinkSpeed {
+    pub const UNLIMITED: Self = Self {
+        send_bytes: usize::MAX,
+        receive_bytes: usize::MAX,
+        is_slow: false,
+    };
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

@@ -2,6 +2,7 @@
 
 mod member;
 mod setups;
+mod throttle;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -23,6 +24,7 @@ use test_broker::{TestClock, data_dir, eventually, until};
 use tokio::sync::{Notify, watch};
 
 use self::member::Member;
+use self::throttle::Throttle;
 use crate::calls::Calls as _;
 use crate::fixtures::topic;
 use crate::memory::MemoryStore;
@@ -82,6 +84,7 @@ struct State {
     unregistered: BTreeSet<NodeId>,
     /// Nodes whose large responses are queued until the test releases them.
     congested: BTreeSet<NodeId>,
+    throttle: Option<Arc<Throttle>>,
     queued: Vec<Bytes>,
     queued_bytes_max: usize,
     answer_bytes: usize,

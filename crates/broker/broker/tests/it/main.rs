@@ -53,6 +53,7 @@ mod scheduled;
 mod scram;
 mod signing;
 mod slow_disk;
+mod slow_link;
 mod stalls;
 mod stats;
 mod storage_identity;

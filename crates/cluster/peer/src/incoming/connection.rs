@@ -15,8 +15,9 @@ use super::{Server, stopping};
 use crate::activity::Activity;
 use crate::error::Rejection;
 use crate::handshake::Session;
+use crate::link_meter::Direction;
 use crate::outbox::{Outbox, Writer};
-use crate::protocol::{Frame, FrameError};
+use crate::protocol::{Frame, FrameError, Role};
 use crate::reader::{self, BudgetPermits, ReadError, ReadLimits, Received};
 use crate::transport::Transport;
 use crate::{Caller, Lane, Service};
@@ -56,12 +57,18 @@ impl<'a> Connection<'a> {
         session: Session,
         transport: Transport,
     ) -> String {
-        let activity = Activity::new();
+        let activity = Activity::new(server.shared.link_meter(session.they.id));
         let (outbox, receiver) = Outbox::new();
         let (read, write) = transport.stream.into_halves();
         let silence = server.shared.timings.silence;
         let mut writer = receiver.spawn(write, Arc::clone(&activity), silence);
-        let read_limits = read_limits(server, &session, outbox.clone());
+        let read_limits = read_limits(server, &session);
+        let frames = reader::frames(
+            read,
+            Some(read_limits),
+            Arc::clone(&activity),
+            outbox.clone(),
+        );
         let connection = Self {
             server,
             caller: Caller {
@@ -75,7 +82,6 @@ impl<'a> Connection<'a> {
             calls: Calls::default(),
             closing: None,
         };
-        let frames = reader::frames(read, Some(read_limits), Arc::clone(&activity));
         let end = connection.run(frames, &activity, &mut writer).await;
         // `run` has dropped the outbox, so the writer exits after flushing the queued frames.
         if !writer.has_ended() {
@@ -107,7 +113,7 @@ impl<'a> Connection<'a> {
                 }
             };
             let result = match event {
-                Event::Received(Some(Ok(received))) => self.on_frame(received),
+                Event::Received(Some(Ok(received))) => self.on_frame(received, activity),
                 Event::Received(Some(Err(error))) => Err(error.to_string()),
                 Event::Received(None) => Err("closed".to_owned()),
                 Event::Done(done) => self.on_done(done),
@@ -126,7 +132,7 @@ impl<'a> Connection<'a> {
         }
     }
 
-    fn on_frame(&mut self, received: Received) -> LoopResult {
+    fn on_frame(&mut self, received: Received, activity: &Activity) -> LoopResult {
         match received.frame {
             Frame::Request {
                 call,
@@ -137,7 +143,12 @@ impl<'a> Connection<'a> {
                 self.calls.cancel(call);
                 Ok(())
             }
+            Frame::Receiving(Role::Caller, rate) => {
+                activity.on_progress(Direction::Send, rate);
+                Ok(())
+            }
             Frame::Answer { .. }
+            | Frame::Receiving(Role::Server, _)
             | Frame::Failure { .. }
             | Frame::UnknownService { .. }
             | Frame::Goodbye { .. }
@@ -244,12 +255,11 @@ impl<'a> Connection<'a> {
     }
 }
 
-fn read_limits(server: &Server, session: &Session, outbox: Outbox) -> ReadLimits {
+fn read_limits(server: &Server, session: &Session) -> ReadLimits {
     let own = Semaphore::new(limits::PEER_REQUEST_BYTES_PER_CONNECTION_MAX);
     ReadLimits {
         own: Arc::new(own),
         shared: server.budget(session.lane),
-        outbox,
         frame_bytes_max: match session.they.id {
             Some(_) => limits::PEER_FRAME_BYTES_MAX,
             None => limits::PEER_GUEST_FRAME_BYTES_MAX,

@@ -66,7 +66,8 @@ async fn a_response_is_dropped_once_written_or_when_the_writer_stops() {
             assert!(outbox.offer(Frame::Answer { call: 1, body }));
         }
         let (near, mut far) = tokio::io::duplex(64 * 1024);
-        let mut writer = receiver.spawn(near, Activity::new(), Duration::from_secs(10));
+        let mut writer =
+            receiver.spawn(near, Activity::new(Arc::default()), Duration::from_secs(10));
         assert!(poll_immediate(pin!(writer.ended())).await.is_none());
         if is_read {
             let mut bytes = vec![0; 4 * MIB + 10 + 3 * 14];

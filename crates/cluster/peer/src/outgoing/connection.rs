@@ -13,16 +13,17 @@ use futures_util::{Stream, StreamExt};
 use model::limits;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, interval, timeout_at};
+use tokio::time::{Instant, interval, sleep, sleep_until, timeout, timeout_at};
 
-use self::pending::{CallFailure, Pending};
+use self::pending::{CallFailure, Pending, PendingCall};
 use self::round_trip::RoundTrip;
 use crate::activity::Activity;
 use crate::error::{CallError, DeliveryState, SentFlag};
 use crate::handshake::Session;
+use crate::link_meter::Direction;
 use crate::outbox::{Outbox, Ticket, Writer};
 use crate::peers::PeerContext;
-use crate::protocol::{FRAME_HEADER_BYTES, Frame, FrameError};
+use crate::protocol::{FRAME_HEADER_BYTES, Frame, FrameError, Role};
 use crate::reader::{self, ReadError, Received};
 use crate::transport::Transport;
 use crate::{PeerTimings, Service};
@@ -30,12 +31,15 @@ use crate::{PeerTimings, Service};
 /// The call id reserved for keep-alive pings.
 const PING: u64 = 0;
 const TICK_MIN: Duration = Duration::from_millis(1);
+/// The round trips added to the timeout of a call, for the way there and back and for a retransmission.
+const ROUND_TRIPS: u32 = 4;
 const NOT_IN_USE: &str = "not in use";
 
 /// A shared handle to a connection. Dropping the last reference closes the connection.
 pub(super) struct Connection {
     session: Session,
     since: Instant,
+    silence_max: Duration,
     activity: Arc<Activity>,
     outbox: Outbox,
     pending: Arc<Pending>,
@@ -49,7 +53,7 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) fn start(shared: &PeerContext, session: Session, transport: Transport) -> Arc<Self> {
         let timings = shared.timings.clone();
-        let activity = Activity::new();
+        let activity = Activity::new(shared.link_meter(session.they.id));
         let (outbox, receiver) = Outbox::new();
         let (read, write) = transport.stream.into_halves();
         let writer = receiver.spawn(write, Arc::clone(&activity), timings.silence);
@@ -65,10 +69,11 @@ impl Connection {
             last_use: Instant::now(),
             calls_seen: 0,
         };
-        let frames = reader::frames(read, None, Arc::clone(&activity));
+        let frames = reader::frames(read, None, Arc::clone(&activity), outbox.clone());
         Arc::new(Self {
             session,
             since: Instant::now(),
+            silence_max: shared.timings.silence,
             activity,
             outbox,
             pending,
@@ -120,34 +125,86 @@ impl Connection {
         deadline: Instant,
         dispatch: &SentFlag,
     ) -> Result<Bytes, CallError> {
-        let ticket = timeout_at(deadline, self.ticket(FRAME_HEADER_BYTES + body.len()))
+        let (started, bytes) = (Instant::now(), FRAME_HEADER_BYTES + body.len());
+        let ticket = timeout_at(deadline, self.ticket(bytes))
             .await
             .unwrap_or(Err(CallError::TimedOut {
                 delivery: DeliveryState::NotSent,
             }))?;
+        let mut waiting = self.send(service, body, &ticket)?;
+        dispatch.set(DeliveryState::Unknown);
+        let answer = tokio::select! {
+            biased;
+            answer = waiting.answer() => Some(answer),
+            () = self.until_overdue(service, started, deadline) => None,
+        };
+        if matches!(answer, Some(Ok(_))) && !self.activity.had_send_backlog(started) {
+            self.activity
+                .link
+                .on_prompt_transfer(Direction::Send, bytes);
+        }
+        let answer = match answer {
+            Some(Ok(body)) => Ok(body),
+            Some(Err(CallFailure::NotTaken(reason))) => Err(CallError::NotTaken(reason)),
+            Some(Err(CallFailure::UnknownService)) => Err(CallError::UnknownService),
+            Some(Err(CallFailure::Failed(reason))) => Err(CallError::Failed(reason)),
+            Some(Err(CallFailure::Lost(reason))) => Err(CallError::Lost {
+                reason,
+                delivery: ticket.cancel(),
+            }),
+            None => Err(CallError::TimedOut {
+                delivery: ticket.cancel(),
+            }),
+        };
+        answer.inspect_err(|error| dispatch.set(error.delivery()))
+    }
+
+    fn send(
+        &self,
+        service: Service,
+        body: Bytes,
+        ticket: &Arc<Ticket>,
+    ) -> Result<PendingCall<'_>, CallError> {
         let call = self.next_call.fetch_add(1, Ordering::Relaxed);
-        let mut waiting = self.pending.register(call, &ticket, &self.outbox)?;
+        let waiting = self.pending.register(call, ticket, &self.outbox)?;
         let request = Frame::Request {
             call,
             service: service as u8,
             body,
         };
-        dispatch.set(DeliveryState::Unknown);
-        self.outbox.push_with(request, Arc::clone(&ticket));
-        let answer = match timeout_at(deadline, waiting.answer()).await {
-            Ok(Ok(body)) => Ok(body),
-            Ok(Err(CallFailure::NotTaken(reason))) => Err(CallError::NotTaken(reason)),
-            Ok(Err(CallFailure::UnknownService)) => Err(CallError::UnknownService),
-            Ok(Err(CallFailure::Failed(reason))) => Err(CallError::Failed(reason)),
-            Ok(Err(CallFailure::Lost(reason))) => Err(CallError::Lost {
-                reason,
-                delivery: ticket.cancel(),
-            }),
-            Err(_) => Err(CallError::TimedOut {
-                delivery: ticket.cancel(),
-            }),
+        self.outbox.push_with(request, Arc::clone(ticket));
+        Ok(waiting)
+    }
+
+    /// Waits until a call has timed out. If a backlog may have delayed it, the handler gets the whole timeout from the
+    /// moment at which the request has certainly arrived. So a hung handler times out even if the link stays full.
+    async fn until_overdue(&self, service: Service, started: Instant, deadline: Instant) {
+        sleep_until(deadline).await;
+        if service == Service::Ping {
+            return;
+        }
+        let margin = self.distance().unwrap_or_default() * ROUND_TRIPS;
+        sleep(margin.min(self.silence_max)).await;
+        if self.activity.had_backlog(started) && Box::pin(self.drain()).await {
+            sleep(deadline - started).await;
+            Box::pin(self.drain()).await;
+        }
+    }
+
+    /// Waits for all queued requests and responses to arrive, by sending a ping behind them. Returns false if they stop
+    /// moving.
+    async fn drain(&self) -> bool {
+        let ticket = Arc::new(Ticket::new(None));
+        let Ok(mut ping) = self.send(Service::Ping, Bytes::new(), &ticket) else {
+            return false;
         };
-        answer.inspect_err(|error| dispatch.set(error.delivery()))
+        loop {
+            let waiting_since = Instant::now();
+            match timeout(self.silence_max, ping.answer()).await {
+                Err(_) if self.activity.had_backlog(waiting_since) => {}
+                pong => return pong.is_ok(),
+            }
+        }
     }
 
     async fn ticket(&self, bytes: usize) -> Result<Arc<Ticket>, CallError> {
@@ -157,7 +214,7 @@ impl Connection {
         let place = place.await.map_err(closed)?;
         let bytes = Arc::clone(&self.bytes).acquire_many_owned(bytes);
         let bytes = bytes.await.map_err(closed)?;
-        Ok(Arc::new(Ticket::new([place, bytes])))
+        Ok(Arc::new(Ticket::new(Some([place, bytes]))))
     }
 }
 
@@ -236,7 +293,10 @@ impl Driver {
                 .complete(call, Err(CallFailure::UnknownService)),
             Frame::Goodbye { reason, .. } => return self.on_goodbye(&reason),
             Frame::Busy => {}
-            Frame::Request { .. } | Frame::Cancel { .. } => {
+            Frame::Receiving(Role::Server, rate) => {
+                self.activity.on_progress(Direction::Send, rate)
+            }
+            Frame::Request { .. } | Frame::Cancel { .. } | Frame::Receiving(Role::Caller, _) => {
                 return Err(FrameError::Unexpected.to_string());
             }
         }
@@ -271,6 +331,7 @@ impl Driver {
     fn on_pong(&mut self) {
         if let Some(sent) = self.ping_sent.take() {
             self.round_trip.add(sent.elapsed());
+            self.activity.link.on_round_trip(sent.elapsed());
         }
     }
 

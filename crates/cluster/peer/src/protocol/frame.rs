@@ -3,15 +3,20 @@
 //! | bytes | field | |
 //! |---|---|---|
 //! | 0..4 | length | u32, bytes after this field: 10 to `PEER_FRAME_BYTES_MAX` − 4 |
-//! | 4..12 | call | u64, chosen by the caller; 0 for pings, goodbyes and busy |
+//! | 4..12 | call | u64, chosen by the caller; 0 for pings, goodbyes, busy and progress reports |
 //! | 12 | kind | see [`FrameKind`] |
-//! | 13 | detail | request: the service; failure: 1 not processed, 2 failed; goodbye: the code; else 0 |
+//! | 13 | detail | request: the service; failure: 1 not processed, 2 failed; goodbye: the code; progress report: the [`Rate`]; else 0 |
 //! | 14.. | body | request, answer: the payload; failure, goodbye: the reason in UTF-8; else empty |
+//!
+//! A progress report has the kind of a cancel or of a busy frame, so that earlier releases ignore it.
+
+use std::num::NonZeroU8;
 
 use bytes::Bytes;
 use model::limits;
 use thiserror::Error;
 
+use super::Rate;
 use crate::error::{Rejection, RejectionCode};
 use crate::numbered::numbered;
 
@@ -57,11 +62,22 @@ pub enum Frame {
     },
     /// A keep-alive from a server that has paused reading.
     Busy,
+    /// A progress report: this end is in the middle of a frame, whose bytes arrive at this rate.
+    Receiving(Role, Rate),
+}
+
+/// An end of a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    Caller,
+    Server,
 }
 
 impl Frame {
     pub fn from_parts(header: FrameHeader, body: Bytes) -> Result<Self, FrameError> {
         let FrameHeader { call, detail, .. } = header;
+        let rate = NonZeroU8::new(detail).filter(|_| call == 0);
+        let report = |role| rate.map(|it| Self::Receiving(role, Rate(it)));
         match header.kind {
             FrameKind::Request => Ok(Self::Request {
                 call,
@@ -77,9 +93,9 @@ impl Frame {
                 taken: detail != NOT_TAKEN,
                 reason: reason(&body)?,
             }),
-            FrameKind::Cancel if body.is_empty() => Ok(Self::Cancel { call }),
-            FrameKind::Busy if body.is_empty() => Ok(Self::Busy),
-            FrameKind::Cancel | FrameKind::Busy => Err(FrameError::Body),
+            FrameKind::Cancel | FrameKind::Busy if !body.is_empty() => Err(FrameError::Body),
+            FrameKind::Cancel => Ok(report(Role::Caller).unwrap_or(Self::Cancel { call })),
+            FrameKind::Busy => Ok(report(Role::Server).unwrap_or(Self::Busy)),
             FrameKind::Goodbye => Ok(Self::Goodbye {
                 code: RejectionCode::received(detail),
                 reason: reason(&body)?,
@@ -112,6 +128,10 @@ impl Frame {
                 (0, FrameKind::Goodbye, code as u8, shortened(reason))
             }
             Self::Busy => (0, FrameKind::Busy, 0, Bytes::new()),
+            Self::Receiving(Role::Caller, rate) => {
+                (0, FrameKind::Cancel, rate.0.get(), Bytes::new())
+            }
+            Self::Receiving(Role::Server, rate) => (0, FrameKind::Busy, rate.0.get(), Bytes::new()),
         };
         let body_bytes = body.len();
         let header = FrameHeader {
@@ -128,7 +148,7 @@ impl Frame {
             Self::Request { body, .. } | Self::Answer { body, .. } => body.len(),
             Self::Failure { reason, .. } | Self::Goodbye { reason, .. } => reason.len(),
             Self::UnknownService { .. } => UNKNOWN_SERVICE.len(),
-            Self::Cancel { .. } | Self::Busy => 0,
+            Self::Cancel { .. } | Self::Busy | Self::Receiving(..) => 0,
         };
         FRAME_HEADER_BYTES + body_bytes
     }
@@ -147,7 +167,7 @@ impl From<Rejection> for Frame {
 pub struct FrameHeader {
     pub call: u64,
     pub kind: FrameKind,
-    /// The service, failure type or rejection code, depending on `kind`.
+    /// The service, failure type, rejection code or rate, depending on `kind`.
     pub detail: u8,
     /// The body length: at most [`limits::PEER_FRAME_BYTES_MAX`] minus the header.
     pub body_bytes: usize,

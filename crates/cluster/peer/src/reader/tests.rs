@@ -31,6 +31,10 @@ impl AsyncRead for Pieces {
     }
 }
 
+fn activity() -> Arc<Activity> {
+    Activity::new(Arc::default())
+}
+
 /// Returns all frames in `bytes`, and the error that ends the stream.
 fn read_all(bytes: &[u8], lengths: &[usize]) -> (Vec<Frame>, String) {
     let pieces = Pieces {
@@ -39,7 +43,7 @@ fn read_all(bytes: &[u8], lengths: &[usize]) -> (Vec<Frame>, String) {
         given: 0,
     };
     let read = async {
-        let mut stream = pin!(frames(pieces, None, Activity::new()));
+        let mut stream = pin!(frames(pieces, None, activity(), Outbox::new().0));
         let mut read = Vec::new();
         loop {
             match stream.next().await {
@@ -121,12 +125,7 @@ async fn longest_with(sent: usize) -> usize {
     header.extend_from_slice(&[0, 0, 0, 0, 0, 0, 0, 1, 2, 0]);
     far.write_all(&header).await.unwrap();
     far.write_all(&vec![0; sent]).await.unwrap();
-    let mut reader = FrameReader {
-        io: near,
-        buffer: BytesMut::new(),
-        read_limits: None,
-        activity: Activity::new(),
-    };
+    let mut reader = FrameReader::new(near, None, activity(), Outbox::new().0);
     let reading = poll_immediate(pin!(reader.next())).await;
     assert!(reading.is_none(), "the rest is awaited");
     assert_eq!(reader.buffer.len(), header.len() + sent);
@@ -147,7 +146,6 @@ fn connection(shared: &Arc<Semaphore>) -> (tokio::io::DuplexStream, ReadLimits, 
     let read_limits = ReadLimits {
         own: Arc::new(Semaphore::new(1 << 20)),
         shared: Arc::clone(shared),
-        outbox: outbox.clone(),
         frame_bytes_max: 1 << 20,
     };
     let (far, near) = tokio::io::duplex(4 << 20);
@@ -158,11 +156,11 @@ fn connection(shared: &Arc<Semaphore>) -> (tokio::io::DuplexStream, ReadLimits, 
 #[tokio::test]
 async fn a_connection_at_its_limit_reserves_no_more_shared_budget() {
     let shared = Arc::new(Semaphore::new(2 << 20));
-    let (_, read_limits, _outbox) = connection(&shared);
+    let (_, read_limits, outbox) = connection(&shared);
     let (mut far, near) = tokio::io::duplex(4 << 20);
     let sent = [request(1, 700_000), request(2, 700_000), request(3, 100)];
     far.write_all(&encoded(&sent)).await.unwrap();
-    let mut frames = pin!(frames(near, Some(read_limits), Activity::new()));
+    let mut frames = pin!(frames(near, Some(read_limits), activity(), outbox));
     let first = frames.next().await.unwrap().unwrap();
     assert!(
         poll_immediate(frames.next()).await.is_none(),
@@ -179,10 +177,9 @@ async fn a_connection_at_its_limit_reserves_no_more_shared_budget() {
 #[tokio::test(start_paused = true)]
 async fn reading_pauses_without_holding_budget_while_the_outbox_is_congested() {
     let shared = Arc::new(Semaphore::new(1 << 20));
-    let activity = Activity::new();
+    let activity = activity();
     let (outbox, receiver) = Outbox::new();
     let read_limits = ReadLimits {
-        outbox: outbox.clone(),
         ..connection(&shared).1
     };
     let (mut far, near) = tokio::io::duplex(4 << 20);
@@ -193,7 +190,12 @@ async fn reading_pauses_without_holding_budget_while_the_outbox_is_congested() {
         call: 9,
         body: vec![0; limits::PEER_ANSWER_BYTES_QUEUED_MAX].into(),
     });
-    let mut frames = pin!(frames(near, Some(read_limits), Arc::clone(&activity)));
+    let mut frames = pin!(frames(
+        near,
+        Some(read_limits),
+        Arc::clone(&activity),
+        outbox.clone()
+    ));
     assert!(poll_immediate(frames.next()).await.is_none());
     assert_eq!(
         shared.available_permits(),
@@ -214,7 +216,7 @@ async fn reading_pauses_without_holding_budget_while_the_outbox_is_congested() {
 #[tokio::test]
 async fn a_frame_above_the_connection_limit_is_rejected() {
     let shared = Arc::new(Semaphore::new(2 << 20));
-    let (_, read_limits, _outbox) = connection(&shared);
+    let (_, read_limits, outbox) = connection(&shared);
     let (mut far, near) = tokio::io::duplex(4 << 20);
     far.write_all(&encoded(&[
         request(1, (1 << 20) - 14),
@@ -222,7 +224,7 @@ async fn a_frame_above_the_connection_limit_is_rejected() {
     ]))
     .await
     .unwrap();
-    let mut frames = pin!(frames(near, Some(read_limits), Activity::new()));
+    let mut frames = pin!(frames(near, Some(read_limits), activity(), outbox));
     drop(frames.next().await.unwrap().unwrap());
     let error = frames.next().await.unwrap().unwrap_err();
     assert!(

@@ -1,5 +1,7 @@
 //! Round trips and invalid input for frames and handshake messages.
 
+use std::num::NonZeroU8;
+
 use bytes::Bytes;
 use catalog::PeerIdentity;
 use expect_test::expect;
@@ -7,7 +9,7 @@ use model::limits::{KNOWN_BOOTS_MAX, PEER_FRAME_BYTES_MAX, PEER_REASON_BYTES_MAX
 use model::{BootId, ClusterId, Incarnation, NodeId, StorageId};
 use peer::protocol::{
     FRAME_HEADER_BYTES, Frame, FrameHeader, FrameKind, Hello, MESSAGE_HEADER_BYTES, Message,
-    NEWEST_VERSION, VERSION, body_bytes,
+    NEWEST_VERSION, Rate, Role, VERSION, body_bytes,
 };
 use peer::{Lane, RejectionCode, Release};
 use proptest::prelude::*;
@@ -51,6 +53,14 @@ fn an_unknown_service_is_reported_with_the_released_bytes() {
         body,
     );
     assert!(matches!(processed, Ok(Frame::Failure { taken: true, .. })));
+}
+
+/// Earlier releases read these as the cancellation of no call, and as a keep-alive.
+#[test]
+fn progress_reports_are_frames_that_earlier_releases_ignore() {
+    let encoded = |role| hex(&Frame::Receiving(role, Rate(NonZeroU8::MAX)).into_parts().0);
+    assert_eq!(encoded(Role::Caller), "0000000a000000000000000004ff");
+    assert_eq!(encoded(Role::Server), "0000000a000000000000000006ff");
 }
 
 #[test]
@@ -187,6 +197,8 @@ fn frames() -> impl Strategy<Value = Frame> {
         (codes(), ".{0,99}").prop_map(|(code, reason)| Frame::Goodbye { code, reason }),
         any::<u64>().prop_map(|call| Frame::UnknownService { call }),
         Just(Frame::Busy),
+        any::<NonZeroU8>().prop_map(|it| Frame::Receiving(Role::Caller, Rate(it))),
+        any::<NonZeroU8>().prop_map(|it| Frame::Receiving(Role::Server, Rate(it))),
     ]
 }
 

@@ -15,4 +15,5 @@ mod membership;
 mod node;
 mod overload;
 mod raw;
+mod slow_link;
 mod tls;

@@ -107,7 +107,7 @@ async fn a_slow_reader_does_not_block_other_connections() {
     while answered < CALLS {
         match raw::read_frame(&mut read).await {
             Frame::Answer { body, .. } if body.len() == 2 * MIB => answered += 1,
-            Frame::Busy => {}
+            Frame::Busy | Frame::Receiving(..) => {}
             other => panic!("not answered: {other:?}"),
         }
     }

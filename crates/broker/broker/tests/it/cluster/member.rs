@@ -4,7 +4,9 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::environment::{CallError, Cluster, ClusterError, ClusterOverview, ProposeError};
+use broker::environment::{
+    CallError, Cluster, ClusterError, ClusterOverview, LinkSpeed, ProposeError,
+};
 use bytes::Bytes;
 use catalog::{Catalog, Command, Outcome};
 use futures_util::future::BoxFuture;
@@ -106,6 +108,7 @@ impl Cluster for Member {
                 sleep(deadline).await;
                 return Err(CallError::TimedOut);
             }
+            self.hub.cross_link(self.me, to, request.len()).await;
             let answer = timeout(deadline, async {
                 let answer = broker.rpc().answer(self.me, request).await;
                 if self.hub.state.lock().paused.contains(&to) {
@@ -114,6 +117,8 @@ impl Cluster for Member {
                 self.hub.send(to, answer).await
             });
             let answer = answer.await;
+            let bytes = answer.as_ref().map_or(0, Bytes::len);
+            self.hub.cross_link(to, self.me, bytes).await;
             if self.hub.state.lock().reached(self.me, to).is_err() {
                 return Err(CallError::Broken("cut off during the call".to_owned()));
             }
@@ -131,6 +136,10 @@ impl Cluster for Member {
         let state = self.hub.state.lock();
         let answers = state.reached(self.me, node).is_ok() && !state.paused.contains(&node);
         Box::pin(async move { answers })
+    }
+
+    fn link_speed(&self, node: NodeId) -> LinkSpeed {
+        self.hub.link_speed(self.me, node)
     }
 
     fn is_down(&self, node: NodeId) -> bool {

@@ -141,7 +141,9 @@ impl Network for Port {
             // Spawned, so that the handler continues if the caller gives up.
             let answer =
                 tokio::spawn(async move { target.handle(sender.raft_id, boot, request).await });
-            let answer = answer.await.map_err(|_| NetworkError::TimedOut)?;
+            let Ok(Ok(answer)) = tokio::time::timeout(deadline, answer).await else {
+                return Err(NetworkError::TimedOut);
+            };
             tokio::time::sleep(latency).await;
             if shared.is_cut(to.node().0, from) || shared.running(to).is_none() {
                 return lost().await;

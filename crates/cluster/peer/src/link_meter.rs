@@ -1,0 +1,129 @@
+//! Estimates the speed of the link to a node, from which callers choose the size of their transfers.
+//!
+//! Sizes start small. They grow with each transfer that arrives without delay, and otherwise follow the rate that its
+//! receiver measured. Only time on the wire counts, so a slow disk or handler does not shrink them.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::protocol::Rate;
+
+const TRANSFER_BYTES_INITIAL: usize = 32 * 1024;
+const TRANSFER_BYTES_MIN: usize = 4 * 1024;
+/// The factor by which a transfer may exceed one that arrived without delay.
+const GROWTH: usize = 4;
+/// The time that a transfer should take. Small messages wait behind it for about that long.
+const TRANSFER_TIME: Duration = Duration::from_millis(500);
+/// On a long link it takes this many round trips instead, because the link idles for one between two transfers.
+const TRANSFER_ROUND_TRIPS: u32 = 5;
+const TRANSFER_TIME_MAX: Duration = Duration::from_secs(5);
+/// A link below this rate needs more than [`TRANSFER_TIME`] for the 4 MiB that callers send at most.
+const SLOW_BYTES_PER_SECOND: f64 = 8e6;
+/// The time for which a link counts as slow. It covers repeated retransmissions on a lossy link.
+const SLOW_FOR: Duration = Duration::from_secs(10);
+
+/// The current estimates for the link to a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LinkSpeed {
+    /// The size that a request should not exceed.
+    pub send_bytes: usize,
+    /// The size that a response should not exceed.
+    pub receive_bytes: usize,
+    /// The time since a transfer in either direction was last seen to advance slowly.
+    pub since_slow_progress: Option<Duration>,
+}
+
+impl LinkSpeed {
+    /// Returns whether the link has recently held up a transfer that was making progress.
+    pub fn is_slow(&self) -> bool {
+        self.since_slow_progress.is_some_and(|it| it < SLOW_FOR)
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Direction {
+    Send,
+    Receive,
+}
+
+/// The measurements of all connections to and from one node.
+#[derive(Debug)]
+pub(crate) struct LinkMeter {
+    send_bytes: AtomicUsize,
+    receive_bytes: AtomicUsize,
+    times: Mutex<Times>,
+}
+
+#[derive(Debug, Default)]
+struct Times {
+    /// The minimum since the last handshake. Later samples include the queue that the transfers themselves cause.
+    round_trip: Option<Duration>,
+    slow_progress: Option<Instant>,
+}
+
+impl Default for LinkMeter {
+    fn default() -> Self {
+        Self {
+            send_bytes: TRANSFER_BYTES_INITIAL.into(),
+            receive_bytes: TRANSFER_BYTES_INITIAL.into(),
+            times: Mutex::default(),
+        }
+    }
+}
+
+impl LinkMeter {
+    pub(crate) fn speed(&self) -> LinkSpeed {
+        LinkSpeed {
+            send_bytes: self.send_bytes.load(Relaxed),
+            receive_bytes: self.receive_bytes.load(Relaxed),
+            since_slow_progress: self.times.lock().slow_progress.map(|it| it.elapsed()),
+        }
+    }
+
+    /// Returns whether even a transfer of the initial size has recently taken too long.
+    pub(crate) fn is_very_slow(&self) -> bool {
+        self.send_bytes.load(Relaxed) < TRANSFER_BYTES_INITIAL && self.speed().is_slow()
+    }
+
+    /// Starts small again, because a node may return on a worse link.
+    pub(crate) fn on_handshake(&self) {
+        self.send_bytes.fetch_min(TRANSFER_BYTES_INITIAL, Relaxed);
+        self.receive_bytes
+            .fetch_min(TRANSFER_BYTES_INITIAL, Relaxed);
+        self.times.lock().round_trip = None;
+    }
+
+    pub(crate) fn on_round_trip(&self, took: Duration) {
+        let least = &mut self.times.lock().round_trip;
+        *least = Some(least.map_or(took, |it| it.min(took)));
+    }
+
+    pub(crate) fn on_prompt_transfer(&self, direction: Direction, bytes: usize) {
+        let (size, proven) = (self.size(direction), bytes.saturating_mul(GROWTH));
+        if proven > size.load(Relaxed) {
+            size.store(proven, Relaxed);
+        }
+    }
+
+    pub(crate) fn on_rate(&self, direction: Direction, rate: Rate) {
+        let mut times = self.times.lock();
+        if rate.bytes_per_second() < SLOW_BYTES_PER_SECOND {
+            times.slow_progress = Some(Instant::now());
+        }
+        let time = times.round_trip.unwrap_or_default() * TRANSFER_ROUND_TRIPS;
+        let time = time.clamp(TRANSFER_TIME, TRANSFER_TIME_MAX);
+        let bytes = (rate.bytes_per_second() * time.as_secs_f64()) as usize;
+        self.size(direction)
+            .store(bytes.max(TRANSFER_BYTES_MIN), Relaxed);
+    }
+
+    const fn size(&self, direction: Direction) -> &AtomicUsize {
+        match direction {
+            Direction::Send => &self.send_bytes,
+            Direction::Receive => &self.receive_bytes,
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Measures frames that take long to arrive, and reports their progress to the sender.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::activity::Activity;
+use crate::link_meter::Direction;
+use crate::outbox::Outbox;
+use crate::protocol::{Frame, Rate, Role};
+
+/// The wait for the rest of a frame after which progress is reported, and again after each such wait.
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
+/// Beyond this, earlier measurements count half, so that the rate follows a link that changes.
+const MEASURED_TIME_MAX: Duration = Duration::from_secs(8);
+
+#[derive(Debug)]
+pub(crate) struct TransitMeter {
+    activity: Arc<Activity>,
+    outbox: Outbox,
+    role: Role,
+    burst: Burst,
+}
+
+/// The bytes that have arrived since the stream last paused between two frames.
+#[derive(Debug, Default)]
+struct Burst {
+    bytes: usize,
+    /// The time spent waiting for them, without the wait for the first.
+    waited: Duration,
+    /// The part of `waited` that no report covers yet.
+    unreported: Duration,
+}
+
+impl TransitMeter {
+    pub(crate) fn new(activity: Arc<Activity>, outbox: Outbox, role: Role) -> Self {
+        Self {
+            activity,
+            outbox,
+            role,
+            burst: Burst::default(),
+        }
+    }
+
+    /// Records a read. `waited` is its duration if it continued a frame, and zero otherwise.
+    pub(super) fn on_read(&mut self, bytes: usize, waited: Duration) {
+        self.burst.bytes += bytes;
+        self.burst.waited += waited;
+        self.burst.unreported += waited;
+        if self.burst.unreported >= REPORT_INTERVAL {
+            self.report();
+        }
+    }
+
+    /// Records that all bytes so far belonged to complete frames.
+    pub(super) fn on_drained(&mut self) {
+        if self.burst.waited >= REPORT_INTERVAL {
+            self.report();
+        } else {
+            let link = &self.activity.link;
+            link.on_prompt_transfer(Direction::Receive, self.burst.bytes);
+        }
+        self.burst = Burst::default();
+    }
+
+    fn report(&mut self) {
+        let burst = &mut self.burst;
+        let rate = Rate::of(burst.bytes, burst.waited);
+        burst.unreported = Duration::ZERO;
+        if burst.waited > MEASURED_TIME_MAX {
+            (burst.bytes, burst.waited) = (burst.bytes / 2, burst.waited / 2);
+        }
+        self.activity.on_progress(Direction::Receive, rate);
+        self.outbox.push(Frame::Receiving(self.role, rate));
+    }
+}
