@@ -3,10 +3,12 @@
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
-/// Forwards connections to a node, and closes the connection instead of forwarding every `period`th response.
+/// Forwards connections to a node, and closes the connection instead of forwarding some receipts.
+///
+/// Other responses do not count, because a client on a busy machine gives up on optional requests.
 #[derive(Debug)]
 pub(crate) struct LossyProxy {
     pub(crate) url: String,
@@ -16,18 +18,19 @@ pub(crate) struct LossyProxy {
 #[derive(Debug)]
 struct State {
     node: SocketAddr,
-    period: u64,
-    answers: AtomicU64,
+    /// Selects the receipts to lose by their number, from 1.
+    loses: fn(u64) -> bool,
+    receipts: AtomicU64,
 }
 
 impl LossyProxy {
-    pub(crate) fn to(node: &str, period: u64) -> Self {
+    pub(crate) fn to(node: &str, loses: fn(u64) -> bool) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let state = Arc::new(State {
             node: node.parse().unwrap(),
-            period,
-            answers: AtomicU64::new(0),
+            loses,
+            receipts: AtomicU64::new(0),
         });
         let shared = Arc::clone(&state);
         // The threads are detached; each connection's threads exit when it closes.
@@ -40,8 +43,9 @@ impl LossyProxy {
         Self { url, state }
     }
 
-    pub(crate) fn lost(&self) -> u64 {
-        self.state.answers.load(Ordering::SeqCst) / self.state.period
+    pub(crate) fn lost(&self) -> usize {
+        let numbers = 1..=self.state.receipts.load(Ordering::SeqCst);
+        numbers.filter(|it| (self.state.loses)(*it)).count()
     }
 }
 
@@ -50,23 +54,36 @@ impl State {
         let Ok(node) = TcpStream::connect(self.node) else {
             return;
         };
+        let awaits_receipt = AtomicBool::new(false);
+        let note_request = |piece: &[u8]| {
+            awaits_receipt.fetch_or(begins_publish(piece), Ordering::SeqCst);
+            true
+        };
+        let passes = |_: &[u8]| !(awaits_receipt.swap(false, Ordering::SeqCst) && self.is_lost());
         thread::scope(|scope| {
-            scope.spawn(|| copy(client, &node, || true));
-            copy(&node, client, || !self.is_lost());
+            scope.spawn(|| copy(client, &node, note_request));
+            copy(&node, client, passes);
         });
     }
 
     fn is_lost(&self) -> bool {
-        let answer = self.answers.fetch_add(1, Ordering::SeqCst) + 1;
-        answer.is_multiple_of(self.period)
+        (self.loses)(self.receipts.fetch_add(1, Ordering::SeqCst) + 1)
     }
 }
 
-/// Copies until either side closes or `is_retryable` returns false, then shuts down both sockets.
-fn copy(mut from: &TcpStream, mut to: &TcpStream, is_retryable: impl Fn() -> bool) {
+fn begins_publish(piece: &[u8]) -> bool {
+    let line = piece
+        .split(|byte| *byte == b'\n')
+        .next()
+        .unwrap_or_default();
+    line.starts_with(b"POST ") && String::from_utf8_lossy(line).contains("/batches")
+}
+
+/// Copies until either side closes or `passes` returns false, then shuts down both sockets.
+fn copy(mut from: &TcpStream, mut to: &TcpStream, passes: impl Fn(&[u8]) -> bool) {
     let mut piece = vec![0; 1 << 16];
     while let Ok(length @ 1..) = from.read(&mut piece) {
-        if !is_retryable() || to.write_all(&piece[..length]).is_err() {
+        if !passes(&piece[..length]) || to.write_all(&piece[..length]).is_err() {
             break;
         }
     }

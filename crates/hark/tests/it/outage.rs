@@ -156,7 +156,7 @@ fn lines_in_flight_at_a_kill_are_stored_once() {
 fn lines_whose_responses_are_lost_are_stored_once() {
     let (_data, node) = node();
     node.ok("topic create t --partitions 4");
-    let proxy = LossyProxy::to(node.address(), 3);
+    let proxy = LossyProxy::to(node.address(), |receipt| receipt % 3 == 1);
     let (text, expected) = keyed(20_000);
     let mut publish = node.hark("pub t --key-separator :");
     let answer = run_with_input(publish.env("HARK_SERVER", &proxy.url), &text).exits(0);
@@ -173,8 +173,7 @@ fn lines_whose_responses_are_lost_are_stored_once() {
 #[test]
 fn a_message_whose_response_is_lost_is_stored_once() {
     let (_data, node) = node();
-    // The first two responses are the producer id and the node list. The third, the receipt, is lost.
-    let proxy = LossyProxy::to(node.address(), 3);
+    let proxy = LossyProxy::to(node.address(), |receipt| receipt == 1);
     let answer = run(node.hark("pub t m").env("HARK_SERVER", &proxy.url));
     assert_eq!(
         (answer.code, answer.stdout.as_str()),
@@ -190,8 +189,7 @@ fn a_message_whose_response_is_lost_is_stored_once() {
 fn a_publisher_that_gives_up_reports_stored_and_uncertain_lines() {
     let (data, node) = node();
     let acks = data.path().join("acks");
-    // The producer id, the node list and the first receipt arrive. The second receipt is lost.
-    let proxy = LossyProxy::to(node.address(), 4);
+    let proxy = LossyProxy::to(node.address(), |receipt| receipt == 2);
     let mut publish = node.hark("pub t --retry-for 0s --acks-file");
     publish.arg(&acks).env("HARK_SERVER", &proxy.url);
     let mut publisher = piped(&mut publish);
