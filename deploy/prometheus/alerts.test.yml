@@ -84,6 +84,17 @@ tests:
         eval_time: 60m
         exp_samples: [{ labels: '{alertname="HarkDiskFillsUp",node="0"}', value: 1 }]
 
+  - name: a slow disk is one alarm, and a short stall is none
+    interval: 1m
+    input_series:
+      - { series: 'hark_node_disk_slow{job="hark",instance="a",node="0"}', values: 0 1 1 1 }
+      - { series: 'hark_node_disk_slow{job="hark",instance="b",node="0"}', values: 0 1 1 1 }
+      - { series: 'hark_node_disk_slow{job="hark",instance="a",node="1"}', values: 0 1 0 1 }
+    promql_expr_test:
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{ labels: '{alertname="HarkDiskSlow",node="0"}', value: 1 }]
+
   - name: a clock may be wrong in both directions
     interval: 1m
     input_series:

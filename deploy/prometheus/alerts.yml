@@ -144,6 +144,18 @@ groups:
           summary: "The disk of node {{ $labels.node }} will be full within four hours"
           description: "Shorten the retention, delete topics, or add space."
 
+      - alert: HarkDiskSlow
+        expr: |
+          max by (job, node) (label_replace(
+            hark_node_disk_slow,
+            "node", "$1", "exported_node", "(.+)"
+          )) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of node {{ $labels.node }} hangs or is very slow"
+          description: "Other nodes have taken over what they can. Check the volume of its data directory."
+
       - alert: HarkStoreRefusesMessages
         expr: hark_store_ok == 0
         for: 1m

@@ -25,6 +25,7 @@ use tokio::time::timeout;
 use self::notices::ClusterHealth;
 use crate::join::JoinProgress;
 use crate::majority::{self, Majority};
+use crate::node::LEADER_TRANSFER_TIMEOUT;
 use crate::transport::Links;
 
 /// Time that a request waits for a lost Raft majority to return. Shorter than the broker's timeout for a fresh catalog,
@@ -36,8 +37,6 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 const EXIT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The time for which progress of a slow transfer replaces a ping.
 const PROGRESS_PROVES_LIFE: Duration = Duration::from_secs(2);
-/// The time for which a link counts as slow after such progress. It covers repeated retransmissions on a lossy link.
-const SLOW_FOR: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(crate) struct NodeCluster {
@@ -126,6 +125,10 @@ impl Cluster for NodeCluster {
         Box::pin(self.control.has_ended(node))
     }
 
+    fn hand_over_control(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.control.hand_over(LEADER_TRANSFER_TIMEOUT))
+    }
+
     fn call(
         &self,
         to: NodeId,
@@ -150,7 +153,7 @@ impl Cluster for NodeCluster {
         environment::LinkSpeed {
             send_bytes: speed.send_bytes,
             receive_bytes: speed.receive_bytes,
-            is_slow: speed.since_slow_progress.is_some_and(|it| it < SLOW_FOR),
+            is_slow: speed.is_slow(),
         }
     }
 

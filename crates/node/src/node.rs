@@ -32,7 +32,7 @@ use crate::ports::{NodeAddresses, Ports};
 use crate::storage::{self, PendingStore};
 use crate::transport::{Links, services};
 
-const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay before a pending registration is reported as [`Event::Waiting`].
 const REPORT_DELAY: Duration = Duration::from_secs(2);
 /// Polling interval for fatal failures that send no notification.

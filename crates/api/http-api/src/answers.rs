@@ -330,7 +330,7 @@ pub struct StatusAnswer {
     #[cfg_attr(feature = "schema", schemars(extend("enum" = ["log", "sqlite"])))]
     pub store: String,
     /// The state of the node's storage.
-    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["ok", "disk_full", "stopped"])))]
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["ok", "disk_full", "disk_slow", "stopped"])))]
     pub health: Cow<'static, str>,
     /// The cause, if `health` is `stopped`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -112,7 +112,7 @@ pub struct NodeAnswer {
     pub version: Option<String>,
     /// The state of the node's storage. Omitted if unknown to the responding node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["ok", "disk_full", "stopped"])))]
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["ok", "disk_full", "disk_slow", "stopped"])))]
     pub health: Option<Cow<'static, str>>,
     /// The node's disk usage, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]

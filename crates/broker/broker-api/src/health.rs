@@ -9,6 +9,8 @@ pub enum Condition {
     DiskFull,
     /// The store has failed, or the node is shutting down.
     Stopped,
+    /// Writes hang, or have hung recently. Earlier releases refuse a health report with this condition.
+    DiskSlow,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +44,7 @@ impl Condition {
             Self::Ok => "ok",
             Self::DiskFull => "disk_full",
             Self::Stopped => "stopped",
+            Self::DiskSlow => "disk_slow",
         }
     }
 }

@@ -412,6 +412,7 @@ pub struct StoreStatus {
     /// `log` or `sqlite`.
     pub engine: &'static str,
     pub health: seglog::Health,
+    pub condition: Condition,
 }
 
 /// Counts of the partitions of user topics in the whole cluster.

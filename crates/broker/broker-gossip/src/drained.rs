@@ -26,11 +26,14 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Gossip {
+    /// Returns whether publishes go to another node's log, because this node is drained or its disk hangs.
     pub fn forwards_publishes(&self, topic: TopicId) -> bool {
         let is_internal = [SUBSCRIPTIONS_ID, PROGRESS_ID].contains(&topic);
         // The handoff marker promises no further appends, so keep forwarding until it is withdrawn.
         !is_internal
-            && (self.is_leaving_cluster() || self.interests.is_handed_off())
+            && (self.node.steps_aside()
+                || self.is_leaving_cluster()
+                || self.interests.is_handed_off())
             && !self.has_only_old_peers(self.node.now())
     }
 

@@ -1,12 +1,13 @@
-//! Monitors disk space, [`clocks`] and node [`failures`].
+//! Monitors the space and speed of the disk, [`clocks`] and node [`failures`].
 //!
-//! Each node reports its health to all other nodes periodically, and at once when its disk fills up or has room again.
+//! Each node reports its health to all other nodes periodically, and at once when the condition of its disk changes.
 //! The response carries the receiver's health, so one request per pair of nodes is enough.
 
 pub mod clocks;
 mod disk_events;
 mod failures;
 pub mod rpc;
+mod slow_disk;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -21,11 +22,16 @@ use futures_util::{StreamExt, stream};
 use model::{Incarnation, Instant, NodeId};
 use parking_lot::Mutex;
 use seglog::DiskSpace;
+use tokio::time::timeout;
 
 use self::clocks::Clocks;
 use self::disk_events::{DiskEvent, DiskEvents};
+use self::slow_disk::SlowDiskDetector;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The time that a controller which steps aside has to transfer its partitions first. An election ends its part in
+/// Raft, because it cannot store its vote.
+const HAND_OVER_DELAY: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Added to the report interval for each node, to limit the total traffic in a large cluster.
 const REPORT_INTERVAL_PER_NODE: Duration = Duration::from_millis(50);
@@ -77,8 +83,15 @@ impl Watchdog {
     pub async fn watch_disk(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut ticks = every(CHECK_INTERVAL);
         let mut events = DiskEvents::default();
+        let mut detector = SlowDiskDetector::new(self.node.cluster.failure_grace());
+        let mut last_at_work = self.node.now();
+        let mut sampling = Box::pin(self.sample_disk());
         while stopped.unless_changed(ticks.tick()).await.is_some() {
-            self.sample_disk().await;
+            // A hung disk may hold up the sample, which then continues in the next round.
+            if timeout(CHECK_INTERVAL, &mut sampling).await.is_ok() {
+                sampling.set(self.sample_disk());
+            }
+            self.on_disk_speed(detector.check(self.node.now(), self.node.write_progress()));
             let mine = self.own_health();
             match events.next(mine.condition, self.node.now()) {
                 Some(DiskEvent::IsFull) => tracing::warn!(
@@ -98,12 +111,44 @@ impl Watchdog {
                     return;
                 }
             }
+            if !self.node.steps_aside() {
+                last_at_work = self.node.now();
+            } else if self.node.now().since(last_at_work) >= HAND_OVER_DELAY {
+                self.node.cluster.hand_over_control().await;
+            }
         }
+    }
+
+    fn on_disk_speed(&self, is_slow: bool) {
+        match (self.node.condition(), is_slow) {
+            (Condition::Ok, true) => tracing::warn!(
+                "the disk of the data directory hangs or is very slow: this node leaves its work to nodes with better \
+                 disks, if there are any"
+            ),
+            (Condition::DiskSlow, false) => tracing::info!("the disk keeps up again"),
+            _ => {}
+        }
+        let steps_aside = is_slow && self.are_most_faster_than(self.node.id());
+        self.node.set_disk_slow(is_slow, steps_aside);
+    }
+
+    /// Returns whether more than half of the other live nodes have no slow disk. Otherwise work would only move around.
+    pub fn are_most_faster_than(&self, slow: NodeId) -> bool {
+        let catalog = self.node.catalog();
+        let nodes = catalog.nodes().map(|node| node.id);
+        let others = Vec::from_iter(nodes.filter(|node| *node != slow && self.node.is_up(*node)));
+        let faster = others.iter().filter(|node| !self.has_slow_disk(**node));
+        2 * faster.count() > others.len()
+    }
+
+    pub fn has_slow_disk(&self, node: NodeId) -> bool {
+        let health = self.health_of(node);
+        health.is_some_and(|it| it.condition == Condition::DiskSlow)
     }
 
     pub(crate) fn own_health(&self) -> NodeHealth {
         NodeHealth {
-            condition: Condition::from(&self.node.health()),
+            condition: self.node.condition(),
             disk: *self.disk.lock(),
         }
     }

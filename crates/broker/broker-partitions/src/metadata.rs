@@ -41,6 +41,7 @@ use statedb::StateDb;
 
 use self::rows::SavedAges;
 use crate::blocking::unblock;
+use crate::node::counts::WriteCounts;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicRow {
@@ -82,6 +83,7 @@ pub struct SavedProducers {
 #[derive(Debug, Clone)]
 pub struct Metadata {
     database: Arc<Mutex<StateDb>>,
+    pub(crate) jobs: Arc<WriteCounts>,
 }
 
 impl Metadata {
@@ -91,6 +93,7 @@ impl Metadata {
         let database = schema::open(&data.join("hark.db"), new_identity.into())?;
         Ok(Self {
             database: Arc::new(Mutex::new(database)),
+            jobs: Arc::default(),
         })
     }
 
@@ -100,8 +103,13 @@ impl Metadata {
         work: impl FnOnce(&Self) -> rusqlite::Result<T> + Send + 'static,
     ) -> Result<T, MetadataError> {
         let this = self.clone();
-        let done = unblock(move || work(&this)).await;
-        match done {
+        self.jobs.started.add(1);
+        let done = unblock(move || {
+            let result = work(&this);
+            this.jobs.finished.add(1);
+            result
+        });
+        match done.await {
             Ok(result) => result.map_err(MetadataError::from),
             // Only a runtime that is shutting down drops blocking work.
             Err(_) => Err(MetadataError::Failed("the node is stopping".to_owned())),

@@ -12,14 +12,14 @@ use std::time::Duration;
 
 use broker_api::environment::{Clock, Cluster, Entropy};
 use broker_api::error::{FetchError, StoreFailure, TopicError};
-use broker_api::{BrokerOptions, Counters};
+use broker_api::{BrokerOptions, Condition, Counters};
 use catalog::{Catalog, Command};
 use model::{Instant, LeaderEpoch, NodeId, PartitionId, PartitionIndex, Timestamp};
 use seglog::{Health, Store, StoreError};
 use tokio::time::timeout;
 
 use self::budget::Budget;
-use self::counts::Counts;
+use self::counts::{Counts, WriteProgress};
 use self::provisional::ProvisionalTopics;
 use self::registration::Registration;
 use crate::blocking::unblock;
@@ -46,6 +46,8 @@ pub struct Node {
 struct State {
     /// Milliseconds to add to the wall clock; 0 unless the clock is known to be wrong.
     clock_correction: AtomicI64,
+    is_disk_slow: AtomicBool,
+    steps_aside: AtomicBool,
     leaving: AtomicBool,
     closed: AtomicBool,
 }
@@ -148,6 +150,32 @@ impl Node {
             Health::Failed("the node was stopped".to_owned())
         } else {
             self.store.health()
+        }
+    }
+
+    pub fn condition(&self) -> Condition {
+        match self.health() {
+            Health::Ok if self.state.is_disk_slow.load(Ordering::Relaxed) => Condition::DiskSlow,
+            health => Condition::from(&health),
+        }
+    }
+
+    /// Returns true while this node leaves its work to nodes with better disks.
+    pub fn steps_aside(&self) -> bool {
+        self.state.steps_aside.load(Ordering::Relaxed)
+    }
+
+    pub fn set_disk_slow(&self, is_slow: bool, steps_aside: bool) {
+        self.state.is_disk_slow.store(is_slow, Ordering::Relaxed);
+        self.state.steps_aside.store(steps_aside, Ordering::Relaxed);
+    }
+
+    /// Returns the progress of the appends to the store and of the work on `hark.db`, together.
+    pub fn write_progress(&self) -> WriteProgress {
+        let (appends, jobs) = (&self.counts.appends, &self.metadata.jobs);
+        WriteProgress {
+            started: appends.started.get() + jobs.started.get(),
+            finished: appends.finished.get() + jobs.finished.get(),
         }
     }
 

@@ -44,7 +44,7 @@ pub(super) enum Route {
         own: PartitionIndex,
         disks: RequiredDisks,
     },
-    /// Another node's origin log, because this node is drained.
+    /// Another node's origin log, because this node is drained or its disk hangs.
     OtherNode(GossipTopic),
 }
 

@@ -1,4 +1,5 @@
-//! Appends to a gossip topic: to this node's origin log, or through another node if this one is drained.
+//! Appends to a gossip topic: to this node's origin log, or through another node if this one is drained or
+//! its disk hangs.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,9 +1,10 @@
 //! Maintains the ISR of the partitions that this node leads, and transfers their leadership when needed.
 //!
 //! Leadership returns to the preferred leader once it is in sync, and moves to another replica if this node cannot
-//! write. While a preferred leader is down, its partitions are spread over the other replicas.
+//! write, or its disk hangs. While a preferred leader is down, its partitions are spread over the other replicas.
 
 mod interim_leaders;
+mod slow_leaders;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use seglog::Health;
 use tokio::time::sleep;
 
 use self::interim_leaders::InterimLeaders;
+use self::slow_leaders::SlowLeaders;
 use super::Replication;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -38,7 +40,7 @@ struct PendingActions {
 
 impl Replication {
     pub async fn watch_followers(self: Arc<Self>, mut stopped: RevisionWatcher) {
-        let mut pause = Duration::ZERO;
+        let (mut pause, mut slow_leaders) = (Duration::ZERO, SlowLeaders::default());
         while stopped.unless_changed(sleep(pause)).await.is_some() {
             pause = CHECK_INTERVAL;
             if self.node.is_leaving() {
@@ -56,6 +58,7 @@ impl Replication {
             }
             // Not cancelled at shutdown, which would leave partitions that reject appends.
             self.propose_transfers(due.leaving, due.must_leave).await;
+            self.replace_slow_leaders(&mut slow_leaders).await;
         }
     }
 
@@ -64,7 +67,7 @@ impl Replication {
         let silence = SILENCE + self.node.farthest();
         let grace = self.node.cluster.failure_grace();
         let mut due = PendingActions {
-            must_leave: self.node.health() != Health::Ok,
+            must_leave: self.node.health() != Health::Ok || self.node.steps_aside(),
             ..PendingActions::default()
         };
         let mut interim_leaders = InterimLeaders::default();
@@ -133,7 +136,7 @@ impl Replication {
             return None;
         }
         let next = interim_leaders.leader(catalog, replica.id, agreed, None);
-        let next = next.filter(|next| *next != me)?;
+        let next = next.filter(|next| *next != me && !self.watchdog.has_slow_disk(*next))?;
         let place = agreed.replicas.iter().position(|node| *node == me);
         let is_surplus =
             place.is_none_or(|place| place >= self.topics.target_replicas(replica.id.topic));

@@ -69,6 +69,7 @@ impl Admin {
                     .to_string(),
                 engine: self.node.store.name(),
                 health: self.node.health(),
+                condition: self.node.condition(),
             },
             started,
             uptime: self.node.now().since(since),

@@ -1,7 +1,7 @@
 //! The `Status` method: the state of this node, and its view of the cluster.
 
+use broker::NodeNames;
 use broker::environment::NodeOverview;
-use broker::{Condition, NodeNames};
 use door::Door;
 use grpc_api::{Node, StatusRequest, StatusResponse};
 use model::TopicName;
@@ -19,7 +19,7 @@ pub(crate) async fn status(door: &Door, _: StatusRequest) -> Result<StatusRespon
         node: door.name().to_owned(),
         id: fields::node(status.node),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        health: Condition::from(&status.store.health).as_str().to_owned(),
+        health: status.store.condition.as_str().to_owned(),
         waits_for: status.waits_for.unwrap_or_default(),
         login: client.login_mode().as_str().to_owned(),
         tls: door.tls_mode().to_owned(),

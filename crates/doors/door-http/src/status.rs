@@ -34,7 +34,10 @@ pub(crate) struct ReadyQuery {
 pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
     let monitor = door.client().describe_cluster()?;
     let status = monitor.status();
-    let (health, reason) = health(&status.store.health);
+    let reason = match &status.store.health {
+        Health::Failed(why) => Some(why.clone()),
+        Health::Ok | Health::Full => None,
+    };
     let (options, tls) = (door.options(), door.listener().tls());
     let certificate_expires = tls.and_then(|tls| tls.server.report().expires());
     reply::ok(&StatusAnswer {
@@ -42,7 +45,7 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         storage_id: status.store.id,
         store: status.store.engine.to_owned(),
-        health: Cow::Borrowed(health),
+        health: Cow::Borrowed(status.store.condition.as_str()),
         reason,
         waits_for: status.waits_for,
         subscriptions: names(status.subscriptions),
@@ -80,8 +83,8 @@ pub(crate) async fn healthz(_: NoQuery) -> Reply {
 }
 
 /// `GET /readyz`: the readiness check. A node with a full disk still serves reads, so it is ready and reports the
-/// condition. A node that is not registered yet or cannot reach a majority also serves reads, but may be stale, so it
-/// is not ready.
+/// condition. A node that is not registered yet, cannot reach a majority or has a hung disk also serves reads, but may
+/// be stale, so it is not ready.
 pub(crate) async fn readyz(door: Door, Query(query): Query<ReadyQuery>) -> Reply {
     let status = door.client().readiness();
     match status.obstacle() {
@@ -90,6 +93,10 @@ pub(crate) async fn readyz(door: Door, Query(query): Query<ReadyQuery>) -> Reply
             Err(HttpError::from(stopped).with_status(StatusCode::SERVICE_UNAVAILABLE))
         }
         Some(NotReadyCause::NotRegistered(what)) => Err(HttpError::not_registered(what)),
+        Some(NotReadyCause::DiskSlow) => Err(HttpError::new(
+            ErrorCode::ClusterUnavailable,
+            "not ready: the disk of this node hangs or is very slow; use another node",
+        )),
         Some(NotReadyCause::NoMajority) => Err(HttpError::new(
             ErrorCode::ClusterUnavailable,
             "not ready: no majority of the voters answers this node; see /status",
@@ -101,7 +108,7 @@ pub(crate) async fn readyz(door: Door, Query(query): Query<ReadyQuery>) -> Reply
             Err(HttpError::new(ErrorCode::ClusterUnavailable, why))
         }
         None => reply::ok(&HealthAnswer {
-            status: Cow::Borrowed(health(&status.health).0),
+            status: Cow::Borrowed(Condition::from(&status.health).as_str()),
         }),
     }
 }
@@ -141,14 +148,6 @@ pub(crate) async fn index(door: Door, uri: Uri, headers: HeaderMap, _: NoQuery) 
         "text/plain; charset=utf-8",
         text,
     ))
-}
-
-fn health(health: &Health) -> (&'static str, Option<String>) {
-    let reason = match health {
-        Health::Failed(why) => Some(why.clone()),
-        Health::Ok | Health::Full => None,
-    };
-    (Condition::from(health).as_str(), reason)
 }
 
 const fn clock((node, ahead_ms): (NodeId, i64)) -> ClockAnswer {

@@ -164,6 +164,10 @@ fn storage_failures(status: &StatusAnswer) -> Vec<String> {
     let label = |id| status.cluster.node_label(id);
     let storage_failures = others.filter_map(|node| match node.health.as_deref() {
         Some("disk_full") => Some(format!("the disk of node {} is full", label(node.id))),
+        Some("disk_slow") => Some(format!(
+            "the disk of node {} hangs or is very slow",
+            label(node.id)
+        )),
         Some("stopped") => Some(format!("the store of node {} has stopped", label(node.id))),
         _ => None,
     });

@@ -955,7 +955,7 @@ pub struct StatusResponse {
     pub id: u32,
     #[prost(string, tag = "3")]
     pub version: ::prost::alloc::string::String,
-    /// "ok", "disk_full" or "stopped".
+    /// "ok", "disk_full", "disk_slow" or "stopped".
     #[prost(string, tag = "4")]
     pub health: ::prost::alloc::string::String,
     /// The condition that a read-only node is waiting for before it accepts writes.

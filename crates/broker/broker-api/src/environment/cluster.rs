@@ -44,6 +44,10 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         let _ = node;
         Box::pin(async {})
     }
+    /// Passes the controller's role to another voter, if this node has it.
+    fn hand_over_control(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
     /// Calls a node. Time that the request or the response spends on a slow link does not count towards `deadline`.
     fn call(
         &self,

@@ -37,7 +37,7 @@ impl DiskEvents {
                 is_over.then_some(DiskEvent::HasSpace)
             }
             // A stopped store logs its own error.
-            Condition::Ok | Condition::Stopped => None,
+            Condition::Ok | Condition::Stopped | Condition::DiskSlow => None,
         }
     }
 }

@@ -26,7 +26,7 @@ coded! { Rpc:
         3 => Usual,
         4 => Copies(count),
     }
-    enum Condition { 0 => Ok, 1 => DiskFull, 2 => Stopped }
+    enum Condition { 0 => Ok, 1 => DiskFull, 2 => Stopped, 3 => DiskSlow }
     struct DiskSpace { used_bytes, free_bytes }
     struct NodeHealth { condition, disk }
     enum Start {

@@ -40,6 +40,7 @@ pub struct Readiness {
     pub health: Health,
     /// See [`NodeStatus::waits_for`](crate::NodeStatus::waits_for).
     pub waits_for: Option<String>,
+    pub steps_aside: bool,
     pub has_majority: bool,
 }
 
@@ -48,6 +49,8 @@ pub enum NotReadyCause<'a> {
     StoreFailed(&'a str),
     /// The cluster has not registered this boot yet. The text says what the node is waiting for.
     NotRegistered(&'a str),
+    /// The disk hangs, and other nodes have taken over.
+    DiskSlow,
     NoMajority,
 }
 
@@ -57,6 +60,7 @@ impl Readiness {
         match (&self.health, &self.waits_for) {
             (Health::Failed(why), _) => Some(NotReadyCause::StoreFailed(why)),
             (_, Some(what)) => Some(NotReadyCause::NotRegistered(what)),
+            _ if self.steps_aside => Some(NotReadyCause::DiskSlow),
             _ => (!self.has_majority).then_some(NotReadyCause::NoMajority),
         }
     }
@@ -426,6 +430,7 @@ impl Client {
         Readiness {
             health: node.health(),
             waits_for: node.registration.waits_for(),
+            steps_aside: node.steps_aside(),
             has_majority: node.cluster.overview().has_majority,
         }
     }

@@ -10,6 +10,7 @@ mod failover;
 mod follower_reads;
 mod forwarding;
 mod groups;
+mod hung_disk;
 mod ids;
 mod leadership;
 mod minority;

@@ -22,6 +22,7 @@ export function stateOf(node) {
 	if (node.liveness === "down") return ["bad", "unreachable"];
 	if (node.health === "stopped") return ["bad", "storage stopped"];
 	if (node.health === "disk_full") return ["bad", "disk full"];
+	if (node.health === "disk_slow") return ["bad", "disk slow"];
 	if (node.liveness === "suspect") return ["warn", "not responding"];
 	if (node.fenced) return ["warn", "fenced"];
 	return node.state === "draining" ? ["info", "draining"] : ["good", "up"];

@@ -13,7 +13,7 @@ const NODES_SHOWN_MAX: usize = 32;
 
 type Extractor = fn(&NodeHealth) -> Option<u64>;
 
-const DISK_METRICS: [(&str, &str, Extractor); 3] = [
+const DISK_METRICS: [(&str, &str, Extractor); 4] = [
     (
         "node_disk_used_bytes",
         "Bytes in use on the file system with the data of a node",
@@ -28,6 +28,11 @@ const DISK_METRICS: [(&str, &str, Extractor); 3] = [
         "node_disk_full",
         "Whether a node refuses messages because its disk is full",
         |health| Some(u64::from(health.condition == Condition::DiskFull)),
+    ),
+    (
+        "node_disk_slow",
+        "Whether the disk of a node hangs, or has hung recently",
+        |health| Some(u64::from(health.condition == Condition::DiskSlow)),
     ),
 ];
 

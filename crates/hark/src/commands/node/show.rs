@@ -105,6 +105,7 @@ fn state(node: &NodeAnswer) -> String {
 fn disk(node: &NodeAnswer) -> String {
     match (node.health.as_deref(), node.disk) {
         (Some("disk_full"), _) => "full".to_owned(),
+        (Some("disk_slow"), _) => "slow".to_owned(),
         (Some("stopped"), _) => "stopped".to_owned(),
         (_, Some(disk)) => format!("{} free", Size(disk.free_bytes)),
         (_, None) => "-".to_owned(),

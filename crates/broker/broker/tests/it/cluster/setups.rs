@@ -45,6 +45,10 @@ impl Hub {
         (hub, nodes)
     }
 
+    pub(crate) fn set_controller(&self, id: NodeId) {
+        self.state.lock().controller = Some(id);
+    }
+
     /// Starts nodes, creates a topic, and waits until all of them know it.
     pub(crate) async fn with_topic(nodes: u16, new: NewTopic) -> WithTopic {
         let (hub, nodes) = Self::of(nodes).await;

@@ -110,6 +110,7 @@ function ofNodes({ nodes, clocks_off: clocks = [] }, stats) {
 function ofStorage({ nodes, reason }) {
 	const stopped = nodes.filter((node) => node.health === "stopped");
 	const full = nodes.filter((node) => node.health === "disk_full");
+	const slow = nodes.filter((node) => node.health === "disk_slow");
 	const filling = nodes.filter(({ health, disk }) => health === "ok" && disk && percentUsed(disk) >= DISK_PERCENT_MAX);
 	const freeBytes = Math.min(...filling.map((node) => node.disk?.free_bytes ?? 0));
 	const advice = "Free or add space, or shorten the retention of large topics";
@@ -121,6 +122,12 @@ function ofStorage({ nodes, reason }) {
 			link: toNode(stopped),
 		},
 		full.length > 0 && { tone: "bad", text: `${subject(full, "has", "have")} a full disk`, advice, link: toNode(full) },
+		slow.length > 0 && {
+			tone: "bad",
+			text: `${subject(slow, "has", "have")} a disk that hangs or is very slow`,
+			advice: "Check the volume of the data directory. The node resumes by itself once its writes keep up",
+			link: toNode(slow),
+		},
 		filling.length > 0 && {
 			tone: "warn",
 			text: `${subject(filling)} low on disk space, with ${size(freeBytes)} left`,

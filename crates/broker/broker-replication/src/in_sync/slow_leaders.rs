@@ -1,0 +1,84 @@
+//! Lets the controller replace a leader whose disk hangs.
+//!
+//! Such a leader normally transfers its partitions itself. It cannot after an election, because Raft then waits for its
+//! disk.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use broker_topics::placement::CHANGES_PER_COMMAND_MAX;
+use catalog::{Catalog, Command, PartitionChange};
+use model::{Instant, Mode, NodeId, PartitionId, PartitionIndex};
+
+use super::interim_leaders::InterimLeaders;
+use crate::{PROPOSAL_TIMEOUT, Replication};
+
+/// The interval between checks. A node must be slow in two of them, so it has this long to step aside by itself.
+const CHECK_INTERVAL: Duration = Duration::from_millis(750);
+
+/// The nodes that should have stepped aside at the last check.
+#[derive(Debug, Default)]
+pub(super) struct SlowLeaders {
+    checked: Instant,
+    nodes: BTreeSet<NodeId>,
+}
+
+impl Replication {
+    pub(super) async fn replace_slow_leaders(&self, last: &mut SlowLeaders) {
+        let now = self.node.now();
+        if now.since(last.checked) < CHECK_INTERVAL {
+            return;
+        }
+        let watchdog = &self.watchdog;
+        let is_slow =
+            |id: &NodeId| watchdog.has_slow_disk(*id) && watchdog.are_most_faster_than(*id);
+        let nodes: BTreeSet<NodeId> = self.node.others().into_iter().filter(is_slow).collect();
+        let overdue = &nodes & &last.nodes;
+        *last = SlowLeaders {
+            checked: now,
+            nodes,
+        };
+        if overdue.is_empty() || self.node.cluster.overview().controller != Some(self.node.id()) {
+            return;
+        }
+        let changes = transfers(&self.node.catalog(), &overdue);
+        if changes.is_empty() {
+            return;
+        }
+        let command = Command::ChangePartitions { changes };
+        if let Err(error) = self.node.propose_within(PROPOSAL_TIMEOUT, command).await {
+            tracing::debug!(%error, "could not replace a leader with a slow disk");
+        }
+    }
+}
+
+/// Returns the first transfers of the partitions that `slow` nodes lead, and that have another in-sync replica.
+fn transfers(catalog: &Catalog, slow: &BTreeSet<NodeId>) -> Vec<PartitionChange> {
+    let (mut interim_leaders, mut changes) = (InterimLeaders::default(), Vec::new());
+    for topic in catalog.topics().filter(|it| it.mode == Mode::Leader) {
+        for (index, state) in (0..).map(PartitionIndex).zip(&topic.partitions) {
+            let partition = PartitionId {
+                topic: topic.id,
+                index,
+            };
+            if let Some(leader) = state.leader.filter(|it| slow.contains(it))
+                && let Some(next) = interim_leaders.leader(catalog, partition, state, Some(leader))
+                && changes.len() < CHANGES_PER_COMMAND_MAX
+            {
+                changes.push(PartitionChange {
+                    partition,
+                    expected_epoch: state.epoch,
+                    replicas: state.replicas.clone(),
+                    isr: state
+                        .isr
+                        .iter()
+                        .copied()
+                        .filter(|it| *it != leader)
+                        .collect(),
+                    leader: Some(next),
+                });
+            }
+        }
+    }
+    changes
+}

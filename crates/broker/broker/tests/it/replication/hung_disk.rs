@@ -1,0 +1,116 @@
+//! A node whose disk hangs steps aside, unless most disks do.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::{Acks, Condition};
+use model::{Mode, NodeId, PartitionId, PartitionIndex};
+use seglog::DiskSpace;
+use test_broker::eventually;
+use tokio::time::{sleep, timeout};
+
+use crate::cluster::{ClusterNode, Hub, until_applied};
+use crate::fixtures::{publish_of, topic, topic_in_mode};
+
+const MOVED_WITHIN: Duration = Duration::from_secs(5);
+
+/// Starts three nodes with the topic "t" on all of them. In leader mode, the first one leads its first partition.
+async fn cluster(mode: Mode) -> (Arc<Hub>, Vec<ClusterNode>) {
+    let (hub, mut nodes, _) = Hub::with_topic(3, topic_in_mode("t", mode, Some(3))).await;
+    if mode == Mode::Leader {
+        eventually("all are in sync", || state(&hub).isr.len() == 3).await;
+        nodes.sort_by_key(|node| Some(node.id) != state(&hub).leader);
+    }
+    // Only nodes that know their disk's size report their health.
+    for node in &nodes {
+        let (used_bytes, free_bytes) = (0, 1 << 40);
+        node.store.set_space(DiskSpace {
+            used_bytes,
+            free_bytes,
+        });
+        send(node).await.unwrap();
+    }
+    until_applied(&nodes).await;
+    (hub, nodes)
+}
+
+fn state(hub: &Hub) -> Arc<catalog::PartitionState> {
+    let catalog = hub.catalog();
+    let (topic, index) = (catalog.topic(&topic("t")).unwrap().id, PartitionIndex(0));
+    Arc::clone(catalog.partition(PartitionId { topic, index }).unwrap())
+}
+
+/// Publishes to the first partition. Returns the nodes of the receipt, or `None` without one in a second.
+async fn send(node: &ClusterNode) -> Option<Vec<NodeId>> {
+    let mut publish = publish_of(&topic("t"), &["x"]);
+    publish.partition = Some(PartitionIndex(0));
+    let receipts = timeout(Duration::from_secs(1), node.publish(publish, Acks::Usual));
+    Some(
+        receipts.await.ok()?.ok()?[0]
+            .nodes
+            .iter()
+            .copied()
+            .collect(),
+    )
+}
+
+async fn until_sent(node: &ClusterNode) -> Vec<NodeId> {
+    loop {
+        match send(node).await {
+            Some(nodes) => return nodes,
+            None => sleep(Duration::from_millis(100)).await,
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishes_bypass_a_hung_disk_until_it_has_recovered() {
+    for mode in [Mode::Leader, Mode::Gossip] {
+        let (_hub, nodes) = cluster(mode).await;
+        let (sick, well) = (&nodes[0], &nodes[1]);
+        let condition = || well.monitor().health_of(sick.id).unwrap().condition;
+        sick.store.hold();
+        let stored_on = timeout(MOVED_WITHIN, until_sent(sick)).await.unwrap();
+        assert!(!stored_on.contains(&sick.id), "{mode:?}");
+        sleep(Duration::from_secs(60)).await;
+        assert!(send(sick).await.is_some() && send(well).await.is_some());
+        assert_eq!(condition(), Condition::DiskSlow);
+
+        sick.store.release();
+        sleep(Duration::from_secs(15)).await;
+        assert_eq!(condition(), Condition::Ok);
+        assert!(until_sent(sick).await.contains(&sick.id), "{mode:?}");
+    }
+}
+
+/// A node whose disk hangs can lose its part in Raft, and then cannot propose the transfer itself.
+#[tokio::test(start_paused = true)]
+async fn the_controller_replaces_a_hung_leader_that_cannot_step_aside() {
+    let (hub, nodes) = cluster(Mode::Leader).await;
+    let (sick, well) = (&nodes[0], &nodes[1]);
+    hub.set_controller(well.id);
+    hub.move_to_minority(sick.id);
+    sick.store.hold();
+    let stored_on = timeout(MOVED_WITHIN, until_sent(well)).await.unwrap();
+    assert!(!stored_on.contains(&sick.id));
+}
+
+#[tokio::test(start_paused = true)]
+async fn leadership_settles_when_all_disks_are_slow() {
+    let (hub, nodes) = cluster(Mode::Leader).await;
+    let mut epochs = Vec::new();
+    nodes.iter().for_each(|node| node.store.hold());
+    for _ in 0..30 {
+        tokio::join!(send(&nodes[0]), sleep(Duration::from_millis(2700)));
+        let queued = Vec::from_iter(nodes.iter().map(|node| node.store.queued()));
+        for (node, queued) in nodes.iter().zip(queued) {
+            node.store.let_through(queued);
+        }
+        sleep(Duration::from_millis(10)).await;
+        epochs.push(state(&hub).leader_epoch);
+    }
+    nodes.iter().for_each(|node| node.store.release());
+    // The first leader cannot know that the idle disks are slow too.
+    epochs.dedup();
+    assert!(epochs.len() <= 2, "{epochs:?}");
+}
