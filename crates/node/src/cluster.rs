@@ -126,7 +126,12 @@ impl Cluster for NodeCluster {
     }
 
     fn hand_over_control(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.control.hand_over(LEADER_TRANSFER_TIMEOUT))
+        Box::pin(async {
+            // A sole voter would have to store the move of its vote.
+            if self.control.status().voters.len() > 1 {
+                self.control.hand_over(LEADER_TRANSFER_TIMEOUT).await;
+            }
+        })
     }
 
     fn call(

@@ -22,6 +22,7 @@ use crate::rpc::{self, PushedBatches};
 const MESSAGE_BYTES: usize = 4 << 20;
 /// Size limit for a log whose end offset on the receiver is uncertain, to limit duplicate traffic.
 const UNCERTAIN_END_BYTES: usize = 64 << 10;
+const PUSH_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 enum PushPart {
@@ -184,7 +185,8 @@ impl Gossip {
         Some(self.is_slow(node).then(lock)?.lock_owned().await)
     }
 
-    /// Pulls a log from another node up to `end`. Returns false if records are still missing.
+    /// Pulls a log from another node up to `end`. Returns false if records are still missing. On a slow link, the
+    /// caller must limit the time.
     pub fn pull_up_to<'a>(
         &'a self,
         topic: &'a GossipTopic,
@@ -202,6 +204,11 @@ impl Gossip {
                 // A concurrent push or pull may have queued the same batches.
                 while log.synced_end() == before && !log.is_written() {
                     sleep(WRITE_POLL_INTERVAL).await;
+                }
+                if pulled.is_ok() && log.synced_end() == before && self.is_slow(from) {
+                    // The other node withholds records that it is pushing.
+                    sleep(PUSH_CHECK_INTERVAL).await;
+                    continue;
                 }
                 if pulled.is_err() || log.synced_end() == before {
                     return log.synced_end() >= end;

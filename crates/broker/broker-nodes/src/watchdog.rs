@@ -18,6 +18,7 @@ use broker_partitions::blocking::unblock;
 use broker_partitions::node::Node;
 use broker_partitions::revision::{RevisionWatcher, every};
 use broker_remote::Remote;
+use catalog::NodeState;
 use futures_util::{StreamExt, stream};
 use model::{Incarnation, Instant, NodeId};
 use parking_lot::Mutex;
@@ -114,7 +115,10 @@ impl Watchdog {
             if !self.node.steps_aside() {
                 last_at_work = self.node.now();
             } else if self.node.now().since(last_at_work) >= HAND_OVER_DELAY {
-                self.node.cluster.hand_over_control().await;
+                let handed_over = stopped.unless_changed(self.node.cluster.hand_over_control());
+                if handed_over.await.is_none() {
+                    return;
+                }
             }
         }
     }
@@ -128,17 +132,22 @@ impl Watchdog {
             (Condition::DiskSlow, false) => tracing::info!("the disk keeps up again"),
             _ => {}
         }
-        let steps_aside = is_slow && self.are_most_faster_than(self.node.id());
+        let steps_aside = is_slow && self.can_be_relieved(self.node.id());
         self.node.set_disk_slow(is_slow, steps_aside);
     }
 
-    /// Returns whether more than half of the other live nodes have no slow disk. Otherwise work would only move around.
-    pub fn are_most_faster_than(&self, slow: NodeId) -> bool {
+    /// Returns whether more than half of the other live nodes can take the work of `slow`. Otherwise it would only move
+    /// around.
+    pub fn can_be_relieved(&self, slow: NodeId) -> bool {
         let catalog = self.node.catalog();
-        let nodes = catalog.nodes().map(|node| node.id);
-        let others = Vec::from_iter(nodes.filter(|node| *node != slow && self.node.is_up(*node)));
-        let faster = others.iter().filter(|node| !self.has_slow_disk(**node));
-        2 * faster.count() > others.len()
+        let others = catalog
+            .nodes()
+            .filter(|it| it.id != slow && self.node.is_up(it.id));
+        let (fit, unfit): (Vec<_>, Vec<_>) = others.partition(|node| {
+            let health = self.health_of(node.id);
+            node.state == NodeState::Active && health.is_none_or(|it| it.condition == Condition::Ok)
+        });
+        fit.len() > unfit.len()
     }
 
     pub fn has_slow_disk(&self, node: NodeId) -> bool {

@@ -15,3 +15,4 @@ pub mod stored;
 pub mod tasks;
 pub mod topic;
 pub mod waiters;
+pub mod writes;

@@ -41,7 +41,7 @@ use statedb::StateDb;
 
 use self::rows::SavedAges;
 use crate::blocking::unblock;
-use crate::node::counts::WriteCounts;
+use crate::writes::WriteCounter;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicRow {
@@ -83,7 +83,7 @@ pub struct SavedProducers {
 #[derive(Debug, Clone)]
 pub struct Metadata {
     database: Arc<Mutex<StateDb>>,
-    pub(crate) jobs: Arc<WriteCounts>,
+    pub(crate) jobs: Arc<WriteCounter>,
 }
 
 impl Metadata {
@@ -103,10 +103,10 @@ impl Metadata {
         work: impl FnOnce(&Self) -> rusqlite::Result<T> + Send + 'static,
     ) -> Result<T, MetadataError> {
         let this = self.clone();
-        self.jobs.started.add(1);
+        self.jobs.start();
         let done = unblock(move || {
             let result = work(&this);
-            this.jobs.finished.add(1);
+            this.jobs.finish();
             result
         });
         match done.await {

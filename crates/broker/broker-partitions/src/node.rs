@@ -19,11 +19,12 @@ use seglog::{Health, Store, StoreError};
 use tokio::time::timeout;
 
 use self::budget::Budget;
-use self::counts::{Counts, WriteProgress};
+use self::counts::Counts;
 use self::provisional::ProvisionalTopics;
 use self::registration::Registration;
 use crate::blocking::unblock;
 use crate::metadata::Metadata;
+use crate::writes::WriteProgress;
 
 const EPOCH_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -172,11 +173,7 @@ impl Node {
 
     /// Returns the progress of the appends to the store and of the work on `hark.db`, together.
     pub fn write_progress(&self) -> WriteProgress {
-        let (appends, jobs) = (&self.counts.appends, &self.metadata.jobs);
-        WriteProgress {
-            started: appends.started.get() + jobs.started.get(),
-            finished: appends.finished.get() + jobs.finished.get(),
-        }
+        WriteProgress::sum([&self.counts.appends, &self.metadata.jobs])
     }
 
     pub fn counters(&self) -> Counters {

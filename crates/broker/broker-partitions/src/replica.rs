@@ -413,12 +413,12 @@ impl Replica {
         let header = batch.header();
         let (this, kept, attempt) = (Arc::clone(self), batch.clone(), log.attempt);
         let done = Box::new(move |result| {
-            this.context.counts.appends.finished.add(1);
+            this.context.counts.appends.finish();
             this.finish(attempt, (kept, acks), result, reply);
             drop(budget);
         });
         store.append(self.id, batch, done)?;
-        self.context.counts.appends.started.add(1);
+        self.context.counts.appends.start();
         log.next = next;
         log.last_epoch = Some(header.leader_epoch);
         if let Some(first_sequences) = &mut log.first_sequences {

@@ -257,7 +257,8 @@ impl Replication {
             };
             let brought = self.apply_response((leader, lane), replicas, parts).await?;
             changed = brought.changed;
-            // Throttle catch-up to half of the time, to leave room for other traffic.
+            // Throttle catch-up to half of the time, to leave room for other traffic. On a slow link, small responses
+            // leave that room.
             if lane == Lane::CatchUp && brought.bytes >= RESPONSE_BYTES as usize / 2 {
                 sleep(asked.elapsed().min(PAUSE_MAX)).await;
             }

@@ -72,11 +72,14 @@ impl Replication {
         };
         let mut interim_leaders = InterimLeaders::default();
         let is_fenced = |node| catalog.node(node).is_none_or(|node| node.fenced);
+        // Two slow nodes must not pass a partition back and forth.
+        let is_unfit = |node| {
+            node == self.node.id() || self.node.steps_aside() && self.watchdog.has_slow_disk(node)
+        };
         for (_, replica, agreed) in self.led_replicas() {
             due.partitions += 1;
-            let me = Some(self.node.id());
             if due.must_leave
-                && let Some(next) = interim_leaders.leader(&catalog, replica.id, &agreed, me)
+                && let Some(next) = interim_leaders.leader(&catalog, replica.id, &agreed, &is_unfit)
             {
                 let others = agreed.isr.iter().filter(|node| **node != self.node.id());
                 let change = change(&replica, &agreed, others.copied().collect(), Some(next));
@@ -135,7 +138,7 @@ impl Replication {
         if agreed.preferred_leader() == Some(me) || !replica.serves() {
             return None;
         }
-        let next = interim_leaders.leader(catalog, replica.id, agreed, None);
+        let next = interim_leaders.leader(catalog, replica.id, agreed, &|_| false);
         let next = next.filter(|next| *next != me && !self.watchdog.has_slow_disk(*next))?;
         let place = agreed.replicas.iter().position(|node| *node == me);
         let is_surplus =

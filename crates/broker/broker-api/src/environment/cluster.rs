@@ -44,7 +44,7 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         let _ = node;
         Box::pin(async {})
     }
-    /// Passes the controller's role to another voter, if this node has it.
+    /// Passes the controller's role to another voter, if this node has it. Needs no write to this node's disk.
     fn hand_over_control(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker_partitions::node::counts::WriteProgress;
+use broker_partitions::writes::WriteProgress;
 use model::Instant;
 
 /// The time for which writes may be pending without one finishing, in addition to the failure grace.

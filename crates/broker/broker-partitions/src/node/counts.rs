@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use broker_api::{Counters, RpcCounters, Traffic};
 
+use crate::writes::WriteCounter;
+
 #[derive(Debug, Default)]
 pub struct Count(AtomicU64);
 
@@ -32,20 +34,7 @@ pub struct Counts {
     pub calls: CallCounts,
     pub(crate) bytes_copied: Count,
     pub(crate) bytes_copied_again: Count,
-    pub(crate) appends: WriteCounts,
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct WriteCounts {
-    pub(crate) started: Count,
-    pub(crate) finished: Count,
-}
-
-/// The numbers of writes to the disk since the node started. A failed write counts as finished.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct WriteProgress {
-    pub started: u64,
-    pub finished: u64,
+    pub(crate) appends: WriteCounter,
 }
 
 #[derive(Debug, Default)]

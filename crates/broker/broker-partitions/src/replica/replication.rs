@@ -62,7 +62,7 @@ impl Replica {
         kept.iter().for_each(|it| self.origin.skipped.note(it));
         let is_visible = kept.is_some();
         let done = Box::new(move |result: Result<(), seglog::AppendError>| {
-            this.context.counts.appends.finished.add(1);
+            this.context.counts.appends.finish();
             if let Some(kept) = kept.filter(|_| result.is_ok()) {
                 this.cache.tail.push(kept);
             }
@@ -74,7 +74,7 @@ impl Replica {
             let _ = reply.send(result.is_ok());
         });
         store.append(self.id, batch, done).ok()?;
-        self.context.counts.appends.started.add(1);
+        self.context.counts.appends.start();
         log.next = header.last_offset.saturating_add(1);
         log.last_epoch = Some(header.leader_epoch);
         log.producers.record(&header, self.end());

@@ -12,7 +12,7 @@ use model::{NodeId, PartitionId, TopicId};
 pub(super) struct InterimLeaders(HashMap<TopicId, Vec<usize>>);
 
 impl InterimLeaders {
-    /// Chooses a partition's leader among the in-sync replicas other than `except`. The preferred leader wins.
+    /// Chooses a partition's leader among the in-sync replicas that are not excluded. The preferred leader wins.
     /// Otherwise the choice depends only on this partition's rank and ISR, so changes to other partitions do not move
     /// it.
     pub(super) fn leader(
@@ -20,10 +20,10 @@ impl InterimLeaders {
         catalog: &Catalog,
         partition: PartitionId,
         agreed: &PartitionState,
-        except: Option<NodeId>,
+        is_excluded: &dyn Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
         let node = |id: &NodeId| catalog.node(*id).filter(|node| !node.fenced);
-        let in_sync = agreed.isr.iter().filter(|id| Some(**id) != except);
+        let in_sync = agreed.isr.iter().filter(|id| !is_excluded(**id));
         let mut in_sync: Vec<&Node> = in_sync
             .filter_map(|id| node(id).map(|node| &**node))
             .collect();

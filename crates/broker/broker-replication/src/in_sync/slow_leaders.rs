@@ -30,8 +30,7 @@ impl Replication {
             return;
         }
         let watchdog = &self.watchdog;
-        let is_slow =
-            |id: &NodeId| watchdog.has_slow_disk(*id) && watchdog.are_most_faster_than(*id);
+        let is_slow = |id: &NodeId| watchdog.has_slow_disk(*id) && watchdog.can_be_relieved(*id);
         let nodes: BTreeSet<NodeId> = self.node.others().into_iter().filter(is_slow).collect();
         let overdue = &nodes & &last.nodes;
         *last = SlowLeaders {
@@ -52,7 +51,7 @@ impl Replication {
     }
 }
 
-/// Returns the first transfers of the partitions that `slow` nodes lead, and that have another in-sync replica.
+/// Returns the first transfers of the partitions that `slow` nodes lead, and that have an in-sync replica on a faster node.
 fn transfers(catalog: &Catalog, slow: &BTreeSet<NodeId>) -> Vec<PartitionChange> {
     let (mut interim_leaders, mut changes) = (InterimLeaders::default(), Vec::new());
     for topic in catalog.topics().filter(|it| it.mode == Mode::Leader) {
@@ -62,7 +61,8 @@ fn transfers(catalog: &Catalog, slow: &BTreeSet<NodeId>) -> Vec<PartitionChange>
                 index,
             };
             if let Some(leader) = state.leader.filter(|it| slow.contains(it))
-                && let Some(next) = interim_leaders.leader(catalog, partition, state, Some(leader))
+                && let Some(next) =
+                    interim_leaders.leader(catalog, partition, state, &|it| slow.contains(&it))
                 && changes.len() < CHANGES_PER_COMMAND_MAX
             {
                 changes.push(PartitionChange {

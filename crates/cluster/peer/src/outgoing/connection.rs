@@ -33,6 +33,8 @@ const PING: u64 = 0;
 const TICK_MIN: Duration = Duration::from_millis(1);
 /// The round trips added to the timeout of a call, for the way there and back and for a retransmission.
 const ROUND_TRIPS: u32 = 4;
+/// The time without progress after which a backlog counts as stuck, unless the link is known to be slow.
+const FAST_LINK_GAP_MAX: Duration = Duration::from_secs(2);
 const NOT_IN_USE: &str = "not in use";
 
 /// A shared handle to a connection. Dropping the last reference closes the connection.
@@ -200,8 +202,12 @@ impl Connection {
         };
         loop {
             let waiting_since = Instant::now();
-            match timeout(self.silence_max, ping.answer()).await {
-                Err(_) if self.activity.had_backlog(waiting_since) => {}
+            let gap_max = match self.activity.link.speed().is_slow() {
+                true => self.silence_max,
+                false => FAST_LINK_GAP_MAX,
+            };
+            match timeout(gap_max, ping.answer()).await {
+                Err(_) if self.activity.had_backlog(waiting_since) && self.silence() < gap_max => {}
                 pong => return pong.is_ok(),
             }
         }
@@ -294,7 +300,7 @@ impl Driver {
             Frame::Goodbye { reason, .. } => return self.on_goodbye(&reason),
             Frame::Busy => {}
             Frame::Receiving(Role::Server, rate) => {
-                self.activity.on_progress(Direction::Send, rate)
+                self.activity.on_progress(Direction::Send, rate);
             }
             Frame::Request { .. } | Frame::Cancel { .. } | Frame::Receiving(Role::Caller, _) => {
                 return Err(FrameError::Unexpected.to_string());

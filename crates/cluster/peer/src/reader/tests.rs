@@ -232,3 +232,33 @@ async fn a_frame_above_the_connection_limit_is_rejected() {
         "{error}"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn transfers_are_sized_by_the_measured_rate_and_the_round_trip() {
+    for (bytes_per_second, round_trip_ms, expected) in [
+        (125_000, 0, 62_500),
+        (125_000, 600, 375_000),
+        (8_000, 600, 24_000),
+        (2_000, 0, 4096),
+    ] {
+        let activity = activity();
+        activity
+            .link
+            .on_round_trip(Duration::from_millis(round_trip_ms));
+        let (mut far, near) = tokio::io::duplex(1 << 20);
+        tokio::spawn(async move {
+            for piece in encoded(&[request(1, 3 * bytes_per_second)]).chunks(bytes_per_second / 50)
+            {
+                far.write_all(piece).await.unwrap();
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        });
+        let mut frames = pin!(frames(near, None, Arc::clone(&activity), Outbox::new().0));
+        frames.next().await.unwrap().unwrap();
+        let size = activity.link.speed().receive_bytes;
+        assert!(
+            size.abs_diff(expected) < expected / 10,
+            "{size} for {expected}"
+        );
+    }
+}

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::NodeId;
+use peer::protocol::Frame;
 use peer::{CallError, DeliveryState, PeerTimings, Target};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -11,6 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
 use crate::node::{Node, TIMEOUT, fast_forward};
+use crate::raw;
 
 const BYTES_PER_SECOND: usize = 20_000;
 /// A body that takes twice the timeout of a call to arrive.
@@ -35,15 +37,16 @@ async fn pair() -> (Node, Node, Target) {
 }
 
 async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
-    let mut buffer = vec![0; BYTES_PER_SECOND];
-    while let Ok(bytes @ 1..) = from.read(&mut buffer).await {
+    let mut buffer = Vec::with_capacity(BYTES_PER_SECOND);
+    while let Ok(bytes @ 1..) = from.read_buf(&mut buffer).await {
         sleep(Duration::from_secs_f64(
             bytes as f64 / BYTES_PER_SECOND as f64,
         ))
         .await;
-        if to.write_all(&buffer[..bytes]).await.is_err() {
+        if to.write_all(&buffer).await.is_err() {
             return;
         }
+        buffer.clear();
     }
 }
 
@@ -55,14 +58,8 @@ async fn calls_outlast_their_timeout_while_bytes_move() {
     let behind = one.spawn_call(target, "small");
     assert!(fast_forward(large).await.unwrap().unwrap() == body);
     assert_eq!(behind.await.unwrap().unwrap(), "small");
-
-    // Both ends now size transfers to about half a second. The jumping clock makes the measurement coarse.
-    for speed in [(&one, 2), (&two, 1)].map(|(node, to)| node.peers.link_speed(NodeId(to))) {
-        let expected = BYTES_PER_SECOND / 5..=BYTES_PER_SECOND;
-        assert!(expected.contains(&speed.send_bytes), "{speed:?}");
-        assert!(expected.contains(&speed.receive_bytes), "{speed:?}");
-        assert!(speed.since_slow_progress.is_some());
-    }
+    assert!(one.peers.link_speed(NodeId(2)).is_slow());
+    assert!(two.peers.link_speed(NodeId(1)).is_slow());
 }
 
 #[tokio::test]
@@ -82,6 +79,22 @@ async fn a_hung_handler_times_out_although_the_link_stays_busy() {
     };
     let delivery = DeliveryState::Unknown;
     assert_eq!(outcome, Err(CallError::TimedOut { delivery }));
+}
+
+#[tokio::test]
+async fn a_call_times_out_if_its_response_stops_halfway() {
+    let one = Node::plain(1).await;
+    let (listener, target) = raw::listen().await;
+    let call = one.spawn_call(target, "x");
+    let mut stream = raw::accept(&listener).await;
+    raw::read_call(&mut stream).await;
+    let body = Bytes::from(vec![0; 1000]);
+    raw::write(&mut stream, &Frame::Answer { call: 1, body }.into_parts().0).await;
+    let delivery = DeliveryState::Unknown;
+    assert_eq!(
+        fast_forward(call).await.unwrap(),
+        Err(CallError::TimedOut { delivery })
+    );
 }
 
 #[tokio::test]

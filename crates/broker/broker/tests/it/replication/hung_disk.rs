@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker::{Acks, Condition};
 use model::{Mode, NodeId, PartitionId, PartitionIndex};
-use seglog::DiskSpace;
+use seglog::{DiskSpace, Health};
 use test_broker::eventually;
 use tokio::time::{sleep, timeout};
 
@@ -93,6 +93,22 @@ async fn the_controller_replaces_a_hung_leader_that_cannot_step_aside() {
     sick.store.hold();
     let stored_on = timeout(MOVED_WITHIN, until_sent(well)).await.unwrap();
     assert!(!stored_on.contains(&sick.id));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_keeps_its_work_if_the_others_cannot_take_it() {
+    let (_hub, nodes) = cluster(Mode::Gossip).await;
+    nodes[1..]
+        .iter()
+        .for_each(|node| node.store.set_health(Health::Full));
+    nodes[0].store.hold();
+    tokio::join!(send(&nodes[0]), sleep(MOVED_WITHIN));
+    nodes[0].store.release();
+    assert_eq!(
+        nodes[0].monitor().health_of(nodes[0].id).unwrap().condition,
+        Condition::DiskSlow
+    );
+    assert_eq!(send(&nodes[0]).await, Some(vec![nodes[0].id]));
 }
 
 #[tokio::test(start_paused = true)]
