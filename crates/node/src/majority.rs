@@ -30,7 +30,7 @@ impl Majority {
 /// Describes a lost majority: the silent voters, the operations that still work, and how to recover.
 pub fn lost(silent: &[NodeId]) -> String {
     let down = match silent {
-        [] => "this node hears too few of them".to_owned(),
+        [] => "this node hears too few of them, or its own disk hangs".to_owned(),
         [one] => format!("node {one} is down"),
         [others @ .., last] => {
             let others: Vec<String> = others.iter().map(ToString::to_string).collect();
@@ -102,7 +102,10 @@ mod tests {
     #[test]
     fn the_message_names_the_silent_voters() {
         let cases: [(&[u16], &str); 4] = [
-            (&[], "this node hears too few of them."),
+            (
+                &[],
+                "this node hears too few of them, or its own disk hangs.",
+            ),
             (&[7], "node 7 is down."),
             (&[1, 2], "nodes 1 and 2 are down."),
             (&[1, 2, 5], "nodes 1, 2 and 5 are down."),

@@ -150,6 +150,18 @@ impl Watchdog {
         fit.len() > unfit.len()
     }
 
+    /// Returns the other nodes whose last valid report names a problem.
+    pub fn unhealthy_nodes(&self) -> Vec<(NodeId, Condition)> {
+        let others = self.others.lock();
+        let is_unhealthy =
+            |it: &HealthExchange| it.health.is_some_and(|it| it.condition != Condition::Ok);
+        let nodes = others.iter().filter(|(_, it)| is_unhealthy(it));
+        let nodes: Vec<NodeId> = nodes.map(|(node, _)| *node).collect();
+        drop(others);
+        let condition = |node| Some((node, self.health_of(node)?.condition));
+        nodes.into_iter().filter_map(condition).collect()
+    }
+
     pub fn has_slow_disk(&self, node: NodeId) -> bool {
         let health = self.health_of(node);
         health.is_some_and(|it| it.condition == Condition::DiskSlow)

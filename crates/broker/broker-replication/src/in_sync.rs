@@ -4,6 +4,7 @@
 //! write, or its disk hangs. While a preferred leader is down, its partitions are spread over the other replicas.
 
 mod interim_leaders;
+mod sick_followers;
 mod slow_leaders;
 
 use std::collections::BTreeSet;
@@ -19,6 +20,7 @@ use seglog::Health;
 use tokio::time::sleep;
 
 use self::interim_leaders::InterimLeaders;
+use self::sick_followers::SickFollowers;
 use self::slow_leaders::SlowLeaders;
 use super::Replication;
 
@@ -72,6 +74,7 @@ impl Replication {
         };
         let mut interim_leaders = InterimLeaders::default();
         let is_fenced = |node| catalog.node(node).is_none_or(|node| node.fenced);
+        let sick = SickFollowers::reported(&self.watchdog);
         // Two slow nodes must not pass a partition back and forth.
         let is_unfit = |node| {
             node == self.node.id() || self.node.steps_aside() && self.watchdog.has_slow_disk(node)
@@ -94,7 +97,9 @@ impl Replication {
                 // Wait until replica and catalog have the same epoch: the catalog skips changes based on another.
                 continue;
             }
-            if let Some(isr) = replica.next_isr(now, grace, is_fenced) {
+            let excluded = sick.excluded(&replica, &agreed);
+            let is_out = |node| is_fenced(node) || excluded.contains(&node);
+            if let Some(isr) = replica.next_isr(now, grace, is_out) {
                 let change = change(&replica, &agreed, isr, agreed.leader);
                 due.in_sync.push((replica, change));
             } else if let Some(next) =

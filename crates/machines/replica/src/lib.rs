@@ -367,6 +367,13 @@ impl Replica {
         }
     }
 
+    /// Returns whether this leader could commit new records with an ISR of this size.
+    pub fn can_commit_with(&self, isr_size: usize) -> bool {
+        self.term
+            .as_ref()
+            .is_some_and(|term| isr_size >= self.min_isr(term))
+    }
+
     /// Returns the minimum ISR size for committing new records.
     fn min_isr(&self, term: &LeaderState) -> usize {
         self.in_sync_min

@@ -290,6 +290,10 @@ impl Replica {
         }
     }
 
+    pub fn can_commit_with(&self, isr_size: usize) -> bool {
+        self.outcomes.lock().replica.can_commit_with(isr_size)
+    }
+
     /// Returns the actual and the required ISR size, if the ISR is too small to commit.
     pub fn isr_shortfall(&self) -> Option<(usize, usize)> {
         let shortfall = || self.outcomes.lock().replica.isr_shortfall();

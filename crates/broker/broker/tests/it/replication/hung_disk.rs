@@ -112,6 +112,31 @@ async fn a_node_keeps_its_work_if_the_others_cannot_take_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_follower_with_a_full_disk_leaves_the_isr_before_it_lags() {
+    let (hub, nodes) = cluster(Mode::Leader).await;
+    nodes[1].store.set_health(Health::Full);
+    sleep(Duration::from_secs(1)).await;
+    assert!(!state(&hub).isr.contains(&nodes[1].id));
+    nodes[1].store.set_health(Health::Ok);
+    eventually("it is back", || state(&hub).isr.len() == 3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_was_slow_rejoins_early_only_if_it_is_needed() {
+    let (hub, nodes) = cluster(Mode::Leader).await;
+    let is_in_sync = || state(&hub).isr.contains(&nodes[1].id);
+    nodes[1].store.hold();
+    tokio::join!(send(&nodes[0]), sleep(MOVED_WITHIN));
+    nodes[1].store.release();
+    sleep(Duration::from_secs(2)).await;
+    assert!(!is_in_sync());
+    hub.set_down(nodes[2].id, true);
+    sleep(Duration::from_secs(2)).await;
+    assert!(is_in_sync());
+    assert_eq!(send(&nodes[0]).await.map(|it| it.len()), Some(2));
+}
+
+#[tokio::test(start_paused = true)]
 async fn leadership_settles_when_all_disks_are_slow() {
     let (hub, nodes) = cluster(Mode::Leader).await;
     let mut epochs = Vec::new();

@@ -1,0 +1,40 @@
+//! Keeps followers that report a bad disk out of the ISR, so that publishes need not wait until they lag.
+
+use std::collections::BTreeSet;
+
+use broker_api::Condition;
+use broker_nodes::watchdog::Watchdog;
+use broker_partitions::replica::Replica;
+use catalog::PartitionState;
+use model::NodeId;
+
+#[derive(Debug, Default)]
+pub(super) struct SickFollowers {
+    unable_to_write: BTreeSet<NodeId>,
+    slow: BTreeSet<NodeId>,
+}
+
+impl SickFollowers {
+    pub(super) fn reported(watchdog: &Watchdog) -> Self {
+        let mut this = Self::default();
+        for (node, condition) in watchdog.unhealthy_nodes() {
+            match condition {
+                Condition::DiskFull | Condition::Stopped => this.unable_to_write.insert(node),
+                Condition::DiskSlow if watchdog.can_be_relieved(node) => this.slow.insert(node),
+                Condition::DiskSlow | Condition::Ok => continue,
+            };
+        }
+        this
+    }
+
+    /// Returns the nodes that must not be in a partition's ISR. A slow disk may work again already, so it stays if the
+    /// partition needs it for a commit or for a second replica.
+    pub(super) fn excluded(&self, replica: &Replica, agreed: &PartitionState) -> BTreeSet<NodeId> {
+        let sick = &self.unable_to_write | &self.slow;
+        let well = agreed.isr.iter().filter(|it| !sick.contains(it)).count();
+        match self.slow.is_empty() || well >= 2 && replica.can_commit_with(well) {
+            true => sick,
+            false => self.unable_to_write.clone(),
+        }
+    }
+}
