@@ -328,7 +328,10 @@ async fn a_slow_reader_delays_nobody_stays_in_its_group_and_misses_nothing() {
         hark.subscribe(follow("t", "earliest")).await,
         hark.subscribe(in_group).await,
     ];
-    let generation = next(&mut slow[1]).await.generation;
+    let mut generation = 0;
+    while generation == 0 {
+        generation = next(&mut slow[1]).await.generation;
+    }
     let mut quick = hark.subscribe(follow("t", "earliest")).await;
 
     let sent = Vec::from_iter((0..COUNT).map(|n| message("t", format!("{n:1000}"))));
