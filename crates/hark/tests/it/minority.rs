@@ -22,8 +22,11 @@ fn survivor() -> (TempDir, Node) {
     for dead in &nodes {
         dead.signal(Signal::KILL);
     }
+    // The survivor may miss its controller before it knows that both nodes are down.
     until("it sees that no majority answers", || {
-        survivor.run("status").code == Some(8)
+        let answer = survivor.run("--output json status");
+        let status: Value = serde_json::from_str(&answer.stdout).unwrap_or_default();
+        answer.code == Some(8) && status["silent_voters"] == json!([1, 2])
     });
     (directory, survivor)
 }

@@ -39,7 +39,10 @@ fn commands_show_and_accept_node_names() {
     });
     assert_eq!(b.json("status")["subscriptions"], json!(["chat", "news"]));
     a.ok("unsubscribe chat --node B");
-    assert_eq!(a.json("subscribers")["topics"][0]["names"], json!(["C"]));
+    // A node waits only briefly for the others to learn of a change to its subscriptions.
+    until("only C is subscribed", || {
+        a.json("subscribers")["topics"][0]["names"] == json!(["C"])
+    });
 
     until("the topic list shows the replicas", || {
         row(&a.ok("topic list"), "chat").ends_with(&["A,B,C".into(), "-".into()])
@@ -105,7 +108,9 @@ fn a_read_is_not_listed_as_a_subscription() {
 
     a.ok("subscribe chat");
     a.ok("unsubscribe chat --node B");
-    assert_eq!(a.ok("subscribers"), "chat: [A]\n");
+    until("only A is subscribed", || {
+        a.ok("subscribers") == "chat: [A]\n"
+    });
 }
 
 #[test]
@@ -125,8 +130,11 @@ fn load_sends_through_a_named_node_and_reports_show_names() {
     let logs = &nodes[0].json("topic describe t")["partitions"];
     assert_eq!((&logs[0]["leader"], &logs[1]), (&json!(2), &json!(null)));
 
-    let report = nodes[1].ok("load t -n 1 --no-spread");
-    assert!(report.contains("receiver 0 (node B)"), "{report}");
+    // Retry: a node that takes more than a second to tell its name is shown by its address.
+    until("the receiver is shown as node B", || {
+        let report = nodes[1].ok("load t -n 1 --no-spread");
+        report.contains("receiver 0 (node B)")
+    });
     let report = nodes[0].ok("verify --duration 1s");
     assert!(
         report.contains("node 0 (A), node 1 (B), node 2 (C)"),

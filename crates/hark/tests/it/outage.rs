@@ -31,6 +31,17 @@ fn restartable_node() -> (TempDir, Node) {
     (data, node)
 }
 
+/// Starts a node that advertises its proxy. A publisher that knew the node's own address would send a slow batch there
+/// too, and get the receipt that the proxy loses.
+fn node_behind_proxy(loses: fn(u64) -> bool) -> (TempDir, Node, LossyProxy) {
+    let data = test_support::memory_dir().unwrap();
+    let address = free_address().to_string();
+    let proxy = LossyProxy::to(&address, loses);
+    let options = ["--advertise-http", proxy.url.trim_start_matches("http://")];
+    let node = Node::start_at(&address, &data.path().join("data"), &options);
+    (data, node, proxy)
+}
+
 fn restart(node: Node, data: &Path) -> Node {
     let address = node.address().to_owned();
     node.signal(Signal::KILL);
@@ -154,9 +165,8 @@ fn lines_in_flight_at_a_kill_are_stored_once() {
 
 #[test]
 fn lines_whose_responses_are_lost_are_stored_once() {
-    let (_data, node) = node();
+    let (_data, node, proxy) = node_behind_proxy(|receipt| receipt % 3 == 1);
     node.ok("topic create t --partitions 4");
-    let proxy = LossyProxy::to(node.address(), |receipt| receipt % 3 == 1);
     let (text, expected) = keyed(20_000);
     let mut publish = node.hark("pub t --key-separator :");
     let answer = run_with_input(publish.env("HARK_SERVER", &proxy.url), &text).exits(0);
@@ -172,8 +182,7 @@ fn lines_whose_responses_are_lost_are_stored_once() {
 
 #[test]
 fn a_message_whose_response_is_lost_is_stored_once() {
-    let (_data, node) = node();
-    let proxy = LossyProxy::to(node.address(), |receipt| receipt == 1);
+    let (_data, node, proxy) = node_behind_proxy(|receipt| receipt == 1);
     let answer = run(node.hark("pub t m").env("HARK_SERVER", &proxy.url));
     assert_eq!(
         (answer.code, answer.stdout.as_str()),
@@ -187,9 +196,8 @@ fn a_message_whose_response_is_lost_is_stored_once() {
 
 #[test]
 fn a_publisher_that_gives_up_reports_stored_and_uncertain_lines() {
-    let (data, node) = node();
+    let (data, node, proxy) = node_behind_proxy(|receipt| receipt == 2);
     let acks = data.path().join("acks");
-    let proxy = LossyProxy::to(node.address(), |receipt| receipt == 2);
     let mut publish = node.hark("pub t --retry-for 0s --acks-file");
     publish.arg(&acks).env("HARK_SERVER", &proxy.url);
     let mut publisher = piped(&mut publish);
