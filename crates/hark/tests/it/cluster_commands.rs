@@ -105,10 +105,10 @@ fn node_list_shows_all_nodes_and_node_add_prints_a_command() {
         assert!(status.contains(word), "{word}: {status}");
     }
     let controller = |node: &Node, args: &str| node.json(args)["controller"].clone();
-    assert_eq!(
-        controller(&nodes[1], "status"),
-        controller(&nodes[0], "node list")
-    );
+    // The controller may hand over to a higher id between the two commands.
+    until("both commands name the same controller", || {
+        controller(&nodes[1], "status") == controller(&nodes[0], "node list")
+    });
 
     let plan = nodes[0].json("node add --rack r");
     assert_eq!((&plan["id"], &plan["changed"]), (&json!(3), &json!(false)));

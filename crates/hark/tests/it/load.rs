@@ -34,12 +34,20 @@ fn until_logged(log: &Path, event: &str) {
     until(event, has);
 }
 
+/// `hark load` leaves out nodes that its server lists as down, which a new node is until gossip has heard of it.
+fn until_all_alive(node: &Node, count: usize) {
+    until("the node sees all nodes alive", || {
+        column(&node.json("status"), "nodes", "liveness") == vec!["alive"; count]
+    });
+}
+
 #[test]
 fn load_spreads_its_count_over_all_nodes_and_analyze_agrees() {
     let (dir, nodes) = cluster();
     let (node, dir) = (&nodes[0], dir.path());
     node.ok("topic create led -p 4");
     node.ok("topic create gossiped --mode gossip");
+    until_all_alive(node, nodes.len());
     for topic in ["led", "gossiped"] {
         let words =
             format!("load {topic} -n 1000 -s 3 --receivers 2 --size 200B -m hello --log log");
@@ -67,6 +75,7 @@ fn load_spreads_its_count_over_all_nodes_and_analyze_agrees() {
 fn messages_go_through_the_named_node() {
     let (dir, nodes) = cluster();
     nodes[0].ok("topic create t --mode gossip");
+    until_all_alive(&nodes[1], nodes.len());
     let analysis = report(&nodes[1], dir.path(), "load t -n 2 -s 2", 0);
     assert_eq!(column(&analysis, "senders", "node"), ["node 1", "node 2"]);
     for (topic, options) in [("one", ""), ("all", "-s 3 --no-spread")] {
@@ -141,8 +150,9 @@ fn a_paused_node_counts_as_unavailable_and_an_interrupt_still_reports() {
     let load = piped(&mut command(&node, dir, "load -d 1h -r 500 --log log"));
     until_logged(&log, "acknowledged");
     node.signal(Signal::STOP);
-    let end = running_time() + Duration::from_secs(1);
-    until("the pause has lasted a second", || running_time() > end);
+    // The outage counts from the next request, which a busy machine may delay.
+    let end = running_time() + Duration::from_millis(1500);
+    until("the pause is long enough", || running_time() > end);
     node.signal(Signal::CONT);
     signal(&load, Signal::INT);
     finish(load).exits(130).prints("Correct");
