@@ -20,10 +20,13 @@ async fn the_only_survivor_of_three_recovers_and_accepts_new_nodes() {
     let running = recover(&data, &["--yes"]);
     assert!(is_refused(&running, "in use"), "{running:?}");
     cluster.node(1).stop().await.unwrap();
+    // Wait without `--yes`: until the others have elected a controller, the recovery would be carried out.
     until("the others agree without it", async || {
-        is_refused(&recover(&data, &["--yes"]), "needs no recovery")
+        is_refused(&recover(&data, &[]), "needs no recovery")
     })
     .await;
+    let needless = recover(&data, &["--yes"]);
+    assert!(is_refused(&needless, "needs no recovery"), "{needless:?}");
 
     for id in [0, 2] {
         lose(cluster.node(id));
