@@ -32,6 +32,9 @@ async fn polls_waiting(it: &Secured, count: u64) {
 async fn new_certificates_are_used_without_a_restart() {
     let it = Secured::start(&[]).await;
     let mut open = connect(&it).await;
+    // The node closes a new connection after 10 s of silence, but one that has sent a request only after 75 s.
+    let first = b"GET /healthz HTTP/1.1\r\nhost: node.example\r\n\r\n";
+    open.write_all(first).await.unwrap();
     it.hark("init --hosts node.example --dir next").ok();
     let by_next = || it.hark("status --ca next/ca.crt");
     by_next().fails(77, "unknown authority");
@@ -55,7 +58,8 @@ async fn new_certificates_are_used_without_a_restart() {
         .unwrap();
     let mut answer = String::new();
     open.read_to_string(&mut answer).await.unwrap();
-    assert!(answer.starts_with("HTTP/1.0 200"), "{answer}");
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    assert!(answer.contains("HTTP/1.0 200"), "{answer}");
 }
 
 #[tokio::test]
