@@ -66,7 +66,7 @@ fn an_empty_variable_counts_as_unset() {
     let answer = run(&mut command);
     assert_eq!(answer.code, Some(3), "no server is reachable: {answer:?}");
     let directory = test_support::memory_dir().unwrap();
-    let mut command = hark("--output json serve --http 127.0.0.1:0");
+    let mut command = hark("--output json serve --http 127.0.0.1:0 --peer-address 127.0.0.1:0");
     for name in "ADVERTISE ID PEERS RACK RETENTION BOOTSTRAP SITE".split(' ') {
         command.env(format!("HARK_{name}"), "");
     }
@@ -77,7 +77,7 @@ fn an_empty_variable_counts_as_unset() {
 #[test]
 fn numbers_in_the_file_need_no_quotes() {
     let (directory, config) = directory_with("[serve]\nid = 100\nrack = 7\nnode-name = 3\n");
-    let mut command = hark("--output json serve --http 127.0.0.1:0");
+    let mut command = hark("--output json serve --http 127.0.0.1:0 --peer-address 127.0.0.1:0");
     command.arg("--config").arg(config);
     command.arg("--data").arg(directory.path().join("data"));
     let node = Node::spawn(command);
@@ -127,7 +127,7 @@ fn node_options_override_variables_which_override_the_file() {
          [client]\noutput = 'json'\n",
     );
     let started = |node_name: Option<&str>, option: &[&str]| {
-        let mut command = hark("serve");
+        let mut command = hark("serve --peer-address 127.0.0.1:0");
         command
             .env("HARK_CONFIG", &config)
             .arg("--data")

@@ -202,7 +202,7 @@ fn clean_deletes_all_that_a_stopped_node_has_written_and_nothing_else() {
         let data = directory.path().join("data");
         let clean = |more: &[&str]| run(hark("node clean").args(more).env("HARK_DATA", &data));
         let mut serve = hark(&format!(
-            "--output json serve --http 127.0.0.1:0 --store {engine}"
+            "--output json serve --http 127.0.0.1:0 --peer-address 127.0.0.1:0 --store {engine}"
         ));
         serve
             .env("HARK_DATA", &data)

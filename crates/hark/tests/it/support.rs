@@ -237,7 +237,9 @@ impl Node {
             let _ = sender.send((stdout, line));
         });
         let Ok((stdout, line)) = receiver.recv_timeout(TIMEOUT) else {
-            panic!("the node printed no banner");
+            process.0.kill().unwrap();
+            let printed = read_to_string(process.0.stderr.take().unwrap()).unwrap();
+            panic!("the node printed no banner: {printed}");
         };
         if line.is_empty() {
             let printed = read_to_string(process.0.stderr.take().unwrap()).unwrap();
