@@ -166,14 +166,22 @@ impl Disseminator {
             }
         }
         let link = self.links.entry(by).or_default();
+        let mut tasks: Vec<ForwardTask> = sending.tasks.iter().map(|(task, _)| *task).collect();
         if is_stuck {
             // The peer responds but stores nothing, for example because its disk is full.
             link.failed_pushes += 1;
             link.suspect(now, &self.timings);
+            // Queued tasks must wait too, or two logs would take turns without a pause.
+            for task in core::mem::take(&mut link.queue) {
+                if let Some(level) = self.level(task).filter(|it| it.target == Some(by)) {
+                    level.target = None;
+                }
+                tasks.push(task);
+            }
         } else {
             link.failed_pushes = 0;
         }
-        for (task, _) in sending.tasks {
+        for task in tasks {
             self.assign(now, task);
         }
         self.send_next(now, by);

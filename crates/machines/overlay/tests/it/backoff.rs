@@ -61,3 +61,27 @@ fn failed_pushes_back_off_until_one_is_stored() {
         }
     }
 }
+
+#[test]
+fn two_logs_do_not_bypass_the_backoff_by_taking_turns() {
+    let timings = crate::spread::options(2, 0).timings;
+    let (mut spread, mut now) = (Disseminator::new(Peer(0), timings), Instant::ZERO);
+    let (topic, members) = (LOG.topic, Arc::new([Peer(0), PEER].into_iter().collect()));
+    spread.handle(now, Input::Members { topic, members });
+    // The second log waits behind the push of the first.
+    for index in [0, 1].map(PartitionIndex) {
+        let written = Input::Stored {
+            log: PartitionId { topic, index },
+            end: Offset::new(1).unwrap(),
+            arrival: RecordSource::Written,
+        };
+        spread.handle(now, written);
+    }
+    let mut pause = until_push(&mut spread, &mut now);
+    for _ in 0..8 {
+        let answers = vec![PushReply::Has(Offset::ZERO); 2];
+        spread.handle(now, Input::Acknowledged { by: PEER, answers });
+        pause = until_push(&mut spread, &mut now);
+    }
+    assert_eq!(pause, timings.suspicion);
+}
