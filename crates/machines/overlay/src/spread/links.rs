@@ -35,7 +35,7 @@ pub(super) struct Link {
     next_probe: Option<Instant>,
     /// The number of timeouts since the peer last responded.
     silences: u32,
-    /// The number of pushes that have failed since the peer last stored one. An answered probe does not reset it.
+    /// The number of pushes that have failed since the peer last caught up. An answered probe does not reset it.
     pub(super) failed_pushes: u32,
     heard: Option<Instant>,
     /// The send time of an unanswered probe.

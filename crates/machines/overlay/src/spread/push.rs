@@ -146,7 +146,7 @@ impl Disseminator {
             // The push has already timed out.
             return;
         };
-        let mut is_stuck = false;
+        let (mut is_stuck, mut is_behind) = (false, false);
         let answers = answers
             .iter()
             .copied()
@@ -161,6 +161,7 @@ impl Disseminator {
                 PushReply::Refuses => level.give_up(),
                 PushReply::Has(end) => {
                     is_stuck |= end.cmp(from) == Ordering::Equal && end < level.owed;
+                    is_behind |= end < level.owed;
                     level.has(end);
                 }
             }
@@ -178,7 +179,8 @@ impl Disseminator {
                 }
                 tasks.push(task);
             }
-        } else {
+        } else if !is_behind {
+            // A different end alone is no progress: the push may have started where another peer is stuck.
             link.failed_pushes = 0;
         }
         for task in tasks {

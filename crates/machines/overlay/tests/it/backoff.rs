@@ -85,3 +85,36 @@ fn two_logs_do_not_bypass_the_backoff_by_taking_turns() {
     }
     assert_eq!(pause, timings.suspicion);
 }
+
+#[test]
+fn stuck_peers_with_different_ends_do_not_bypass_the_backoff() {
+    let timings = crate::spread::options(2, 0).timings;
+    let (mut spread, mut now) = (Disseminator::new(Peer(2), timings), Instant::ZERO);
+    let (topic, members) = (LOG.topic, Arc::new((0..3).map(Peer).collect()));
+    spread.handle(now, Input::Members { topic, members });
+    let written = Input::Stored {
+        log: LOG,
+        end: Offset::new(9).unwrap(),
+        arrival: RecordSource::Written,
+    };
+    spread.handle(now, written);
+    let mut pushes = 0;
+    while now.since(Instant::ZERO) < timings.suspicion * 10 {
+        match spread.poll() {
+            Some(Output::Push { to: by, .. }) => {
+                pushes += 1;
+                assert!(pushes < 100, "at {now:?}");
+                let end = if by == PEER { 5 } else { 0 };
+                let answers = vec![PushReply::Has(Offset::new(end).unwrap())];
+                spread.handle(now, Input::Acknowledged { by, answers });
+            }
+            Some(Output::Probe(peer)) => spread.handle(now, Input::Heard(peer)),
+            Some(_) => {}
+            None => {
+                now = spread.deadline().unwrap().max(now);
+                spread.handle(now, Input::Tick);
+            }
+        }
+    }
+    assert!(pushes > 10, "it keeps trying");
+}
