@@ -29,11 +29,11 @@ impl Gossip {
     /// Returns whether publishes go to another node's log, because this node is drained or its disk hangs.
     pub fn forwards_publishes(&self, topic: TopicId) -> bool {
         let is_internal = [SUBSCRIPTIONS_ID, PROGRESS_ID].contains(&topic);
+        // Other nodes do not know a provisional topic, and would refuse its messages.
+        let steps_aside = self.node.steps_aside() && !self.topics.is_provisional(topic);
         // The handoff marker promises no further appends, so keep forwarding until it is withdrawn.
         !is_internal
-            && (self.node.steps_aside()
-                || self.is_leaving_cluster()
-                || self.interests.is_handed_off())
+            && (steps_aside || self.is_leaving_cluster() || self.interests.is_handed_off())
             && !self.has_only_old_peers(self.node.now())
     }
 
