@@ -2,6 +2,8 @@
 //!
 //! An even number of voters tolerates no more failures than one fewer, and has one more node that can fail. So voters
 //! are added in pairs, swapped one for one, or removed in pairs, which gives 1, 3 or 5.
+//!
+//! Voters are spread over the racks. Three voters are preferred to five if only they survive the loss of any rack.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -39,7 +41,8 @@ impl Evaluation<'_> {
         }
         let next = if is_odd(voters.len()) {
             let swapped = self.swapped().or_else(|| self.grown());
-            swapped.or_else(|| self.shrunk())
+            let resized = swapped.or_else(|| self.shrunk());
+            resized.or_else(|| self.spread()).or_else(|| self.thinned())
         } else {
             self.evened()
         }?;
@@ -64,7 +67,42 @@ impl Evaluation<'_> {
         for _ in 0..2 {
             next.insert(self.best_spare(&next)?);
         }
-        Some(next)
+        let can_do_better = self.survives_any_rack(&self.facts.voters) || self.spread().is_some();
+        (self.survives_any_rack(&next) || !can_do_better).then_some(next)
+    }
+
+    /// Moves a vote from the most crowded rack to one that has at least two fewer.
+    fn spread(&self) -> Option<BTreeSet<RaftId>> {
+        let voters = &self.facts.voters;
+        let out = self.most_crowded(voters)?;
+        let mut next = without(voters, &[out]);
+        let spare = self.best_spare(&next)?;
+        next.insert(spare);
+        (self.in_rack_of(spare, voters) + 1 < self.in_rack_of(out, voters)).then_some(next)
+    }
+
+    /// Drops two voters if that ends a rack's majority.
+    fn thinned(&self) -> Option<BTreeSet<RaftId>> {
+        let mut next = self.facts.voters.clone();
+        if self.survives_any_rack(&next) {
+            return None;
+        }
+        for _ in 0..2 {
+            next.remove(&self.most_crowded(&next)?);
+        }
+        (next.len() > 1 && self.survives_any_rack(&next)).then_some(next)
+    }
+
+    /// Returns the first other voter to demote from the rack with the most voters.
+    fn most_crowded(&self, voters: &BTreeSet<RaftId>) -> Option<RaftId> {
+        let others = self.others().into_iter().filter(|it| voters.contains(it));
+        others.min_by_key(|voter| Reverse(self.in_rack_of(*voter, voters)))
+    }
+
+    /// Returns whether the voters keep a majority after the loss of any one rack.
+    fn survives_any_rack(&self, voters: &BTreeSet<RaftId>) -> bool {
+        let mut sizes = voters.iter().map(|it| self.in_rack_of(*it, voters).max(1));
+        sizes.all(|size| size * 2 < voters.len())
     }
 
     /// Drops two voters if one is permanently gone and there is no spare, or if there are too many. A voter that is

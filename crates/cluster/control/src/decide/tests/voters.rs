@@ -188,3 +188,39 @@ fn voters_are_chosen_from_different_racks() {
     }
     check(scene, expect!["-, vote 1+2+3+4+5"]);
 }
+
+#[test]
+fn no_rack_keeps_a_majority_whatever_order_the_nodes_joined_in() {
+    // The racks of nodes 1 and up, the number of them that vote at first, and the racks of the voters in the end.
+    let cases = [
+        ("aaabbc", 5, "aabbc"),
+        ("aaabbc", 3, "aabbc"),
+        ("aaabc", 5, "abc"),
+        ("aaabc", 3, "abc"),
+        ("aaaaabc", 5, "abc"),
+        ("abcaa", 3, "abc"),
+        ("abcab", 3, "aabbc"),
+        ("aaaaabb", 5, "aaabb"),
+        ("aaaaa", 3, "aaaaa"),
+    ];
+    for (racks, voters, expected) in cases {
+        let mut scene = Scene::new(racks.len() as u16, voters, 1);
+        for (id, rack) in (1..).zip(racks.chars()) {
+            scene.node(id).rack = Some(rack.to_string());
+        }
+        for _ in 0..10 {
+            if let [_, Action::Vote(next)] = &scene.look()[..] {
+                scene.facts.learners = &(&scene.facts.voters | &scene.facts.learners) - next;
+                scene.facts.voters.clone_from(next);
+            }
+        }
+        let voters = scene.facts.voters.clone();
+        let found = voters
+            .iter()
+            .filter_map(|it| scene.node(it.node().0).rack.clone());
+        let mut found: Vec<String> = found.collect();
+        found.sort();
+        assert_eq!(found.concat(), expected, "{racks}");
+        check(scene, expect!["-"]);
+    }
+}
