@@ -35,6 +35,8 @@ pub const VERSION_OF_KAFKA: u8 = 13;
 /// Adds queues, message ids and scheduled messages.
 pub const VERSION_OF_QUEUES: u8 = 14;
 
+/// Spreads the assigned replicas of gossip topics over racks. The cluster version is not raised for it.
+pub const VERSION_OF_GOSSIP_RACKS: u8 = 16;
 pub const VERSION_OF_CLOCKS: u8 = 8;
 
 pub const VERSION_OF_AGES: u8 = 8;

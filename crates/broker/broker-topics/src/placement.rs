@@ -9,9 +9,10 @@ use std::time::Duration;
 use broker_api::error::{InvalidSetting, Limit, TopicError};
 use broker_partitions::revision::{RevisionWatcher, every};
 use broker_partitions::topic::Topic;
-use broker_remote::version::VERSION_OF_REPLICATION;
+use broker_remote::version::{VERSION_OF_GOSSIP_RACKS, VERSION_OF_REPLICATION};
 use catalog::{Catalog, Command, NodeState};
 use model::{NodeId, TopicId};
+use overlay::placement::Member;
 
 use super::Topics;
 
@@ -151,7 +152,12 @@ impl Topics {
         let (active, others): (Vec<_>, Vec<_>) =
             nodes.partition(|node| node.state == NodeState::Active);
         let nodes = if active.is_empty() { others } else { active };
-        let nodes = nodes.into_iter().map(|node| node.id);
+        // All nodes must choose alike, and earlier releases ignore racks.
+        let heeds_racks = catalog.all_understand(VERSION_OF_GOSSIP_RACKS);
+        let nodes = nodes.into_iter().map(|node| Member {
+            id: node.id,
+            rack: node.rack.as_deref().filter(|_| heeds_racks),
+        });
         overlay::assigned_replicas(topic.id, nodes, self.target_replicas(topic.id))
     }
 }

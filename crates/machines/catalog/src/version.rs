@@ -8,7 +8,7 @@ use model::BootId;
 
 use crate::{Catalog, Encryption, Node};
 
-pub const NEWEST_VERSION: u8 = 15;
+pub const NEWEST_VERSION: u8 = 16;
 
 /// Precedes the version in a boot id. A random id matches with a probability of 2⁻⁴⁸.
 const MARKER: [u8; 6] = *b"hark-v";
