@@ -3,14 +3,16 @@
 //! Sizes start small. They grow with each transfer that arrives without delay, and otherwise follow the rate that its
 //! receiver measured. Only time on the wire counts, so a slow disk or handler does not shrink them.
 
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::handshake::Session;
 use crate::protocol::Rate;
 
+const VERSION_OF_COMPRESSION: u8 = 16;
 const TRANSFER_BYTES_INITIAL: usize = 32 * 1024;
 const TRANSFER_BYTES_MIN: usize = 4 * 1024;
 /// The factor by which a transfer may exceed one that arrived without delay.
@@ -22,6 +24,8 @@ const TRANSFER_ROUND_TRIPS: u32 = 5;
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(5);
 /// A link below this rate needs more than [`TRANSFER_TIME`] for the 4 MiB that callers send at most.
 const SLOW_BYTES_PER_SECOND: f64 = 8e6;
+/// Below this rate, compression costs far less time than it saves.
+const NARROW_BYTES_PER_SECOND: f64 = 2e6;
 /// The time for which a link counts as slow. It covers repeated retransmissions on a lossy link.
 const SLOW_FOR: Duration = Duration::from_secs(10);
 
@@ -54,6 +58,10 @@ pub(crate) enum Direction {
 pub(crate) struct LinkMeter {
     send_bytes: AtomicUsize,
     receive_bytes: AtomicUsize,
+    /// True if the node's release reads compressed frames.
+    reads_compressed: AtomicBool,
+    /// True if the last measured rate in the sending direction calls for compression.
+    is_narrow: AtomicBool,
     times: Mutex<Times>,
 }
 
@@ -69,6 +77,8 @@ impl Default for LinkMeter {
         Self {
             send_bytes: TRANSFER_BYTES_INITIAL.into(),
             receive_bytes: TRANSFER_BYTES_INITIAL.into(),
+            reads_compressed: false.into(),
+            is_narrow: false.into(),
             times: Mutex::default(),
         }
     }
@@ -88,8 +98,18 @@ impl LinkMeter {
         self.send_bytes.load(Relaxed) < TRANSFER_BYTES_INITIAL && self.speed().is_slow()
     }
 
+    pub(crate) fn should_compress(&self) -> bool {
+        if self.is_narrow.load(Relaxed) && !self.speed().is_slow() {
+            self.is_narrow.store(false, Relaxed);
+        }
+        self.is_narrow.load(Relaxed) && self.reads_compressed.load(Relaxed)
+    }
+
     /// Starts small again, because a node may return on a worse link.
-    pub(crate) fn on_handshake(&self) {
+    pub(crate) fn on_handshake(&self, session: &Session) {
+        let version = session.release.as_ref().map(|it| it.commands);
+        self.reads_compressed
+            .store(version >= Some(VERSION_OF_COMPRESSION), Relaxed);
         self.send_bytes.fetch_min(TRANSFER_BYTES_INITIAL, Relaxed);
         self.receive_bytes
             .fetch_min(TRANSFER_BYTES_INITIAL, Relaxed);
@@ -112,6 +132,10 @@ impl LinkMeter {
         let mut times = self.times.lock();
         if rate.bytes_per_second() < SLOW_BYTES_PER_SECOND {
             times.slow_progress = Some(Instant::now());
+        }
+        if matches!(direction, Direction::Send) {
+            self.is_narrow
+                .store(rate.bytes_per_second() < NARROW_BYTES_PER_SECOND, Relaxed);
         }
         let time = times.round_trip.unwrap_or_default() * TRANSFER_ROUND_TRIPS;
         let time = time.clamp(TRANSFER_TIME, TRANSFER_TIME_MAX);

@@ -205,7 +205,11 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         if item.ticket.as_ref().is_some_and(|ticket| !ticket.begin()) {
             return Ok(());
         }
-        let (header, body) = item.frame.into_parts();
+        let frame = match self.activity.link.should_compress() {
+            true => item.frame.compressed(),
+            false => item.frame,
+        };
+        let (header, body) = frame.into_parts();
         self.batch.put_slice(&header);
         let copied_bytes_max = match self.activity.link.is_very_slow() {
             true => COPIED_BYTES_MAX_WHEN_SLOW,

@@ -134,7 +134,7 @@ impl PeerContext {
     pub(crate) fn record_handshake(&self, session: &Session, address: IpAddr) {
         let Some(id) = session.they.id else { return };
         self.known_sources.add(Source::of(address));
-        self.link_meter(Some(id)).on_handshake();
+        self.link_meter(Some(id)).on_handshake(session);
         let mut releases = self.releases.lock();
         match &session.release {
             Some(release) => releases.insert(id, release.clone()),

@@ -1,10 +1,12 @@
 //! The wire format of a connection: handshake messages, followed by frames. Integers are big-endian.
 
 mod claim;
+mod compressed;
 mod frame;
 mod message;
 mod rate;
 
+pub use compressed::CompressedBody;
 pub use frame::{FRAME_HEADER_BYTES, Frame, FrameError, FrameHeader, FrameKind, Role};
 pub use message::{
     Hello, MESSAGE_HEADER_BYTES, Message, MessageError, NEWEST_VERSION, NONCE_BYTES, PROOF_BYTES,

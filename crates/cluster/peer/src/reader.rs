@@ -116,14 +116,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             }
         };
         let total = FRAME_HEADER_BYTES + header.body_bytes;
-        let held = self.acquire_budget(total).await?;
+        let mut held = self.acquire_budget(total).await?;
         while self.buffer.len() < total {
             self.read_more(total - self.buffer.len()).await?;
         }
         let mut frame = self.buffer.split_to(total);
-        if self.buffer.is_empty() {
-            self.transit.on_drained();
-        }
         let body = frame.split_off(FRAME_HEADER_BYTES);
         let body = if body.len() <= SMALL_BYTES_MAX {
             Bytes::copy_from_slice(&body)
@@ -131,6 +128,19 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             body.freeze()
         };
         let frame = Frame::from_parts(header, body)?;
+        if let Frame::Compressed { body, .. } = &frame {
+            self.transit
+                .on_compressed(body.payload_bytes().saturating_sub(header.body_bytes));
+            // Released first, because two readers that each wait while they hold permits could block each other.
+            drop(held);
+            held = self
+                .acquire_budget(FRAME_HEADER_BYTES + body.payload_bytes())
+                .await?;
+        }
+        if self.buffer.is_empty() {
+            self.transit.on_drained();
+        }
+        let frame = frame.expanded()?;
         Ok(Received { frame, held })
     }
 

@@ -148,6 +148,7 @@ impl<'a> Connection<'a> {
                 Ok(())
             }
             Frame::Answer { .. }
+            | Frame::Compressed { .. }
             | Frame::Receiving(Role::Server, _)
             | Frame::Failure { .. }
             | Frame::UnknownService { .. }

@@ -302,7 +302,10 @@ impl Driver {
             Frame::Receiving(Role::Server, rate) => {
                 self.activity.on_progress(Direction::Send, rate);
             }
-            Frame::Request { .. } | Frame::Cancel { .. } | Frame::Receiving(Role::Caller, _) => {
+            Frame::Request { .. }
+            | Frame::Compressed { .. }
+            | Frame::Cancel { .. }
+            | Frame::Receiving(Role::Caller, _) => {
                 return Err(FrameError::Unexpected.to_string());
             }
         }

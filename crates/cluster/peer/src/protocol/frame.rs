@@ -6,7 +6,7 @@
 //! | 4..12 | call | u64, chosen by the caller; 0 for pings, goodbyes, busy and progress reports |
 //! | 12 | kind | see [`FrameKind`] |
 //! | 13 | detail | request: the service; failure: 1 not processed, 2 failed; goodbye: the code; progress report: the [`Rate`]; else 0 |
-//! | 14.. | body | request, answer: the payload; failure, goodbye: the reason in UTF-8; else empty |
+//! | 14.. | body | request, answer: the payload, or a [`CompressedBody`]; failure, goodbye: the reason in UTF-8; else empty |
 //!
 //! A progress report has the kind of a cancel or of a busy frame, so that earlier releases ignore it.
 
@@ -16,7 +16,7 @@ use bytes::Bytes;
 use model::limits;
 use thiserror::Error;
 
-use super::Rate;
+use super::{CompressedBody, Rate};
 use crate::error::{Rejection, RejectionCode};
 use crate::numbered::numbered;
 
@@ -40,6 +40,12 @@ pub enum Frame {
     Answer {
         call: u64,
         body: Bytes,
+    },
+    /// A request, if it has a service, or an answer. Only sent to nodes of version 16 and later.
+    Compressed {
+        call: u64,
+        service: Option<u8>,
+        body: CompressedBody,
     },
     /// The call failed, and no response will follow.
     Failure {
@@ -85,6 +91,13 @@ impl Frame {
                 body,
             }),
             FrameKind::Answer => Ok(Self::Answer { call, body }),
+            kind @ (FrameKind::CompressedRequest | FrameKind::CompressedAnswer) => {
+                Ok(Self::Compressed {
+                    call,
+                    service: (kind == FrameKind::CompressedRequest).then_some(detail),
+                    body: CompressedBody::parse(body)?,
+                })
+            }
             FrameKind::Failure if detail == NOT_TAKEN && body == UNKNOWN_SERVICE => {
                 Ok(Self::UnknownService { call })
             }
@@ -103,6 +116,46 @@ impl Frame {
         }
     }
 
+    /// Compresses a request or an answer, if that makes it smaller.
+    #[must_use]
+    pub fn compressed(self) -> Self {
+        let (call, service, body) = match &self {
+            Self::Request {
+                call,
+                service,
+                body,
+            } => (*call, Some(*service), body),
+            Self::Answer { call, body } => (*call, None, body),
+            _ => return self,
+        };
+        CompressedBody::of(body).map_or(self, |body| Self::Compressed {
+            call,
+            service,
+            body,
+        })
+    }
+
+    /// Undoes [`Self::compressed`].
+    pub fn expanded(self) -> Result<Self, FrameError> {
+        let Self::Compressed {
+            call,
+            service,
+            body,
+        } = self
+        else {
+            return Ok(self);
+        };
+        let body = body.expand()?;
+        Ok(match service {
+            Some(service) => Self::Request {
+                call,
+                service,
+                body,
+            },
+            None => Self::Answer { call, body },
+        })
+    }
+
     /// Encodes the frame as a header and a body. The caller must respect [`limits::PEER_FRAME_BYTES_MAX`].
     pub fn into_parts(self) -> ([u8; FRAME_HEADER_BYTES], Bytes) {
         let (call, kind, detail, body) = match self {
@@ -112,6 +165,19 @@ impl Frame {
                 body,
             } => (call, FrameKind::Request, service, body),
             Self::Answer { call, body } => (call, FrameKind::Answer, 0, body),
+            Self::Compressed {
+                call,
+                service,
+                body,
+            } => match service {
+                Some(service) => (
+                    call,
+                    FrameKind::CompressedRequest,
+                    service,
+                    body.into_bytes(),
+                ),
+                None => (call, FrameKind::CompressedAnswer, 0, body.into_bytes()),
+            },
             Self::Failure {
                 call,
                 taken,
@@ -146,6 +212,7 @@ impl Frame {
     pub fn wire_bytes(&self) -> usize {
         let body_bytes = match self {
             Self::Request { body, .. } | Self::Answer { body, .. } => body.len(),
+            Self::Compressed { body, .. } => body.wire_bytes(),
             Self::Failure { reason, .. } | Self::Goodbye { reason, .. } => reason.len(),
             Self::UnknownService { .. } => UNKNOWN_SERVICE.len(),
             Self::Cancel { .. } | Self::Busy | Self::Receiving(..) => 0,
@@ -205,7 +272,7 @@ impl FrameHeader {
 }
 
 numbered! {
-    /// The frame type. The dialling node sends `Request` and `Cancel`; the accepting node sends the rest.
+    /// The frame type. The caller sends requests and `Cancel`; the server sends the rest.
     pub enum FrameKind {
         Request = 1,
         Answer = 2,
@@ -213,6 +280,8 @@ numbered! {
         Cancel = 4,
         Goodbye = 5,
         Busy = 6,
+        CompressedRequest = 7,
+        CompressedAnswer = 8,
     }
 }
 
@@ -220,7 +289,9 @@ impl FrameKind {
     /// Returns the body limit of this kind. The limit on the whole frame applies as well.
     const fn body_bytes_max(self) -> usize {
         match self {
-            Self::Request | Self::Answer => limits::PEER_FRAME_BYTES_MAX,
+            Self::Request | Self::Answer | Self::CompressedRequest | Self::CompressedAnswer => {
+                limits::PEER_FRAME_BYTES_MAX
+            }
             Self::Failure | Self::Goodbye => limits::PEER_REASON_BYTES_MAX,
             Self::Cancel | Self::Busy => 0,
         }
@@ -235,7 +306,7 @@ pub enum FrameError {
     Length(u32),
     #[error("a frame of the unknown kind {0}")]
     Kind(u8),
-    /// The body is unexpected, too long for the kind, or a reason that is not UTF-8.
+    /// The body is unexpected, too long for the kind, not valid zstd, or a reason that is not UTF-8.
     #[error("the body of a frame does not fit its kind")]
     Body,
     /// The frame was sent in the wrong direction, or reuses a pending call id.

@@ -29,6 +29,8 @@ struct Burst {
     waited: Duration,
     /// The part of `waited` that no report covers yet.
     unreported: Duration,
+    /// The bytes that compression has saved.
+    saved: usize,
 }
 
 impl TransitMeter {
@@ -51,13 +53,17 @@ impl TransitMeter {
         }
     }
 
+    pub(super) const fn on_compressed(&mut self, saved_bytes: usize) {
+        self.burst.saved += saved_bytes;
+    }
+
     /// Records that all bytes so far belonged to complete frames.
     pub(super) fn on_drained(&mut self) {
         if self.burst.waited >= REPORT_INTERVAL {
             self.report();
         } else {
             let link = &self.activity.link;
-            link.on_prompt_transfer(Direction::Receive, self.burst.bytes);
+            link.on_prompt_transfer(Direction::Receive, self.burst.bytes + self.burst.saved);
         }
         self.burst = Burst::default();
     }
