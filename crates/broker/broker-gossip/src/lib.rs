@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use broker_api::environment::LinkSpeed;
 use broker_nodes::directory::Directory;
 use broker_partitions::node::Node;
 use broker_partitions::replica::origin::GrownLogs;
@@ -118,7 +119,7 @@ impl Gossip {
         loop {
             self.update_members();
             self.report_local_appends();
-            self.report_slow_pushes();
+            self.report_slow_links();
             self.feed_machine(Input::Tick);
             while let Some(output) = self.next_output() {
                 let gossip = Arc::clone(&self);
@@ -248,14 +249,27 @@ impl Gossip {
         }
     }
 
-    /// Keeps pushes on slow links from timing out. A second push would only queue behind the first.
-    fn report_slow_pushes(&self) {
-        let delayed = self.machine.lock().delayed_peers(self.node.now());
-        for peer in delayed {
-            if peer.node().is_some_and(|node| self.is_slow(node)) {
-                self.feed_machine(Input::Progress(peer));
+    /// Updates the machine's view of slow links, and keeps the pushes on them from timing out. A second push would only
+    /// queue behind the first.
+    fn report_slow_links(&self) {
+        let machine = self.machine.lock();
+        let (delayed, slow) = (machine.delayed_peers(self.node.now()), machine.slow_peers());
+        drop(machine);
+        for node in slow.into_iter().filter_map(Peer::node) {
+            self.report_link_speed(node);
+        }
+        for node in delayed.into_iter().filter_map(Peer::node) {
+            if self.report_link_speed(node).is_slow {
+                self.feed_machine(Input::Progress(node.into()));
             }
         }
+    }
+
+    fn report_link_speed(&self, node: NodeId) -> LinkSpeed {
+        let speed = self.node.cluster.link_speed(node);
+        let (peer, is_slow) = (node.into(), speed.is_slow);
+        self.feed_machine(Input::LinkSpeed { peer, is_slow });
+        speed
     }
 
     fn is_slow(&self, node: NodeId) -> bool {

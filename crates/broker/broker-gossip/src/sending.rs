@@ -66,7 +66,7 @@ impl Gossip {
 
     async fn push(&self, node: NodeId, peer: Peer, parts: Vec<PushedRange>) -> Input {
         let revision = self.revision_of(parts.iter().map(|part| part.log.topic));
-        let bytes_max = MESSAGE_BYTES.min(self.node.cluster.link_speed(node).send_bytes);
+        let bytes_max = MESSAGE_BYTES.min(self.report_link_speed(node).send_bytes);
         let (mut pushed, mut kinds) = (Vec::new(), Vec::with_capacity(parts.len()));
         for found in self.read_parts(parts, bytes_max).await {
             kinds.push(match found {

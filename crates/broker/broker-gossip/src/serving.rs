@@ -150,9 +150,11 @@ impl Gossip {
         let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
         memory.take(&self.node.budget, max_bytes).await;
         let (start, end) = (log.start(), log.synced_end());
-        // On a slow link the caller pulls because a push takes long. Answering would send the same records twice.
-        let is_on_its_way =
-            self.is_slow(caller) && self.machine.lock().is_pushing(id, caller.into());
+        self.report_link_speed(caller);
+        let is_on_its_way = !self
+            .machine
+            .lock()
+            .admit_pull(self.node.now(), id, caller.into());
         let read = self.node.on_disk(move |store| {
             if is_on_its_way {
                 return Ok(Vec::new());

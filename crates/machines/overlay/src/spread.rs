@@ -17,6 +17,7 @@ mod announce;
 mod links;
 mod push;
 mod scope;
+mod slow_links;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -75,6 +76,11 @@ pub enum Input {
     Silent(Peer),
     /// The push to a peer is still crossing a slow link, so its timeout starts again.
     Progress(Peer),
+    /// The link to a peer is slow, or fast again.
+    LinkSpeed {
+        peer: Peer,
+        is_slow: bool,
+    },
     /// A peer has shown that it is alive.
     Heard(Peer),
     /// A peer has responded to an [`Output::Announce`].
@@ -170,6 +176,8 @@ struct Log {
     /// The forwarding state of each subcube, starting at level 1.
     levels: Vec<SubcubeProgress>,
     wanted: Option<PendingPull>,
+    /// The last peer that pulled this log over a slow link, and the time of that pull.
+    slow_pull: Option<(Peer, Instant)>,
 }
 
 impl Disseminator {
@@ -197,6 +205,9 @@ impl Disseminator {
                 if let Some(push) = self.links.get_mut(&peer).and_then(|it| it.sending.as_mut()) {
                     push.since = now;
                 }
+            }
+            Input::LinkSpeed { peer, is_slow } => {
+                self.links.entry(peer).or_default().is_slow = is_slow
             }
             Input::Heard(peer) => self.heard(now, peer),
             Input::AnnounceResponse { by, topic, heads } => {
@@ -242,15 +253,6 @@ impl Disseminator {
         let links = self.links.iter();
         let delayed = links.filter(|(_, link)| link.sending.as_ref().is_some_and(is_delayed));
         delayed.map(|(peer, _)| *peer).collect()
-    }
-
-    /// Returns whether a push of this log to a peer is in flight or queued.
-    pub fn is_pushing(&self, log: PartitionId, to: Peer) -> bool {
-        self.links.get(&to).is_some_and(|link| {
-            let sent = link.sending.iter().flat_map(|push| &push.tasks);
-            let mut tasks = sent.map(|(task, _)| task).chain(&link.queue);
-            tasks.any(|task| task.log == log)
-        })
     }
 
     /// Returns a log's local end offset, as last reported by the host.

@@ -15,7 +15,7 @@ const BYTES_PER_SECOND: usize = 125_000;
 const BACKLOG_BYTES: usize = 2_000_000;
 const OVERTAKING_MAX: Duration = Duration::from_secs(2);
 
-/// Two nodes that store the gossip topics `backlog` and `other`. Node 0 is behind the slow link.
+/// Nodes that store the gossip topics `backlog` and `other`. Node 0 is behind the slow link.
 struct Sites {
     hub: Arc<Hub>,
     nodes: Vec<ClusterNode>,
@@ -24,9 +24,9 @@ struct Sites {
 }
 
 impl Sites {
-    async fn new() -> Self {
-        let (hub, nodes, backlog) = Hub::with_gossip_topic(2, 2).await;
-        let other = topic_in_mode("other", Mode::Gossip, Some(2));
+    async fn new(count: u16) -> Self {
+        let (hub, nodes, backlog) = Hub::with_gossip_topic(count, count).await;
+        let other = topic_in_mode("other", Mode::Gossip, Some(count));
         let other = nodes[0].create(other).await.name;
         until_applied(&nodes).await;
         hub.throttle(NodeId(0), BYTES_PER_SECOND);
@@ -66,7 +66,7 @@ impl Sites {
 async fn a_gossip_backlog_drains_at_the_rate_of_the_link() {
     // The larger messages take longer than a push may go unacknowledged. A site that was down is pulled from.
     for (messages, was_down) in [(100, false), (100, true), (4, false), (4, true)] {
-        let it = Sites::new().await;
+        let it = Sites::new(2).await;
         it.hub.set_down(NodeId(0), was_down);
         it.publish(&it.backlog, messages, BACKLOG_BYTES / messages)
             .await;
@@ -83,7 +83,7 @@ async fn a_gossip_backlog_drains_at_the_rate_of_the_link() {
 #[tokio::test(start_paused = true)]
 async fn a_small_message_overtakes_a_gossip_backlog() {
     for was_down in [false, true] {
-        let it = Sites::new().await;
+        let it = Sites::new(2).await;
         it.hub.set_down(NodeId(0), was_down);
         it.publish(&it.backlog, 100, BACKLOG_BYTES / 100).await;
         it.hub.set_down(NodeId(0), false);
@@ -93,5 +93,18 @@ async fn a_small_message_overtakes_a_gossip_backlog() {
             let took = it.time_to_receive(&it.other, count).await;
             assert!(took < OVERTAKING_MAX, "{took:?}, {was_down}");
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gossip_backlog_crosses_a_shared_uplink_once() {
+    for (count, was_down) in [(3, false), (3, true), (5, false), (5, true)] {
+        let it = Sites::new(count).await;
+        it.hub.set_down(NodeId(0), was_down);
+        it.publish(&it.backlog, 100, BACKLOG_BYTES / 100).await;
+        it.hub.set_down(NodeId(0), false);
+        let took = it.time_to_receive(&it.backlog, 100).await;
+        let share = BACKLOG_BYTES as f64 / took.as_secs_f64() / BYTES_PER_SECOND as f64;
+        assert!(share >= 0.8, "{share:.2} with {count} nodes, {was_down}");
     }
 }

@@ -30,6 +30,7 @@ pub(super) struct Link {
     /// The tasks for the next push.
     pub(super) queue: Vec<ForwardTask>,
     pub(super) sending: Option<InFlightPush>,
+    pub(super) is_slow: bool,
     suspect_until: Option<Instant>,
     /// The earliest time to probe a suspect again, if its subcube has no other member to use.
     next_probe: Option<Instant>,

@@ -26,7 +26,7 @@ pub(super) struct SubcubeProgress {
     /// Records from `owed` up to this offset are another node's responsibility.
     passed: Offset,
     /// The peer that currently has the forwarding task.
-    target: Option<Peer>,
+    pub(super) target: Option<Peer>,
     /// The level of the target's subcube that contains a suspected peer which this node skipped, or 0 for none.
     suspect_level: u32,
     /// True after a timeout in this subcube. The next target must then be known to be alive.
@@ -43,6 +43,8 @@ enum Choice {
     /// No member is usable now, but one may still respond.
     Later,
     NoMembers,
+    /// The subcube gets the records from another one, by anti-entropy.
+    LeftToPulls,
 }
 
 impl SubcubeProgress {
@@ -262,7 +264,12 @@ impl Disseminator {
             return;
         };
         let must_probe = level.must_probe;
-        let choice = self.choose(now, task, must_probe);
+        let choice = match self.choose(now, task, must_probe) {
+            Choice::To { peer, .. } if self.is_served_elsewhere(now, task.log, peer) => {
+                Choice::LeftToPulls
+            }
+            choice => choice,
+        };
         match (choice, self.level(task)) {
             (
                 Choice::To {
@@ -275,7 +282,7 @@ impl Disseminator {
                 self.links.entry(peer).or_default().queue.push(task);
                 self.send_next(now, peer);
             }
-            (Choice::NoMembers, Some(level)) => level.give_up(),
+            (Choice::NoMembers | Choice::LeftToPulls, Some(level)) => level.give_up(),
             _ => {
                 self.unassigned.insert(task);
             }
