@@ -55,6 +55,8 @@ pub struct ControlOptions {
     pub snapshot_after: Option<u64>,
     /// The encryption of this node's records, which its boot id announces.
     pub encryption: catalog::Encryption,
+    /// True for an edge node, which its boot id announces too.
+    pub is_edge: bool,
 }
 
 pub(crate) struct Inner {
@@ -101,6 +103,10 @@ impl Control {
 
     pub fn boot(&self) -> BootId {
         self.inner.boot
+    }
+
+    pub fn is_edge(&self) -> bool {
+        catalog::is_edge_boot(self.inner.boot)
     }
 
     /// Returns the identity that this process presents in handshakes.
@@ -187,6 +193,7 @@ impl Control {
             me,
             network: inner.deps.network.clone(),
             gate: inner.gate.clone(),
+            catalog: inner.views.catalog.subscribe(),
         };
         let raft = Raft::new(me.0, Arc::new(config), factory, inner.log.clone(), machine);
         let raft = inner.scope.run(raft).await;
@@ -222,7 +229,9 @@ impl Inner {
     /// Adapts the time scale to the longest round-trip times to voters and learners.
     pub(crate) fn update_time_scale(&self, voters: &BTreeSet<RaftId>, learners: &BTreeSet<RaftId>) {
         let farthest = |nodes: &BTreeSet<RaftId>| {
-            let round_trips = nodes.iter();
+            // A distant edge node must not slow down the detection of failures among the others.
+            let catalog = self.views.catalog.borrow().clone();
+            let round_trips = nodes.iter().filter(|node| !catalog.is_edge(node.node()));
             let round_trips = round_trips.filter_map(|node| self.deps.network.round_trip(*node));
             round_trips.max().unwrap_or_default()
         };

@@ -115,6 +115,8 @@ impl Inner {
             state: node.state,
             fenced: node.fenced,
             awaits_disk: node.awaits_disk,
+            is_edge: node.is_edge(),
+            has_replicas: catalog.load(node.id).holds > 0,
         });
         facts.collect()
     }

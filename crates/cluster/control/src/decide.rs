@@ -4,6 +4,7 @@
 //! - There are one, three or five voters, depending on the number of healthy nodes. A voter that is removed, draining
 //!   or down is replaced by a learner. Without a spare learner, only a removal shrinks the voter set.
 //! - A node that gossip reports as down is fenced after a delay, and unfenced when it is back.
+//! - An edge node never votes. It is not fenced either, so its absence does not change the catalog.
 //! - Leadership moves to the live voter with the highest id once that voter has been caught up for 30 s, at most once a
 //!   minute. In a two-node cluster, the single vote moves in the same way.
 //! - A leader without a quorum periodically stops sending, so that its followers can elect another leader.
@@ -69,6 +70,9 @@ pub struct NodeFacts {
     pub fenced: bool,
     /// True if the node's disk was declared lost and no replacement has registered yet.
     pub awaits_disk: bool,
+    pub is_edge: bool,
+    /// True if the node has replicas of partitions. An edge node has some only for a while after it was a hub.
+    pub has_replicas: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

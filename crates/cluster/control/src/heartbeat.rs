@@ -2,7 +2,7 @@
 //!
 //! openraft sends heartbeats to every node, periodically and for each linearizable read. Voters need them to suppress
 //! elections. Learners do not, so an unchanged heartbeat is repeated only often enough for both sides to detect a
-//! failure.
+//! failure. An edge node gets one only if it differs from the last, so that an idle link stays silent.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -17,6 +17,8 @@ use tokio::time::Instant;
 
 use crate::raft_types::{Position, TypeConfig, Vote};
 
+const EDGE_INTERVAL_MIN: Duration = Duration::from_secs(5);
+
 /// A watch on openraft's current leader and membership.
 pub(crate) type ServerMetrics = WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
 
@@ -29,7 +31,7 @@ impl RaftMembers {
         let _ = self.0.set(metrics);
     }
 
-    fn is_learner(&self, node: RaftId) -> bool {
+    pub(crate) fn is_learner(&self, node: RaftId) -> bool {
         self.0.get().is_some_and(|metrics| {
             let metrics = metrics.borrow_watched();
             let mut learners = metrics.membership_config.membership().learner_ids();
@@ -72,6 +74,31 @@ impl HeartbeatThrottle {
 
     pub(crate) fn note(&mut self, request: &AppendEntriesRequest<TypeConfig>, at: Instant) {
         self.answered = Some((heartbeat_of(request), at));
+    }
+}
+
+/// The state of the heartbeats to an edge node. They serve only to deliver a commit index that replication has failed
+/// to deliver. Each runs in a task, because openraft waits no longer for one than for a voter's.
+#[derive(Debug, Default)]
+pub(crate) struct EdgeHeartbeats {
+    acknowledged: Option<Heartbeat>,
+    /// The earliest time for the next heartbeat.
+    next: Option<Instant>,
+}
+
+impl EdgeHeartbeats {
+    /// Returns whether to send this heartbeat now.
+    pub(crate) fn admit(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let now = Instant::now();
+        let is_due = self.acknowledged != Some(heartbeat_of(request)) && self.next <= Some(now);
+        if is_due {
+            self.next = Some(now + EDGE_INTERVAL_MIN);
+        }
+        is_due
+    }
+
+    pub(crate) fn acknowledge(&mut self, request: &AppendEntriesRequest<TypeConfig>) {
+        self.acknowledged = Some(heartbeat_of(request));
     }
 }
 

@@ -1,6 +1,8 @@
 //! Handles the registration requests that other nodes send through this member.
 
-use catalog::{Command, Outcome, PeerIdentity, Refusal, Registration};
+use catalog::{
+    Command, Outcome, PeerIdentity, Refusal, Registration, VERSION_OF_EDGES, is_edge_boot,
+};
 use thiserror::Error;
 
 use crate::{Control, ProposeError};
@@ -43,11 +45,37 @@ impl Control {
         }
         let encrypts = self.view().check_encryption(&registration);
         encrypts.map_err(|why| JoinFailure::Never(why.to_string()))?;
-        match self.propose(Command::Register(registration)).await {
+        let registered = async {
+            self.enable_edges_for(&registration).await?;
+            self.propose(Command::Register(registration)).await
+        };
+        match registered.await {
             Ok(outcome) => Ok(Ok(outcome)),
             Err(ProposeError::Refused(refusal)) => Ok(Err(refusal)),
             Err(ProposeError::Unavailable(why)) => Err(JoinFailure::NotNow(why)),
         }
+    }
+
+    /// Raises the cluster's version before the first edge node registers. An earlier release would give it a vote.
+    pub(crate) async fn enable_edges_for(
+        &self,
+        registration: &Registration,
+    ) -> Result<(), ProposeError> {
+        if !is_edge_boot(registration.boot) || self.view().version() >= VERSION_OF_EDGES {
+            return Ok(());
+        }
+        let catalog = self.fresh().await?;
+        let mut older = catalog.nodes_not_announcing(VERSION_OF_EDGES);
+        if let Some(node) = older.find(|node| node.storage != registration.storage) {
+            return Err(ProposeError::Refused(Refusal::Invalid(format!(
+                "node {} last ran a release that knows no edge nodes; upgrade it first, or start this node without --edge",
+                node.id
+            ))));
+        }
+        let version = VERSION_OF_EDGES;
+        self.propose(Command::RaiseVersion { version })
+            .await
+            .map(drop)
     }
 
     /// Returns whether the local catalog contains this node. A founder must not admit nodes before then, or one of them

@@ -64,6 +64,8 @@ pub enum RecoverError {
         "this node is the only voter of its cluster, which needs no recovery: start the node with `hark serve`"
     )]
     VotesAlone,
+    #[error("this is an edge node, which cannot vote; recover from another survivor")]
+    EdgeNode,
     #[error("this node belongs to cluster {0} already: start it with `hark serve`")]
     Rejoined(ClusterId),
     #[error("cluster {wanted} was not recovered from {mine}, to which this node belongs")]
@@ -146,6 +148,9 @@ impl StoppedNode {
         let is_me = node.is_some_and(|node| node.storage == self.identity.storage);
         if !is_me {
             return Err(RecoverError::NotInCatalog);
+        }
+        if self.catalog.is_edge(me.node()) {
+            return Err(RecoverError::EdgeNode);
         }
         if self.voters.iter().eq([&me]) {
             return Err(RecoverError::VotesAlone);

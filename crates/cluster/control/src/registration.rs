@@ -103,6 +103,7 @@ impl Control {
 
     async fn register_here(&self, introduction: &JoinSettings) -> Result<Outcome, ControlError> {
         let registration = self.prepare_registration(introduction).await?;
+        self.enable_edges_for(&registration).await?;
         let outcome = self.propose(Command::Register(registration)).await?;
         self.confirm(&outcome).await?;
         Ok(outcome)

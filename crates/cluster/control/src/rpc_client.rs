@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::RaftId;
+use catalog::{Catalog, RaftId};
 use model::limits;
 use openraft::errors::{
     NetworkError as EngineNetworkError, RPCError, ReplicationClosed, StreamingError, Timeout,
@@ -22,9 +22,11 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use crate::heartbeat::{HeartbeatThrottle, RaftMembers};
+use crate::heartbeat::{EdgeHeartbeats, HeartbeatThrottle, RaftMembers};
 use crate::raft_types::{Snapshot, TypeConfig, Vote};
 use crate::rpc::{Request, Response, SnapshotChunk};
 use crate::runtime::Scope;
@@ -57,6 +59,7 @@ pub(crate) struct ClientFactory {
     /// Provides the current time scale.
     pub(crate) scope: Scope,
     pub(crate) members: RaftMembers,
+    pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
 }
 
 impl ClientFactory {
@@ -79,6 +82,7 @@ impl RaftNetworkFactory<TypeConfig> for ClientFactory {
             to: RaftId(target),
             factory: self.clone(),
             throttle: None,
+            edge_heartbeats: Arc::default(),
         }
     }
 
@@ -96,9 +100,33 @@ pub(crate) struct RpcClient {
     factory: ClientFactory,
     /// `Some` if this client sends only heartbeats.
     throttle: Option<HeartbeatThrottle>,
+    edge_heartbeats: Arc<Mutex<EdgeHeartbeats>>,
 }
 
 impl RpcClient {
+    fn is_to_edge(&self) -> bool {
+        let is_edge = self.factory.catalog.borrow().is_edge(self.to.node());
+        is_edge && self.factory.members.is_learner(self.to)
+    }
+
+    /// Sends a heartbeat to an edge node in the background, if one is due.
+    fn send_edge_heartbeat(&self, request: AppendEntriesRequest<TypeConfig>) {
+        if !self.edge_heartbeats.lock().admit(&request) {
+            return;
+        }
+        let encoded = Request::Append(request.clone()).encode();
+        let call = self
+            .factory
+            .network
+            .call(self.to, encoded, self.factory.timeout());
+        let heartbeats = Arc::clone(&self.edge_heartbeats);
+        self.factory.scope.spawn(async move {
+            if let Ok(Ok(Response::Appended(_))) = call.await.map(Response::decode) {
+                heartbeats.lock().acknowledge(&request);
+            }
+        });
+    }
+
     async fn send_request(
         &self,
         request: &Request,
@@ -111,7 +139,7 @@ impl RpcClient {
             .call(self.to, request.encode(), deadline);
         // Entries and snapshots take as long as the link needs, whereas a late vote or heartbeat is useless.
         let is_bulk = match request {
-            Request::Append(append) => !append.entries.is_empty(),
+            Request::Append(append) => !append.entries.is_empty() || self.is_to_edge(),
             other => matches!(other, Request::Snapshot(_)),
         };
         let answer = match is_bulk {
@@ -231,10 +259,16 @@ impl RaftNetworkV2<TypeConfig> for RpcClient {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.pass_gate()?;
+        let is_to_edge = self.is_to_edge();
+        if is_to_edge && self.throttle.is_some() {
+            self.send_edge_heartbeat(request);
+            let why = "heartbeats to an edge node are not awaited";
+            return Err(RPCError::Unreachable(Unreachable::from_string(why)));
+        }
         self.throttle_heartbeat(&request)?;
         let begin = Instant::now();
         // Entries need time to reach the disk.
-        let deadline = if request.entries.is_empty() {
+        let deadline = if request.entries.is_empty() && !is_to_edge {
             self.factory.wait(&option)
         } else {
             self.factory.timeout()

@@ -9,13 +9,12 @@ use core::fmt;
 use model::{BootId, NodeId};
 use thiserror::Error;
 
-use crate::version::version_of;
+use crate::edge::EDGE_FLAG;
+use crate::version::{FLAGS_POSITION, version_of};
 use crate::{Catalog, Registration};
 
 /// The first version whose boot ids announce [`Encryption`].
 const VERSION_OF_ENCRYPTION: u8 = 15;
-/// The position of [`Encryption`] in a boot id.
-const POSITION: usize = 8;
 
 /// A node's encryption of stored records. The discriminant is its byte in a boot id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -51,7 +50,7 @@ impl Encryption {
     /// Returns the encryption that a boot id announces, or `None` if its release announces none.
     pub fn of(boot: BootId) -> Option<Self> {
         version_of(boot).filter(|version| *version >= VERSION_OF_ENCRYPTION)?;
-        let byte = *boot.as_bytes().get(POSITION)?;
+        let byte = boot.as_bytes()[FLAGS_POSITION] & !EDGE_FLAG;
         let mut all = [Self::Off, Self::On, Self::Waived].into_iter();
         all.find(|it| *it as u8 == byte)
     }

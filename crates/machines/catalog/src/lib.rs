@@ -14,6 +14,7 @@ mod admit;
 mod apply;
 mod codec;
 mod command;
+mod edge;
 mod encryption;
 mod guard;
 mod load;
@@ -41,6 +42,7 @@ pub use access::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Resource, Us
 pub use admit::PeerIdentity;
 pub use codec::{decode_result, encode_result};
 pub use command::{Command, Outcome, PartitionChange, Registration, TopicDefinition, TopicUpdate};
+pub use edge::{VERSION_OF_EDGES, edge_boot_id, is_edge_boot, knows_edges};
 pub use encryption::{Encryption, EncryptionRequired, UnencryptedNodes};
 pub use guard::{AuthorizationBasis, GuardedCommand};
 pub use load::ReplicaLoad;

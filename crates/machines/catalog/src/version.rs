@@ -1,6 +1,6 @@
 //! The protocol version that each node supports.
 //!
-//! A node announces its version in its boot id: 8 random bytes, its [`Encryption`], [`MARKER`], and the version. So the
+//! A node announces its version in its boot id: 8 random bytes, a byte of flags, [`MARKER`], and the version. So the
 //! catalog records it with every registration, in bytes that earlier releases store unchanged. Their boot ids are entirely
 //! random and announce nothing. See `docs/decisions/2026-12-26-versions.md`.
 
@@ -10,6 +10,8 @@ use crate::{Catalog, Encryption, Node};
 
 pub const NEWEST_VERSION: u8 = 16;
 
+/// The position in a boot id of the node's [`Encryption`], and of the mark of an edge node.
+pub(crate) const FLAGS_POSITION: usize = 8;
 /// Precedes the version in a boot id. A random id matches with a probability of 2⁻⁴⁸.
 const MARKER: [u8; 6] = *b"hark-v";
 

@@ -51,10 +51,14 @@ impl Control {
         let writer = Writer::start(options.store, &scope);
         let identity = read_identity(&saved, entropy, &writer).await?;
         let views = Views::default();
+        let boot = catalog::new_boot_id(draw(entropy), options.encryption);
         Ok(LoadedControl {
             observer: Observer {
                 identity: Arc::new(Mutex::new(identity)),
-                boot: catalog::new_boot_id(draw(entropy), options.encryption),
+                boot: match options.is_edge {
+                    true => catalog::edge_boot_id(boot),
+                    false => boot,
+                },
                 catalog: views.catalog.subscribe(),
             },
             timings: options.timings,
@@ -116,6 +120,16 @@ impl fmt::Debug for LoadedControl {
 impl Observer {
     pub fn member(&self) -> Option<Member> {
         self.identity.lock().member
+    }
+
+    pub fn is_edge(&self) -> bool {
+        catalog::is_edge_boot(self.boot)
+    }
+
+    /// Returns true if the last boot that the cluster has registered was that of an edge node.
+    pub fn was_edge(&self) -> bool {
+        let confirmed = self.identity.lock().confirmed;
+        confirmed.is_some_and(|it| catalog::is_edge_boot(it.boot))
     }
 
     pub fn claim(&self) -> PeerIdentity {

@@ -50,6 +50,7 @@ impl Evaluation<'_> {
         self.facts.nodes.iter().filter_map(|node| {
             let fenced = match self.health(node) {
                 NodeHealth::Alive(_) if node.fenced && self.is_surely_back(node) => false,
+                NodeHealth::Down(_) if node.is_edge && !node.has_replicas => return None,
                 NodeHealth::Down(ago) if !node.fenced && ago >= self.timings.fence_after => true,
                 _ => return None,
             };
@@ -166,20 +167,21 @@ impl Evaluation<'_> {
             .all(|time| time.is_some_and(|time| time >= self.timings.steady))
     }
 
-    /// Returns the nodes that are eligible to vote and lead: active, unfenced, alive and caught up.
+    /// Returns the nodes that are eligible to vote and lead: hubs that are active, unfenced, alive and caught up.
     pub(super) fn fit(&self) -> impl Iterator<Item = &NodeFacts> {
         self.facts.nodes.iter().filter(|node| {
             node.state == NodeState::Active
                 && !node.fenced
+                && !node.is_edge
                 && matches!(self.health(node), NodeHealth::Alive(_))
                 && self.lag(node.raft_id).is_some_and(|lag| lag <= LAG_MAX)
         })
     }
 
-    /// Returns whether a voter is draining or no longer registered.
+    /// Returns whether a voter is draining, has become an edge node, or is no longer registered.
     pub(super) fn leaves(&self, voter: RaftId) -> bool {
         let node = self.node(voter);
-        node.is_none_or(|node| node.state == NodeState::Draining)
+        node.is_none_or(|node| node.state == NodeState::Draining || node.is_edge)
     }
 
     pub(super) fn lives(&self, voter: RaftId) -> bool {

@@ -112,6 +112,8 @@ fn node(id: NodeId) -> NodeFacts {
         state: NodeState::Active,
         fenced: false,
         awaits_disk: false,
+        is_edge: false,
+        has_replicas: false,
     }
 }
 

@@ -16,7 +16,7 @@ use super::evaluate::Evaluation;
 /// The condition of a voter: the first variant that applies. Earlier variants are demoted first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum VoterCondition {
-    /// Removed, or its disk was declared lost. It will never respond again.
+    /// Removed, an edge node now, or its disk was declared lost. Nothing can rely on its vote any more.
     Gone,
     /// Fenced and down.
     Down,
@@ -171,7 +171,7 @@ impl Evaluation<'_> {
     }
 
     fn condition(&self, voter: RaftId) -> VoterCondition {
-        if self.node(voter).is_none() {
+        if self.node(voter).is_none_or(|node| node.is_edge) {
             VoterCondition::Gone
         } else if self.is_down(voter) {
             VoterCondition::Down

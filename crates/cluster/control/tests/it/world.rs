@@ -145,6 +145,7 @@ impl World {
 
     async fn try_open(&self, id: u16, store: Arc<dyn Store>) -> Result<Control, String> {
         let options = ControlOptions {
+            is_edge: false,
             store,
             timings: self.timings.clone(),
             snapshot_after: self.snapshot_after,

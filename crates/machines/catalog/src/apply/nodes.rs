@@ -37,7 +37,7 @@ impl Catalog {
             return Ok(Outcome::Done);
         }
         let node = self.existing_node(id)?;
-        if self.nodes.len() == 1 {
+        if self.hubs().all(|hub| hub.id == id) {
             return Err(Refusal::LastNode(id));
         }
         self.check_loss(id, lose_partitions)?;
@@ -62,7 +62,8 @@ impl Catalog {
         if node.awaits_disk {
             return Ok(Outcome::Done);
         }
-        if !node.fenced {
+        // An edge node is not fenced when it is away, so the proposer checks that it does not run.
+        if !node.fenced && !node.is_edge() {
             return Err(Refusal::Running(id));
         }
         self.check_loss(id, lose_partitions)?;

@@ -7,11 +7,16 @@ use model::limits::{ADDRESS_BYTES_MAX, KNOWN_BOOTS_MAX, NODES_MAX, RACK_BYTES_MA
 use model::{Incarnation, NodeId, Site, Slot};
 
 use super::{check_count, check_text, limit};
-use crate::{Catalog, Node, NodeState, Outcome, Refusal, Registration};
+use crate::{Catalog, Node, NodeState, Outcome, Refusal, Registration, is_edge_boot};
 
 impl Catalog {
     pub(super) fn register(&mut self, registration: &Registration) -> Result<Outcome, Refusal> {
         check(registration)?;
+        let has_hub = self.hubs().any(|hub| hub.storage != registration.storage);
+        if is_edge_boot(registration.boot) && !has_hub {
+            let why = "the cluster would have only edge nodes; start this one without --edge, or add another node first";
+            return Err(Refusal::Invalid(why.into()));
+        }
         match (
             self.node_of_storage(registration.storage).cloned(),
             registration.id,

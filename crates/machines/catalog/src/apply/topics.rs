@@ -308,7 +308,7 @@ impl Catalog {
     }
 
     fn candidates(&self, without: Option<NodeId>) -> Vec<Candidate<'_>> {
-        let nodes = self.nodes().filter(|node| Some(node.id) != without);
+        let nodes = self.hubs().filter(|node| Some(node.id) != without);
         let willing = nodes.filter(|node| node.state == NodeState::Active);
         let up = willing.filter(|node| !node.fenced && !node.awaits_disk);
         up.map(|node| {

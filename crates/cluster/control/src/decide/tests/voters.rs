@@ -224,3 +224,34 @@ fn no_rack_keeps_a_majority_whatever_order_the_nodes_joined_in() {
         check(scene, expect!["-"]);
     }
 }
+
+#[test]
+fn edge_nodes_get_no_vote_and_lose_one_that_they_had() {
+    let edges_from = |first: usize| {
+        move |facts: &mut ControllerInput| {
+            for node in &mut facts.nodes[first - 1..] {
+                node.is_edge = true;
+            }
+        }
+    };
+    check(Scene::new(9, 3, 3).with(edges_from(4)), expect!["-"]);
+    check(Scene::new(3, 1, 1).with(edges_from(2)), expect!["-"]);
+    check(
+        Scene::new(5, 5, 3).with(edges_from(4)),
+        expect!["-, vote 1+2+3"],
+    );
+    check(
+        Scene::new(3, 3, 3).with(edges_from(3)),
+        expect!["-, transfer 2"],
+    );
+}
+
+#[test]
+fn an_absent_edge_node_is_fenced_only_while_it_has_replicas() {
+    let mut scene = Scene::new(4, 3, 3);
+    scene.node(4).is_edge = true;
+    scene.believe(4, false);
+    expect!["0ns: -"].assert_eq(&scene.watch(20));
+    scene.node(4).has_replicas = true;
+    check(scene, expect!["-, fence 4"]);
+}

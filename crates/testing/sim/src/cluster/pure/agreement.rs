@@ -209,6 +209,8 @@ impl World {
             state: node.state,
             fenced: node.fenced,
             awaits_disk: node.awaits_disk,
+            is_edge: false,
+            has_replicas: true,
         };
         Some(ControllerInput {
             now: self.now,

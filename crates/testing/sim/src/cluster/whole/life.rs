@@ -139,6 +139,7 @@ async fn open(world: &World, process: Process, machine: Machine) -> Result<Contr
             rng: Mutex::new(Rng::new(seed)),
         });
         let options = ControlOptions {
+            is_edge: false,
             store: place.disk.open(),
             timings: place.clocks.timings(&state.timings),
             snapshot_after: Some(state.snapshot_after),

@@ -1,0 +1,55 @@
+//! Edge nodes: members that are often away, and on which no other node depends. All other nodes are *hubs*.
+//!
+//! A node announces that it is an edge node in its boot id, so every handshake shows it too. See
+//! `docs/decisions/2026-12-30-edge-nodes.md`.
+
+use alloc::sync::Arc;
+
+use model::{BootId, NodeId};
+
+use crate::version::{FLAGS_POSITION, version_of};
+use crate::{Catalog, Node, PeerIdentity};
+
+/// The first version that knows edge nodes. The cluster's version must be raised to it before one registers.
+pub const VERSION_OF_EDGES: u8 = 16;
+/// The bit of a boot id's flags that marks an edge node.
+pub(crate) const EDGE_FLAG: u8 = 0x80;
+
+/// Marks a boot id from [`crate::new_boot_id`] as that of an edge node.
+pub fn edge_boot_id(boot: BootId) -> BootId {
+    let mut bytes = *boot.as_bytes();
+    bytes[FLAGS_POSITION] |= EDGE_FLAG;
+    BootId::from_bytes(bytes)
+}
+
+pub fn is_edge_boot(boot: BootId) -> bool {
+    boot.as_bytes()[FLAGS_POSITION] & EDGE_FLAG != 0 && knows_edges(boot)
+}
+
+/// Returns whether the release that made a boot id knows edge nodes.
+pub fn knows_edges(boot: BootId) -> bool {
+    version_of(boot) >= Some(VERSION_OF_EDGES)
+}
+
+impl Node {
+    pub fn is_edge(&self) -> bool {
+        is_edge_boot(self.boot)
+    }
+}
+
+impl PeerIdentity {
+    pub fn is_edge(&self) -> bool {
+        is_edge_boot(self.boot)
+    }
+}
+
+impl Catalog {
+    /// Returns the nodes that are not edge nodes, ordered by id.
+    pub fn hubs(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.nodes().filter(|node| !node.is_edge())
+    }
+
+    pub fn is_edge(&self, id: NodeId) -> bool {
+        self.node(id).is_some_and(|node| node.is_edge())
+    }
+}
