@@ -19,6 +19,8 @@ pub(crate) struct Activity {
 struct State {
     /// The time at which the peer last sent data or unblocked a write.
     last: Instant,
+    /// The time of the first request since `last`, on a connection that is silent while idle.
+    first_unanswered: Option<Instant>,
     pauses: usize,
     /// True while the reader waits for the rest of a frame.
     is_in_frame: bool,
@@ -31,6 +33,7 @@ impl Activity {
     pub(crate) fn new(link: Arc<LinkMeter>) -> Arc<Self> {
         let state = Mutex::new(State {
             last: Instant::now(),
+            first_unanswered: None,
             pauses: 0,
             is_in_frame: false,
             send_progress: None,
@@ -40,12 +43,27 @@ impl Activity {
     }
 
     pub(crate) fn touch(&self) {
-        self.state.lock().last = Instant::now();
+        let mut state = self.state.lock();
+        (state.last, state.first_unanswered) = (Instant::now(), None);
+    }
+
+    pub(crate) fn on_request(&self) {
+        self.state
+            .lock()
+            .first_unanswered
+            .get_or_insert_with(Instant::now);
+    }
+
+    /// Returns the time for which the peer has been silent although it was sent a request.
+    pub(crate) fn unanswered_for(&self) -> Duration {
+        let since = self.state.lock().first_unanswered;
+        since.map_or(Duration::ZERO, |it| it.elapsed())
     }
 
     pub(crate) fn on_read(&self) {
         let mut state = self.state.lock();
         (state.last, state.is_in_frame) = (Instant::now(), false);
+        state.first_unanswered = None;
     }
 
     pub(crate) fn on_partial_frame(&self) {

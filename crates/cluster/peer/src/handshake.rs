@@ -37,7 +37,7 @@ use crate::protocol::{
     Hello, MESSAGE_HEADER_BYTES, Message, MessageError, NEWEST_VERSION, NONCE_BYTES, PROOF_BYTES,
     VERSION, body_bytes,
 };
-use crate::{Admission, ClusterKeys, Lane, Release, security};
+use crate::{Admission, ClusterKeys, Lane, PeerTimings, Release, security};
 
 /// Time for a rejected peer to read the reason before the socket is closed.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -63,6 +63,20 @@ pub(crate) struct Session {
     pub(crate) they: PeerIdentity,
     pub(crate) release: Option<Release>,
     pub(crate) lane: Lane,
+}
+
+impl Session {
+    pub(crate) fn has_edge(&self) -> bool {
+        self.we.is_edge() || self.they.is_edge()
+    }
+
+    /// Returns the silence after which the caller pings, if one end is an edge node. Other connections ping all the time.
+    pub(crate) fn keep_alive(&self, timings: &PeerTimings) -> Option<Duration> {
+        self.has_edge().then_some(match self.lane {
+            Lane::Callback => timings.callback_keep_alive,
+            Lane::Control | Lane::Data => timings.edge_keep_alive,
+        })
+    }
 }
 
 #[derive(Debug, Error)]

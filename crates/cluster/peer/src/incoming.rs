@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use self::connection::Connection;
+pub(crate) use self::connection::Connection;
 use self::handshake_limit::{HandshakeLimiter, HandshakeSlot};
 use crate::error::{Rejection, RejectionCode};
 use crate::handshake::{self, HandshakeError, LocalSide, Session};
@@ -23,7 +23,7 @@ use crate::log_limiter::LogRateLimiter;
 use crate::peers::PeerContext;
 use crate::sources::Source;
 use crate::transport::{self, Transport};
-use crate::{Lane, Services};
+use crate::{Lane, Services, callbacks};
 
 /// The delay after `accept` fails, which usually means that the process is out of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -65,7 +65,7 @@ impl Server {
     fn budget(&self, lane: Lane) -> Arc<Semaphore> {
         Arc::clone(match lane {
             Lane::Control => &self.control_budget,
-            Lane::Data => &self.data_budget,
+            Lane::Data | Lane::Callback => &self.data_budget,
         })
     }
 
@@ -165,6 +165,12 @@ async fn serve_connection(
     drop(permit.slot);
     server.shared.record_handshake(&session, address.ip());
     tracing::debug!(%address, node = session.they.id.map(tracing::field::display), "a node has connected");
+    if session.lane == Lane::Callback {
+        return tokio::select! {
+            () = callbacks::accept(&server.shared, session, transport) => {}
+            _ = closing.wait_for(|closing| *closing) => {}
+        };
+    }
     let end = Connection::serve(&server, session, transport).await;
     tracing::debug!(%address, %end, "a peer connection was closed");
 }

@@ -3,13 +3,14 @@
 //! A connection carries calls in one direction, from the node that dialled to the node that accepted. It begins with a
 //! handshake, in which both sides present a certificate (unless TLS is off), claim an identity, prove that they hold
 //! the cluster key, and check the peer with their [`Admission`]. Request bodies are opaque here; [`Services`] handles
-//! them.
+//! them. An edge node accepts no connections, and dials one for the opposite direction too: a *callback* connection.
 //!
 //! Absent by design: the meaning of any service, and retries of calls that may have arrived.
 //!
 //! Start with [`Peers`], which owns a node's connections. [`pki`] creates the certificates and keys.
 
 mod activity;
+mod callbacks;
 pub mod datagram;
 mod error;
 mod handshake;
@@ -35,6 +36,7 @@ mod sources;
 mod traits;
 mod transport;
 
+pub use callbacks::CallbackState;
 pub use error::{CallError, DeliveryState, Rejection, RejectionCode, SentFlag, Side, StartError};
 pub use key::{ClusterKey, ClusterKeys, KeyError};
 pub use link_meter::LinkSpeed;

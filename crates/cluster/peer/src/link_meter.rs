@@ -9,6 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::Lane;
 use crate::handshake::Session;
 use crate::protocol::Rate;
 
@@ -62,6 +63,8 @@ pub(crate) struct LinkMeter {
     reads_compressed: AtomicBool,
     /// True if the last measured rate in the sending direction calls for compression.
     is_narrow: AtomicBool,
+    /// True if one end is an edge node, whose link is often metered.
+    has_edge: AtomicBool,
     times: Mutex<Times>,
 }
 
@@ -79,6 +82,7 @@ impl Default for LinkMeter {
             receive_bytes: TRANSFER_BYTES_INITIAL.into(),
             reads_compressed: false.into(),
             is_narrow: false.into(),
+            has_edge: false.into(),
             times: Mutex::default(),
         }
     }
@@ -102,7 +106,8 @@ impl LinkMeter {
         if self.is_narrow.load(Relaxed) && !self.speed().is_slow() {
             self.is_narrow.store(false, Relaxed);
         }
-        self.is_narrow.load(Relaxed) && self.reads_compressed.load(Relaxed)
+        let is_worthwhile = self.is_narrow.load(Relaxed) || self.has_edge.load(Relaxed);
+        is_worthwhile && self.reads_compressed.load(Relaxed)
     }
 
     /// Starts small again, because a node may return on a worse link.
@@ -110,10 +115,18 @@ impl LinkMeter {
         let version = session.release.as_ref().map(|it| it.commands);
         self.reads_compressed
             .store(version >= Some(VERSION_OF_COMPRESSION), Relaxed);
+        self.has_edge.store(session.has_edge(), Relaxed);
         self.send_bytes.fetch_min(TRANSFER_BYTES_INITIAL, Relaxed);
         self.receive_bytes
             .fetch_min(TRANSFER_BYTES_INITIAL, Relaxed);
-        self.times.lock().round_trip = None;
+        // The other connections of an edge node do not ping often enough to measure it again.
+        if !session.has_edge() || session.lane == Lane::Callback {
+            self.times.lock().round_trip = None;
+        }
+    }
+
+    pub(crate) fn round_trip(&self) -> Option<Duration> {
+        self.times.lock().round_trip
     }
 
     pub(crate) fn on_round_trip(&self, took: Duration) {

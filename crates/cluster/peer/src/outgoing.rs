@@ -2,6 +2,7 @@
 
 mod backoff;
 mod connection;
+mod dial;
 mod link;
 
 use std::collections::BTreeMap;
@@ -15,7 +16,8 @@ use model::{Rng, limits};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-use self::connection::Connection;
+pub(crate) use self::connection::Connection;
+pub(crate) use self::dial::dial;
 use self::link::Link;
 use crate::error::CallError;
 use crate::peers::PeerContext;
@@ -47,9 +49,7 @@ impl Outgoing {
         deadline: Instant,
         dispatch: &SentFlag,
     ) -> Result<Bytes, CallError> {
-        if body.len() > limits::PEER_FRAME_BYTES_MAX - FRAME_HEADER_BYTES {
-            return Err(CallError::TooLarge(body.len()));
-        }
+        check_size(&body)?;
         let connection = self.connection(to, lane, deadline).await?;
         let outcome = connection
             .call(service, body.clone(), deadline, dispatch)
@@ -156,5 +156,12 @@ impl Outgoing {
         let link = Link::new(shared, address.to_owned(), lane, self.jitter.lock().fork());
         links.insert(key, Arc::clone(&link));
         Ok(link)
+    }
+}
+
+pub(crate) fn check_size(body: &Bytes) -> Result<(), CallError> {
+    match body.len() > limits::PEER_FRAME_BYTES_MAX - FRAME_HEADER_BYTES {
+        true => Err(CallError::TooLarge(body.len())),
+        false => Ok(()),
     }
 }

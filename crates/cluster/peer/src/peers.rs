@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
+use crate::callbacks::{self, CallbackState, Callbacks};
 use crate::error::{CallError, SentFlag, StartError};
 use crate::handshake::Session;
 use crate::incoming::{self, Server};
@@ -48,6 +49,10 @@ pub struct PeerTimings {
     pub ping: Duration,
     /// A connection is considered dead after this long without activity from the peer.
     pub silence: Duration,
+    /// The silence after which a hub pings an edge node. With `silence`, it bounds the time to notice a cut link.
+    pub callback_keep_alive: Duration,
+    /// The silence after which an edge node pings on its other connections, so that a NAT router keeps them.
+    pub edge_keep_alive: Duration,
     /// A connection is closed after this long without calls.
     pub idle: Duration,
     /// The delay after the first failed connection attempt. Doubles with each further failure.
@@ -62,6 +67,8 @@ impl Default for PeerTimings {
             handshake: limits::PEER_HANDSHAKE_TIMEOUT,
             ping: Duration::from_secs(2),
             silence: Duration::from_secs(10),
+            callback_keep_alive: Duration::from_secs(14),
+            edge_keep_alive: Duration::from_secs(60),
             idle: Duration::from_secs(300),
             backoff_min: Duration::from_millis(50),
             backoff_max: Duration::from_secs(2),
@@ -105,7 +112,9 @@ struct Inner {
 
 struct RunningServer {
     closing: watch::Sender<bool>,
-    task: JoinHandle<()>,
+    server: Arc<Server>,
+    /// Accepts connections, except on an edge node.
+    task: Option<JoinHandle<()>>,
 }
 
 pub(crate) struct PeerContext {
@@ -113,6 +122,7 @@ pub(crate) struct PeerContext {
     pub(crate) timings: PeerTimings,
     pub(crate) admission: Arc<dyn Admission>,
     pub(crate) known_sources: KnownSources,
+    pub(crate) callbacks: Callbacks,
     releases: Mutex<BTreeMap<NodeId, Release>>,
     link_meters: Mutex<BTreeMap<NodeId, Arc<LinkMeter>>>,
     own_ip: Mutex<Option<IpAddr>>,
@@ -156,6 +166,7 @@ impl Peers {
             timings,
             admission,
             known_sources: KnownSources::default(),
+            callbacks: Callbacks::default(),
             releases: Mutex::default(),
             link_meters: Mutex::default(),
             own_ip: Mutex::default(),
@@ -180,11 +191,70 @@ impl Peers {
         if !self.0.shared.security.allows(address.ip()) {
             return Err(StartError::PlainBeyondLoopback(address));
         }
+        self.start_server(Some(listener), services);
+        Ok(address)
+    }
+
+    /// Lets an edge node serve calls, over the connections of [`Self::serve_callbacks`].
+    pub fn serve_without_port(&self, services: Arc<dyn Services>) {
+        self.start_server(None, services);
+    }
+
+    fn start_server(&self, listener: Option<TcpListener>, services: Arc<dyn Services>) {
         let (closing, is_closing) = watch::channel(false);
         let server = Server::new(Arc::clone(&self.0.shared), services, is_closing);
-        let task = tokio::spawn(incoming::listen(listener, server));
-        *self.0.server.lock() = Some(RunningServer { closing, task });
-        Ok(address)
+        let task = listener.map(|it| tokio::spawn(incoming::listen(it, Arc::clone(&server))));
+        *self.0.server.lock() = Some(RunningServer {
+            closing,
+            server,
+            task,
+        });
+    }
+
+    /// Connects this edge node to a hub, calls `on_open`, and serves the hub's calls. Returns why the connection ended.
+    ///
+    /// # Errors
+    /// Fails if the connection cannot be opened, or this node serves no calls.
+    pub async fn serve_callbacks(
+        &self,
+        hub: NodeId,
+        address: &str,
+        on_open: impl FnOnce(),
+    ) -> Result<String, CallError> {
+        let server = self
+            .0
+            .server
+            .lock()
+            .as_ref()
+            .map(|it| Arc::clone(&it.server));
+        let server = server.ok_or(CallError::Closed)?;
+        callbacks::serve(&self.0.shared, &server, hub, address, on_open).await
+    }
+
+    /// Ends this edge node's callback connection to a hub.
+    pub fn close_callback(&self, hub: NodeId) {
+        self.0.shared.callbacks.close(hub);
+    }
+
+    /// Returns the state of the callback connection to or from a node, or `None` if none has been tried.
+    pub fn callback(&self, node: NodeId) -> Option<CallbackState> {
+        self.0.shared.callbacks.state(node)
+    }
+
+    /// Calls an edge node like [`Self::call`], over the connection that it has opened. Fails at once without one.
+    pub async fn call_back(
+        &self,
+        edge: NodeId,
+        service: Service,
+        body: Bytes,
+        deadline: Duration,
+    ) -> Result<Bytes, CallError> {
+        callbacks::call(&self.0.shared, edge, service, body, deadline).await
+    }
+
+    /// Returns the minimum round-trip time to a node since it last connected.
+    pub fn least_round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.0.shared.link_meter(Some(node)).round_trip()
     }
 
     /// Calls a service on another node and waits for the response.
@@ -269,7 +339,9 @@ impl Peers {
         let server = self.0.server.lock().take();
         let Some(mut server) = server else { return };
         let _no_receivers = server.closing.send(true);
-        if timeout(grace, &mut server.task).await.is_err() {
+        if let Some(task) = &mut server.task
+            && timeout(grace, task).await.is_err()
+        {
             let millis = grace.as_millis();
             tracing::warn!(
                 "aborted calls from other nodes that were still running after {millis} ms"
@@ -280,7 +352,7 @@ impl Peers {
 
 impl Drop for RunningServer {
     fn drop(&mut self) {
-        self.task.abort();
+        self.task.iter().for_each(JoinHandle::abort);
     }
 }
 

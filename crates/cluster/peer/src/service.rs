@@ -44,7 +44,8 @@ impl Service {
 
     /// Returns whether the service may be called on `lane`. Pings and relayed calls may use either lane.
     pub(crate) fn travels_on(self, lane: Lane) -> bool {
-        matches!(self, Self::Ping | Self::Relay | Self::Passed) || self.lane() == lane
+        matches!(self, Self::Ping | Self::Relay | Self::Passed)
+            || [self.lane(), Lane::Callback].contains(&lane)
     }
 }
 
@@ -56,5 +57,7 @@ numbered! {
         Control = 0,
         /// Bulk record traffic.
         Data = 1,
+        /// All calls to an edge node. That node dials, and the roles are swapped after the handshake.
+        Callback = 2,
     }
 }

@@ -22,10 +22,12 @@ use crate::reader::{self, BudgetPermits, ReadError, ReadLimits, Received};
 use crate::transport::Transport;
 use crate::{Caller, Lane, Service};
 
-pub(super) struct Connection<'a> {
+pub(crate) struct Connection<'a> {
     server: &'a Server,
     caller: Caller,
     lane: Lane,
+    /// The silence after which the caller counts as gone.
+    silence_max: Duration,
     outbox: Outbox,
     calls: Calls,
     /// The next time to check whether the connection has drained. Set once shutdown begins.
@@ -52,7 +54,7 @@ type LoopResult = Result<(), String>;
 
 impl<'a> Connection<'a> {
     /// Serves requests until the connection closes, and returns the reason.
-    pub(super) async fn serve(
+    pub(crate) async fn serve(
         server: &'a Server,
         session: Session,
         transport: Transport,
@@ -69,8 +71,10 @@ impl<'a> Connection<'a> {
             Arc::clone(&activity),
             outbox.clone(),
         );
+        let keep_alive = session.keep_alive(&server.shared.timings);
         let connection = Self {
             server,
+            silence_max: silence + keep_alive.unwrap_or_default(),
             caller: Caller {
                 claim: session.they,
                 release: session.release,
@@ -230,7 +234,7 @@ impl<'a> Connection<'a> {
     }
 
     fn on_tick(&self, activity: &Activity) -> LoopResult {
-        let silence = self.server.shared.timings.silence;
+        let silence = self.silence_max;
         if activity.silence() > silence {
             return Err(format!("nothing was heard for {silence:?}"));
         }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use catalog::PeerIdentity;
 use futures_util::{Stream, StreamExt};
 use model::limits;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, interval, sleep, sleep_until, timeout, timeout_at};
 
@@ -26,7 +26,7 @@ use crate::peers::PeerContext;
 use crate::protocol::{FRAME_HEADER_BYTES, Frame, FrameError, Role};
 use crate::reader::{self, ReadError, Received};
 use crate::transport::Transport;
-use crate::{PeerTimings, Service};
+use crate::{Lane, PeerTimings, Service};
 
 /// The call id reserved for keep-alive pings.
 const PING: u64 = 0;
@@ -38,10 +38,14 @@ const FAST_LINK_GAP_MAX: Duration = Duration::from_secs(2);
 const NOT_IN_USE: &str = "not in use";
 
 /// A shared handle to a connection. Dropping the last reference closes the connection.
-pub(super) struct Connection {
+pub(crate) struct Connection {
     session: Session,
     since: Instant,
     silence_max: Duration,
+    /// True if the connection is silent while idle; see [`Session::keep_alive`].
+    is_quiet: bool,
+    /// Closed when the driver ends.
+    running: watch::Receiver<()>,
     activity: Arc<Activity>,
     outbox: Outbox,
     pending: Arc<Pending>,
@@ -53,7 +57,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn start(shared: &PeerContext, session: Session, transport: Transport) -> Arc<Self> {
+    pub(crate) fn start(shared: &PeerContext, session: Session, transport: Transport) -> Arc<Self> {
         let timings = shared.timings.clone();
         let activity = Activity::new(shared.link_meter(session.they.id));
         let (outbox, receiver) = Outbox::new();
@@ -61,8 +65,13 @@ impl Connection {
         let writer = receiver.spawn(write, Arc::clone(&activity), timings.silence);
         let pending = Arc::new(Pending::default());
         let round_trip = Arc::new(RoundTrip::default());
+        let (keep_alive, (is_running, running)) =
+            (session.keep_alive(&timings), watch::channel(()));
         let driver = Driver {
             timings,
+            keep_alive,
+            closes_when_idle: session.lane != Lane::Callback,
+            _is_running: is_running,
             activity: Arc::clone(&activity),
             outbox: outbox.clone(),
             pending: Arc::clone(&pending),
@@ -76,6 +85,8 @@ impl Connection {
             session,
             since: Instant::now(),
             silence_max: shared.timings.silence,
+            is_quiet: keep_alive.is_some(),
+            running,
             activity,
             outbox,
             pending,
@@ -95,12 +106,18 @@ impl Connection {
     }
 
     /// Returns the identity that the peer presented in the handshake.
-    pub(super) const fn they(&self) -> &PeerIdentity {
+    pub(crate) const fn they(&self) -> &PeerIdentity {
         &self.session.they
     }
 
     pub(super) fn is_open(&self) -> bool {
         self.pending.is_open()
+    }
+
+    /// Returns a future that ends when the connection has closed, and does not keep it open.
+    pub(crate) fn closed(&self) -> impl Future<Output = ()> + use<> {
+        let mut running = self.running.clone();
+        async move { while running.changed().await.is_ok() {} }
     }
 
     pub(super) fn age(&self) -> Duration {
@@ -120,7 +137,7 @@ impl Connection {
         self.round_trip.least()
     }
 
-    pub(super) async fn call(
+    pub(crate) async fn call(
         &self,
         service: Service,
         body: Bytes,
@@ -174,6 +191,9 @@ impl Connection {
             service: service as u8,
             body,
         };
+        if self.is_quiet {
+            self.activity.on_request();
+        }
         self.outbox.push_with(request, Arc::clone(ticket));
         Ok(waiting)
     }
@@ -233,6 +253,9 @@ impl Drop for Connection {
 /// The task that reads responses, sends pings, and closes a dead or idle connection.
 struct Driver {
     timings: PeerTimings,
+    keep_alive: Option<Duration>,
+    closes_when_idle: bool,
+    _is_running: watch::Sender<()>,
     activity: Arc<Activity>,
     outbox: Outbox,
     pending: Arc<Pending>,
@@ -320,13 +343,17 @@ impl Driver {
 
     fn on_tick(&mut self) -> LoopResult {
         let silence = self.timings.silence;
-        if self.activity.silence() > silence {
+        let silent_for = match self.keep_alive {
+            Some(_) => self.activity.unanswered_for(),
+            None => self.activity.silence(),
+        };
+        if silent_for > silence {
             return Err(format!("nothing was heard for {silence:?}"));
         }
-        if self.is_idle() && self.pending.close_if_empty(NOT_IN_USE) {
+        if self.closes_when_idle && self.is_idle() && self.pending.close_if_empty(NOT_IN_USE) {
             return Err(NOT_IN_USE.to_owned());
         }
-        if self.ping_sent.is_none() {
+        if self.ping_sent.is_none() && self.is_ping_due() {
             self.ping_sent = Some(Instant::now());
             self.outbox.push(Frame::Request {
                 call: PING,
@@ -334,7 +361,19 @@ impl Driver {
                 body: Bytes::new(),
             });
         }
+        if self.ping_sent.is_some() {
+            self.activity.on_request();
+        }
         Ok(())
+    }
+
+    /// A quiet connection pings to measure the round trip, to stay open, and to learn whether a slow call has arrived.
+    fn is_ping_due(&self) -> bool {
+        self.keep_alive.is_none_or(|keep_alive| {
+            self.round_trip.smoothed().is_none()
+                || self.activity.silence() >= keep_alive
+                || self.activity.unanswered_for() >= self.timings.ping
+        })
     }
 
     fn on_pong(&mut self) {

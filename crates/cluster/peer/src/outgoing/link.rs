@@ -5,17 +5,14 @@ use std::time::Duration;
 
 use model::{NodeId, Rng};
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
 use super::backoff::Backoff;
 use super::connection::Connection;
+use super::dial::{dial, unreachable};
 use crate::error::CallError;
-use crate::handshake::{self, HandshakeError, LocalSide};
-use crate::names;
 use crate::peers::PeerContext;
-use crate::transport;
-use crate::{Lane, Security};
+use crate::{Lane, Target};
 
 /// A connection that closes sooner than this counts as a failed attempt.
 const SHORT_LIFE: Duration = Duration::from_secs(1);
@@ -83,7 +80,7 @@ impl Link {
         let attempt = tokio::spawn(async move { link.establish(expected, wanted).await });
         attempt
             .await
-            .unwrap_or_else(|stopped| Err(self.unreachable(&stopped)))
+            .unwrap_or_else(|stopped| Err(unreachable(&self.address, &stopped)))
     }
 
     /// Returns the open connection if it leads to the `expected` node and both handshake identities are still valid.
@@ -143,56 +140,10 @@ impl Link {
         }
     }
 
-    async fn dial(&self, expected: Option<NodeId>) -> Result<Arc<Connection>, CallError> {
-        let timings = &self.shared.timings;
-        let stream = match timeout(timings.connect, names::connect(&self.address)).await {
-            Ok(stream) => stream.map_err(|error| self.unreachable(&error))?,
-            Err(_) => return Err(self.unreachable(&"no connection in time")),
-        };
-        if let Ok(own) = stream.local_addr() {
-            self.shared.record_local_ip(own.ip());
-        }
-        match timeout(timings.handshake, self.authenticate(stream, expected)).await {
-            Ok(Ok(connection)) => Ok(connection),
-            Ok(Err(HandshakeError::Rejected(rejection))) => Err(rejection.into()),
-            Ok(Err(HandshakeError::Io(error))) => Err(self.unreachable(&error)),
-            Err(_) => Err(self.unreachable(&"no handshake in time")),
-        }
-    }
-
-    async fn authenticate(
-        &self,
-        stream: TcpStream,
-        expected: Option<NodeId>,
-    ) -> Result<Arc<Connection>, HandshakeError> {
-        let shared = &self.shared;
-        let mut transport = transport::connect(stream, &shared.security).await?;
-        let local = LocalSide {
-            admission: &*shared.admission,
-            keys: shared.security.keys(),
-            their_certificate: transport.certificate.as_ref(),
-            binding: transport.binding,
-        };
-        let session = handshake::dial(&mut transport.stream, local, self.lane, expected)
-            .await
-            .map_err(|error| late_tls_error(error, &shared.security))?;
-        shared.record_handshake(&session, transport.address.ip());
-        Ok(Connection::start(shared, session, transport))
-    }
-
-    fn unreachable(&self, reason: &dyn std::fmt::Display) -> CallError {
-        CallError::Unreachable {
-            address: self.address.clone(),
-            reason: reason.to_string(),
-        }
-    }
-}
-
-/// Explains a TLS error from the first read. With TLS 1.3, that is when a client learns that its certificate was
-/// rejected.
-fn late_tls_error(error: HandshakeError, security: &Security) -> HandshakeError {
-    match error {
-        HandshakeError::Io(error) => transport::tls_error(error, security),
-        HandshakeError::Rejected(rejection) => rejection.into(),
+    async fn dial(&self, expect: Option<NodeId>) -> Result<Arc<Connection>, CallError> {
+        let address = self.address.clone();
+        let (session, transport) =
+            dial(&self.shared, &Target { address, expect }, self.lane).await?;
+        Ok(Connection::start(&self.shared, session, transport))
     }
 }
