@@ -4,7 +4,7 @@
 //!
 //! [`Cube`] holds the node ids. [`placement::place`] places a new topic's replicas, and [`placement::plan`] moves
 //! replicas when nodes join or leave. [`Members`] defines a gossip topic's broadcast tree, and [`spread::Disseminator`] is
-//! the state machine that each member runs.
+//! the state machine that each member runs. Edge nodes are outside the tree, and use [`feeds::Feeds`].
 
 #![no_std]
 
@@ -12,6 +12,7 @@ extern crate alloc;
 
 mod assigned;
 mod cube;
+pub mod feeds;
 mod hash;
 mod members;
 pub mod placement;

@@ -9,6 +9,7 @@
 mod backoff;
 mod clusters;
 mod cube;
+mod feeds;
 mod least;
 mod members;
 mod movement;
