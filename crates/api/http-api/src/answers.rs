@@ -348,6 +348,12 @@ pub struct StatusAnswer {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<Subscriptions, _, _>")]
     pub recent_reads: Vec<String>,
+    /// The gossip messages that this node has accepted, and that no other node has confirmed yet.
+    #[serde(default)]
+    pub unsent_messages: u64,
+    /// The number of such messages that retention or a deletion has removed since the node started.
+    #[serde(default)]
+    pub discarded_messages: u64,
     /// The current time according to the majority of the nodes' clocks. Omitted by earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = 0)))]

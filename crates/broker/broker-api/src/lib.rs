@@ -375,6 +375,10 @@ pub struct NodeStatus {
     pub subscriptions: Vec<TopicName>,
     /// The entries of `subscriptions` that are listed only because a client has read them here recently.
     pub recent_reads: Vec<TopicName>,
+    /// The gossip messages that this node has accepted, and that no other node has yet.
+    pub unsent_messages: u64,
+    /// The number of such messages that were deleted since the node started.
+    pub discarded_messages: u64,
     /// Nodes with wrong clocks, and their skew in milliseconds: positive if ahead of the other nodes.
     pub clocks_off: Vec<(NodeId, i64)>,
 }

@@ -19,6 +19,7 @@ pub mod rpc;
 mod sending;
 mod serving;
 pub(crate) mod signing;
+mod unsent;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -226,6 +227,12 @@ impl Gossip {
 
     /// Reports a topic's members to the state machine, and on the first call also the end offsets of its local logs.
     pub fn register_topic(&self, topic: &GossipTopic) {
+        let assigned = self.topics.assigned_replicas(topic);
+        let has_other_replicas = assigned.iter().any(|node| *node != self.node.id());
+        topic
+            .gossip
+            .has_other_replicas
+            .store(has_other_replicas, Ordering::Relaxed);
         let (now, members) = (self.node.now(), Arc::new(self.members(topic)));
         let mut machine = self.machine.lock();
         let is_new = !machine.knows(topic.id);

@@ -107,6 +107,7 @@ impl Gossip {
         let (last_known, now) = (&self.topics.last_known, self.node.time());
         for (log, end) in logs.iter().zip(ends) {
             if let Some(end) = *end {
+                self.note_replicated(*log, end);
                 last_known.update(log.topic, node, |it| it.note_end(log.index, end, now));
             }
         }

@@ -65,6 +65,10 @@ impl Gossip {
             let noted = self.topics.note_producer(log, batch).await;
             noted.map_err(|error| error.to_string())?;
         }
+        let sent_end = batches
+            .last()
+            .map(|it| it.header().last_offset.saturating_add(1));
+        self.note_replicated(log.id, sent_end.unwrap_or(start));
         let end = log.synced_end();
         let produced = batches.iter().map(Batch::header);
         let produced = produced.filter(|it| it.producer.is_some() && it.base_offset >= end);
@@ -123,6 +127,7 @@ impl Gossip {
         let ahead = known.map(|topic| {
             for (index, end) in heads {
                 topic.partition(*index).inspect(|it| it.observe_end(*end));
+                self.note_replicated(topic.partition_id(*index), *end);
             }
             if topic.is_listed() {
                 let (last_known, now) = (&self.topics.last_known, self.node.time());
@@ -150,6 +155,7 @@ impl Gossip {
         let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
         memory.take(&self.node.budget, max_bytes).await;
         let (start, end) = (log.start(), log.synced_end());
+        self.note_replicated(id, from.min(end));
         self.report_link_speed(caller);
         let is_on_its_way = !self
             .machine

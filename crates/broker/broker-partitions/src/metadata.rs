@@ -11,6 +11,7 @@
 //! | `provisional` | each gossip topic that was created without a majority |
 //! | `producers` | each partition that an idempotent producer has written to: a [snapshot](SavedProducers) |
 //! | `id_windows` | each partition that has had message ids: the offset from which a restart rebuilds them |
+//! | `replicated_ends` | each origin log of this node: the offset up to which another node has had it |
 //! | `lifetime` | the node: its [run time and downtime](crate::ages) |
 //! | `ages` | each non-empty partition of a user topic: its [age marks](SavedAges) |
 //!
@@ -20,6 +21,7 @@
 mod id_windows;
 mod profiles;
 pub mod provisional;
+mod replicated_ends;
 pub mod rows;
 mod schema;
 #[cfg(test)]
@@ -221,7 +223,7 @@ insert.execute(params![topic.id.as_bytes(), index])?;
     /// Removes partitions with their producer snapshots, id windows and age marks.
     pub fn release(&self, partitions: &[PartitionId]) -> rusqlite::Result<()> {
         self.change(|change| {
-            for table in ["held", "producers", "id_windows", "ages"] {
+            for table in ["held", "producers", "id_windows", "ages", "replicated_ends"] {
                 let delete = format!("DELETE FROM {table} WHERE topic = ?1 AND partition = ?2");
                 let mut delete = change.prepare(&delete)?;
                 for PartitionId { topic, index } in partitions {
@@ -238,6 +240,10 @@ insert.execute(params![topic.id.as_bytes(), index])?;
             change.execute("DELETE FROM held WHERE topic = ?1", [id.as_bytes()])?;
             change.execute("DELETE FROM producers WHERE topic = ?1", [id.as_bytes()])?;
             change.execute("DELETE FROM id_windows WHERE topic = ?1", [id.as_bytes()])?;
+            change.execute(
+                "DELETE FROM replicated_ends WHERE topic = ?1",
+                [id.as_bytes()],
+            )?;
             change.execute("DELETE FROM ages WHERE topic = ?1", [id.as_bytes()])?;
             Ok(())
         })

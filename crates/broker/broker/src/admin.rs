@@ -88,6 +88,8 @@ impl Admin {
                 .map(|it| with_node_names(&it)),
             subscriptions: self.gossip.subscribed_topics(),
             recent_reads: self.gossip.recently_read_topics(),
+            unsent_messages: self.gossip.unsent_messages(),
+            discarded_messages: self.node.counts.discarded.get(),
             clocks_off: self.watchdog.clocks.off(me).into_iter().collect(),
         }
     }

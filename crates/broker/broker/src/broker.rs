@@ -121,6 +121,7 @@ impl Broker {
             }
             topics.save_producers().await;
             retention.save_all_ages().await;
+            gossip.account_for_deletions().await;
             if let Err(error) = node.metadata.run(Metadata::close).await {
                 tracing::warn!(%error, "could not close hark.db cleanly");
             }

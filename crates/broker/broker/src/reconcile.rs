@@ -169,7 +169,12 @@ impl Reconciler {
     }
 
     /// Unregisters a topic, so that requests no longer find it.
-    fn close_topic(&self, topic: &Topic, is_deleted: bool) {
+    fn close_topic(&self, topic: &Arc<Topic>, is_deleted: bool) {
+        // The messages of a provisional topic are merged into the topic that has taken its name.
+        let is_discarded = is_deleted && !self.node.provisional.contains(topic.id);
+        if let Some(topic) = topic.as_gossip().filter(|_| is_discarded) {
+            self.gossip.on_topic_deleted(&topic);
+        }
         self.topics.remove(topic);
         topic.delete();
         self.topics.applied.failures.lock().remove(&topic.id);
@@ -362,6 +367,8 @@ impl Reconciler {
         let dropped = self.drop_orphaned_partitions(&catalog).await;
         dropped.map_err(|error| OpenError::Corrupt(Corruption::Unreadable(error.to_string())))?;
         self.reconcile(catalog).await;
+        let restored = self.gossip.restore_progress().await;
+        restored.map_err(|error| OpenError::Corrupt(Corruption::Unreadable(error.to_string())))?;
         // The first pass may have imported topics from before this node joined the cluster.
         self.reconcile(self.node.cluster.catalog()).await;
         self.topics.applied.check()

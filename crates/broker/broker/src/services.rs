@@ -216,6 +216,7 @@ impl Services {
                 self.topics.save_producers().await;
                 self.retention.retain().await;
             }
+            self.gossip.account_for_deletions().await;
         }
     }
 }

@@ -192,6 +192,12 @@ fn gauges(page: &mut Page, c: &Counters, memory: &Memory, status: &NodeStatus) {
         .value(status.partitions.unavailable);
     page.gauge("groups", "Groups that this node coordinates")
         .value(status.groups);
+    let help = "Messages of gossip topics that this node has accepted and no other node has yet";
+    page.gauge("unsent_messages", help)
+        .value(status.unsent_messages);
+    let help = "Acknowledged messages that were deleted before any other node had them";
+    page.counter("discarded_messages", help)
+        .value(status.discarded_messages);
     page.gauge("uptime_seconds", "Seconds since the start")
         .value(status.uptime.as_secs());
     page.gauge("store_ok", "Whether appends are taken")

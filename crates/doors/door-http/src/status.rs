@@ -41,6 +41,8 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
     let (options, tls) = (door.options(), door.listener().tls());
     let certificate_expires = tls.and_then(|tls| tls.server.report().expires());
     reply::ok(&StatusAnswer {
+        unsent_messages: status.unsent_messages,
+        discarded_messages: status.discarded_messages,
         node: door.name().to_owned(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         storage_id: status.store.id,

@@ -53,7 +53,7 @@ fn table(status: &StatusAnswer) -> Table {
     let counters = &status.counters;
     let uptime = rough(Duration::from_millis(status.uptime_ms));
     let kafka = status.kafka.as_deref().unwrap_or("not supported");
-    let rows: [(&str, String); 21] = [
+    let rows: [(&str, String); 22] = [
         ("version", status.version.clone()),
         ("health", health(status)),
         ("clients", protection(status)),
@@ -70,6 +70,7 @@ fn table(status: &StatusAnswer) -> Table {
             format!("{}, {} led here", status.partitions, status.partitions_led),
         ),
         ("copies", copies(status)),
+        ("unsent", unsent(status)),
         ("subscriptions", subscriptions(status)),
         ("read recently", topic_list(&status.recent_reads)),
         ("groups", format!("{} coordinated here", status.groups)),
@@ -199,6 +200,14 @@ fn lost_majority(status: &StatusAnswer) -> Option<String> {
         first.make_ascii_uppercase();
     }
     Some(format!("{lost}."))
+}
+
+fn unsent(status: &StatusAnswer) -> String {
+    let unsent = counted(status.unsent_messages, "gossip message");
+    match status.discarded_messages {
+        0 => unsent,
+        discarded => format!("{unsent}; {discarded} were deleted before another node had them"),
+    }
 }
 
 fn subscriptions(status: &StatusAnswer) -> String {

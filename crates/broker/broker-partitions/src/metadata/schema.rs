@@ -96,6 +96,13 @@ CREATE TABLE IF NOT EXISTS id_windows (
     start INTEGER NOT NULL,
     PRIMARY KEY (topic, partition)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS replicated_ends (
+    topic BLOB NOT NULL CHECK (length(topic) = 16),
+    partition INTEGER NOT NULL,
+    end_offset INTEGER,
+    PRIMARY KEY (topic, partition)
+) STRICT, WITHOUT ROWID;
+INSERT OR IGNORE INTO replicated_ends SELECT topic, partition, NULL FROM held;
 ";
 
 /// Opens the database. Creates a missing one if `new_identity` is given, migrates an older one, and rejects a newer
@@ -123,12 +130,11 @@ pub(super) fn open(path: &Path, new_identity: Option<[u8; 16]>) -> Result<StateD
 }
 
 fn add_optional_tables(database: &mut StateDb) -> rusqlite::Result<()> {
-    let query =
-        "SELECT count(*) FROM sqlite_master WHERE name IN ('lifetime', 'ages', 'id_windows')";
+    let query = "SELECT count(*) FROM sqlite_master WHERE name IN ('lifetime', 'ages', 'id_windows', 'replicated_ends')";
     let known: i64 = database
         .connection()
         .query_row(query, [], |row| row.get(0))?;
-    if known < 3 {
+    if known < 4 {
         database.change(|change| change.execute_batch(OPTIONAL_TABLES))?;
     }
     Ok(())

@@ -18,7 +18,7 @@ impl Count {
         self.0.fetch_sub(by, Ordering::Relaxed);
     }
 
-    pub(crate) fn get(&self) -> u64 {
+    pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
@@ -31,6 +31,8 @@ pub struct Counts {
     pub(crate) polls_waiting: Count,
     pub commits: Count,
     pub logins_failed: Count,
+    /// Acknowledged gossip messages that were deleted before any other node had them.
+    pub discarded: Count,
     pub calls: CallCounts,
     pub(crate) bytes_copied: Count,
     pub(crate) bytes_copied_again: Count,

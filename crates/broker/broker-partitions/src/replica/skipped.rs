@@ -46,7 +46,7 @@ impl SkippedOffsets {
         self.0.lock().iter().map(|it| (it.start, it.end)).collect()
     }
 
-    pub(crate) fn within(&self, offsets: &Range<Offset>) -> u64 {
+    pub fn within(&self, offsets: &Range<Offset>) -> u64 {
         let ranges = self.0.lock();
         let shared = ranges.iter().map(|range| {
             let (start, end) = (range.start.max(offsets.start), range.end.min(offsets.end));

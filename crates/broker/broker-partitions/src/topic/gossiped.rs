@@ -6,7 +6,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use catalog::{Catalog, PartitionState};
-use model::{Instant, LeaderEpoch, NodeId, PartitionIndex, Timestamp};
+use model::{Instant, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp};
+use parking_lot::Mutex;
 use wire::Batch;
 
 use super::Topic;
@@ -33,8 +34,20 @@ pub struct GossipState {
     own: OnceLock<PartitionIndex>,
     pub duplicates: Arc<Duplicates>,
     pub demand: ImplicitSubscription,
+    /// True if the topic has an assigned replica on another node.
+    pub has_other_replicas: AtomicBool,
+    pub own_log_progress: Mutex<OwnLogProgress>,
     /// The newest timestamp received from another node, in milliseconds.
     newest_received: AtomicI64,
+}
+
+/// The part of this node's origin log that has reached another node.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct OwnLogProgress {
+    /// The records before this offset have been on another node's disk, or have been counted as discarded.
+    pub replicated_end: Offset,
+    /// The value of `replicated_end` in `hark.db`.
+    pub saved_end: Offset,
 }
 
 /// The state of the implicit subscription that local reads create.
@@ -99,7 +112,7 @@ impl Deref for GossipTopic {
 
 impl GossipTopic {
     /// Returns the durable end offset of each local log.
-    pub fn synced_ends(&self) -> Vec<(PartitionIndex, model::Offset)> {
+    pub fn synced_ends(&self) -> Vec<(PartitionIndex, Offset)> {
         let logs = self.replicas();
         logs.map(|log| (log.id.index, log.synced_end())).collect()
     }

@@ -1,0 +1,131 @@
+//! Accounts for the acknowledged messages that only this node has, so that none is deleted unnoticed.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use broker_api::error::TopicError;
+use broker_partitions::replica::Replica;
+use broker_partitions::topic::GossipTopic;
+use model::{Offset, PartitionId};
+
+use super::Gossip;
+
+impl Gossip {
+    /// Counts the messages of this node's origin logs that have not reached another node, although they should.
+    pub fn unsent_messages(&self) -> u64 {
+        let topics = self.topics.gossip_topics();
+        let unsent = topics.iter().filter_map(|topic| {
+            let log = self.log_to_replicate(topic)?;
+            Some(unsent_in(topic, &log, log.start()..log.synced_end()))
+        });
+        unsent.sum()
+    }
+
+    /// Reports the unsent messages of a topic that has been deleted.
+    pub fn on_topic_deleted(&self, topic: &GossipTopic) {
+        if let Some(log) = self.log_to_replicate(topic) {
+            self.discard(topic, &log, log.synced_end(), "the topic was deleted");
+        }
+    }
+
+    /// Reports the unsent messages that retention or a client has deleted since the last call, and saves the progress.
+    pub async fn account_for_deletions(&self) {
+        let mut unsaved = Vec::new();
+        for topic in self.topics.gossip_topics() {
+            let Some(log) = self.log_to_replicate(&topic) else {
+                continue;
+            };
+            self.discard(
+                &topic,
+                &log,
+                log.start(),
+                "retention or a client deleted them",
+            );
+            let progress = *topic.gossip.own_log_progress.lock();
+            if progress.replicated_end > progress.saved_end {
+                unsaved.push((topic, log.id, progress.replicated_end));
+            }
+        }
+        if unsaved.is_empty() {
+            return;
+        }
+        let ends = Vec::from_iter(unsaved.iter().map(|(_, log, end)| (*log, *end)));
+        match self
+            .node
+            .metadata
+            .run(move |db| db.save_replicated_ends(&ends))
+            .await
+        {
+            Ok(()) => {
+                for (topic, _, end) in unsaved {
+                    topic.gossip.own_log_progress.lock().saved_end = end;
+                }
+            }
+            Err(error) => {
+                tracing::debug!(%error, "could not save the replicated ends of origin logs; retrying")
+            }
+        }
+    }
+
+    /// Restores the progress of the open topics at startup.
+    pub async fn restore_progress(&self) -> Result<(), TopicError> {
+        let Some(own) = self.node.own_slot() else {
+            return Ok(());
+        };
+        let saved = self
+            .node
+            .metadata
+            .run(move |db| db.replicated_ends(own))
+            .await?;
+        for topic in self.topics.gossip_topics() {
+            let Some(log) = topic.replica(own) else {
+                continue;
+            };
+            let saved = saved.get(&log.id).copied().unwrap_or(Some(Offset::ZERO));
+            // An earlier release kept no account. The messages before the log's start can no longer be counted.
+            let end = saved.unwrap_or_else(|| log.synced_end()).max(log.start());
+            let mut progress = topic.gossip.own_log_progress.lock();
+            (progress.replicated_end, progress.saved_end) = (end, saved.unwrap_or_default());
+        }
+        Ok(())
+    }
+
+    /// Records that another node has a log up to `end`. Only this node's own logs matter.
+    pub(crate) fn note_replicated(&self, log: PartitionId, end: Offset) {
+        if self.node.own_slot() == Some(log.index)
+            && let Some(topic) = self.topics.gossip_by_id(log.topic)
+        {
+            let mut progress = topic.gossip.own_log_progress.lock();
+            progress.replicated_end = progress.replicated_end.max(end);
+        }
+    }
+
+    fn log_to_replicate(&self, topic: &GossipTopic) -> Option<Arc<Replica>> {
+        let is_replicated = topic.gossip.has_other_replicas.load(Ordering::Relaxed);
+        let log = topic.replica(self.node.own_slot()?);
+        log.filter(|_| is_replicated && topic.name.holds_user_records())
+    }
+
+    fn discard(&self, topic: &GossipTopic, log: &Replica, before: Offset, cause: &str) {
+        let messages = unsent_in(topic, log, Offset::ZERO..before);
+        let mut progress = topic.gossip.own_log_progress.lock();
+        progress.replicated_end = progress.replicated_end.max(before);
+        drop(progress);
+        if messages > 0 {
+            self.node.counts.discarded.add(messages);
+            tracing::warn!(
+                topic = %topic.name, messages,
+                "acknowledged messages are lost before any other node has confirmed them: {cause}"
+            );
+        }
+    }
+}
+
+fn unsent_in(topic: &GossipTopic, log: &Replica, offsets: Range<Offset>) -> u64 {
+    let start = offsets
+        .start
+        .max(topic.gossip.own_log_progress.lock().replicated_end);
+    let skipped = log.origin.skipped.within(&(start..offsets.end));
+    offsets.end.since(start).saturating_sub(skipped)
+}
