@@ -105,6 +105,8 @@ fn an_oversized_body_is_rejected_from_the_header_alone() {
         (FrameKind::Cancel, 0),
         (FrameKind::Goodbye, reason),
         (FrameKind::Busy, 0),
+        (FrameKind::CompressedRequest, longest),
+        (FrameKind::CompressedAnswer, longest),
     ];
     assert_eq!(cases.map(|(kind, _)| kind), FrameKind::ALL);
     for (kind, body_bytes) in cases {
