@@ -81,6 +81,10 @@ impl Cluster for NodeCluster {
     fn is_down(&self, node: NodeId) -> bool {
         let catalog = self.control.view();
         let fenced = catalog.node(node).is_some_and(|node| node.fenced);
+        if node != self.me && self.links.is_edge_link(node) {
+            let presence = self.links.presence(node);
+            return presence.map_or_else(|| fenced || catalog.is_edge(node), |it| !it.is_connected);
+        }
         match self.seen().liveness(node) {
             // If a controller could fence the node, wait for its verdict: the node may be losing only gossip datagrams.
             Liveness::Down => fenced || !self.can_be_fenced(node),
@@ -88,6 +92,14 @@ impl Cluster for NodeCluster {
             // Just after startup gossip has seen no peers, so rely on the catalog.
             Liveness::NeverSeen => fenced || self.blocks_registration(node),
         }
+    }
+
+    fn is_edge(&self) -> bool {
+        self.links.is_edge()
+    }
+
+    fn connection_count(&self, hub: NodeId) -> u64 {
+        self.links.peers().callback(hub).map_or(0, |it| it.count)
     }
 
     fn failure_grace(&self) -> Duration {
@@ -99,7 +111,7 @@ impl Cluster for NodeCluster {
         // A node that is reachable through a relay is running, even if it refuses direct connections.
         let known = catalog
             .node(node)
-            .filter(|known| self.links.routes().relay_for(known.id).is_none());
+            .filter(|known| !known.is_edge() && self.links.routes().relay_for(known.id).is_none());
         let address = known.map(|node| node.addresses.peer.clone());
         let limit = PROBE_TIMEOUT + self.links.round_trip(node).unwrap_or_default();
         Box::pin(async move {
@@ -117,6 +129,10 @@ impl Cluster for NodeCluster {
         let progress = self.links.peers().link_speed(node).since_slow_progress;
         if progress.is_some_and(|it| it < PROGRESS_PROVES_LIFE) {
             return Box::pin(async { true });
+        }
+        if self.links.is_edge_link(node) {
+            let ping = self.links.call(node, Service::Ping, Bytes::new(), limit);
+            return Box::pin(async { ping.await.is_ok() });
         }
         Box::pin(self.links.routes().answers(&self.links, node, limit))
     }
@@ -173,17 +189,20 @@ impl Cluster for NodeCluster {
         // Raft keeps reporting the last controller until a new one is elected, even without a majority.
         let controller = status.controller.filter(|_| majority.answers);
         let controller = controller.map(catalog::RaftId::node);
-        let cube: Cube = catalog.nodes().map(|node| node.id).collect();
+        let cube: Cube = catalog.hubs().map(|node| node.id).collect();
         let node = |node: &Arc<Node>| {
-            let seen = view.get(node.id);
+            let (liveness, since, round_trip) = self.observed(node, view);
             NodeOverview {
                 id: node.id,
                 registered: Arc::clone(node),
-                liveness: self.reported_liveness(node.id, view),
-                since: seen.map_or_else(Timestamp::default, |seen| seen.since),
-                round_trip: seen.and_then(|seen| seen.row.round_trip),
+                liveness,
+                since,
+                round_trip,
                 release: release(node.id),
-                neighbours: cube.neighbours(node.id),
+                neighbours: match node.is_edge() {
+                    true => Vec::new(),
+                    false => cube.neighbours(node.id),
+                },
                 role: role(node, &status),
                 is_controller: controller == Some(node.id),
             }
@@ -222,6 +241,32 @@ impl NodeCluster {
                     self.links.gossip().report_exit(id).await;
                 }
             }
+        }
+    }
+
+    /// Returns a node's liveness, the time at which that changed, and its round-trip time.
+    fn observed(
+        &self,
+        node: &Node,
+        view: &MemberView,
+    ) -> (environment::Liveness, Timestamp, Option<Duration>) {
+        if !self.links.is_edge_link(node.id) {
+            let seen = view.get(node.id);
+            let since = seen.map_or_else(Timestamp::default, |seen| seen.since);
+            let round_trip = seen.and_then(|seen| seen.row.round_trip);
+            return (self.reported_liveness(node.id, view), since, round_trip);
+        }
+        let presence = self.links.presence(node.id);
+        let since = presence.map_or_else(Timestamp::default, |it| it.since.1);
+        match presence.is_some_and(|it| it.is_connected) {
+            true => (
+                environment::Liveness::Alive,
+                since,
+                self.links.round_trip(node.id),
+            ),
+            false if node.id == self.me => (environment::Liveness::Alive, since, None),
+            false if node.is_edge() => (environment::Liveness::Away, since, None),
+            false => (environment::Liveness::Down, since, None),
         }
     }
 
@@ -291,6 +336,9 @@ impl NodeCluster {
     }
 
     fn majority(&self, status: &Status) -> Majority {
+        if self.is_edge() {
+            return Majority::of(status, true, |id| self.is_down(id));
+        }
         if !self.links.gossip().is_started() {
             let is_silent = |id| id != self.me && !self.progress.has_responded(id);
             return Majority::of(status, true, is_silent);
@@ -313,12 +361,12 @@ impl NodeCluster {
             return None;
         }
         let (view, catalog) = (self.seen(), self.control.view());
-        let others = catalog.nodes().filter(|node| node.id != self.me);
+        let others = catalog.hubs().filter(|node| node.id != self.me);
         let is_down = |node: &Arc<Node>| node.fenced || view.liveness(node.id) == Liveness::Down;
         let down = others.filter(|node| is_down(node)).map(|node| node.id);
         let majority = self.majority(&self.control.status());
         Some(ClusterHealth {
-            nodes: catalog.nodes().map(|node| node.id).collect(),
+            nodes: catalog.hubs().map(|node| node.id).collect(),
             down: down.collect(),
             majority_lost: (!majority.answers).then_some(majority.silent),
         })

@@ -122,6 +122,11 @@ pub enum StartError {
     PeersOfOtherCluster(ClusterId),
     #[error("{0} and {1} belong to different clusters; name the peers of one of them only")]
     PeersOfSeveralClusters(PeerAddress, PeerAddress),
+    #[error(
+        "this data directory belongs to an edge node: start it with --edge. To make the machine a hub, drain and \
+         remove the node, and start one with an empty directory"
+    )]
+    DirectoryOfEdgeNode,
     #[error("the node is not registered")]
     NotRegistered,
 

@@ -20,6 +20,9 @@ impl ClusterPlan {
     /// Checks the settings against the data directory, whose control database is `state`. Returns the certificate and
     /// the cluster key.
     pub(crate) fn identify(&mut self, data: &Path, state: Option<&Observer>) -> Result<Security> {
+        if !self.is_edge && state.is_some_and(Observer::was_edge) {
+            return Err(StartError::DirectoryOfEdgeNode);
+        }
         let member = state.and_then(|state| Some((state.member()?, state.view())));
         if let Some((member, catalog)) = member {
             let id = member.raft_id.node();

@@ -94,6 +94,7 @@ impl Join {
         };
         let rules = FormationRules {
             bootstrap: plan.bootstrap,
+            is_edge: plan.is_edge,
             may_stand_alone: sources.may_stand_alone(),
         };
         let mut join = Self {
@@ -260,7 +261,10 @@ impl Join {
             node.is_some_and(|node| node.boot == boot)
         });
         let probing = async {
-            tokio::time::sleep(ANNOUNCE_INTERVAL).await;
+            // An edge node gets the catalog only after it has found the hubs, and connected to them.
+            if !self.control.is_edge() {
+                tokio::time::sleep(ANNOUNCE_INTERVAL).await;
+            }
             self.announce().await
         };
         tokio::select! {
@@ -354,13 +358,18 @@ impl Join {
     /// one cannot otherwise find this one, whose vote it may need to register.
     pub(crate) async fn announce_to_fenced(&self) {
         let mut catalogs = self.control.watch();
-        let is_any_down = |catalog: &Arc<Catalog>| catalog.nodes().any(|node| node.fenced);
+        let is_any_down = |catalog: &Arc<Catalog>| catalog.hubs().any(|node| node.fenced);
         while catalogs.wait_for(is_any_down).await.is_ok() {
-            let configured_peers = self.configured_peers().await;
-            for (response, address) in self.probe_all(configured_peers.into_iter()).await {
-                self.record_response(response, address);
-            }
+            self.probe_peers().await;
             tokio::time::sleep(FENCED_PROBE_INTERVAL).await;
+        }
+    }
+
+    /// Probes the hubs and the configured peers once, and records the addresses at which members respond.
+    pub(crate) async fn probe_peers(&self) {
+        let configured_peers = self.configured_peers().await;
+        for (response, address) in self.probe_all(configured_peers.into_iter()).await {
+            self.record_response(response, address);
         }
     }
 

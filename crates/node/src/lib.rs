@@ -9,6 +9,7 @@ mod access;
 mod client_ports;
 mod cluster;
 pub mod discovery;
+mod edge;
 mod encryption;
 mod error;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Starts the failure detector (gossip), and keeps its member list equal to the catalog.
+//! Starts the failure detector (gossip), and keeps its member list equal to the catalog's hubs.
 //!
 //! Peers resolve this node's advertised name themselves. The local result may be useless to them: Debian maps a
 //! machine's own name to 127.0.1.1. So a failed local lookup only causes a warning.
@@ -85,7 +85,17 @@ impl control::Liveness for Links {
             alive: row.liveness.is_up(),
             since: row.since,
         };
-        heard.map(|row| (row.id, liveliness(row))).collect()
+        let catalog = self.catalog();
+        let edges = catalog.nodes().filter(|node| node.is_edge());
+        let edges = edges.filter_map(|edge| {
+            let presence = self.presence(edge.id)?;
+            let (alive, (since, _)) = (presence.is_connected, presence.since);
+            Some((edge.id, MemberLiveness { alive, since }))
+        });
+        let hubs = heard.filter(|row| !catalog.is_edge(row.id));
+        hubs.map(|row| (row.id, liveliness(row)))
+            .chain(edges)
+            .collect()
     }
 }
 
@@ -106,7 +116,7 @@ fn update_member_list(catalog: &Catalog, links: &Links) {
             process: (node.incarnation, node.boot),
         })
     };
-    gossip.set_member_list(catalog.nodes().filter_map(listed).collect());
+    gossip.set_member_list(catalog.hubs().filter_map(listed).collect());
 }
 
 /// Returns this node's UDP address. It is part of the node's gossip identity, and earlier releases send datagrams to

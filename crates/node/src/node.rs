@@ -95,7 +95,7 @@ impl Node {
         let state = loaded.observer();
         let security = plan.cluster.identify(&plan.data, Some(&state))?;
         let (gossip, inbox) = Gossip::new();
-        let links = Links::new(security.clone(), state, gossip, plan.failure_grace());
+        let links = Links::new(security.clone(), state, gossip, clock, plan.failure_grace());
         let control = start_control(loaded, &links, clock).await?;
         storage::record_boot(plan, &control).await?;
 
@@ -103,17 +103,21 @@ impl Node {
         let store = PendingStore::begin(plan, disk).await?;
         let join = Join::new(&plan.cluster, &own, &control, &links, clock, on_wait);
         let join = Arc::new(join.with_certified_id(security.node()));
-        let opened = services::serve(ports.peer, &join)?;
-        let membership = Membership {
+        let (listener, socket) = ports.peer.unzip();
+        let opened = services::serve(listener, &join)?;
+        let membership = socket.map(|socket| Membership {
             inbox,
-            socket: ports.gossip,
+            socket,
             keys: security.keys().cloned(),
             own: own.clone(),
             clock,
             failure_grace: plan.failure_grace(),
-        };
+        });
         let mut registration = Registration::spawn(Arc::clone(&join), membership);
-        tasks.spawn(membership::watch_name(own.peer.clone()));
+        match plan.cluster.is_edge {
+            true => tasks.spawn(crate::edge::connect_to_hubs(Arc::clone(&join))),
+            false => tasks.spawn(membership::watch_name(own.peer.clone())),
+        };
         let readable = registration.unless_failed(join.progress.wait_until_readable());
         let waiting = ports.http.until(plan, &join, readable);
         let (readable, http) = waiting.await?;
@@ -226,21 +230,26 @@ async fn start_control(
 
 fn spawn_cluster_tasks(tasks: &mut JoinSet<()>, cluster: Arc<NodeCluster>, join: Arc<Join>) {
     let (control, links) = (cluster.control.clone(), cluster.links.clone());
+    tasks.spawn(crate::encryption::warn_while_mixed(control.clone()));
+    if control.is_edge() {
+        return;
+    }
     if !cluster.failure_grace.is_zero() {
         tasks.spawn(Arc::clone(&cluster).report_exits());
     }
     tasks.spawn(notices::run(cluster));
-    tasks.spawn(crate::encryption::warn_while_mixed(control.clone()));
     tasks.spawn(membership::follow_member_list(control, links));
     tasks.spawn(async move { join.announce_to_fenced().await });
 }
 
 impl Registration {
-    fn spawn(join: Arc<Join>, membership: Membership) -> Self {
+    fn spawn(join: Arc<Join>, membership: Option<Membership>) -> Self {
         let mut task = JoinSet::new();
         task.spawn(async move {
             let entry = join.run().await?;
-            membership.start(&join.control, &join.links).await?;
+            if let Some(membership) = membership {
+                membership.start(&join.control, &join.links).await?;
+            }
             Ok(entry)
         });
         Self { task, entry: None }

@@ -88,6 +88,7 @@ impl NodePlan {
                 peers: Vec::new(),
                 discovery: None,
                 bootstrap: false,
+                is_edge: false,
                 bind: any_port,
                 bind_source: BindSource::PeerAddress,
                 advertise: None,
@@ -123,6 +124,8 @@ pub struct ClusterPlan {
     pub peers: Vec<PeerAddress>,
     pub discovery: Option<discovery::DiscoveryClient>,
     pub bootstrap: bool,
+    /// True for an edge node, which only connects to its peers. `bind` then yields no more than a name for it.
+    pub is_edge: bool,
     pub bind: ListenAddress,
     pub bind_source: BindSource,
     /// The host to advertise. By default it is the host in `bind`.

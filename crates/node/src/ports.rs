@@ -25,8 +25,8 @@ const LISTEN_DELAY: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub(crate) struct Ports {
     pub http: HttpPort,
-    pub peer: TcpListener,
-    pub gossip: UdpSocket,
+    /// The peer port for calls and for gossip. An edge node has none.
+    pub peer: Option<(TcpListener, UdpSocket)>,
     pub own: NodeAddresses,
 }
 
@@ -64,8 +64,7 @@ impl Ports {
                 http,
                 peer_port: peer_bind.port(),
             },
-            peer,
-            gossip,
+            peer: (!plan.cluster.is_edge).then_some((peer, gossip)),
             own,
         })
     }

@@ -72,7 +72,7 @@ pub(crate) async fn load_control(plan: &NodePlan, data: &Path) -> Result<LoadedC
         timings,
         snapshot_after: None,
         encryption: plan.encryption(),
-        is_edge: false,
+        is_edge: plan.cluster.is_edge,
     };
 
     let loaded = Control::load(options, &OsEntropy).await;

@@ -1,6 +1,7 @@
 //! Outgoing calls to other nodes by id, for Raft, gossip and the broker. [`services`] handles incoming calls.
 
 mod address_book;
+mod edge_links;
 pub(crate) mod services;
 
 use std::cmp::Reverse;
@@ -9,7 +10,7 @@ use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::{PeerIdentity, Refusal};
+use catalog::{Catalog, PeerIdentity, Refusal};
 use control::Observer;
 use futures_util::future::BoxFuture;
 use model::{Entropy as _, NodeId};
@@ -20,7 +21,7 @@ use peer::{
     Rejection, RejectionCode, Routes, Security, SentFlag, Service, Side, Target,
 };
 use redact::escape::escaped;
-use system::OsEntropy;
+use system::{OsEntropy, SystemClock};
 use tokio::time::Instant;
 
 use self::address_book::AddressBook;
@@ -41,6 +42,7 @@ struct Inner {
     book: AddressBook,
     gossip: Gossip,
     routes: Routes,
+    clock: SystemClock,
     /// Set once a member has permanently rejected this process.
     final_rejection: OnceLock<Rejection>,
     missed_recovery: Once,
@@ -57,6 +59,7 @@ impl Links {
         security: Security,
         state: Observer,
         gossip: Gossip,
+        clock: SystemClock,
         failure_grace: Duration,
     ) -> Self {
         let mut options = PeerOptions::new(security, OsEntropy.u64());
@@ -68,6 +71,7 @@ impl Links {
             book: AddressBook::default(),
             gossip,
             routes: Routes::default(),
+            clock,
             final_rejection: OnceLock::new(),
             missed_recovery: Once::new(),
             last_errors: Mutex::default(),
@@ -76,6 +80,10 @@ impl Links {
 
     pub(crate) fn peers(&self) -> &Peers {
         &self.0.peers
+    }
+
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        self.0.state.view()
     }
 
     pub(crate) fn book(&self) -> &AddressBook {
@@ -98,6 +106,9 @@ impl Links {
         body: Bytes,
         deadline: Duration,
     ) -> Result<Bytes, CallError> {
+        if self.is_edge_link(to) {
+            return Box::pin(self.call_over_edge_link(to, service, body, deadline)).await;
+        }
         self.0.routes.call(self, to, service, body, deadline).await
     }
 
@@ -132,11 +143,19 @@ impl Links {
         self.0.peers.close(CLOSE_TIMEOUT).await;
     }
 
-    fn addresses(&self, to: NodeId) -> Vec<String> {
+    pub(crate) fn known_addresses(&self, to: NodeId) -> Vec<String> {
         self.0.book.addresses(to, &self.0.state.view())
     }
 
+    fn addresses(&self, to: NodeId) -> Vec<String> {
+        let connected = self.0.peers.callback(to).and_then(|it| it.address);
+        connected.map_or_else(|| self.known_addresses(to), |address| vec![address])
+    }
+
     fn direct_round_trip(&self, to: NodeId) -> Option<Duration> {
+        if self.is_edge_link(to) {
+            return self.0.peers.least_round_trip(to);
+        }
         let addresses = self.addresses(to);
         let mut measured = addresses.iter();
         let measured = measured.find_map(|address| self.0.peers.distance(address));
@@ -172,7 +191,9 @@ impl Links {
             }
         }
         self.report(to, &response);
-        self.note_rejection(&response);
+        if let Err(error) = &response {
+            self.note_rejection(error);
+        }
         self.with_last_error(to, response)
     }
 
@@ -199,8 +220,8 @@ impl Links {
         response
     }
 
-    fn note_rejection(&self, response: &Result<Bytes, CallError>) {
-        let Err(CallError::Refused(rejection)) = response else {
+    fn note_rejection(&self, error: &CallError) {
+        let CallError::Refused(rejection) = error else {
             return;
         };
         if is_final(rejection) {
@@ -242,11 +263,11 @@ impl DirectLinks for Links {
         Box::pin(self.call_directly(to, on, body, deadline, dispatch))
     }
 
-    /// Returns the relay candidates for `to`: the other live nodes, unfenced and nearest first.
+    /// Returns the relay candidates for `to`: the other live hubs, unfenced and nearest first.
     fn others(&self, to: NodeId) -> Vec<NodeId> {
         let me = self.0.state.member().map(|me| me.raft_id.node());
         let (view, catalog) = (self.0.gossip.view(), self.0.state.view());
-        let others = catalog.nodes().map(|node| (node.id, node.fenced));
+        let others = catalog.hubs().map(|node| (node.id, node.fenced));
         let others = others.filter(|(id, _)| *id != to && Some(*id) != me);
         let mut others: Vec<_> = others
             .filter_map(|(id, is_fenced)| {

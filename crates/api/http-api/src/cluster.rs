@@ -88,6 +88,19 @@ pub struct DiskAnswer {
     pub free_bytes: u64,
 }
 
+/// What the responding node knows of an edge node. Edge nodes know nothing of each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "Edge"))]
+pub struct EdgeAnswer {
+    /// The last time at which the node was connected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_seen: Option<i64>,
+    /// The messages that the node had accepted and not yet sent at that time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unsent_messages: Option<u64>,
+}
+
 /// One node of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -99,8 +112,8 @@ pub struct NodeAnswer {
     pub name: Option<String>,
     /// The id in binary, which is the node's position in the hypercube.
     pub corner: String,
-    /// The failure detector's view of the node.
-    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["alive", "suspect", "down"])))]
+    /// The failure detector's view of the node. `away` is an edge node that is not connected to the responding node.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["alive", "suspect", "down", "away"])))]
     pub liveness: Cow<'static, str>,
     /// The time at which the responding node saw `liveness` change.
     pub since: i64,
@@ -120,6 +133,9 @@ pub struct NodeAnswer {
     /// True if the node encrypts the records that it stores. Omitted if its release does not announce that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encrypted: Option<bool>,
+    /// Present if the node is an edge node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub edge: Option<EdgeAnswer>,
     /// True if this node is the controller.
     pub controller: bool,
     /// The node's Raft role.

@@ -1,5 +1,6 @@
-//! The state of a node's store and disk.
+//! The state of a node's store and disk, and of an edge node's uplink.
 
+use model::Timestamp;
 use seglog::{DiskSpace, Health};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,6 +19,14 @@ pub struct NodeHealth {
     pub condition: Condition,
     /// The usage of the data directory's file system, if known.
     pub disk: Option<DiskSpace>,
+}
+
+/// What a hub last learnt from an edge node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct EdgeReport {
+    pub last_seen: Timestamp,
+    /// The messages that the edge node had accepted and not yet sent.
+    pub unsent_messages: u64,
 }
 
 impl NodeHealth {

@@ -49,7 +49,7 @@ pub use self::configuration::*;
 pub use self::diagnosis::{Finding, GroupReport};
 pub use self::failed_copies::{CopySource, FAILURE_PREFIX, FailedCopies, failure_fact};
 pub use self::groups::*;
-pub use self::health::{Condition, NodeHealth};
+pub use self::health::{Condition, EdgeReport, NodeHealth};
 pub use self::ids::{ID_HEADER, ID_WINDOW, check_id, has_id, id_of, is_id, set_id};
 pub use self::lists::*;
 pub use self::multi_topic::*;

@@ -25,13 +25,14 @@ pub enum RequiredDisks {
     /// No other node's disk.
     Own,
     AtLeast(u16),
-    /// The disks of all live nodes that store the topic.
+    /// The disks of all live hubs that store the topic.
     All,
 }
 
 impl Gossip {
     pub fn check_disks(&self, topic: &GossipTopic, wanted: u16) -> Result<(), PublishError> {
-        let mut nodes = self.storing_nodes(topic);
+        let (mut nodes, catalog) = (self.storing_nodes(topic), self.node.catalog());
+        nodes.retain(|node| !catalog.is_edge(*node));
         nodes.insert(self.node.id());
         if usize::from(wanted) <= nodes.len() {
             return Ok(());
@@ -88,7 +89,7 @@ impl Gossip {
 
     /// Waits briefly at shutdown until this node's records are on another node too, in case it never restarts.
     pub async fn hand_off_logs(&self) {
-        if self.node.others().is_empty() {
+        if self.node.other_hubs().is_empty() {
             return;
         }
         let until = Instant::now() + HANDOFF_TIMEOUT;
@@ -112,12 +113,15 @@ impl Gossip {
         }
     }
 
-    /// Returns the other live nodes that store a topic, beginning with this node's direct push targets.
+    /// Returns the other live hubs that store a topic, beginning with this node's direct push targets.
     pub fn others_nearest_first(&self, topic: &GossipTopic) -> VecDeque<NodeId> {
         let (me, members) = (Peer::from(self.node.id()), self.members(topic));
         let levels = 1..=members.levels(me);
         let children = levels.filter_map(|level| members.subcube(me, level).next());
-        let mut others: Vec<Peer> = children.collect();
+        let mut others: Vec<Peer> = match self.parent_of(topic.id).map(Peer::from) {
+            Some(parent) => members.iter().filter(|it| *it == parent).collect(),
+            None => children.collect(),
+        };
         let rest: Vec<Peer> = members.iter().filter(|it| !others.contains(it)).collect();
         others.extend(rest.into_iter().filter(|peer| *peer != me));
         others.into_iter().filter_map(Peer::node).collect()

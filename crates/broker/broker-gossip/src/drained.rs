@@ -142,7 +142,7 @@ impl Gossip {
 }
 
 fn active_nodes(catalog: &catalog::Catalog) -> impl Iterator<Item = NodeId> {
-    let nodes = catalog.nodes();
+    let nodes = catalog.hubs();
     let stay = nodes.filter(|node| node.state == NodeState::Active && !node.awaits_disk);
     stay.map(|node| node.id)
 }

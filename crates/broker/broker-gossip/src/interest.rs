@@ -105,8 +105,7 @@ impl Gossip {
     pub fn storing_nodes(&self, topic: &GossipTopic) -> BTreeSet<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let nodes = || catalog.nodes().filter(|node| !node.awaits_disk);
-        // Every node stores a provisional topic, because its assigned replicas may all be unreachable.
-        if topic.name.is_internal() || self.topics.is_provisional(topic.id) {
+        if self.is_stored_everywhere(topic) {
             return nodes().map(|node| node.id).collect();
         }
         let mut storing = BTreeSet::from_iter(self.topics.assigned_replicas(topic));
@@ -118,6 +117,11 @@ impl Gossip {
             storing.insert(me);
         }
         storing
+    }
+
+    pub(crate) fn is_stored_everywhere(&self, topic: &GossipTopic) -> bool {
+        // The assigned replicas of a provisional topic may all be unreachable.
+        topic.name.is_internal() || self.topics.is_provisional(topic.id)
     }
 
     /// Returns true if this node is one of the topic's [storing nodes](Self::storing_nodes).

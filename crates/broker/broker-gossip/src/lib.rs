@@ -7,10 +7,12 @@
 //! ```
 //!
 //! The [`Disseminator`] state machine decides which records go to which node, and this module performs its I/O. `interest`
-//! determines which nodes store a topic. Consumers read all origin logs from their local node.
+//! determines which nodes store a topic. Consumers read all origin logs from their local node. Edge nodes stay outside
+//! the cube: see `edges`.
 
 mod acks;
 mod drained;
+mod edges;
 mod extents;
 pub mod interest;
 mod internal;
@@ -38,13 +40,14 @@ use broker_topics::Topics;
 use broker_topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 use model::{Instant, NodeId, Offset, PartitionId, PartitionIndex};
 use overlay::spread::{Disseminator, Input, OriginEnds, Output, RecordSource, Timings, ahead_of};
-use overlay::{Members, Peer};
+use overlay::{Members, Peer, feeds};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 pub use self::acks::RequiredDisks;
+use self::edges::Edges;
 use self::interest::Interests;
 use self::signing::Signing;
 
@@ -65,7 +68,10 @@ pub struct Gossip {
     remote: Remote,
     topics: Arc<Topics>,
     directory: Arc<Directory>,
+    /// Unused on an edge node.
     machine: Mutex<Disseminator>,
+    is_edge: bool,
+    edges: Edges,
     grown: Arc<GrownLogs>,
     /// Makes the pulls from a node on a slow link take turns, so that together they queue only one transfer.
     pull_turns: Mutex<BTreeMap<NodeId, Arc<tokio::sync::Mutex<()>>>>,
@@ -100,6 +106,8 @@ impl Gossip {
     ) -> Arc<Self> {
         Arc::new(Self {
             machine: Mutex::new(Disseminator::new(node.id().into(), TIMINGS)),
+            is_edge: node.cluster.is_edge(),
+            edges: Edges::default(),
             grown: Arc::clone(&topics.shared.grown),
             pull_turns: Mutex::default(),
             membership_inputs: Mutex::default(),
@@ -126,6 +134,11 @@ impl Gossip {
                 let gossip = Arc::clone(&self);
                 tasks.spawn(async move { gossip.execute(output).await });
             }
+            self.update_feeds(feeds::Input::Tick);
+            while let Some(output) = self.next_feed_output() {
+                let gossip = Arc::clone(&self);
+                tasks.spawn(async move { gossip.execute_feed(output).await });
+            }
             while tasks.try_join_next().is_some() {}
             tokio::select! {
                 biased;
@@ -147,6 +160,12 @@ impl Gossip {
             }
             _ => {}
         }
+        if let Input::Stored { log, end, .. } = input {
+            self.feed_stored(log, end);
+        }
+        if self.is_edge {
+            return;
+        }
         let now = self.node.now();
         let mut machine = self.machine.lock();
         machine.handle(now, input);
@@ -165,16 +184,18 @@ impl Gossip {
     /// Handles another node's log end offsets. Returns the local end offsets of the logs that are ahead here.
     fn compare_heads(
         &self,
-        from: Peer,
+        from: NodeId,
         topic: &GossipTopic,
         heads: &[(PartitionIndex, Offset)],
         is_all: bool,
     ) -> OriginEnds {
-        let now = self.node.now();
-        let mut machine = self.machine.lock();
-        machine.handle_announcement(now, from, topic.id, heads, is_all);
-        drop(machine);
-        self.grown.changed.notify_one();
+        if !self.node.is_edge_link(from) {
+            let now = self.node.now();
+            self.machine
+                .lock()
+                .handle_announcement(now, from.into(), topic.id, heads, is_all);
+            self.grown.changed.notify_one();
+        }
         // The logs answer, because the state machine learns of an append only after it has been acknowledged.
         let ends = topic.replicas().map(|log| (log.id.index, log.synced_end()));
         ahead_of(ends, heads, is_all)
@@ -184,8 +205,16 @@ impl Gossip {
         self.machine.lock().poll()
     }
 
+    fn next_feed_output(&self) -> Option<feeds::Output> {
+        self.edges.feeds.lock().poll()
+    }
+
     fn until_deadline(&self) -> Duration {
         let deadline = self.machine.lock().deadline();
+        let deadline = deadline
+            .into_iter()
+            .chain(self.edges.feeds.lock().deadline())
+            .min();
         let left = deadline.map(|deadline| deadline.since(self.node.now()));
         left.unwrap_or(CHECK_INTERVAL).min(CHECK_INTERVAL)
     }
@@ -207,6 +236,7 @@ impl Gossip {
         };
         if self.membership_inputs.lock().as_ref() != Some(&membership_inputs) {
             gossiped.iter().for_each(|topic| self.register_topic(topic));
+            self.prune_feeds();
             *self.membership_inputs.lock() = Some(membership_inputs);
         }
     }
@@ -214,14 +244,15 @@ impl Gossip {
     fn nodes_up(&self) -> Vec<NodeId> {
         let catalog = self.node.catalog();
         let up = catalog
-            .nodes()
+            .hubs()
             .filter(|node| !node.awaits_disk && self.node.is_up(node.id));
         up.map(|node| node.id).collect()
     }
 
+    /// Returns the live hubs that store a topic.
     pub(crate) fn members(&self, topic: &GossipTopic) -> Members {
-        let nodes = self.storing_nodes(topic).into_iter();
-        let up = nodes.filter(|id| self.node.is_up(*id));
+        let (catalog, nodes) = (self.node.catalog(), self.storing_nodes(topic).into_iter());
+        let up = nodes.filter(|id| !catalog.is_edge(*id) && self.node.is_up(*id));
         up.map(Peer::from).collect()
     }
 
@@ -233,6 +264,9 @@ impl Gossip {
             .gossip
             .has_other_replicas
             .store(has_other_replicas, Ordering::Relaxed);
+        if self.is_edge {
+            return self.choose_parent(topic);
+        }
         let (now, members) = (self.node.now(), Arc::new(self.members(topic)));
         let mut machine = self.machine.lock();
         let is_new = !machine.knows(topic.id);

@@ -87,7 +87,7 @@ impl Gossip {
         log: &'a Arc<Replica>,
     ) -> BoxFuture<'a, Offset> {
         Box::pin(async move {
-            let (index, others) = (log.id.index, self.node.others().into_iter());
+            let (index, others) = (log.id.index, self.node.other_hubs().into_iter());
             let others = others.filter(|id| self.node.is_up(*id));
             let ask = async |node: NodeId| {
                 let heads = vec![(index, log.synced_end())];

@@ -63,6 +63,21 @@ pub enum Request {
         topics: Vec<TopicName>,
         is_on: bool,
     },
+    /// Makes the receiver the parent of the calling edge node for these topics.
+    Attach {
+        topics: Vec<Attachment>,
+    },
+    /// Reports how many messages the calling edge node has not sent.
+    ReportUnsent {
+        messages: u64,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Attachment {
+    pub topic: TopicId,
+    /// The end offsets of all the edge node's logs, or `None` if it wants no records.
+    pub heads: Option<OriginEnds>,
 }
 
 #[derive(Debug)]
@@ -98,6 +113,8 @@ wire::coded! { Rpc:
         20 => Subscribe { topic, is_on },
         21 => Logs { topic },
         41 => ChangeSubscriptions { node, topics, is_on },
+        140 => Attach { topics },
+        141 => ReportUnsent { messages },
     }
     enum Response {
         4 => Fetched(parts),
@@ -108,6 +125,7 @@ wire::coded! { Rpc:
         21 => Logs(logs),
         41 => Profile(outcome),
     }
+    struct Attachment { topic, heads }
     struct PushedBatches { log, scope, start, batches }
 }
 
@@ -170,6 +188,13 @@ impl RpcHandler for Gossip {
                 Request::Subscribe { topic, is_on } => {
                     let changed = Box::pin(self.subscribe_by_id(topic, is_on)).await;
                     changed.map_err(Rejection::refused)?;
+                    Response::Done
+                }
+                Request::Attach { topics } => {
+                    Response::EndOffsets(self.handle_attach(caller, topics))
+                }
+                Request::ReportUnsent { messages } => {
+                    self.handle_unsent(caller, messages);
                     Response::Done
                 }
                 Request::Logs { topic } => {
@@ -240,6 +265,36 @@ pub(crate) async fn push(
     match remote.request(to, revision, request, PUSH_TIMEOUT).await {
         Ok(Response::EndOffsets(ends)) if ends.len() == count => Ok(ends),
         other => Err(unexpected(to, other).to_string()),
+    }
+}
+
+/// Returns the hub's end offset of this node's log in each topic, or `None` for a topic that the hub does not store.
+pub(crate) async fn attach(
+    remote: &Remote,
+    hub: NodeId,
+    revision: u64,
+    topics: Vec<Attachment>,
+) -> Result<Vec<Option<Offset>>, Outage> {
+    match remote
+        .request(hub, revision, Request::Attach { topics }, PUSH_TIMEOUT)
+        .await
+    {
+        Ok(Response::EndOffsets(ends)) => Ok(ends),
+        other => Err(unexpected(hub, other)),
+    }
+}
+
+pub(crate) async fn report_unsent(
+    remote: &Remote,
+    hub: NodeId,
+    messages: u64,
+) -> Result<(), Outage> {
+    match remote
+        .request(hub, 0, Request::ReportUnsent { messages }, RESPONSE_TIMEOUT)
+        .await
+    {
+        Ok(Response::Done) => Ok(()),
+        other => Err(unexpected(hub, other)),
     }
 }
 

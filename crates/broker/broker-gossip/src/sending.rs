@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_api::environment::LinkSpeed;
 use broker_partitions::replica::{Replica, bytes_of};
 use broker_partitions::topic::GossipTopic;
 use futures_util::future::BoxFuture;
@@ -29,7 +30,7 @@ enum PushPart {
     Batches(PushedBatches),
     /// The message is full.
     Deferred,
-    /// The log is missing or unreadable.
+    /// The log is missing or unreadable, or has no such records any more.
     Unavailable,
 }
 
@@ -42,7 +43,13 @@ impl Gossip {
         let peer = *peer;
         let Some(node) = peer.node() else { return };
         let input = match output {
-            Output::Push { parts, .. } => self.push(node, peer, parts).await,
+            Output::Push { parts, .. } => {
+                let speed = self.report_link_speed(node);
+                match self.push(node, parts, speed, |_| PushReply::Refuses).await {
+                    Some(answers) => Input::Acknowledged { by: peer, answers },
+                    None => Input::Silent(peer),
+                }
+            }
             Output::Announce {
                 topic,
                 heads,
@@ -64,18 +71,30 @@ impl Gossip {
         self.feed_machine(input);
     }
 
-    async fn push(&self, node: NodeId, peer: Peer, parts: Vec<PushedRange>) -> Input {
+    /// Returns a reply for each part, or `None` if the call failed. `unavailable` replies to a part that cannot be read.
+    pub(crate) async fn push(
+        &self,
+        node: NodeId,
+        parts: Vec<PushedRange>,
+        speed: LinkSpeed,
+        unavailable: impl Fn(&PushedRange) -> PushReply,
+    ) -> Option<Vec<PushReply>> {
         let revision = self.revision_of(parts.iter().map(|part| part.log.topic));
-        let bytes_max = MESSAGE_BYTES.min(self.report_link_speed(node).send_bytes);
+        let bytes_max = MESSAGE_BYTES.min(speed.send_bytes);
         let (mut pushed, mut kinds) = (Vec::new(), Vec::with_capacity(parts.len()));
-        for found in self.read_parts(parts, bytes_max).await {
+        for (found, part) in self
+            .read_parts(&parts, bytes_max)
+            .await
+            .into_iter()
+            .zip(&parts)
+        {
             kinds.push(match found {
                 PushPart::Batches(part) => {
                     pushed.push(part);
                     None
                 }
                 PushPart::Deferred => Some(PushReply::Unsent),
-                PushPart::Unavailable => Some(PushReply::Refuses),
+                PushPart::Unavailable => Some(unavailable(part)),
             });
         }
         let logs: Vec<PartitionId> = pushed.iter().map(|part| part.log).collect();
@@ -90,17 +109,14 @@ impl Gossip {
             }
             Err(why) => {
                 tracing::debug!(%node, why, "could not push records");
-                return Input::Silent(peer);
+                return None;
             }
         };
         let answer = |end: Option<Offset>| end.map_or(PushReply::Refuses, PushReply::Has);
         let answers = kinds
             .into_iter()
             .map(|kind| kind.unwrap_or_else(|| answer(ends.next().flatten())));
-        Input::Acknowledged {
-            by: peer,
-            answers: answers.collect(),
-        }
+        Some(answers.collect())
     }
 
     fn remember_ends(&self, node: NodeId, logs: &[PartitionId], ends: &[Option<Offset>]) {
@@ -114,16 +130,15 @@ impl Gossip {
     }
 
     /// Returns the newest catalog revision that changed these topics. The receiver waits until it has applied it.
-    fn revision_of(&self, topics: impl Iterator<Item = TopicId>) -> u64 {
+    pub(crate) fn revision_of(&self, topics: impl Iterator<Item = TopicId>) -> u64 {
         let topics = topics.filter_map(|id| self.topics.any_by_id(id));
         topics.map(|it| it.agreed().changed).max().unwrap_or(0)
     }
 
-    async fn read_parts(&self, parts: Vec<PushedRange>, bytes_max: usize) -> Vec<PushPart> {
-        let logs = parts.into_iter().map(|part| {
-            let log = self.topics.replica(part.log);
-            (part, log)
-        });
+    async fn read_parts(&self, parts: &[PushedRange], bytes_max: usize) -> Vec<PushPart> {
+        let logs = parts
+            .iter()
+            .map(|part| (*part, self.topics.replica(part.log)));
         let mut push = PushBuilder::new(logs.collect(), bytes_max);
         if push.fill(None) {
             return push.found;
@@ -186,8 +201,8 @@ impl Gossip {
         Some(self.is_slow(node).then(lock)?.lock_owned().await)
     }
 
-    /// Pulls a log from another node up to `end`. Returns false if records are still missing. On a slow link, the
-    /// caller must limit the time.
+    /// Pulls a log from another node up to `end`. Returns false if records are still missing. The caller must
+    /// limit the time.
     pub fn pull_up_to<'a>(
         &'a self,
         topic: &'a GossipTopic,
@@ -206,7 +221,8 @@ impl Gossip {
                 while log.synced_end() == before && !log.is_written() {
                     sleep(WRITE_POLL_INTERVAL).await;
                 }
-                if pulled.is_ok() && log.synced_end() == before && self.is_slow(from) {
+                let may_withhold = self.is_slow(from) || self.node.is_edge_link(from);
+                if pulled.is_ok() && log.synced_end() == before && may_withhold {
                     // The other node withholds records that it is pushing.
                     sleep(PUSH_CHECK_INTERVAL).await;
                     continue;

@@ -9,6 +9,7 @@ use broker_partitions::replica::Replica;
 use broker_partitions::topic::lookup::read_failed;
 use model::limits::FETCH_BYTES_MAX;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
+use overlay::feeds;
 use overlay::spread::RecordSource;
 use wire::{Batch, BatchHeader};
 
@@ -18,15 +19,28 @@ use crate::rpc::{PushedBatches, Response};
 impl Gossip {
     pub(crate) async fn handle_push(&self, from: NodeId, parts: Vec<PushedBatches>) -> Response {
         let mut ends = Vec::with_capacity(parts.len());
+        let is_edge_link = self.node.is_edge_link(from);
         for part in parts {
             let (id, scope) = (part.log, part.scope);
+            if self.is_edge && self.parent_of(id.topic) != Some(from) {
+                ends.push(None);
+                continue;
+            }
             let end = match self.store_pushed_part(part).await {
+                Ok(end) if is_edge_link => {
+                    let (from, log) = (from.into(), id);
+                    self.update_feeds(feeds::Input::Received { from, log, end });
+                    // A parent spreads the records of an edge node as if they were its own.
+                    self.report_stored(id, end, RecordSource::Written);
+                    Some(end)
+                }
                 Ok(end) => {
                     self.report_stored(id, end, RecordSource::Pushed(scope.into()));
                     Some(end)
                 }
                 Err(why) => {
                     tracing::debug!(%from, log = %id, why, "could not store pushed records");
+                    self.leave_parent(id.topic, from);
                     None
                 }
             };
@@ -133,7 +147,7 @@ impl Gossip {
                 let (last_known, now) = (&self.topics.last_known, self.node.time());
                 last_known.update(topic.id, from, |it| it.note_heads(heads, is_all, now));
             }
-            self.compare_heads(from.into(), &topic, heads, is_all)
+            self.compare_heads(from, &topic, heads, is_all)
         });
         Response::NewerHeads(ahead.unwrap_or_default())
     }
@@ -156,11 +170,7 @@ impl Gossip {
         memory.take(&self.node.budget, max_bytes).await;
         let (start, end) = (log.start(), log.synced_end());
         self.note_replicated(id, from.min(end));
-        self.report_link_speed(caller);
-        let is_on_its_way = !self
-            .machine
-            .lock()
-            .admit_pull(self.node.now(), id, caller.into());
+        let is_on_its_way = !self.admit_pull(id, caller);
         let read = self.node.on_disk(move |store| {
             if is_on_its_way {
                 return Ok(Vec::new());
@@ -176,5 +186,16 @@ impl Gossip {
             batches: read.await.and_then(|read| read),
         };
         Response::Fetched(vec![part])
+    }
+
+    /// Returns false if the records would cross a slow link twice, because they are being pushed.
+    fn admit_pull(&self, log: PartitionId, caller: NodeId) -> bool {
+        if self.node.is_edge_link(caller) {
+            return !self.edges.feeds.lock().is_sending(log, caller.into());
+        }
+        self.report_link_speed(caller);
+        self.machine
+            .lock()
+            .admit_pull(self.node.now(), log, caller.into())
     }
 }

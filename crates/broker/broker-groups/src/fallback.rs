@@ -1,7 +1,8 @@
 //! The fallback coordinator, which keeps groups reading gossip topics while their regular coordinator is unreachable or
 //! has too few replicas to commit.
 //!
-//! The reachable node with the lowest id takes this role. It resumes from the offsets in [`super::progress`], and keeps
+//! The reachable hub with the lowest id takes this role, or an edge node that reaches no hub.
+//! It resumes from the offsets in [`super::progress`], and keeps
 //! members in memory only. Once the regular coordinator works again, it rejects requests so that members return there.
 
 use std::future::pending;
@@ -85,8 +86,8 @@ impl Groups {
             return None;
         }
         let (me, catalog) = (self.node.id(), self.node.catalog());
-        let mut nodes = catalog.nodes().map(|node| node.id);
-        nodes.find(|id| *id == me || !self.node.cluster.is_down(*id))
+        let mut hubs = catalog.hubs().map(|node| node.id);
+        hubs.find(|id| self.node.is_up(*id)).or(Some(me))
     }
 
     /// Waits until the request must switch to the fallback coordinator. Never completes if it already uses that one.

@@ -36,6 +36,8 @@ const HAND_OVER_DELAY: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Added to the report interval for each node, to limit the total traffic in a large cluster.
 const REPORT_INTERVAL_PER_NODE: Duration = Duration::from_millis(50);
+/// The report interval of an edge node. Hubs only respond to its reports.
+const EDGE_REPORT_INTERVAL: Duration = Duration::from_secs(300);
 /// A health report expires after this many intervals.
 const INTERVALS_VALID: u32 = 4;
 const CONCURRENT_REPORTS_MAX: usize = 16;
@@ -136,12 +138,12 @@ impl Watchdog {
         self.node.set_disk_slow(is_slow, steps_aside);
     }
 
-    /// Returns whether more than half of the other live nodes can take the work of `slow`. Otherwise it would only move
+    /// Returns whether more than half of the other live hubs can take the work of `slow`. Otherwise it would only move
     /// around.
     pub fn can_be_relieved(&self, slow: NodeId) -> bool {
         let catalog = self.node.catalog();
         let others = catalog
-            .nodes()
+            .hubs()
             .filter(|it| it.id != slow && self.node.is_up(it.id));
         let (fit, unfit): (Vec<_>, Vec<_>) = others.partition(|node| {
             let health = self.health_of(node.id);
@@ -180,7 +182,7 @@ impl Watchdog {
             return Some(self.own_health());
         }
         let other = self.others.lock().get(&node).copied()?;
-        let is_new = self.node.now().since(other.at) < self.report_interval() * INTERVALS_VALID;
+        let is_new = self.node.now().since(other.at) < self.report_interval(node) * INTERVALS_VALID;
         other
             .health
             .filter(|_| is_new && !self.node.cluster.is_down(node))
@@ -213,7 +215,8 @@ impl Watchdog {
     }
 
     fn nodes_to_notify(&self, mine: NodeHealth) -> Vec<NodeId> {
-        let (catalog, now, every) = (self.node.catalog(), self.node.now(), self.report_interval());
+        let (catalog, now) = (self.node.catalog(), self.node.now());
+        let every = self.report_interval(self.node.id());
         let others = self.others.lock();
         let is_due = |node: &&Arc<catalog::Node>| match others.get(&node.id) {
             Some(other) if other.incarnation == node.incarnation => {
@@ -223,7 +226,7 @@ impl Watchdog {
             _ => true,
         };
         let up = catalog
-            .nodes()
+            .hubs()
             .filter(|node| node.id != self.node.id() && !self.node.cluster.is_down(node.id));
         up.filter(is_due).map(|node| node.id).collect()
     }
@@ -241,8 +244,11 @@ impl Watchdog {
         self.others.lock().insert(node, other);
     }
 
-    fn report_interval(&self) -> Duration {
-        let nodes = u32::try_from(self.node.catalog().nodes().count()).unwrap_or(u32::MAX);
+    fn report_interval(&self, with: NodeId) -> Duration {
+        if self.node.is_edge_link(with) {
+            return EDGE_REPORT_INTERVAL;
+        }
+        let nodes = u32::try_from(self.node.catalog().hubs().count()).unwrap_or(u32::MAX);
         REPORT_INTERVAL + REPORT_INTERVAL_PER_NODE.saturating_mul(nodes)
     }
 }

@@ -114,6 +114,18 @@ impl Node {
         all.filter(|id| *id != self.id()).collect()
     }
 
+    /// Returns the other nodes that are not edge nodes, including those that are down.
+    pub fn other_hubs(&self) -> Vec<NodeId> {
+        let catalog = self.catalog();
+        let hubs = catalog.hubs().map(|node| node.id);
+        hubs.filter(|id| *id != self.id()).collect()
+    }
+
+    /// Returns whether this node or `other` is an edge node.
+    pub fn is_edge_link(&self, other: NodeId) -> bool {
+        self.cluster.is_edge() || self.cluster.catalog().is_edge(other)
+    }
+
     pub fn begin_close(&self) {
         self.state.closed.store(true, Ordering::SeqCst);
     }
@@ -251,7 +263,8 @@ impl Node {
 
     pub fn farthest(&self) -> Duration {
         let nodes = self.cluster.overview().nodes;
-        let farthest = nodes.iter().filter_map(|node| node.round_trip).max();
+        let hubs = nodes.iter().filter(|node| !node.registered.is_edge());
+        let farthest = hubs.filter_map(|node| node.round_trip).max();
         farthest.unwrap_or_default()
     }
 

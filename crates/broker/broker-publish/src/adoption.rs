@@ -169,6 +169,10 @@ impl Adoption {
         topic: &ProvisionalTopic,
         log: PartitionId,
     ) -> Result<bool, PublishError> {
+        // An edge node has received the replica from a hub, which sees to it.
+        if self.node.cluster.is_edge() {
+            return Ok(true);
+        }
         let catalog = self.node.catalog();
         let origin = catalog.nodes().find(|node| node.slot.0 == log.index.0);
         if let Some(origin) = origin.filter(|node| !node.awaits_disk) {

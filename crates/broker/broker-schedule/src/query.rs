@@ -84,11 +84,20 @@ impl Scheduler {
             let id = id.to_owned();
             self.ask(holder, topic, target, ScheduleOperation::Cancel { id })
         };
-        let local = stream::iter(self.nodes_holding(topic)).map(ask);
+        let catalog = self.node.catalog();
+        let is_away =
+            |holder: &Holder| holder.is_some_and(|it| catalog.is_edge(it) && !self.node.is_up(it));
+        let (away, present): (Vec<_>, Vec<_>) =
+            self.nodes_holding(topic).into_iter().partition(is_away);
+        let local = stream::iter(present).map(ask);
         let mut outcomes: Vec<_> = local.buffered(CONCURRENT_CALLS_MAX).collect().await;
         // Last, because messages move from the local logs to `__scheduled`.
         outcomes.push(ask(None).await);
         let is_cancelled = outcomes.iter().any(Result::is_ok);
+        // An edge node that is away matters only if the message is nowhere else.
+        if let Some(edge) = away.first().filter(|_| !is_cancelled) {
+            outcomes.push(ask(*edge).await);
+        }
         let errors = outcomes.into_iter().filter_map(Result::err);
         let errors = errors.filter(|error| *error != ScheduleError::Unknown);
         match errors.min_by_key(|error| *error != ScheduleError::Delivering) {

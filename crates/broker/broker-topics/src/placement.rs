@@ -134,7 +134,7 @@ impl Topics {
         copies: Option<u16>,
     ) -> Result<(), TopicError> {
         let copies = copies.unwrap_or(self.node.options.default_copies);
-        let nodes = self.node.catalog().nodes().count().max(1);
+        let nodes = self.node.catalog().hubs().count().max(1);
         let most = usize::from(copies).min(nodes);
         match usize::from(min) > most {
             true => Err(TopicError::Setting(InvalidSetting::MinIsrAboveReplicas {
@@ -148,7 +148,7 @@ impl Topics {
     /// Returns the assigned replicas of a gossip topic: the nodes that store it even without a subscription.
     pub fn assigned_replicas(&self, topic: &Topic) -> Vec<NodeId> {
         let catalog = self.node.catalog();
-        let nodes = catalog.nodes().filter(|node| !node.awaits_disk);
+        let nodes = catalog.hubs().filter(|node| !node.awaits_disk);
         let (active, others): (Vec<_>, Vec<_>) =
             nodes.partition(|node| node.state == NodeState::Active);
         let nodes = if active.is_empty() { others } else { active };
@@ -163,7 +163,7 @@ impl Topics {
 }
 
 fn available_nodes(catalog: &Catalog) -> usize {
-    let nodes = catalog.nodes();
+    let nodes = catalog.hubs();
     nodes
         .filter(|node| node.state == NodeState::Active && !node.fenced && !node.awaits_disk)
         .count()

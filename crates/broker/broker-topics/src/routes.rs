@@ -98,8 +98,11 @@ impl Router<'_> {
         }
     }
 
+    /// Clients of an edge node stay there, because it may lose its uplink. Clients of a hub cannot reach an edge node.
     fn has_door(&self, node: NodeId) -> bool {
-        node == self.me() || self.topics.remote.has_announced(node, VERSION_OF_KAFKA)
+        node == self.me()
+            || !self.topics.node.is_edge_link(node)
+                && self.topics.remote.has_announced(node, VERSION_OF_KAFKA)
     }
 
     fn is_fenced(&self, node: NodeId) -> bool {

@@ -191,6 +191,8 @@ impl Services {
         tasks.spawn(&self.replication, Replication::watch_followers);
         tasks.spawn(&self.watchdog, Watchdog::watch_disk);
         tasks.spawn(&self.gossip, Gossip::spread_logs);
+        tasks.spawn(&self.gossip, Gossip::attach_topics);
+        tasks.spawn(&self.gossip, Gossip::exchange_edge_reports);
         tasks.spawn(switching, Switching::close_predecessors);
         tasks.spawn(&self.adoption, Adoption::announce_topics);
         tasks.spawn(&self.adoption, Adoption::resolve_topics);

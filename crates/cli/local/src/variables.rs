@@ -10,7 +10,7 @@ use terminal::serve_variables;
 
 const TLS_ONLY: &str = "HARK_TLS_ONLY";
 /// Variables that give one node its identity, addresses and peers. The local cluster sets these itself.
-const PER_NODE: [&str; 14] = [
+const PER_NODE: [&str; 15] = [
     "HARK_DATA",
     "HARK_HTTP",
     "HARK_NODE_NAME",
@@ -20,6 +20,7 @@ const PER_NODE: [&str; 14] = [
     "HARK_PEERS_FILE",
     "HARK_DISCOVERY",
     "HARK_BOOTSTRAP",
+    "HARK_EDGE",
     "HARK_PEER_ADDRESS",
     "HARK_ADVERTISE",
     "HARK_ADVERTISE_HTTP",

@@ -38,6 +38,7 @@ pub(crate) fn failure(error: StartError) -> Failure {
         | OtherEngine { .. } => Exit::Config,
         CertificateOfOtherNode { .. }
         | NeedsCertificate { .. }
+        | DirectoryOfEdgeNode
         | DirectoryOfOtherName { .. }
         | Registration(ControlError::Abandoned(_))
         | Refused(_)

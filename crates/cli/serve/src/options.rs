@@ -182,6 +182,10 @@ pub struct ServeOptions {
     /// Found a cluster if no peer has one, without waiting for silent peers.
     #[arg(help_heading = CLUSTER, long, env = "HARK_BOOTSTRAP", value_parser = BoolishValueParser::new())]
     pub bootstrap: bool,
+    /// Run as an edge node, which may often be away: it only connects to --peers, and no other node
+    /// depends on it.
+    #[arg(help_heading = CLUSTER, long, env = "HARK_EDGE", value_parser = BoolishValueParser::new())]
+    pub edge: bool,
     /// Address for other nodes, TCP and UDP; port 0 chooses a free port [default: from the
     /// peers file or --advertise, else 127.0.0.1:7946, or a free port if that is taken].
     #[arg(help_heading = CLUSTER, long, env = "HARK_PEER_ADDRESS", value_name = "HOST:PORT")]
@@ -278,6 +282,7 @@ impl ServeOptions {
             peers_file: self.peers_file.or(fallback.peers_file),
             discovery: self.discovery.or(fallback.discovery),
             bootstrap: self.bootstrap || fallback.bootstrap,
+            edge: self.edge || fallback.edge,
             peer_address: self.peer_address.or(fallback.peer_address),
             advertise: self.advertise.or(fallback.advertise),
             advertise_http: self.advertise_http.or(fallback.advertise_http),

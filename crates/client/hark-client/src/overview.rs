@@ -12,7 +12,7 @@ use crate::{CallError, Client, Request};
 pub struct Overview {
     /// The cluster id, or `None` until the cluster has formed.
     pub cluster: Option<String>,
-    /// The client addresses of the nodes, as `host:port`.
+    /// The client addresses of the nodes, as `host:port`. Omits edge nodes other than the one that responded.
     pub servers: Vec<String>,
     /// The server's time in milliseconds since 1970. The first release does not send it.
     pub time: Option<i64>,
@@ -39,7 +39,14 @@ impl Client {
         // Tries `/status` first, because earlier releases lack `/whoami`. Not every user may read `/status`.
         let overview = match ask("status").await {
             Ok(body) => decode::<StatusAnswer>(&body).map(|status| Overview {
-                servers: Vec::from_iter(status.cluster.nodes.into_iter().map(|it| it.http)),
+                servers: Vec::from_iter(
+                    status
+                        .cluster
+                        .nodes
+                        .into_iter()
+                        .filter(|it| it.edge.is_none() || it.id == status.cluster.id)
+                        .map(|it| it.http),
+                ),
                 cluster: status.cluster.cluster,
                 time: status.time,
             }),

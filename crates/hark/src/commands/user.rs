@@ -147,7 +147,10 @@ async fn first_user_notes(context: &Context) -> Outcome<Vec<String>> {
         }
     };
     let cluster: ClusterAnswer = call(context, &Request::get(&["admin", "nodes"])).await?;
-    let down = cluster.nodes.iter().filter(|node| node.liveness == "down");
+    let down = cluster
+        .nodes
+        .iter()
+        .filter(|node| matches!(&*node.liveness, "down" | "away"));
     let down = down.map(|node| {
         format!(
             "hark: node {} is down: if it runs without reaching the cluster, it requires no login until it is back",

@@ -104,6 +104,9 @@ impl JoinClient {
         peer: PeerAddress,
         others: Vec<PeerAddress>,
     ) -> Result<JoinResult, StartError> {
+        if let Err(failure) = self.check_knows_edges(&peer).await {
+            return Ok(Err(failure));
+        }
         let joined = match self.id_offer(&peer).await {
             Ok(Some(offer)) => return self.accept(offer, &peer).await,
             Ok(None) => self.register(&peer).await,
@@ -118,6 +121,21 @@ impl JoinClient {
             }
         }
         Ok(joined)
+    }
+
+    /// Keeps an edge node from joining through a member of an earlier release, which would register it as a hub.
+    async fn check_knows_edges(&self, peer: &PeerAddress) -> Result<(), JoinFailure> {
+        if !catalog::is_edge_boot(self.registration.boot) {
+            return Ok(());
+        }
+        let target = Target::anybody(peer.to_string());
+        match self.peers.who(&target, PROBE_TIMEOUT).await {
+            Ok(member) if catalog::knows_edges(member.boot) => Ok(()),
+            Ok(_) => Err(JoinFailure::Never(format!(
+                "the node at {peer} runs a release that knows no edge nodes; upgrade the cluster first, or start this node without --edge"
+            ))),
+            Err(error) => Err(JoinFailure::NotNow(ProbeError::from(error).why)),
+        }
     }
 
     /// Registers with the offered id.

@@ -81,6 +81,8 @@ pub(crate) struct FormationRules {
     pub bootstrap: bool,
     /// Found a single-node cluster if the peer list is empty or names only this node.
     pub may_stand_alone: bool,
+    /// Never found a cluster.
+    pub is_edge: bool,
 }
 
 #[derive(Debug)]
@@ -225,6 +227,7 @@ impl Formation {
                 PeerState::Nothing => "no answer yet",
                 PeerState::Silence(why) | PeerState::Refusal(why) => why.as_str(),
                 PeerState::Founding => "about to found",
+                PeerState::Unjoined(_) if self.rules.is_edge => "no cluster yet",
                 PeerState::Unjoined(it) if it.comes_before(&self.me) => {
                     "ready, and the first to found"
                 }
@@ -243,7 +246,10 @@ impl Formation {
     /// Returns a hint for the operator to append to that description. It may be empty.
     pub(crate) fn advice(&self) -> &'static str {
         let list = self.list.iter().flatten();
-        if self.has_met_a_member || list.into_iter().any(|entry| entry.addresses.is_err()) {
+        if self.rules.is_edge
+            || self.has_met_a_member
+            || list.into_iter().any(|entry| entry.addresses.is_err())
+        {
             return "";
         }
         match (self.cluster_may_exist(), self.rules.bootstrap) {
@@ -386,7 +392,7 @@ impl Formation {
         if let Some(joined) = self.cluster_to_join() {
             return Some(joined);
         }
-        if self.cluster_may_exist() {
+        if self.cluster_may_exist() || self.rules.is_edge {
             return None;
         }
         let others = || {

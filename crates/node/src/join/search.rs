@@ -290,6 +290,7 @@ mod tests {
         let rules = FormationRules {
             bootstrap: false,
             may_stand_alone: true,
+            is_edge: false,
         };
         let request = ProbeRequest {
             who: me,

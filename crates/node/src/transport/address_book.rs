@@ -45,10 +45,16 @@ impl AddressBook {
         addresses
     }
 
+    pub(crate) fn hinted_nodes(&self) -> BTreeSet<NodeId> {
+        self.0.lock().keys().copied().collect()
+    }
+
+    /// Returns all known addresses of hubs.
     pub(crate) fn everywhere(&self, catalog: &Catalog) -> BTreeSet<PeerAddress> {
         let hints = self.0.lock();
-        let hinted = hints.values().map(|hint| hint.address.clone());
-        let known = catalog.nodes().map(|node| node.addresses.peer.parse());
+        let hinted = hints.iter().filter(|(id, _)| !catalog.is_edge(**id));
+        let hinted = hinted.map(|(_, hint)| hint.address.clone());
+        let known = catalog.hubs().map(|node| node.addresses.peer.parse());
         hinted.chain(known.filter_map(Result::ok)).collect()
     }
 }

@@ -36,8 +36,11 @@ struct Router {
 }
 
 /// Starts accepting peer calls. Raft calls are served at once, so that Raft does not wait for store recovery. Broker
-/// calls wait until the broker is sent through the returned channel.
-pub(crate) fn serve(listener: TcpListener, join: &Join) -> Result<oneshot::Sender<(Rpc, Monitor)>> {
+/// calls wait until the broker is sent through the returned channel. An edge node has no `listener`.
+pub(crate) fn serve(
+    listener: Option<TcpListener>,
+    join: &Join,
+) -> Result<oneshot::Sender<(Rpc, Monitor)>> {
     let (opened, broker) = oneshot::channel();
     let router = Router {
         control: join.control.clone(),
@@ -45,7 +48,11 @@ pub(crate) fn serve(listener: TcpListener, join: &Join) -> Result<oneshot::Sende
         formation: join.formation.clone(),
         broker: broker.shared(),
     };
-    join.links.peers().serve(listener, Arc::new(router))?;
+    let (peers, router) = (join.links.peers(), Arc::new(router));
+    match listener {
+        Some(listener) => drop(peers.serve(listener, router)?),
+        None => peers.serve_without_port(router),
+    }
     Ok(opened)
 }
 
@@ -53,9 +60,9 @@ impl Services for Router {
     fn handle(&self, from: Caller, service: Service, body: Bytes) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
             match (service, from.node()) {
-                (Service::Discover, node) => match IdRequest::decode(&body) {
+                (Service::Discover, _) => match IdRequest::decode(&body) {
                     Ok(request) => self.offer_id(&request).await,
-                    Err(_) => self.discover(node, &body),
+                    Err(_) => self.discover(&from, &body),
                 },
                 (Service::Join, _) => encode_joined(&self.join(&from, &body).await),
                 (Service::Control, Some(node)) => self.consensus(node, from.claim.boot, body).await,
@@ -99,7 +106,7 @@ impl Router {
         [&[0], &*response].concat().into()
     }
 
-    fn discover(&self, from: Option<NodeId>, body: &[u8]) -> Bytes {
+    fn discover(&self, from: &Caller, body: &[u8]) -> Bytes {
         let request = match ProbeRequest::decode(body) {
             Ok(request) => request,
             Err(error) => {
@@ -107,7 +114,9 @@ impl Router {
                 return Bytes::new();
             }
         };
-        if let Some(id) = from {
+        // An edge node cannot be reached at its address, and takes no part in founding.
+        let is_edge = from.claim.is_edge();
+        if let Some(id) = from.node().filter(|_| !is_edge) {
             let address = request.address.clone();
             self.links
                 .book()
@@ -116,13 +125,21 @@ impl Router {
         let identity = self.control.identity();
         let response = match identity.member {
             Some(member) => Some(self.of_member(member.cluster)),
+            None if is_edge => Some(ProbeResponse {
+                who: Candidate {
+                    wanted: None,
+                    storage: identity.storage,
+                },
+                stage: Stage::Unjoined,
+                known: Vec::new(),
+            }),
             None => self.formation.as_ref().and_then(|it| it.respond(&request)),
         };
         let Some(mut response) = response else {
             return Bytes::new();
         };
         // Loopback addresses would lead a caller on another machine back to itself.
-        if !request.address.is_loopback() {
+        if !request.address.is_loopback() && !is_edge {
             response.known.retain(|address| !address.is_loopback());
         }
         response.encode()

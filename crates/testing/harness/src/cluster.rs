@@ -193,6 +193,7 @@ mod tests {
             health: None,
             disk: None,
             encrypted: None,
+            edge: None,
             controller: id == 0,
             role: role.into(),
             state: "active".into(),

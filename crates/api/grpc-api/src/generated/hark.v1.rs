@@ -1010,7 +1010,7 @@ pub struct Node {
     /// The address for clients, as host:port.
     #[prost(string, tag = "2")]
     pub http: ::prost::alloc::string::String,
-    /// "alive", "suspect" or "down".
+    /// "alive", "suspect", "down", or "away" for an edge node that is not connected.
     #[prost(string, tag = "3")]
     pub liveness: ::prost::alloc::string::String,
     /// "voter", "learner" or "none".

@@ -25,6 +25,17 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         let catalog = self.catalog();
         catalog.node(node).is_some_and(|node| node.fenced)
     }
+    /// Returns true if this node is an edge node.
+    fn is_edge(&self) -> bool {
+        self.catalog().is_edge(self.me())
+    }
+
+    /// Returns how often this edge node has connected to a hub. Either may have lost state between two connections.
+    fn connection_count(&self, hub: NodeId) -> u64 {
+        let _ = hub;
+        0
+    }
+
     /// Returns the time by which the failure timeout exceeds its default. Timeouts that give up on a silent node add it.
     fn failure_grace(&self) -> Duration {
         Duration::ZERO
@@ -166,13 +177,15 @@ pub struct NodeOverview {
     pub is_controller: bool,
 }
 
-/// A node's state in the gossip membership protocol (SWIM).
+/// A node's state in the gossip membership protocol (SWIM), or that of an edge node's connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Liveness {
     Alive,
     /// Missed a probe, and may still refute the suspicion.
     Suspect,
     Down,
+    /// An edge node that is not connected, which is no fault.
+    Away,
 }
 
 impl Liveness {
@@ -181,6 +194,7 @@ impl Liveness {
             Self::Alive => "alive",
             Self::Suspect => "suspect",
             Self::Down => "down",
+            Self::Away => "away",
         }
     }
 }

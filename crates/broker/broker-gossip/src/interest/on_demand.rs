@@ -90,7 +90,13 @@ impl Gossip {
         nodes: impl IntoIterator<Item = NodeId>,
     ) -> Vec<(NodeId, Vec<(PartitionIndex, Offset)>)> {
         let (heads, revision) = (topic.synced_ends(), topic.agreed().changed);
-        let request = nodes.into_iter().take(CONCURRENT_REQUESTS_MAX).map(|node| {
+        // An edge node asks only its parent, which knows what it is already sending.
+        let count = if self.is_edge {
+            1
+        } else {
+            CONCURRENT_REQUESTS_MAX
+        };
+        let request = nodes.into_iter().take(count).map(|node| {
             let request =
                 rpc::exchange_heads(&self.remote, node, topic.id, revision, heads.clone(), true);
             let max_wait = RESPONSE_TIMEOUT + self.node.round_trip(node) * 2;

@@ -49,6 +49,9 @@ impl Gossip {
     async fn are_on_assigned_replicas(&self, topic: &GossipTopic, logs: &[Arc<Replica>]) -> bool {
         let max_wait = RESPONSE_TIMEOUT + self.node.farthest() * 2;
         let assigned = self.topics.assigned_replicas(topic);
+        if !assigned.iter().all(|node| self.node.is_up(*node)) {
+            return false;
+        }
         let until = Instant::now() + max_wait;
         let asked = assigned.iter().flat_map(|node| {
             let logs = logs.iter();

@@ -77,6 +77,10 @@ impl ProgressExchange {
     }
 
     async fn pull_progress(&self, node: NodeId, topic: &GossipTopic) {
+        if self.node.catalog().is_edge(node) {
+            // One attempt, because a slow edge node must not delay every read. It pushes its progress anyway.
+            self.progress.pulled_from.lock().insert(node);
+        }
         let (revision, heads) = (topic.agreed().changed, topic.synced_ends());
         let request = exchange_heads(&self.remote, node, topic.id, revision, heads, true);
         let Ok(ahead) = request.await else {

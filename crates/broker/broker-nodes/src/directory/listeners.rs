@@ -67,7 +67,7 @@ impl Directory {
 
     fn nodes_with_unknown_listeners(&self) -> Vec<(NodeId, Incarnation)> {
         let catalog = self.node.catalog();
-        let mut nodes = Vec::from_iter(catalog.nodes().map(|it| (it.id, it.incarnation)));
+        let mut nodes = Vec::from_iter(catalog.hubs().map(|it| (it.id, it.incarnation)));
         let known = self.listeners.others.lock();
         nodes.retain(|(id, incarnation)| known.get(id).is_none_or(|it| it.0 != *incarnation));
         drop(known);

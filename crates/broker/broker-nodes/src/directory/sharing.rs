@@ -1,6 +1,6 @@
 //! Sends profiles to the other nodes.
 //!
-//! A node sends its own profile to every node. It relays all profiles to its two successors in the ring of live nodes, which
+//! A node sends its own profile to every node. It relays all profiles to its two successors in the ring of live hubs, which
 //! is how a new node learns of nodes that are down. It also returns each node's own profile to it, in case that node has lost
 //! its disk. Nothing is sent while nothing changes.
 
@@ -78,7 +78,7 @@ impl Directory {
                 })
         };
         let shared = async {
-            while self.node.others().into_iter().any(is_awaited) {
+            while self.node.other_hubs().into_iter().any(is_awaited) {
                 sleep(SHARE_POLL_INTERVAL).await;
             }
         };
@@ -119,8 +119,10 @@ impl Directory {
                     ..Peer::default()
                 };
             }
-            let is_successor = successors < RELAY_SUCCESSORS;
-            successors += usize::from(peer.has_profiles != Some(false));
+            // Edge nodes relay nothing, and learn of each other only from the hubs.
+            let is_successor =
+                node.is_edge() || successors < RELAY_SUCCESSORS && !self.node.cluster.is_edge();
+            successors += usize::from(peer.has_profiles != Some(false) && !node.is_edge());
             if peer.is_call_running || peer.retry_at > Some(now) || deliveries.len() == limit {
                 continue;
             }

@@ -21,6 +21,8 @@ use self::votes::{ClockVotes, millis};
 use super::{Watchdog, rpc};
 
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval at which an edge node asks a hub again.
+const EDGE_INTERVAL: Duration = Duration::from_secs(300);
 /// The comparison interval during the first [`STARTUP_PERIOD`] after startup, until all live nodes have responded.
 const STARTUP_INTERVAL: Duration = Duration::from_millis(500);
 const STARTUP_PERIOD: Duration = Duration::from_secs(60);
@@ -41,6 +43,8 @@ struct ClockState {
     asked: Vec<NodeId>,
     /// The nodes whose release is known to support the time request.
     supported: BTreeSet<NodeId>,
+    /// The time of the last response from each node.
+    answered: BTreeMap<NodeId, Instant>,
     /// The skew of this node's clock that was last logged, in milliseconds ahead.
     logged_skew: i64,
 }
@@ -134,13 +138,14 @@ impl Watchdog {
     /// Reads the local clock, warns if it has jumped, and selects the nodes to query.
     pub fn sample_clock(&self) {
         // Take the next nodes in id order, wrapping around, so that each node queries a different set.
-        let mut asked = self.node.others();
+        let mut asked = self.node.other_hubs();
         let me = self.node.id();
         sort_by(&mut asked, |a, b| (*a < me).cmp(&(*b < me)));
         asked.truncate(QUERIED_NODES_MAX);
         let mut known = self.clocks.known.lock();
         known.votes.keep(&asked);
         known.supported.retain(|id| asked.contains(id));
+        known.answered.retain(|id, _| asked.contains(id));
         known.asked = asked;
         let (wall, now) = (self.node.clock.wall(), self.node.now());
         known.jumps.record(wall.as_millis() - millis(now), now);
@@ -161,12 +166,18 @@ impl Watchdog {
         let asked = self.clocks.known.lock().asked.clone();
         let up = asked
             .iter()
-            .filter(|node| !self.node.cluster.is_down(**node));
+            .filter(|node| !self.node.cluster.is_down(**node) && self.is_query_due(**node));
         let answered = join_all(up.map(|node| self.query_time(*node))).await;
         let (wall, now) = (self.node.clock.wall(), self.node.now());
         self.node.correct_clock(self.clocks.correction(wall, now));
         self.log_skew();
         answered.into_iter().all(|it| it)
+    }
+
+    fn is_query_due(&self, node: NodeId) -> bool {
+        let answered = self.clocks.known.lock().answered.get(&node).copied();
+        !self.node.cluster.is_edge()
+            || answered.is_none_or(|at| self.node.now().since(at) >= EDGE_INTERVAL)
     }
 
     async fn query_time(&self, node: NodeId) -> bool {
@@ -183,6 +194,7 @@ impl Watchdog {
         };
         let (now, mut known) = (self.node.now(), self.clocks.known.lock());
         known.votes.record_remote(node, time, asked, now);
+        known.answered.insert(node, now);
         true
     }
 

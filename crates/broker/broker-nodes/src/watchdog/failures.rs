@@ -38,7 +38,11 @@ enum Failure {
 impl Watchdog {
     /// Checks a suspected node, and has it fenced if it has failed.
     pub async fn check_alive(self: &Arc<Self>, node: NodeId) {
-        let Some(incarnation) = self.unfenced(node) else {
+        // A failure on an edge node's link says nothing about either end.
+        let Some(incarnation) = self
+            .unfenced(node)
+            .filter(|_| !self.node.is_edge_link(node))
+        else {
             return;
         };
         let has_grace = !self.node.cluster.failure_grace().is_zero();
@@ -81,7 +85,7 @@ impl Watchdog {
             Some(controller) if controller == me => self.fence(node, incarnation).await,
             Some(controller) => rpc::report_exit(&self.remote, controller, node, incarnation).await,
             None => {
-                let others = catalog.nodes().filter(|other| !other.fenced);
+                let others = catalog.hubs().filter(|other| !other.fenced);
                 let others = others.filter(|other| other.id != node && other.id != me);
                 let reports =
                     others.map(|other| rpc::report_exit(&self.remote, other.id, node, incarnation));

@@ -17,7 +17,7 @@ use super::{Adoption, RETRY_INTERVAL, rpc};
 type Announcements = HashSet<(NodeId, TopicId)>;
 
 impl Adoption {
-    /// Announces each provisional topic once to each node, until shutdown.
+    /// Announces each provisional topic once to each hub, until shutdown.
     pub async fn announce_topics(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.node.provisional.changes();
         let mut announced = Announcements::new();
@@ -53,7 +53,7 @@ impl Adoption {
         // Skip nodes of older releases: they learn of the topic from the catalog later.
         let version = Some(VERSION_OF_PROVISIONAL_TOPICS);
         let current = catalog
-            .nodes()
+            .hubs()
             .filter(|it| it.announced_version() >= version);
         let others = current.map(|it| it.id).filter(|id| *id != self.node.id());
         let up = others.filter(|id| self.node.is_up(*id));

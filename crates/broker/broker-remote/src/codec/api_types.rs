@@ -61,7 +61,7 @@ coded! { Rpc:
     }
     struct NodeStats { id, uptime, connections, partitions_led, counters, links }
     struct Link { node, liveness, round_trip, is_relayed }
-    enum Liveness { 0 => Alive, 1 => Suspect, 2 => Down }
+    enum Liveness { 0 => Alive, 1 => Suspect, 2 => Down, 3 => Away }
     struct Traffic { records, bytes }
     struct RpcCounters { sent, failed, answered }
     struct Counters {

@@ -27,7 +27,7 @@ pub(crate) fn wanted(catalog: &Catalog, topic: &catalog::Topic, default_copies: 
 
 /// Returns the changes to propose now. Empty if all replicas are in place or already moving.
 pub(super) fn next_changes(catalog: &Catalog, default_copies: usize) -> Vec<PartitionChange> {
-    let members = catalog.nodes().filter(|node| may_hold(node));
+    let members = catalog.hubs().filter(|node| may_hold(node));
     let members: Vec<Member<'_>> = members
         .map(|node| Member {
             id: node.id,

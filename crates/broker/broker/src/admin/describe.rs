@@ -118,7 +118,11 @@ impl Admin {
         let described = logs.into_iter().map(|log| {
             let leader = origin_of(&catalog, log.index);
             let replicas = nodes.iter().copied();
-            let replicas: BTreeSet<NodeId> = replicas.chain(leader).collect();
+            // An edge node that is away is no missing replica.
+            let replicas = replicas
+                .chain(leader)
+                .filter(|id| !catalog.is_edge(*id) || self.node.is_up(*id));
+            let replicas: BTreeSet<NodeId> = replicas.collect();
             let isr = replicas.iter().copied().filter(|id| self.node.is_up(*id));
             let offsets = log.extent.start..log.extent.end;
             let records = log.records(offsets.clone());
@@ -223,7 +227,7 @@ fn note(
             None => format!("node {node} is catching up"),
         });
     }
-    if state.replicas.len() < wanted.min(catalog.nodes().count()) {
+    if state.replicas.len() < wanted.min(catalog.hubs().count()) {
         let (existing, wanted) = (state.replicas.len(), wanted);
         notes.push(format!("only {existing} of {wanted} copies exist yet"));
     }

@@ -14,7 +14,8 @@ use super::Admin;
 pub(super) struct HealthCheck<'a> {
     topics: &'a Topics,
     catalog: Arc<Catalog>,
-    nodes: usize,
+    hubs: usize,
+    are_hubs_up: bool,
     up: BTreeSet<NodeId>,
 }
 
@@ -22,10 +23,12 @@ impl Admin {
     pub(super) fn health_check(&self) -> HealthCheck<'_> {
         let catalog = self.node.catalog();
         let nodes = catalog.nodes().map(|node| node.id);
+        let are_hubs_up = catalog.hubs().all(|hub| self.node.is_up(hub.id));
         HealthCheck {
             topics: &self.topics,
             up: nodes.filter(|id| self.node.is_up(*id)).collect(),
-            nodes: catalog.nodes().count(),
+            are_hubs_up,
+            hubs: catalog.hubs().count(),
             catalog,
         }
     }
@@ -59,7 +62,7 @@ impl HealthCheck<'_> {
 
     /// Returns true if this is a gossip topic with an assigned replica that is down.
     fn lacks_a_replica(&self, id: TopicId) -> bool {
-        if self.up.len() == self.nodes {
+        if self.are_hubs_up {
             return false;
         }
         let topic = self.topics.by_id(id).filter(|it| it.as_gossip().is_some());
@@ -82,7 +85,7 @@ impl HealthCheck<'_> {
 
     fn under_replicated_in(&self, topic: &catalog::Topic) -> usize {
         let wanted = self.topics.target_replicas_in(&self.catalog, topic);
-        let (states, wanted) = (topic.partitions.iter(), wanted.min(self.nodes));
+        let (states, wanted) = (topic.partitions.iter(), wanted.min(self.hubs));
         states.filter(|state| state.isr.len() < wanted).count()
     }
 }

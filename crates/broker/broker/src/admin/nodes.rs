@@ -64,7 +64,10 @@ impl Admin {
             }
             NodeChange::ForgetDisk { lose_partitions } => {
                 let incarnation = self.incarnation(id).await?;
-                let is_running = self.node.catalog().node(id).is_some_and(|it| !it.fenced);
+                let is_running = self.is_running(id);
+                if is_running && self.node.catalog().is_edge(id) {
+                    return Err(NodeError::Running(id));
+                }
                 if !lose_partitions && !is_running {
                     self.gossip.check_handed_off(id, true).await?;
                 }
@@ -82,11 +85,20 @@ impl Admin {
     /// Rejects the removal of a running node that is not drained, so that a mistyped id cannot remove a live node.
     fn check_not_active(&self, id: NodeId) -> Result<(), NodeError> {
         let catalog = self.node.catalog();
-        let node = catalog.node(id);
-        match node.is_some_and(|node| !node.fenced && node.state == NodeState::Active) {
+        let is_active = catalog
+            .node(id)
+            .is_some_and(|node| node.state == NodeState::Active);
+        match is_active && self.is_running(id) {
             true => Err(NodeError::Running(id)),
             false => Ok(()),
         }
+    }
+
+    fn is_running(&self, id: NodeId) -> bool {
+        let catalog = self.node.catalog();
+        // An edge node is not fenced when it is away, and only hubs see whether it is.
+        let is_away = catalog.is_edge(id) && !self.node.cluster.is_edge() && !self.node.is_up(id);
+        catalog.node(id).is_some_and(|node| !node.fenced) && !is_away
     }
 
     /// Returns a node's current incarnation, from an up-to-date catalog.

@@ -19,7 +19,8 @@ pub(crate) struct ConnectionGauge(pub(crate) OnceLock<Box<dyn Fn() -> u64 + Send
 
 impl Admin {
     pub(crate) async fn cluster_stats(&self) -> ClusterStats {
-        let others = self.node.others().into_iter();
+        // Edge nodes are not asked, because an open console would keep their links busy.
+        let others = self.node.other_hubs().into_iter();
         let asked = others.map(async |node| (node, super::rpc::stats(&self.remote, node).await));
         let mut stats = ClusterStats::default();
         stats.nodes.push(self.local_stats());
@@ -51,7 +52,10 @@ fn links(overview: &ClusterOverview, is_relayed: impl Fn(NodeId) -> bool) -> Vec
     let is_small = overview.nodes.len() <= FULLY_LINKED_NODES_MAX;
     let is_listed = |node: &&NodeOverview| {
         let is_neighbour = node.neighbours.contains(&overview.me);
-        node.id != overview.me && (is_small || is_neighbour || node.liveness != Liveness::Alive)
+        let is_faulty = matches!(node.liveness, Liveness::Suspect | Liveness::Down);
+        node.id != overview.me
+            && node.liveness != Liveness::Away
+            && (is_small || is_neighbour || is_faulty)
     };
     let links = overview.nodes.iter().filter(is_listed).map(|node| Link {
         node: node.id,

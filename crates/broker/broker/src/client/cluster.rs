@@ -72,6 +72,10 @@ impl Monitor {
         self.0.watchdog.health_of(node)
     }
 
+    pub fn edge_report(&self, node: NodeId) -> Option<broker_api::EdgeReport> {
+        self.0.gossip.edge_report(node)
+    }
+
     /// Returns how many milliseconds this node's clock is ahead of the other nodes' clocks; negative if behind.
     pub fn clock_ahead(&self) -> i64 {
         self.0.watchdog.clocks.ahead(self.0.node.id())

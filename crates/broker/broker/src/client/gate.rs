@@ -390,6 +390,8 @@ impl Client {
 
     pub fn addresses(&self) -> BTreeMap<NodeId, String> {
         let nodes = self.services.node.cluster.overview().nodes.into_iter();
+        let me = self.services.node.id();
+        let nodes = nodes.filter(|node| node.id == me || !node.registered.is_edge());
         let all = nodes.map(|node| (node.id, node.registered.addresses.http.clone()));
         map_of(all.filter(|(_, address)| !address.is_empty()))
     }

@@ -104,7 +104,10 @@ pub(crate) fn names(nodes: &[Node]) -> BTreeMap<String, String> {
 pub(crate) async fn find(client: &Client) -> Outcome<Vec<Node>> {
     let status: StatusAnswer = client.call(&Request::get(&["status"])).await?;
     let cluster = &status.cluster;
-    let alive = cluster.nodes.iter().filter(|node| node.liveness == "alive");
+    let alive = cluster
+        .nodes
+        .iter()
+        .filter(|node| node.liveness == "alive" && (node.edge.is_none() || node.id == cluster.id));
     let found = alive
         .take(NODES_MAX)
         .map(|node| reach_or_note(client, node, &status));
@@ -126,7 +129,8 @@ pub(crate) async fn find_named_first(client: &Client) -> Outcome<Vec<Node>> {
     // Rotate the list, so that runs on different machines start with different nodes.
     let (before, after): (Vec<_>, _) = cluster.nodes.iter().partition(|it| it.id < cluster.id);
     let others = after.into_iter().chain(before);
-    let others = others.filter(|node| node.id != cluster.id && node.liveness == "alive");
+    let others = others
+        .filter(|node| node.id != cluster.id && node.liveness == "alive" && node.edge.is_none());
     let found = others
         .take(NODES_MAX - 1)
         .map(|node| reach_or_note(client, node, &status));

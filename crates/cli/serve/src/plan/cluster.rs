@@ -34,6 +34,7 @@ pub(super) fn plan(options: &ServeOptions) -> Outcome<ClusterPlan> {
     }
     let of_file = file.iter().flat_map(PeersFile::addresses);
     peers.extend(of_file.filter(|it| Some(*it) != own).cloned());
+    check_edge(options, &peers)?;
     let (bind, bind_source) = peer_bind(options, own, advertise, &peers);
     Ok(ClusterPlan {
         wanted,
@@ -42,6 +43,7 @@ pub(super) fn plan(options: &ServeOptions) -> Outcome<ClusterPlan> {
         peers,
         discovery: options.discovery.as_ref().map(discovery).transpose()?,
         bootstrap: options.bootstrap,
+        is_edge: options.edge,
         bind,
         bind_source,
         advertise: advertise.map(str::to_owned),
@@ -111,6 +113,10 @@ fn peer_bind(
     advertise: Option<&str>,
     peers: &[PeerAddress],
 ) -> (ListenAddress, BindSource) {
+    if options.edge {
+        let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        return (ListenAddress::Ip(any_port), BindSource::Default);
+    }
     if let Some(given) = &options.peer_address {
         return (given.clone(), BindSource::PeerAddress);
     }
@@ -154,6 +160,20 @@ fn check_advertised(advertise: Option<&str>, bind: Option<&ListenAddress>) -> Ou
         ))),
         _ => Ok(()),
     }
+}
+
+fn check_edge(options: &ServeOptions, peers: &[PeerAddress]) -> Outcome {
+    let why = match options.edge {
+        true if options.bootstrap => "an edge node founds no cluster; leave out --bootstrap",
+        true if options.discovery.is_some() => {
+            "an edge node does not use --discovery; name the hubs with --peers"
+        }
+        true if peers.is_empty() => {
+            "name the hubs that this node connects to, with --peers HOST:PORT"
+        }
+        _ => return Ok(()),
+    };
+    Err(Failure::config(format!("edge: {why}")))
 }
 
 fn check_rack(rack: Option<&str>) -> Outcome {

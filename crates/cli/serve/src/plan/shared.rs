@@ -76,7 +76,7 @@ mod tests {
 
     /// The options that describe one node. Every other option must be shared.
     const OWN: &str = "data http kafka node-name allow-unencrypted first-user-file id site peers peers-file bootstrap \
-        peer-address advertise advertise-http rack cluster-dir log-level check";
+        edge peer-address advertise advertise-http rack cluster-dir log-level check";
 
     #[test]
     fn every_setting_that_is_not_a_nodes_own_is_listed_as_it_was_given() {

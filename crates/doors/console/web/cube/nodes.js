@@ -20,6 +20,7 @@ export function useLabels(names) {
 /** A node cannot tell a crash from a network partition, hence "unreachable". @param {Api.Node} node @returns {[Tone, string]} */
 export function stateOf(node) {
 	if (node.liveness === "down") return ["bad", "unreachable"];
+	if (node.liveness === "away") return ["info", "away"];
 	if (node.health === "stopped") return ["bad", "storage stopped"];
 	if (node.health === "disk_full") return ["bad", "disk full"];
 	if (node.health === "disk_slow") return ["bad", "disk slow"];

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use broker::environment::NodeOverview;
-use broker::{Client, DiskSpace, Encryption, Monitor, NodeHealth, NodeNames};
-use http_api::{ClusterAnswer, DiskAnswer, NodeAnswer, NodeNameMap};
+use broker::{Client, DiskSpace, Encryption, Monitor, NodeNames};
+use http_api::{ClusterAnswer, DiskAnswer, EdgeAnswer, NodeAnswer, NodeNameMap};
 
 use model::NodeId;
 
@@ -29,7 +29,7 @@ pub(crate) fn cluster_answer(monitor: &Monitor) -> ClusterAnswer {
         nodes: overview
             .nodes
             .iter()
-            .map(|node| node_answer(node, &names, monitor.health_of(node.id), digits as usize))
+            .map(|node| node_answer(node, &names, monitor, digits as usize))
             .collect(),
     }
 }
@@ -58,10 +58,15 @@ fn disk_answer(disk: DiskSpace) -> DiskAnswer {
 fn node_answer(
     node: &NodeOverview,
     names: &NodeNames,
-    health: Option<NodeHealth>,
+    monitor: &Monitor,
     digits: usize,
 ) -> NodeAnswer {
     let micros = |span: std::time::Duration| u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
+    let health = monitor.health_of(node.id);
+    let edge = node
+        .registered
+        .is_edge()
+        .then(|| monitor.edge_report(node.id));
     NodeAnswer {
         id: node.id.0,
         name: names.of(node.id).map(str::to_owned),
@@ -73,6 +78,10 @@ fn node_answer(
         health: health.map(|health| Cow::Borrowed(health.condition.as_str())),
         disk: health.and_then(|health| health.disk).map(disk_answer),
         encrypted: Encryption::of(node.registered.boot).map(|it| it == Encryption::On),
+        edge: edge.map(|report| EdgeAnswer {
+            last_seen: report.map(|it| it.last_seen.as_millis()),
+            unsent_messages: report.map(|it| it.unsent_messages),
+        }),
         controller: node.is_controller,
         role: Cow::Borrowed(node.role.as_str()),
         state: Cow::Borrowed(node.registered.state.as_str()),

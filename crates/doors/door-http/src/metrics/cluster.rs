@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use broker::environment::{ClusterOverview, Liveness};
 use broker::{Condition, Monitor, NodeHealth};
-use model::NodeId;
 
 use super::page::Page;
 
@@ -40,11 +39,17 @@ pub(super) fn write(page: &mut Page, monitor: &Monitor) {
     let overview = monitor.overview();
     let help = "Nodes of the cluster, as this one sees them";
     page.gauge("cluster_nodes", help);
-    for liveness in [Liveness::Alive, Liveness::Suspect, Liveness::Down] {
+    for liveness in [
+        Liveness::Alive,
+        Liveness::Suspect,
+        Liveness::Down,
+        Liveness::Away,
+    ] {
         let nodes = overview.nodes.iter().filter(|it| it.liveness == liveness);
         page.labelled(&[("liveness", &liveness.as_str())], nodes.count());
     }
     disks(page, monitor, &overview);
+    edges(page, monitor, &overview);
     let is_controller = overview.controller == Some(overview.me);
     page.gauge("cluster_controller", "Whether this node is the controller")
         .value(u64::from(is_controller));
@@ -64,8 +69,18 @@ pub(super) fn write(page: &mut Page, monitor: &Monitor) {
 
 fn disks(page: &mut Page, monitor: &Monitor, overview: &ClusterOverview) {
     // In a large cluster each node exports only its own disk, to limit the number of series.
-    let is_shown = |id: &NodeId| *id == overview.me || overview.nodes.len() <= NODES_SHOWN_MAX;
-    let ids = overview.nodes.iter().map(|node| node.id).filter(is_shown);
+    // An edge node is rarely scraped itself, so the hubs export its disk.
+    let is_small = overview
+        .nodes
+        .iter()
+        .filter(|it| !it.registered.is_edge())
+        .count()
+        <= NODES_SHOWN_MAX;
+    let shown = overview
+        .nodes
+        .iter()
+        .filter(|it| is_small || it.id == overview.me || it.registered.is_edge());
+    let ids = shown.map(|node| node.id);
     let known = Vec::from_iter(ids.filter_map(|id| Some((id, monitor.health_of(id)?))));
     for (name, help, extract) in DISK_METRICS {
         page.gauge(name, help);
@@ -74,5 +89,24 @@ fn disks(page: &mut Page, monitor: &Monitor, overview: &ClusterOverview) {
                 page.labelled(&[("node", id)], value);
             }
         }
+    }
+}
+
+fn edges(page: &mut Page, monitor: &Monitor, overview: &ClusterOverview) {
+    let edges = overview.nodes.iter().filter(|it| it.registered.is_edge());
+    let reports = Vec::from_iter(edges.filter_map(|it| Some((it.id, monitor.edge_report(it.id)?))));
+    page.gauge(
+        "edge_last_seen_seconds",
+        "Unix time at which an edge node was last connected",
+    );
+    for (id, report) in &reports {
+        page.labelled(&[("node", id)], report.last_seen.as_millis() / 1000);
+    }
+    page.gauge(
+        "edge_unsent_messages",
+        "Messages that an edge node had not sent when it was last seen",
+    );
+    for (id, report) in &reports {
+        page.labelled(&[("node", id)], report.unsent_messages);
     }
 }

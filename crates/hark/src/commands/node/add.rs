@@ -189,7 +189,12 @@ fn serve(
 }
 
 fn peers(cluster: &ClusterAnswer) -> String {
-    let known = || cluster.nodes.iter().filter(|node| !node.peer.is_empty());
+    let known = || {
+        cluster
+            .nodes
+            .iter()
+            .filter(|node| !node.peer.is_empty() && node.edge.is_none())
+    };
     let has_alive = known().any(|node| node.liveness == "alive");
     let best = known().filter(|node| !has_alive || node.liveness == "alive");
     joined(best.map(|node| &node.peer).take(PEERS_MAX), ",")

@@ -55,6 +55,8 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
     }
     let has_encryption = cluster.nodes.iter().any(|it| it.encrypted == Some(true));
     header.extend(has_encryption.then_some("ENCRYPTED"));
+    let has_edges = cluster.nodes.iter().any(|it| it.edge.is_some());
+    header.extend(has_edges.then_some("UNSENT"));
     let mut table = Table::new(&header);
     for node in &cluster.nodes {
         let round_trip = match node.id == cluster.id {
@@ -65,7 +67,7 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
             node.id.to_string(),
             node.corner.clone(),
             node.liveness.to_string(),
-            or_dash((node.since > 0).then(|| ago(node.since, now))),
+            or_dash(since(node).map(|time| ago(time, now))),
             round_trip,
             role(node),
             state(node),
@@ -73,16 +75,25 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
             or_dash(node.version.as_ref()),
             neighbours(node, cluster),
             node.http.clone(),
-            node.peer.clone(),
+            or_dash(node.edge.is_none().then_some(&node.peer)),
             or_dash(node.rack.as_ref()),
         ];
         if has_names {
             row.insert(1, or_dash(node.name.as_ref()));
         }
         row.extend(has_encryption.then(|| or_dash(node.encrypted.map(yes_or_no))));
+        row.extend(has_edges.then(|| or_dash(node.edge.and_then(|it| it.unsent_messages))));
         table.row(row);
     }
     table
+}
+
+fn since(node: &NodeAnswer) -> Option<i64> {
+    let last_seen = node
+        .edge
+        .filter(|_| node.liveness == "away")
+        .and_then(|it| it.last_seen);
+    last_seen.or_else(|| (node.since > 0).then_some(node.since))
 }
 
 fn round_trip(micros: u64) -> String {
@@ -92,6 +103,8 @@ fn round_trip(micros: u64) -> String {
 fn role(node: &NodeAnswer) -> String {
     if node.controller {
         "controller".to_owned()
+    } else if node.edge.is_some() {
+        "edge".to_owned()
     } else {
         node.role.to_string()
     }

@@ -16,6 +16,7 @@ pub(super) fn node(id: u16) -> NodeAnswer {
         health: None,
         disk: None,
         encrypted: None,
+        edge: None,
         controller: false,
         role: "voter".into(),
         state: "active".into(),

@@ -33,6 +33,7 @@ fn entry(n: u8) -> SourceEntry {
 const RULES: FormationRules = FormationRules {
     bootstrap: false,
     may_stand_alone: true,
+    is_edge: false,
 };
 
 const BOOTSTRAP: FormationRules = FormationRules {

@@ -31,7 +31,8 @@ const ACTIONS = {
 };
 
 /** @param {Api.Node} node */
-export const roleOf = ({ controller, role }) => (controller ? "controller" : role === "none" ? "member" : role);
+export const roleOf = ({ controller, edge, role }) =>
+	controller ? "controller" : edge ? "edge" : role === "none" ? "member" : role;
 
 /** @param {{node: Api.Node}} props */
 export function NodeCard({ node }) {
@@ -41,7 +42,7 @@ export function NodeCard({ node }) {
 	/** @type {(keyof ACTIONS)[]} */
 	const verbs = [
 		node.state === "draining" ? "activate" : "drain",
-		...(node.liveness === "down" ? /** @type {const} */ (["replace"]) : []),
+		...(node.liveness === "down" || node.liveness === "away" ? /** @type {const} */ (["replace"]) : []),
 		"remove",
 	];
 	const buttons = verbs.map((verb) => {
@@ -56,12 +57,14 @@ export function NodeCard({ node }) {
 				["Id", [node.id, ", corner ", h("code", null, node.corner)]],
 				["Role", roleOf(node)],
 				["Console", link(hrefOn(node.http), plain(node.http))],
-				["Peer address", plain(node.peer)],
+				!node.edge && ["Peer address", plain(node.peer)],
 				node.rack !== undefined && ["Rack", plain(node.rack)],
 				["Release", plain(node.version ?? "–")],
 				figures && ["Running for", duration(figures.uptime_ms)],
 				figures && ["Connections", count(figures.connections)],
 				node.liveness === "down" && ["Down for", age(node.since)],
+				node.liveness === "away" && node.edge?.last_seen !== undefined && ["Not seen for", age(node.edge.last_seen)],
+				node.edge?.unsent_messages !== undefined && ["Unsent messages", count(node.edge.unsent_messages)],
 			]),
 			table({
 				label: "Links",

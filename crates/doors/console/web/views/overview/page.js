@@ -75,7 +75,7 @@ function traffic(status, { stats, samples }) {
 		label: labelOf(node),
 		values: samples.map((it) => it.disks.get(node.id) ?? null),
 	}));
-	const up = status.nodes.filter((node) => node.liveness !== "down").length;
+	const up = status.nodes.filter((node) => node.liveness !== "down" && node.liveness !== "away").length;
 	const freeBytes = status.nodes.flatMap((node) => node.disk?.free_bytes ?? []);
 	return h(
 		Fragment,

@@ -23,12 +23,12 @@ enum State {
     Closed,
 }
 
-/// Probes every other node in the catalog, ignoring unreachable ones. Fails if a response implies a live majority, or
+/// Probes every other hub in the catalog, ignoring unreachable ones. Fails if a response implies a live majority, or
 /// if TLS prevents querying a running node.
 pub(super) async fn check(survivor: &StoppedNode, access: &Access) -> Outcome {
     let member = survivor.member();
     let cluster = member.cluster.to_string();
-    let others = survivor.catalog().nodes();
+    let others = survivor.catalog().hubs();
     let others = others.filter(|node| node.id != member.raft_id.node());
     for (node, state) in join_all(others.map(|node| probe(node, &cluster, access))).await {
         let there = &node.addresses.http;

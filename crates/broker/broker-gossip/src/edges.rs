@@ -1,0 +1,163 @@
+//! Gossip between edge nodes and hubs. An edge node takes no part in the broadcast tree.
+//!
+//! For each topic that it writes or stores, an edge node *attaches* to one hub, its *parent*. It feeds its own log to the
+//! parent, which spreads it among the hubs, and the parent feeds the other logs to it. The [`Feeds`] state machine
+//! decides what to send on both sides.
+
+mod attaching;
+mod parents;
+mod reports;
+
+use std::collections::BTreeMap;
+
+use broker_api::EdgeReport;
+use broker_partitions::topic::GossipTopic;
+use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
+use overlay::feeds::{Feeds, Input, Output};
+use overlay::spread::{PushReply, PushedRange};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use self::parents::Parents;
+use crate::Gossip;
+use crate::rpc::Attachment;
+
+#[derive(Debug, Default)]
+pub(crate) struct Edges {
+    pub(crate) feeds: Mutex<Feeds>,
+    /// Used on an edge node.
+    parents: Mutex<Parents>,
+    parents_changed: Notify,
+    /// Used on a hub.
+    reports: Mutex<BTreeMap<NodeId, EdgeReport>>,
+}
+
+impl Gossip {
+    pub(crate) fn update_feeds(&self, input: Input) {
+        let now = self.node.now();
+        let mut feeds = self.edges.feeds.lock();
+        feeds.handle(now, input);
+        let has_more = feeds.has_output();
+        drop(feeds);
+        if has_more {
+            self.grown.changed.notify_one();
+        }
+    }
+
+    /// Passes the new end of a local log to the feeds.
+    pub(crate) fn feed_stored(&self, log: PartitionId, end: Offset) {
+        self.update_feeds(Input::Stored { log, end });
+        if self.is_edge
+            && self.node.own_slot() == Some(log.index)
+            && self.edges.parents.lock().note_upload(log.topic)
+        {
+            self.edges.parents_changed.notify_one();
+        }
+    }
+
+    /// Forgets the feeds and parents of removed nodes and deleted topics.
+    pub(crate) fn prune_feeds(&self) {
+        let catalog = self.node.catalog();
+        let is_open = |topic: TopicId| self.topics.gossip_by_id(topic).is_some();
+        let is_member = |node: Option<NodeId>| node.is_some_and(|id| catalog.node(id).is_some());
+        self.edges
+            .feeds
+            .lock()
+            .retain(|peer, topic| is_member(peer.node()) && is_open(topic));
+        self.edges.parents.lock().retain(is_open);
+    }
+
+    pub(crate) async fn execute_feed(&self, output: Output) {
+        match output {
+            Output::Push { to, parts } => {
+                let Some(node) = to.node() else { return };
+                let topics = Vec::from_iter(parts.iter().map(|part| part.log.topic));
+                let replies = match self.node.is_up(node) {
+                    true => {
+                        let speed = self.node.cluster.link_speed(node);
+                        self.push(node, parts, speed, |part| self.reply_without_records(part))
+                            .await
+                    }
+                    false => None,
+                };
+                if replies.is_none() {
+                    topics
+                        .into_iter()
+                        .for_each(|topic| self.leave_parent(topic, node));
+                }
+                self.update_feeds(Input::Pushed { to, replies });
+            }
+            Output::Refused { by, topic } => {
+                by.node().inspect(|node| self.leave_parent(topic, *node));
+            }
+        }
+    }
+
+    /// Stands in for the reply to a part that could not be read, so that the feed neither stops nor spins.
+    fn reply_without_records(&self, part: &PushedRange) -> PushReply {
+        match self.topics.replica(part.log) {
+            Some(log) if log.start() < log.synced_end() => PushReply::Has(part.from),
+            // Retention has deleted all records.
+            Some(log) => PushReply::Has(log.synced_end()),
+            None => PushReply::Refuses,
+        }
+    }
+
+    /// Starts or stops the feeds to an edge node. Returns the local end of its log in each topic that this hub stores.
+    pub(crate) fn handle_attach(
+        &self,
+        edge: NodeId,
+        attachments: Vec<Attachment>,
+    ) -> Vec<Option<Offset>> {
+        let origin = self
+            .node
+            .catalog()
+            .node(edge)
+            .map(|it| PartitionIndex(it.slot.0));
+        let attach = |Attachment { topic, heads }| {
+            let topic: GossipTopic = self
+                .topics
+                .gossip_by_id(topic)
+                .filter(|it| self.is_stored_here(it))?;
+            let peer = edge.into();
+            let Some(theirs) = heads else {
+                self.update_feeds(Input::Stop {
+                    peer,
+                    topic: topic.id,
+                });
+                return Some(topic);
+            };
+            let (last_known, now) = (&self.topics.last_known, self.node.time());
+            last_known.update(topic.id, edge, |it| it.note_heads(&theirs, true, now));
+            self.start_feed(edge, &topic, None, theirs);
+            Some(topic)
+        };
+        let topics = attachments.into_iter().map(attach);
+        let end_in = |topic: Option<GossipTopic>| {
+            let log = topic?.replica(origin?);
+            Some(log.map_or(Offset::ZERO, |log| log.synced_end()))
+        };
+        topics.map(end_in).collect()
+    }
+
+    fn start_feed(
+        &self,
+        to: NodeId,
+        topic: &GossipTopic,
+        only: Option<PartitionIndex>,
+        theirs: Vec<(PartitionIndex, Offset)>,
+    ) {
+        // The ends are read under the lock, because the machine ignores appends to a topic without a feed.
+        let mut feeds = self.edges.feeds.lock();
+        let input = Input::Start {
+            peer: to.into(),
+            topic: topic.id,
+            only,
+            ours: topic.synced_ends(),
+            theirs,
+        };
+        feeds.handle(self.node.now(), input);
+        drop(feeds);
+        self.grown.changed.notify_one();
+    }
+}

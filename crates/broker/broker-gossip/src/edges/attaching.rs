@@ -1,0 +1,140 @@
+//! Attaches an edge node's topics to their parents.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_api::map_of;
+use broker_partitions::revision::RevisionWatcher;
+use broker_partitions::topic::GossipTopic;
+use broker_topics::internal::PROGRESS_ID;
+use model::{NodeId, Offset, TopicId};
+use overlay::feeds::Input;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::parents::Attach;
+use crate::rpc::{self, Attachment};
+use crate::{CHECK_INTERVAL, Gossip};
+
+const TOPICS_PER_REQUEST_MAX: usize = 64;
+
+impl Gossip {
+    pub async fn attach_topics(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut requests = JoinSet::new();
+        while self.is_edge {
+            for (hub, due) in self.due_attachments() {
+                let gossip = Arc::clone(&self);
+                requests.spawn(async move {
+                    for topics in due.chunks(TOPICS_PER_REQUEST_MAX) {
+                        gossip.attach(hub, topics).await;
+                    }
+                });
+            }
+            while requests.try_join_next().is_some() {}
+            let changed = timeout(CHECK_INTERVAL, self.edges.parents_changed.notified());
+            if stopped.unless_changed(changed).await.is_none() {
+                break;
+            }
+        }
+        requests.shutdown().await;
+    }
+
+    /// Updates what this edge node sends and receives of a topic, and the hubs that can serve it.
+    pub(crate) fn choose_parent(&self, topic: &GossipTopic) {
+        // A site that only publishes does not need the progress of groups.
+        let is_needless = topic.id == PROGRESS_ID && self.subscribed_topics().is_empty();
+        let downloads = self.is_stored_here(topic) && !is_needless;
+        let own_log = self.node.own_slot().and_then(|own| topic.replica(own));
+        let candidates = self.parent_candidates(topic);
+        let mut parents = self.edges.parents.lock();
+        let former = parents.set(topic.id, candidates, downloads);
+        if own_log.is_some_and(|log| log.synced_end() > Offset::ZERO) {
+            parents.note_upload(topic.id);
+        }
+        drop(parents);
+        former.inspect(|hub| self.stop_feed(topic.id, *hub));
+        self.edges.parents_changed.notify_one();
+    }
+
+    pub(crate) fn parent_of(&self, topic: TopicId) -> Option<NodeId> {
+        self.edges.parents.lock().parent(topic)
+    }
+
+    /// Looks for another parent after a failure. Does nothing unless `hub` is this edge node's parent for the topic.
+    pub(crate) fn leave_parent(&self, topic: TopicId, hub: NodeId) {
+        let has_left = self.edges.parents.lock().leave(self.node.now(), topic, hub);
+        if has_left {
+            self.stop_feed(topic, hub);
+        }
+    }
+
+    fn stop_feed(&self, topic: TopicId, hub: NodeId) {
+        let peer = hub.into();
+        self.update_feeds(Input::Stop { peer, topic });
+    }
+
+    /// Returns the connected hubs that always store a topic. The order differs between edge nodes, to spread the load.
+    fn parent_candidates(&self, topic: &GossipTopic) -> Vec<NodeId> {
+        let mut hubs = match self.is_stored_everywhere(topic) {
+            true => self.node.other_hubs(),
+            false => self.topics.assigned_replicas(topic),
+        };
+        hubs.retain(|hub| *hub != self.node.id() && self.node.is_up(*hub));
+        // A fenced hub is cut off from the others, so records would get no further.
+        let catalog = self.node.catalog();
+        let is_unfenced = |hub: &NodeId| catalog.node(*hub).is_some_and(|it| !it.fenced);
+        if hubs.iter().any(is_unfenced) {
+            hubs.retain(is_unfenced);
+        }
+        let slot = self.node.own_slot().map_or(0, |slot| slot.0 as usize);
+        let first = slot.checked_rem(hubs.len()).unwrap_or(0);
+        hubs.rotate_left(first);
+        hubs
+    }
+
+    fn due_attachments(&self) -> BTreeMap<NodeId, Vec<Attach>> {
+        let (catalog, cluster) = (self.node.catalog(), &self.node.cluster);
+        let hubs = catalog.hubs().filter(|hub| self.node.is_up(hub.id));
+        let sessions =
+            map_of(hubs.map(|hub| (hub.id, (hub.incarnation, cluster.connection_count(hub.id)))));
+        // A first read pulls the existing records, which a feed would send a second time.
+        let may_attach = |id| {
+            let topic = self.topics.gossip_by_id(id);
+            topic.is_some_and(|it| it.gossip.demand.asking.try_lock().is_ok())
+        };
+        let due = self
+            .edges
+            .parents
+            .lock()
+            .take_due(self.node.now(), &sessions, may_attach);
+        let mut by_hub = BTreeMap::<NodeId, Vec<Attach>>::new();
+        for attach in due {
+            by_hub.entry(attach.hub).or_default().push(attach);
+        }
+        by_hub
+    }
+
+    async fn attach(&self, hub: NodeId, due: &[Attach]) {
+        let open = due
+            .iter()
+            .filter_map(|it| Some((self.topics.gossip_by_id(it.topic)?, it.downloads)));
+        let open: Vec<(GossipTopic, bool)> = open.collect();
+        let attachments = open.iter().map(|(topic, downloads)| Attachment {
+            topic: topic.id,
+            heads: downloads.then(|| topic.synced_ends()),
+        });
+        let revision = self.revision_of(due.iter().map(|it| it.topic));
+        let ends = rpc::attach(&self.remote, hub, revision, attachments.collect()).await;
+        let ends = ends.inspect_err(|why| tracing::debug!(%hub, %why, "could not attach topics"));
+        let mut ends = ends.unwrap_or_default().into_iter();
+        for (topic, _) in open {
+            match ends.next().flatten().zip(self.node.own_slot()) {
+                Some((end, own)) if self.parent_of(topic.id) == Some(hub) => {
+                    self.note_replicated(topic.partition_id(own), end);
+                    self.start_feed(hub, &topic, Some(own), vec![(own, end)]);
+                }
+                _ => self.leave_parent(topic.id, hub),
+            }
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! Tells the hubs how many messages an edge node has not sent, and remembers that and its last visit on each hub.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::EdgeReport;
+use broker_partitions::revision::{RevisionWatcher, every};
+use futures_util::future::join_all;
+use model::NodeId;
+use tokio::time::Instant;
+
+use crate::{Gossip, rpc};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The minimum interval between reports over one connection, unless the backlog is gone.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+const SAVE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The last report that a hub has received.
+#[derive(Debug, Clone, Copy)]
+struct Sent {
+    connection: u64,
+    unsent_messages: u64,
+    at: Instant,
+}
+
+impl Gossip {
+    pub async fn exchange_edge_reports(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        match self.is_edge {
+            true => stopped.unless_changed(self.send_reports()).await,
+            false => stopped.unless_changed(self.keep_reports()).await,
+        };
+    }
+
+    /// Returns what this node knows of an edge node, which may be this one.
+    pub fn edge_report(&self, edge: NodeId) -> Option<EdgeReport> {
+        if edge != self.node.id() {
+            return self.edges.reports.lock().get(&edge).copied();
+        }
+        self.is_edge.then(|| EdgeReport {
+            last_seen: self.node.time(),
+            unsent_messages: self.unsent_messages(),
+        })
+    }
+
+    pub(crate) fn handle_unsent(&self, edge: NodeId, unsent_messages: u64) {
+        let report = EdgeReport {
+            last_seen: self.node.time(),
+            unsent_messages,
+        };
+        self.edges.reports.lock().insert(edge, report);
+    }
+
+    async fn send_reports(&self) {
+        let (mut ticks, mut sent) = (every(CHECK_INTERVAL), BTreeMap::<NodeId, Sent>::new());
+        loop {
+            ticks.tick().await;
+            let unsent_messages = self.unsent_messages();
+            let hubs = self
+                .node
+                .other_hubs()
+                .into_iter()
+                .filter(|hub| self.node.is_up(*hub));
+            let reports = hubs.filter_map(|hub| {
+                let connection = self.node.cluster.connection_count(hub);
+                let last = sent.get(&hub).filter(|it| it.connection == connection);
+                let is_due = last.is_none_or(|last| {
+                    last.unsent_messages != unsent_messages
+                        && (unsent_messages == 0 || last.at.elapsed() >= REPORT_INTERVAL)
+                });
+                is_due.then_some(async move {
+                    rpc::report_unsent(&self.remote, hub, unsent_messages)
+                        .await
+                        .ok()?;
+                    let at = Instant::now();
+                    Some((
+                        hub,
+                        Sent {
+                            connection,
+                            unsent_messages,
+                            at,
+                        },
+                    ))
+                })
+            });
+            let received = join_all(reports).await;
+            sent.extend(received.into_iter().flatten());
+        }
+    }
+
+    async fn keep_reports(&self) {
+        // The reports serve only lists, so they are not worth a failure.
+        let mut saved = self
+            .node
+            .metadata
+            .run(|db| db.edge_reports())
+            .await
+            .unwrap_or_default();
+        for (edge, report) in &saved {
+            self.edges.reports.lock().entry(*edge).or_insert(*report);
+        }
+        let (mut ticks, mut save_at) = (every(CHECK_INTERVAL), Instant::now());
+        loop {
+            ticks.tick().await;
+            let reports = self.note_connected_edges();
+            if reports != saved && save_at <= Instant::now() {
+                saved.clone_from(&reports);
+                save_at = Instant::now() + SAVE_INTERVAL;
+                if let Err(error) = self
+                    .node
+                    .metadata
+                    .run(move |db| db.save_edge_reports(&reports))
+                    .await
+                {
+                    tracing::debug!(%error, "could not save the reports of edge nodes");
+                }
+            }
+        }
+    }
+
+    /// Updates the times at which the edge nodes were last seen, and returns all reports.
+    fn note_connected_edges(&self) -> Vec<(NodeId, EdgeReport)> {
+        let (catalog, now) = (self.node.catalog(), self.node.time());
+        let mut reports = self.edges.reports.lock();
+        reports.retain(|edge, _| !catalog.is_removed(*edge));
+        for (_, report) in reports
+            .iter_mut()
+            .filter(|(edge, _)| self.node.is_up(**edge))
+        {
+            report.last_seen = now;
+        }
+        reports.iter().map(|(edge, it)| (*edge, *it)).collect()
+    }
+}

@@ -1,0 +1,85 @@
+//! Calls between an edge node and a hub. They use no relay, and the edge node opens every connection.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use model::{Clock as _, Instant, NodeId, Timestamp};
+use peer::{CallError, SentFlag, Service};
+
+use super::Links;
+
+/// The state of the connection between this node and an edge node or, on an edge node, a hub.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Presence {
+    pub is_connected: bool,
+    /// The time at which `is_connected` last changed, on both clocks.
+    pub since: (Instant, Timestamp),
+}
+
+impl Links {
+    pub(crate) fn is_edge(&self) -> bool {
+        self.0.state.is_edge()
+    }
+
+    /// Returns whether this node or `other` is an edge node.
+    pub(crate) fn is_edge_link(&self, other: NodeId) -> bool {
+        // A hub that restarts as an edge node connects before the catalog says what it is.
+        self.is_edge() || self.is_connected(other) || self.0.state.view().is_edge(other)
+    }
+
+    pub(crate) fn is_connected(&self, other: NodeId) -> bool {
+        self.0.peers.callback(other).is_some_and(|it| it.is_open)
+    }
+
+    /// Returns `None` until the first connection has been opened or has failed.
+    pub(crate) fn presence(&self, other: NodeId) -> Option<Presence> {
+        let callback = self.0.peers.callback(other)?;
+        let (clock, ago) = (self.0.clock, callback.since.elapsed());
+        let since_start = clock.now().since(Instant::ZERO).saturating_sub(ago);
+        Some(Presence {
+            is_connected: callback.is_open,
+            since: (Instant::ZERO.after(since_start), clock.wall().before(ago)),
+        })
+    }
+
+    /// Connects this edge node to a hub, and serves the hub's calls. Returns why the connection ended.
+    pub(crate) async fn serve_callbacks(
+        &self,
+        hub: NodeId,
+        address: &str,
+        on_open: impl FnOnce(),
+    ) -> Result<String, CallError> {
+        let served = self.0.peers.serve_callbacks(hub, address, on_open).await;
+        // The other connections have probably died with this one, and would hold up the first calls after its return.
+        self.0.peers.disconnect(address);
+        served.inspect_err(|error| self.note_rejection(error))
+    }
+
+    pub(super) async fn call_over_edge_link(
+        &self,
+        to: NodeId,
+        service: Service,
+        body: Bytes,
+        deadline: Duration,
+    ) -> Result<Bytes, CallError> {
+        if !self.is_edge() {
+            return self.0.peers.call_back(to, service, body, deadline).await;
+        }
+        let unreachable = |reason: &str| CallError::Unreachable {
+            address: format!("node {to}"),
+            reason: reason.to_owned(),
+        };
+        if self.0.state.view().is_edge(to) {
+            return Err(unreachable("edge nodes do not connect to each other"));
+        }
+        if self.presence(to).is_some_and(|it| !it.is_connected) {
+            return Err(unreachable("this edge node is not connected to it"));
+        }
+        let (on, dispatch) = ((service.lane(), service), SentFlag::default());
+        let response = self.call_directly(to, on, body, deadline, &dispatch).await;
+        if let Err(CallError::Unreachable { .. } | CallError::Lost { .. }) = response {
+            self.0.peers.close_callback(to);
+        }
+        response
+    }
+}
