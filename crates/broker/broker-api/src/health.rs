@@ -21,6 +21,15 @@ pub struct NodeHealth {
     pub disk: Option<DiskSpace>,
 }
 
+/// The checks and repairs of stored records since the node started.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RepairStats {
+    pub scrubbed_bytes: u64,
+    pub repairs: u64,
+    /// The attempts for which no other replica had the records.
+    pub repairs_failed: u64,
+}
+
 /// What a hub last learnt from an edge node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct EdgeReport {

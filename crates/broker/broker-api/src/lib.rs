@@ -49,7 +49,7 @@ pub use self::configuration::*;
 pub use self::diagnosis::{Finding, GroupReport};
 pub use self::failed_copies::{CopySource, FAILURE_PREFIX, FailedCopies, failure_fact};
 pub use self::groups::*;
-pub use self::health::{Condition, EdgeReport, NodeHealth};
+pub use self::health::{Condition, EdgeReport, NodeHealth, RepairStats};
 pub use self::ids::{ID_HEADER, ID_WINDOW, check_id, has_id, id_of, is_id, set_id};
 pub use self::lists::*;
 pub use self::multi_topic::*;
@@ -83,6 +83,12 @@ pub struct BrokerOptions {
     pub retention_interval: Duration,
     /// The time that the first rebalance of a group waits for more members.
     pub initial_rebalance_delay: Duration,
+    /// The time for which a node must be down before its replicas are rebuilt on other nodes.
+    pub rebuild_after: Duration,
+    /// The bytes per second at which this node copies such replicas.
+    pub rebuild_rate: u64,
+    /// The bytes per second at which this node checks its stored records; 0 turns that off.
+    pub scrub_rate: u64,
     /// The defaults for settings that a topic leaves unset. A change at restart also affects existing topics. To opt
     /// out of a default retention, a topic sets [`UNLIMITED`].
     pub topic_defaults: TopicSettings,
@@ -103,6 +109,9 @@ impl Default for BrokerOptions {
             commit_retention: model::limits::COMMIT_RETENTION_DEFAULT,
             retention_interval: Duration::from_secs(30),
             initial_rebalance_delay: Duration::from_millis(200),
+            rebuild_after: Duration::from_secs(15 * 60),
+            rebuild_rate: 50 << 20,
+            scrub_rate: 4 << 20,
             topic_defaults: TopicSettings::default(),
             memory: MemoryPlan::default(),
         }

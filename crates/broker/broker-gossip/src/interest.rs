@@ -101,14 +101,14 @@ impl Gossip {
         }
     }
 
-    /// Returns the nodes that store a gossip topic: its assigned replicas and its subscribers.
+    /// Returns the nodes that store a gossip topic: its assigned replicas, their substitutes, and its subscribers.
     pub fn storing_nodes(&self, topic: &GossipTopic) -> BTreeSet<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let nodes = || catalog.nodes().filter(|node| !node.awaits_disk);
         if self.is_stored_everywhere(topic) {
             return nodes().map(|node| node.id).collect();
         }
-        let mut storing = BTreeSet::from_iter(self.topics.assigned_replicas(topic));
+        let mut storing = BTreeSet::from_iter(self.topics.replicas_and_substitutes(topic));
         let announced = self.interests.announced.lock();
         let subscribed = nodes().filter(|node| has_subscribed(&announced, node, topic.id));
         storing.extend(subscribed.map(|node| node.id));
@@ -127,6 +127,17 @@ impl Gossip {
     /// Returns true if this node is one of the topic's [storing nodes](Self::storing_nodes).
     pub fn is_stored_here(&self, topic: &GossipTopic) -> bool {
         self.storing_nodes(topic).contains(&self.node.id())
+    }
+
+    /// Returns whether this node stores a topic only in place of a lost node.
+    pub(crate) fn is_substitute(&self, topic: &GossipTopic) -> bool {
+        !self.node.rebuild.lost_nodes().is_empty()
+            && !self.is_stored_everywhere(topic)
+            && !self.is_subscribed(topic)
+            && !self
+                .topics
+                .assigned_replicas(topic)
+                .contains(&self.node.id())
     }
 
     /// Returns whether this node is subscribed to a topic, explicitly or through recent reads.

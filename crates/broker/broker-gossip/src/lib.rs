@@ -23,7 +23,7 @@ mod serving;
 pub(crate) mod signing;
 mod unsent;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -94,6 +94,7 @@ struct MembershipInputs {
     topics: usize,
     subscriptions: u64,
     up: Vec<NodeId>,
+    lost: Arc<BTreeSet<NodeId>>,
 }
 
 impl Gossip {
@@ -233,6 +234,7 @@ impl Gossip {
             topics: gossiped.len(),
             subscriptions: self.interests.version(),
             up: self.nodes_up(),
+            lost: self.node.rebuild.lost_nodes(),
         };
         if self.membership_inputs.lock().as_ref() != Some(&membership_inputs) {
             gossiped.iter().for_each(|topic| self.register_topic(topic));

@@ -80,7 +80,7 @@ impl Gossip {
         unavailable: impl Fn(&PushedRange) -> PushReply,
     ) -> Option<Vec<PushReply>> {
         let revision = self.revision_of(parts.iter().map(|part| part.log.topic));
-        let bytes_max = MESSAGE_BYTES.min(speed.send_bytes);
+        let bytes_max = self.message_bytes().min(speed.send_bytes);
         let (mut pushed, mut kinds) = (Vec::new(), Vec::with_capacity(parts.len()));
         for (found, part) in self
             .read_parts(&parts, bytes_max)
@@ -117,6 +117,10 @@ impl Gossip {
             .into_iter()
             .map(|kind| kind.unwrap_or_else(|| answer(ends.next().flatten())));
         Some(answers.collect())
+    }
+
+    fn message_bytes(&self) -> usize {
+        MESSAGE_BYTES.min(self.node.rebuild.transfer_bytes_max())
     }
 
     fn remember_ends(&self, node: NodeId, logs: &[PartitionId], ends: &[Option<Offset>]) {
@@ -186,7 +190,9 @@ impl Gossip {
         let revision = self.revision_of([log.id.topic].into_iter());
         let turn = self.wait_for_pull_turn(node).await;
         let from = log.synced_end();
-        let bytes_max = MESSAGE_BYTES.min(self.node.cluster.link_speed(node).receive_bytes);
+        let bytes_max = self
+            .message_bytes()
+            .min(self.node.cluster.link_speed(node).receive_bytes);
         let part = rpc::pull(&self.remote, node, revision, log.id, from, bytes_max).await?;
         drop(turn);
         let batches = part.batches.map_err(|error| error.to_string())?;

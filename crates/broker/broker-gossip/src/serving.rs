@@ -1,6 +1,7 @@
 //! Handles gossip requests from other nodes: pushes, pulls and head announcements.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_api::FetchedPartition;
 use broker_api::error::{FetchError, TopicRef};
@@ -15,6 +16,9 @@ use wire::{Batch, BatchHeader};
 
 use super::Gossip;
 use crate::rpc::{PushedBatches, Response};
+
+/// Younger records are not paced, so that a substitute keeps up with a topic that is faster than the limit.
+const RECENT: Duration = Duration::from_secs(60);
 
 impl Gossip {
     pub(crate) async fn handle_push(&self, from: NodeId, parts: Vec<PushedBatches>) -> Response {
@@ -66,6 +70,7 @@ impl Gossip {
         start: Offset,
         batches: Vec<Batch>,
     ) -> Result<(), String> {
+        self.pace_rebuild(log, &batches).await?;
         let mut batches = self.verified(log.id, batches).await?;
         if self.node.own_slot() != Some(log.id.index)
             && let Some(topic) = self.topics.gossip_by_id(log.id.topic)
@@ -103,6 +108,29 @@ impl Gossip {
         }
         // Check again: another origin log may have stored the same batches concurrently.
         self.note_duplicates(log.id, &produced).await;
+        Ok(())
+    }
+
+    /// Limits the rate at which a substitute takes old records. Fails if its disk has no room to spare.
+    async fn pace_rebuild(&self, log: &Replica, batches: &[Batch]) -> Result<(), String> {
+        let topic = self.topics.gossip_by_id(log.id.topic);
+        if self.node.own_slot() == Some(log.id.index)
+            || !topic.is_some_and(|it| self.is_substitute(&it))
+        {
+            return Ok(());
+        }
+        if !self.node.rebuild.has_room() {
+            return Err("the disk has no room for the replica of a lost node".to_owned());
+        }
+        let recent = self.node.time().before(RECENT);
+        let old = batches
+            .iter()
+            .filter(|it| it.header().max_timestamp < recent);
+        self.node
+            .rebuild
+            .pacer
+            .charge(old.map(|it| it.bytes().len()).sum())
+            .await;
         Ok(())
     }
 

@@ -4,6 +4,7 @@
 pub mod budget;
 pub mod counts;
 pub mod provisional;
+pub mod rebuild;
 pub mod registration;
 
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use tokio::time::timeout;
 use self::budget::Budget;
 use self::counts::Counts;
 use self::provisional::ProvisionalTopics;
+use self::rebuild::Rebuild;
 use self::registration::Registration;
 use crate::blocking::unblock;
 use crate::metadata::Metadata;
@@ -40,6 +42,7 @@ pub struct Node {
     pub provisional: ProvisionalTopics,
     pub budget: Budget,
     pub counts: Arc<Counts>,
+    pub rebuild: Rebuild,
     state: State,
 }
 
@@ -76,6 +79,7 @@ impl Node {
             budget: Budget::new(&options.memory),
             provisional: ProvisionalTopics::default(),
             counts: Arc::default(),
+            rebuild: Rebuild::new(options.rebuild_rate),
             state: State::default(),
             metadata,
             options,

@@ -5,6 +5,7 @@
 //! together, so one sync makes them durable and the next request acknowledges them all.
 
 mod ids;
+mod pacing;
 mod producers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -239,7 +240,7 @@ impl Replication {
         let session = Session { lane, number };
         self.until_written(replicas).await;
         let mut changed: BTreeSet<usize> = (0..replicas.len()).collect();
-        let mut begins = true;
+        let (mut begins, mut backlogs) = (true, BTreeMap::new());
         loop {
             let extents = self.extents_of(replicas, &changed).await?;
             let listing = if begins {
@@ -250,11 +251,18 @@ impl Replication {
             begins = false;
             let asked = Instant::now();
             let bytes_max = self.node.cluster.link_speed(leader).receive_bytes;
+            let bytes_max = match lane {
+                Lane::Live => bytes_max,
+                Lane::CatchUp => bytes_max.min(self.node.rebuild.transfer_bytes_max()),
+            };
             let bytes_max = RESPONSE_BYTES.min(bytes_max.try_into().unwrap_or(u32::MAX));
             let answer = rpc::follow(&self.remote, leader, session, listing, bytes_max, WAIT);
             let Some(parts) = self.or_check_alive(leader, answer).await? else {
                 return Ok(());
             };
+            if lane == Lane::CatchUp {
+                self.pace_rebuild(replicas, &parts, &mut backlogs).await;
+            }
             let brought = self.apply_response((leader, lane), replicas, parts).await?;
             changed = brought.changed;
             // Throttle catch-up to half of the time, to leave room for other traffic. On a slow link, small responses

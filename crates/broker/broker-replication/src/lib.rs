@@ -1,11 +1,14 @@
 //! Leader-follower replication. Followers fetch from their leader ([`follow`]), and the leader serves them ([`serve`])
-//! and maintains the ISR ([`in_sync`]).
+//! and maintains the ISR ([`in_sync`]). Redundancy returns through [`rebuild`] after the loss of a node, and through
+//! [`scrub`] and [`repair`] after damage.
 
 mod follow;
 pub(crate) mod in_sync;
 pub mod message;
+mod rebuild;
 pub(crate) mod repair;
 pub mod rpc;
+mod scrub;
 pub(crate) mod serve;
 
 use std::collections::{BTreeSet, HashMap};

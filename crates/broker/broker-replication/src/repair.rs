@@ -3,12 +3,16 @@
 //! A read that hits damage waits for the repair, and then continues normally. Damage is reported only if no replica has
 //! the records.
 
+mod compacted;
+
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::FetchedPartition;
 use broker_partitions::node::budget::ResponseMemory;
+use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::lookup::read_failed;
 use broker_remote::Rejection;
 use futures_util::future::BoxFuture;
@@ -38,9 +42,6 @@ impl Replication {
     pub fn repair(&self, id: PartitionId, at: Offset) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let others = self.other_holders(id);
-            if others.is_empty() {
-                return false;
-            }
             // Many readers may hit the same damage. The first one repairs it for all.
             let mut repairs = self.repairs.lock().await;
             let failed = repairs.get(&id);
@@ -52,10 +53,12 @@ impl Replication {
                 Ok(None) => true,
                 Ok(Some(Range { start, end })) => {
                     tracing::warn!(%id, %start, %end, "repaired damaged records from another replica");
+                    self.node.counts.repairs.add(1);
                     true
                 }
                 Err(why) => {
                     tracing::error!(%id, %at, why, "damaged records cannot be put back");
+                    self.node.counts.repairs_failed.add(1);
                     repairs.insert(id, Instant::now());
                     false
                 }
@@ -65,9 +68,21 @@ impl Replication {
 
     fn other_holders(&self, id: PartitionId) -> Vec<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
-        let isr = catalog.partition(id).map(|state| state.isr.as_slice());
-        let others = isr.unwrap_or_default().iter().copied();
-        others.filter(|node| *node != me).collect()
+        let Some(topic) = self.topics.gossip_by_id(id.topic) else {
+            let isr = catalog.partition(id).map(|state| state.isr.as_slice());
+            let others = isr.unwrap_or_default().iter().copied();
+            return others.filter(|node| *node != me).collect();
+        };
+        // Any node may have a gossiped log, but these certainly do.
+        let mut nodes = self.topics.replicas_and_substitutes(&topic);
+        nodes.extend(
+            origin_of(&catalog, id.index)
+                .into_iter()
+                .chain(self.node.other_hubs()),
+        );
+        let mut seen = BTreeSet::from([me]);
+        nodes.retain(|node| seen.insert(*node) && self.node.is_up(*node));
+        nodes
     }
 
     /// Returns the repaired range, or `None` if the offset is no longer damaged.
@@ -86,6 +101,28 @@ impl Replication {
         let Some(lost) = damage.await? else {
             return Ok(None);
         };
+        if others.is_empty() {
+            return Err("no other replica is available".to_owned());
+        }
+        match self.restore(others, id, lost.clone()).await {
+            Err(_) if self.node.catalog().is_compacted(id.topic) => {
+                self.rewrite_damaged_part(others, id, at).await?;
+            }
+            restored => restored?,
+        }
+        let read = self.node.on_disk(move |store| store.read(id, at, 1)).await;
+        let read = read.map_err(|error| error.to_string())?;
+        read.map_err(|error| format!("after they were written again: {error}"))?;
+        Ok(Some(lost))
+    }
+
+    /// Overwrites a damaged range with the same batches from another replica.
+    async fn restore(
+        &self,
+        others: &[NodeId],
+        id: PartitionId,
+        lost: Range<Offset>,
+    ) -> Result<(), String> {
         let mut next = lost.start;
         while next < lost.end {
             let batches = self.batches_elsewhere(others, id, next..lost.end).await?;
@@ -95,10 +132,7 @@ impl Replication {
                 .try_on_disk(move |store| store.restore(id, batches))
                 .await?;
         }
-        let read = self.node.on_disk(move |store| store.read(id, at, 1)).await;
-        let read = read.map_err(|error| error.to_string())?;
-        read.map_err(|error| format!("after they were written again: {error}"))?;
-        Ok(Some(lost))
+        Ok(())
     }
 
     /// Fetches the first batches of `wanted` from any of `others`.
@@ -111,7 +145,7 @@ impl Replication {
         let mut why = String::new();
         for node in others {
             match rpc::committed_batches(&self.remote, *node, id, wanted.clone()).await {
-                Ok(batches) if begin_at(&batches, wanted.start) => return Ok(batches),
+                Ok(batches) if fill_start_of(&batches, &wanted) => return Ok(batches),
                 Ok(_) => why = format!("node {node} has other records there"),
                 Err(error) => why = error,
             }
@@ -140,7 +174,7 @@ impl Replication {
         let read = self.node.on_disk(move |store| {
             let read = store.read(replica.id, wanted.start, REPAIR_BYTES);
             let batches = read.map(|mut batches| {
-                batches.retain(|batch| batch.header().last_offset < wanted.end);
+                batches.retain(|batch| batch.header().base_offset < wanted.end);
                 batches
             });
             FetchedPartition {
@@ -155,7 +189,7 @@ impl Replication {
     }
 }
 
-fn begin_at(batches: &[Batch], start: Offset) -> bool {
+fn fill_start_of(batches: &[Batch], range: &Range<Offset>) -> bool {
     let first = batches.first().map(|batch| batch.header().base_offset);
-    first == Some(start)
+    first == Some(range.start) && batches.iter().all(|it| it.header().last_offset < range.end)
 }

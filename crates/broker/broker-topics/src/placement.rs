@@ -3,6 +3,7 @@
 
 mod plan;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -147,8 +148,28 @@ impl Topics {
 
     /// Returns the assigned replicas of a gossip topic: the nodes that store it even without a subscription.
     pub fn assigned_replicas(&self, topic: &Topic) -> Vec<NodeId> {
+        self.assign_without(topic, &BTreeSet::new())
+    }
+
+    /// Returns the assigned replicas of a gossip topic, followed by the nodes that stand in for lost ones.
+    pub fn replicas_and_substitutes(&self, topic: &Topic) -> Vec<NodeId> {
+        let (mut nodes, lost) = (
+            self.assigned_replicas(topic),
+            self.node.rebuild.lost_nodes(),
+        );
+        if nodes.iter().any(|node| lost.contains(node)) {
+            let mut substitutes = self.assign_without(topic, &lost);
+            substitutes.retain(|node| !nodes.contains(node));
+            nodes.extend(substitutes);
+        }
+        nodes
+    }
+
+    fn assign_without(&self, topic: &Topic, lost: &BTreeSet<NodeId>) -> Vec<NodeId> {
         let catalog = self.node.catalog();
-        let nodes = catalog.hubs().filter(|node| !node.awaits_disk);
+        let nodes = catalog
+            .hubs()
+            .filter(|node| !node.awaits_disk && !lost.contains(&node.id));
         let (active, others): (Vec<_>, Vec<_>) =
             nodes.partition(|node| node.state == NodeState::Active);
         let nodes = if active.is_empty() { others } else { active };

@@ -189,6 +189,8 @@ impl Services {
         tasks.spawn(&self.topics, Topics::balance_replicas);
         tasks.spawn(&self.replication, Replication::follow_leaders);
         tasks.spawn(&self.replication, Replication::watch_followers);
+        tasks.spawn(&self.replication, Replication::rebuild_replicas);
+        tasks.spawn(&self.replication, Replication::scrub_regularly);
         tasks.spawn(&self.watchdog, Watchdog::watch_disk);
         tasks.spawn(&self.gossip, Gossip::spread_logs);
         tasks.spawn(&self.gossip, Gossip::attach_topics);

@@ -206,6 +206,17 @@ pub struct ServeOptions {
     /// for busy machines or slow links [default: 300ms].
     #[arg(help_heading = CLUSTER, long, env = "HARK_FAILURE_TIMEOUT", value_name = "DURATION")]
     pub failure_timeout: Option<Span>,
+    /// Time for which a node must be down before its replicas are rebuilt on other nodes
+    /// [default: 15m].
+    #[arg(help_heading = CLUSTER, long, env = "HARK_REBUILD_AFTER", value_name = "DURATION")]
+    pub rebuild_after: Option<Span>,
+    /// Bytes per second at which this node copies such replicas [default: 50MiB].
+    #[arg(help_heading = CLUSTER, long, env = "HARK_REBUILD_RATE", value_name = "SIZE")]
+    pub rebuild_rate: Option<Size>,
+    /// Bytes per second at which this node checks its stored messages for damage; 0 turns that off
+    /// [default: 4MiB].
+    #[arg(help_heading = CLUSTER, long, env = "HARK_SCRUB_RATE", value_name = "SIZE")]
+    pub scrub_rate: Option<Size>,
     /// Directory with the certificate and the key of the cluster (see `hark init`).
     #[arg(help_heading = CLUSTER, long, env = "HARK_CLUSTER_DIR", value_name = "DIR")]
     pub cluster_dir: Option<PathBuf>,
@@ -282,6 +293,9 @@ impl ServeOptions {
             peers_file: self.peers_file.or(fallback.peers_file),
             discovery: self.discovery.or(fallback.discovery),
             bootstrap: self.bootstrap || fallback.bootstrap,
+            rebuild_after: self.rebuild_after.or(fallback.rebuild_after),
+            rebuild_rate: self.rebuild_rate.or(fallback.rebuild_rate),
+            scrub_rate: self.scrub_rate.or(fallback.scrub_rate),
             edge: self.edge || fallback.edge,
             peer_address: self.peer_address.or(fallback.peer_address),
             advertise: self.advertise.or(fallback.advertise),

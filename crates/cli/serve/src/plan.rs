@@ -31,6 +31,8 @@ pub(crate) const KEY_VARIABLE: &str = "HARK_STORAGE_KEY";
 pub(crate) const NODE_NAME_DEFAULT: &str = "node";
 const FAILURE_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// A shorter interval would be a busy loop.
+/// In bytes per second. A lower rate is probably a number without its unit.
+const RATE_MIN: u64 = 4 << 10;
 const RETENTION_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<NodePlan> {
@@ -109,6 +111,11 @@ fn broker_options(options: &ServeOptions) -> Outcome<BrokerOptions> {
         commit_retention: time(options.commit_retention, defaults.commit_retention),
         retention_interval: time(options.retention_interval, defaults.retention_interval),
         initial_rebalance_delay: time(options.rebalance_delay, defaults.initial_rebalance_delay),
+        rebuild_after: time(options.rebuild_after, defaults.rebuild_after),
+        rebuild_rate: options
+            .rebuild_rate
+            .map_or(defaults.rebuild_rate, |it| it.0),
+        scrub_rate: options.scrub_rate.map_or(defaults.scrub_rate, |it| it.0),
         topic_defaults,
         memory: MemoryPlan::now(),
         ..defaults
@@ -121,6 +128,13 @@ fn broker_options(options: &ServeOptions) -> Outcome<BrokerOptions> {
     } else if broker.retention_interval < RETENTION_INTERVAL_MIN {
         let [span, least] = [broker.retention_interval, RETENTION_INTERVAL_MIN].map(Span);
         format!("retention-interval {span}: must be {least} or more")
+    } else if broker.rebuild_rate < RATE_MIN {
+        format!("rebuild-rate {}: must be 4KiB or more", broker.rebuild_rate)
+    } else if (1..RATE_MIN).contains(&broker.scrub_rate) {
+        format!(
+            "scrub-rate {}: must be 0, or 4KiB or more",
+            broker.scrub_rate
+        )
     } else {
         return Ok(broker);
     };

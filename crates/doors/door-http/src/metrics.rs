@@ -33,6 +33,7 @@ pub(crate) async fn metrics(door: Door, headers: HeaderMap, _: NoQuery) -> Reply
     clients(&mut page, &door);
     publishers(&mut page, &monitor);
     scheduled(&mut page, &monitor);
+    repairs(&mut page, monitor.repairs());
     logins(&mut page, &door, &counters);
     cluster::write(&mut page, &monitor);
     store_waits(&mut page, &monitor.waits());
@@ -135,6 +136,24 @@ fn memory_use(page: &mut Page, counters: &Counters, memory: &Memory) {
     let help = "Memory that the system allows the node";
     page.gauge("memory_limit_bytes", help)
         .value(i64::try_from(plan.limit.bytes).unwrap_or(i64::MAX));
+}
+
+fn repairs(page: &mut Page, stats: broker::RepairStats) {
+    page.counter(
+        "scrubbed_bytes",
+        "Bytes of stored records that the scrub has checked",
+    )
+    .value(stats.scrubbed_bytes);
+    page.counter(
+        "repairs",
+        "Damaged ranges that were repaired from another replica",
+    )
+    .value(stats.repairs);
+    page.counter(
+        "repairs_failed",
+        "Attempts to repair a damaged range that failed",
+    )
+    .value(stats.repairs_failed);
 }
 
 fn totals(page: &mut Page, c: &Counters, memory: &Memory) {

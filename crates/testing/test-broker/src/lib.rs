@@ -55,6 +55,8 @@ pub fn options() -> BrokerOptions {
         preferred_leader_delay: Duration::from_secs(3600),
         retention_interval: Duration::from_secs(3600),
         initial_rebalance_delay: Duration::ZERO,
+        rebuild_after: Duration::MAX,
+        scrub_rate: 0,
         ..BrokerOptions::default()
     }
 }

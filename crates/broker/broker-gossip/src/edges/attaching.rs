@@ -77,7 +77,7 @@ impl Gossip {
     fn parent_candidates(&self, topic: &GossipTopic) -> Vec<NodeId> {
         let mut hubs = match self.is_stored_everywhere(topic) {
             true => self.node.other_hubs(),
-            false => self.topics.assigned_replicas(topic),
+            false => self.topics.replicas_and_substitutes(topic),
         };
         hubs.retain(|hub| *hub != self.node.id() && self.node.is_up(*hub));
         // A fenced hub is cut off from the others, so records would get no further.

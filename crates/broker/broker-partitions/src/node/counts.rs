@@ -33,6 +33,9 @@ pub struct Counts {
     pub logins_failed: Count,
     /// Acknowledged gossip messages that were deleted before any other node had them.
     pub discarded: Count,
+    pub scrubbed_bytes: Count,
+    pub repairs: Count,
+    pub repairs_failed: Count,
     pub calls: CallCounts,
     pub(crate) bytes_copied: Count,
     pub(crate) bytes_copied_again: Count,

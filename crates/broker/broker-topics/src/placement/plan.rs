@@ -57,7 +57,14 @@ pub(super) fn next_changes(catalog: &Catalog, default_copies: usize) -> Vec<Part
         let mut moves: HashMap<_, _> = moves.map(|it| (it.partition, it.replicas)).collect();
         let mut moving = partitions
             .iter()
-            .filter(|(_, state)| state.replicas.len() > copies)
+            .filter(|(_, state)| {
+                state
+                    .replicas
+                    .iter()
+                    .filter(|id| is_up(catalog, **id))
+                    .count()
+                    > copies
+            })
             .count();
         for (id, state) in partitions {
             let Some(target) = moves.remove(&id) else {
@@ -84,7 +91,7 @@ fn step(
     state: &PartitionState,
     target: &[NodeId],
 ) -> Option<PartitionChange> {
-    let is_up = |id: &NodeId| catalog.node(*id).is_some_and(|node| !node.fenced);
+    let is_up = |id: &NodeId| is_up(catalog, *id);
     let reachable = target
         .iter()
         .filter(|id| state.is_held_by(**id) || is_up(id));
@@ -118,6 +125,10 @@ fn postpone_excess_replicas(replicas: &mut Vec<NodeId>, state: &PartitionState, 
     {
         replicas.remove(last);
     }
+}
+
+fn is_up(catalog: &Catalog, id: NodeId) -> bool {
+    catalog.node(id).is_some_and(|node| !node.fenced)
 }
 
 /// Returns true if a node may hold replicas. A node that is down keeps its replicas, because it may return soon.

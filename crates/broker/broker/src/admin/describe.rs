@@ -232,7 +232,12 @@ fn note(
         notes.push(format!("only {existing} of {wanted} copies exist yet"));
     }
     if state.replicas.len() > wanted {
-        notes.push("a copy is moving to another node".to_owned());
+        notes.push(
+            match state.replicas.iter().filter(|id| !is_down(**id)).count() > wanted {
+                true => "a copy is moving to another node".to_owned(),
+                false => "another node holds a copy in its place".to_owned(),
+            },
+        );
     }
     (!notes.is_empty()).then(|| notes.join("; "))
 }

@@ -60,16 +60,17 @@ impl HealthCheck<'_> {
         topics.map(|it| self.under_replicated_in(it)).sum()
     }
 
-    /// Returns true if this is a gossip topic with an assigned replica that is down.
+    /// Returns true if this is a gossip topic with an assigned replica that is down and has no substitute.
     fn lacks_a_replica(&self, id: TopicId) -> bool {
         if self.are_hubs_up {
             return false;
         }
         let topic = self.topics.by_id(id).filter(|it| it.as_gossip().is_some());
-        let mut assigned = topic
-            .iter()
-            .flat_map(|it| self.topics.assigned_replicas(it));
-        assigned.any(|node| !self.up.contains(&node))
+        topic.is_some_and(|topic| {
+            let nodes = self.topics.replicas_and_substitutes(&topic).into_iter();
+            nodes.filter(|node| self.up.contains(node)).count()
+                < self.topics.assigned_replicas(&topic).len()
+        })
     }
 
     fn user_topics(&self) -> impl Iterator<Item = &Arc<catalog::Topic>> {

@@ -72,6 +72,15 @@ impl Monitor {
         self.0.watchdog.health_of(node)
     }
 
+    pub fn repairs(&self) -> broker_api::RepairStats {
+        let counts = &self.0.node.counts;
+        broker_api::RepairStats {
+            scrubbed_bytes: counts.scrubbed_bytes.get(),
+            repairs: counts.repairs.get(),
+            repairs_failed: counts.repairs_failed.get(),
+        }
+    }
+
     pub fn edge_report(&self, node: NodeId) -> Option<broker_api::EdgeReport> {
         self.0.gossip.edge_report(node)
     }

@@ -49,6 +49,9 @@ pub(super) fn settings(options: &ServeOptions) -> Vec<String> {
     all.values("rebalance-delay", options.rebalance_delay);
     all.values("discovery", &options.discovery);
     all.values("failure-timeout", options.failure_timeout);
+    all.values("rebuild-after", options.rebuild_after);
+    all.values("rebuild-rate", options.rebuild_rate.map(|it| it.0));
+    all.values("scrub-rate", options.scrub_rate.map(|it| it.0));
     all.0
 }
 
@@ -84,7 +87,8 @@ mod tests {
             allow-host=*.a.example allow-host=* allow-origin=https://*.b.example:* allow-origin=http://c:81 \
             trusted-proxy=10.0.0.0/24 no-ui no-auto-create-topics default-partitions=4 default-mode=gossip \
             default-replication-factor=2 retention=7d retention-bytes=1073741825 segment-bytes=2097152 max-message-bytes=100001 \
-            retention-interval=1500ms commit-retention=1h rebalance-delay=3s discovery=http://d:1 failure-timeout=5s";
+            retention-interval=1500ms commit-retention=1h rebalance-delay=3s discovery=http://d:1 failure-timeout=5s \
+            rebuild-after=1h rebuild-rate=100000 scrub-rate=0";
         let given = Vec::from_iter(given.split(' '));
         let serve = ServeOptions::augment_args(Command::new("serve").no_binary_name(true));
         for option in serve.get_arguments().filter_map(|it| it.get_long()) {

@@ -1,0 +1,93 @@
+//! The nodes that have been down for so long that their replicas are rebuilt elsewhere, and the pace of that.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use model::NodeId;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep_until};
+
+/// A transfer takes at most this part of a second, so that other traffic does not wait long behind its pause.
+const TRANSFERS_PER_SECOND: u64 = 4;
+
+#[derive(Debug)]
+pub struct Rebuild {
+    /// The time at which this node first saw each node down. A restart begins the wait again.
+    down_since: Mutex<BTreeMap<NodeId, Instant>>,
+    lost: Mutex<Arc<BTreeSet<NodeId>>>,
+    has_room: AtomicBool,
+    pub pacer: Pacer,
+}
+
+/// A limit on the bytes per second of all its callers together.
+#[derive(Debug)]
+pub struct Pacer {
+    bytes_per_second: u64,
+    next: Mutex<Option<Instant>>,
+}
+
+impl Rebuild {
+    pub(super) fn new(bytes_per_second: u64) -> Self {
+        Self {
+            down_since: Mutex::default(),
+            lost: Mutex::default(),
+            has_room: AtomicBool::new(true),
+            pacer: Pacer::new(bytes_per_second),
+        }
+    }
+
+    /// Records the nodes that are down now, and counts those as lost that have been down for `delay`.
+    pub fn observe(&self, down: &BTreeSet<NodeId>, delay: Duration) {
+        let mut since = self.down_since.lock();
+        since.retain(|node, _| down.contains(node));
+        let is_lost =
+            |node: &NodeId| since.entry(*node).or_insert_with(Instant::now).elapsed() >= delay;
+        *self.lost.lock() = Arc::new(down.iter().copied().filter(is_lost).collect());
+    }
+
+    pub fn lost_nodes(&self) -> Arc<BTreeSet<NodeId>> {
+        Arc::clone(&self.lost.lock())
+    }
+
+    /// Returns the size limit of a transfer between nodes, which the pace sets while any node is lost.
+    pub fn transfer_bytes_max(&self) -> usize {
+        match self.lost.lock().is_empty() {
+            true => usize::MAX,
+            false => self.pacer.transfer_bytes(),
+        }
+    }
+
+    /// Returns whether this node's disk has room for the replicas of a lost node.
+    pub fn has_room(&self) -> bool {
+        self.has_room.load(Ordering::Relaxed)
+    }
+
+    pub fn set_has_room(&self, has_room: bool) {
+        self.has_room.store(has_room, Ordering::Relaxed);
+    }
+}
+
+impl Pacer {
+    pub fn new(bytes_per_second: u64) -> Self {
+        Self {
+            bytes_per_second: bytes_per_second.max(TRANSFERS_PER_SECOND),
+            next: Mutex::default(),
+        }
+    }
+
+    pub fn transfer_bytes(&self) -> usize {
+        usize::try_from(self.bytes_per_second / TRANSFERS_PER_SECOND).unwrap_or(usize::MAX)
+    }
+
+    /// Waits for the time that these bytes take at the limit, after that of all earlier calls.
+    pub async fn charge(&self, bytes: usize) {
+        let time = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
+        let until = {
+            let (mut next, now) = (self.next.lock(), Instant::now());
+            *next.insert(next.map_or(now, |next| next.max(now)) + time)
+        };
+        sleep_until(until).await;
+    }
+}

@@ -1,0 +1,32 @@
+//! Limits the rate at which a follower copies the replicas of a lost node.
+
+use std::collections::BTreeMap;
+
+use model::Offset;
+
+use super::FollowerReplica;
+use crate::Replication;
+use crate::message::ReplicaUpdate;
+
+impl Replication {
+    /// Waits for the time that a response takes at the rebuild rate. Only the backlog from before the session counts,
+    /// whose ends `backlogs` remembers, so that a partition that is written faster than that rate catches up too.
+    pub(super) async fn pace_rebuild(
+        &self,
+        replicas: &[FollowerReplica],
+        parts: &[ReplicaUpdate],
+        backlogs: &mut BTreeMap<u32, Offset>,
+    ) {
+        let paced = parts.iter().filter(|part| {
+            let end = *backlogs.entry(part.place).or_insert(part.committed);
+            let copy = replicas.get(part.place as usize);
+            copy.is_some_and(|it| {
+                it.replica.synced_end() < end && self.is_rebuilding(it.replica.id)
+            })
+        });
+        let bytes = paced.map(ReplicaUpdate::bytes).sum();
+        if bytes > 0 {
+            self.node.rebuild.pacer.charge(bytes).await;
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! Rebuilds the replicas of a node that stays down.
+//!
+//! The controller adds a *substitute* to the end of each affected partition's replicas. The lost node keeps its place, so
+//! the balancer drops the substitute once that node is back in sync.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::{Condition, NodeHealth};
+use broker_partitions::revision::{RevisionWatcher, every};
+use catalog::{Catalog, Command, NodeState, PartitionChange, PartitionState};
+use model::limits::REPLICAS_MAX;
+use model::{NodeId, PartitionId, PartitionIndex};
+
+use super::{PROPOSAL_TIMEOUT, Replication};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const CONCURRENT_PARTITIONS_MAX: usize = 32;
+/// The percentage of its disk that a node must have free to get a substitute, and to go on copying one.
+const FREE_TO_BEGIN: u64 = 10;
+const FREE_TO_CONTINUE: u64 = 5;
+
+/// One round of decisions.
+struct Plan<'a> {
+    catalog: &'a Catalog,
+    lost: &'a BTreeSet<NodeId>,
+    /// The nodes that may get substitutes, with their numbers of replicas.
+    candidates: BTreeMap<NodeId, usize>,
+    /// The nodes that must stop copying.
+    crowded: BTreeSet<NodeId>,
+    /// The substitutes that did not fit, and are not tried again.
+    withdrawn: &'a mut BTreeSet<(PartitionId, NodeId)>,
+}
+
+fn has_free(health: Option<NodeHealth>, percent: u64) -> bool {
+    let disk = health.and_then(|it| it.disk);
+    health.is_none_or(|it| it.condition != Condition::DiskFull)
+        && disk.is_none_or(|it| {
+            it.free_bytes >= it.used_bytes.saturating_add(it.free_bytes) / 100 * percent
+        })
+}
+
+impl Replication {
+    /// Keeps track of the lost nodes and, on the controller, adds their substitutes. Runs until shutdown.
+    pub async fn rebuild_replicas(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let (mut ticks, mut withdrawn) = (every(CHECK_INTERVAL), BTreeSet::new());
+        while stopped.unless_changed(ticks.tick()).await.is_some() {
+            let lost = self.update_lost_nodes();
+            if lost.is_empty() {
+                withdrawn.clear();
+                continue;
+            }
+            if self.node.cluster.overview().controller != Some(self.node.id()) {
+                continue;
+            }
+            let changes = self.plan_substitutes(&lost, &mut withdrawn);
+            if changes.is_empty() {
+                continue;
+            }
+            let proposed = self
+                .node
+                .propose_within(PROPOSAL_TIMEOUT, Command::ChangePartitions { changes });
+            match stopped.unless_changed(proposed).await {
+                Some(Ok(())) => {}
+                Some(Err(error)) => tracing::debug!(%error, "could not rebuild replicas yet"),
+                None => return,
+            }
+        }
+    }
+
+    /// Returns whether this node copies a partition at the limited rate. It does not while appends wait for it.
+    pub(crate) fn is_rebuilding(&self, id: PartitionId) -> bool {
+        let catalog = self.node.catalog();
+        let takes_appends =
+            |it: &Arc<PartitionState>| it.isr.len() >= it.replicas.len().div_ceil(2);
+        !self.node.rebuild.lost_nodes().is_empty()
+            && catalog.partition(id).is_some_and(takes_appends)
+    }
+
+    fn update_lost_nodes(&self) -> Arc<BTreeSet<NodeId>> {
+        let (catalog, rebuild) = (self.node.catalog(), &self.node.rebuild);
+        let down = catalog
+            .hubs()
+            .filter(|hub| hub.fenced && !self.node.is_up(hub.id));
+        let before = rebuild.lost_nodes();
+        rebuild.observe(
+            &down.map(|hub| hub.id).collect(),
+            self.node.options.rebuild_after,
+        );
+        rebuild.set_has_room(has_free(
+            self.watchdog.health_of(self.node.id()),
+            FREE_TO_BEGIN,
+        ));
+        let lost = rebuild.lost_nodes();
+        for node in lost.difference(&before) {
+            tracing::warn!(
+                "node {node} stays down: its replicas are rebuilt on other nodes, if there are any with room"
+            );
+        }
+        lost
+    }
+
+    fn plan_substitutes(
+        &self,
+        lost: &BTreeSet<NodeId>,
+        withdrawn: &mut BTreeSet<(PartitionId, NodeId)>,
+    ) -> Vec<PartitionChange> {
+        let catalog = self.node.catalog();
+        let hubs = catalog
+            .hubs()
+            .filter(|it| it.state == NodeState::Active && !it.fenced && !it.awaits_disk);
+        let hubs = Vec::from_iter(hubs.map(|it| (it.id, self.watchdog.health_of(it.id))));
+        let fit = hubs.iter().filter(|(id, health)| {
+            has_free(*health, FREE_TO_BEGIN) && !self.watchdog.has_slow_disk(*id)
+        });
+        let crowded = hubs
+            .iter()
+            .filter(|(_, health)| !has_free(*health, FREE_TO_CONTINUE));
+        let plan = Plan {
+            catalog: &catalog,
+            lost,
+            candidates: fit.map(|(id, _)| (*id, catalog.load(*id).holds)).collect(),
+            crowded: crowded.map(|(id, _)| *id).collect(),
+            withdrawn,
+        };
+        plan.changes(|topic| self.topics.target_replicas_in(&catalog, topic))
+    }
+}
+
+impl Plan<'_> {
+    fn changes(mut self, wanted_in: impl Fn(&catalog::Topic) -> usize) -> Vec<PartitionChange> {
+        let catalog = self.catalog;
+        let states = catalog.topics().flat_map(|topic| &topic.partitions);
+        let is_copying = |state: &&Arc<PartitionState>| {
+            let mut behind = state.replicas.iter().filter(|id| !state.isr.contains(id));
+            self.has_leader(state) && behind.any(|id| self.candidates.contains_key(id))
+        };
+        let mut free_slots =
+            CONCURRENT_PARTITIONS_MAX.saturating_sub(states.filter(is_copying).count());
+        let mut changes = Vec::new();
+        for topic in catalog.topics() {
+            let wanted = wanted_in(topic);
+            for (index, state) in (0..).map(PartitionIndex).zip(&topic.partitions) {
+                if !self.has_leader(state)
+                    || !state.replicas.iter().any(|id| self.lost.contains(id))
+                {
+                    continue;
+                }
+                let partition = PartitionId {
+                    topic: topic.id,
+                    index,
+                };
+                let mut replicas = self.without_crowded(partition, state, wanted);
+                if replicas.is_none() && free_slots > 0 {
+                    replicas = self.with_substitute(partition, state, wanted);
+                    free_slots -= usize::from(replicas.is_some());
+                }
+                changes.extend(replicas.map(|replicas| PartitionChange {
+                    partition,
+                    expected_epoch: state.epoch,
+                    isr: state.isr.clone(),
+                    leader: state.leader,
+                    replicas,
+                }));
+            }
+        }
+        changes
+    }
+
+    fn has_leader(&self, state: &PartitionState) -> bool {
+        let leader = state.leader.and_then(|id| self.catalog.node(id));
+        leader.is_some_and(|it| !it.fenced)
+    }
+
+    /// Withdraws an unfinished substitute before it fills its disk.
+    fn without_crowded(
+        &mut self,
+        id: PartitionId,
+        state: &PartitionState,
+        wanted: usize,
+    ) -> Option<Vec<NodeId>> {
+        let mut substitutes = state.replicas.iter().skip(wanted);
+        let crowded =
+            *substitutes.find(|it| self.crowded.contains(it) && !state.isr.contains(it))?;
+        self.withdrawn.insert((id, crowded));
+        Some(
+            state
+                .replicas
+                .iter()
+                .copied()
+                .filter(|it| *it != crowded)
+                .collect(),
+        )
+    }
+
+    fn with_substitute(
+        &mut self,
+        id: PartitionId,
+        state: &PartitionState,
+        wanted: usize,
+    ) -> Option<Vec<NodeId>> {
+        let remaining = Vec::from_iter(state.replicas.iter().filter(|it| !self.lost.contains(it)));
+        if remaining.len() >= wanted {
+            return None;
+        }
+        let rack_of = |node: NodeId| self.catalog.node(node)?.rack.as_deref();
+        let in_rack = |rack| {
+            remaining
+                .iter()
+                .filter(|it| rack_of(**it) == Some(rack))
+                .count()
+        };
+        let free = self.candidates.iter_mut();
+        let free = free.filter(|(node, _)| {
+            !state.is_held_by(**node) && !self.withdrawn.contains(&(id, **node))
+        });
+        let (substitute, load) =
+            free.min_by_key(|(node, load)| (rack_of(**node).map_or(0, in_rack), **load))?;
+        let mut replicas = state.replicas.clone();
+        // Appends need half of the replicas in sync. If one more would stop them, the lost node gives up its place.
+        if (replicas.len() + 1).div_ceil(2) > state.isr.len() || replicas.len() >= REPLICAS_MAX {
+            let place = replicas
+                .iter()
+                .rposition(|it| self.lost.contains(it) && !state.isr.contains(it))?;
+            replicas.remove(place);
+        }
+        replicas.push(*substitute);
+        *load += 1;
+        Some(replicas)
+    }
+}

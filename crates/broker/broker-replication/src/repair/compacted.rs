@@ -1,0 +1,188 @@
+//! Repairs a compacted log. Each replica compacts by itself, so another one's batches do not fit the damaged bytes, and
+//! the whole part of the log is written again.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use broker_partitions::replica::bytes_of;
+use model::{NodeId, Offset, PartitionId};
+use seglog::{ReadError, Store};
+use wire::{Batch, BatchBuilder, CompactedRange};
+
+use crate::{Replication, rpc};
+
+const READ_BYTES: usize = 1 << 20;
+/// The limit on the replacements for one part, which are held in memory.
+const PATCH_BYTES_MAX: usize = 64 << 20;
+
+/// The batches that replace each damaged range, by its first offset.
+type Patches = BTreeMap<Offset, Vec<Batch>>;
+
+impl Replication {
+    /// Rewrites the finished part that contains `at`, with the records of another replica in its damaged ranges.
+    pub(super) async fn rewrite_damaged_part(
+        &self,
+        others: &[NodeId],
+        id: PartitionId,
+        at: Offset,
+    ) -> Result<(), String> {
+        let log = self.topics.replica(id).ok_or("the replica is gone")?;
+        let parts = self
+            .node
+            .try_on_disk(move |store| store.finished(id))
+            .await?;
+        let part = parts.into_iter().find(|part| part.offsets.contains(&at));
+        let part = part
+            .ok_or(
+                "the other replicas have compacted it, and this one still appends to its segment",
+            )?
+            .offsets;
+        let retained = log.start().clamp(part.start, part.end)..part.end;
+        let searched = retained.clone();
+        let holes = self
+            .node
+            .try_on_disk(move |store| holes_in(store, id, searched))
+            .await?;
+        let (mut patches, mut room) = (Patches::new(), PATCH_BYTES_MAX);
+        for hole in holes {
+            let patch = self.patch_for(others, id, &hole, room).await?;
+            room = room.saturating_sub(bytes_of(&patch));
+            patches.insert(hole.start, patch);
+        }
+        let rewrite = move |store: &dyn Store| {
+            let mut batches = patched(store, id, part.start, retained, patches);
+            let replaced = store.replace(id, part, &mut batches);
+            log.cache.partial.forget();
+            replaced
+        };
+        self.node.try_on_disk(rewrite).await
+    }
+
+    /// Collects batches that cover exactly `hole`. They may come from several replicas.
+    async fn patch_for(
+        &self,
+        others: &[NodeId],
+        id: PartitionId,
+        hole: &Range<Offset>,
+        bytes_max: usize,
+    ) -> Result<Vec<Batch>, String> {
+        let (mut patch, mut next, mut why) = (Vec::new(), hole.start, String::new());
+        for node in others {
+            while next < hole.end {
+                let wanted = next..hole.end;
+                let fetched = rpc::committed_batches(&self.remote, *node, id, wanted.clone()).await;
+                let fetched = fetched.unwrap_or_else(|error| {
+                    why = error;
+                    Vec::new()
+                });
+                let clipped: Option<Vec<Batch>> =
+                    fetched.iter().map(|it| clipped(it, &wanted)).collect();
+                let clipped = clipped.unwrap_or_default();
+                let Some(last) = clipped.last() else { break };
+                next = last.header().last_offset.saturating_add(1);
+                patch.extend(clipped);
+                if bytes_of(&patch) > bytes_max {
+                    return Err("too much of a compacted segment is damaged".to_owned());
+                }
+            }
+        }
+        match next >= hole.end {
+            true => Ok(patch),
+            false => Err(format!("no other replica has offset {next}: {why}")),
+        }
+    }
+}
+
+/// Returns the damaged ranges among `offsets`.
+fn holes_in(
+    store: &dyn Store,
+    id: PartitionId,
+    offsets: Range<Offset>,
+) -> Result<Vec<Range<Offset>>, ReadError> {
+    let (mut holes, mut next) = (Vec::new(), offsets.start);
+    while next < offsets.end {
+        next = match store.read(id, next, READ_BYTES) {
+            Ok(batches) => batches.last().map_or(offsets.end, end_of),
+            Err(ReadError::Damaged { at, .. }) => {
+                let end = store
+                    .damage_around(id, at)?
+                    .end
+                    .clamp(next.saturating_add(1), offsets.end);
+                holes.push(next..end);
+                end
+            }
+            Err(error) => return Err(error),
+        };
+    }
+    Ok(holes)
+}
+
+/// Returns the batches of a part that begins at `first`: a gap for its deleted records, then those in `retained`.
+fn patched(
+    store: &dyn Store,
+    id: PartitionId,
+    first: Offset,
+    retained: Range<Offset>,
+    mut patches: Patches,
+) -> impl Iterator<Item = Result<Batch, ReadError>> {
+    let (mut next, mut covered) = (retained.start, first);
+    let runs = std::iter::from_fn(move || {
+        if next >= retained.end {
+            return None;
+        }
+        let read = patches
+            .remove(&next)
+            .map_or_else(|| store.read(id, next, READ_BYTES), Ok);
+        let mut batches = match read {
+            Ok(batches) => batches,
+            Err(error) => {
+                next = retained.end;
+                return Some(vec![Err(error)]);
+            }
+        };
+        batches.retain(|batch| batch.header().base_offset < retained.end);
+        next = batches.last().map_or(retained.end, end_of);
+        let header = batches.first()?.header();
+        let deleted = CompactedRange {
+            offsets: covered..header.base_offset,
+            epoch: header.leader_epoch,
+        };
+        let deleted =
+            (covered < header.base_offset.min(retained.start)).then(|| deleted.to_batch());
+        covered = next;
+        Some(
+            deleted
+                .flatten()
+                .into_iter()
+                .chain(batches)
+                .map(Ok)
+                .collect(),
+        )
+    });
+    runs.flatten()
+}
+
+fn end_of(batch: &Batch) -> Offset {
+    batch.header().last_offset.saturating_add(1)
+}
+
+/// Returns the part of a batch that lies in `range`, or `None` if it cannot be decoded.
+fn clipped(batch: &Batch, range: &Range<Offset>) -> Option<Batch> {
+    let header = batch.header();
+    let offsets = header.base_offset.max(range.start)..end_of(batch).min(range.end);
+    if offsets == (header.base_offset..end_of(batch)) {
+        return Some(batch.clone());
+    }
+    if let Some(gap) = CompactedRange::read(batch) {
+        return CompactedRange { offsets, ..gap }.to_batch();
+    }
+    let mut builder = BatchBuilder::new(header.max_timestamp);
+    for record in compress::records(batch).ok()? {
+        let (offset, record) = record.ok()?;
+        if offsets.contains(&offset) {
+            builder.push(&record).ok()?;
+        }
+    }
+    let batch = compress::build(builder, header.compression)?;
+    Some(batch.placed_at(offsets.start, header.leader_epoch))
+}

@@ -1,0 +1,84 @@
+//! Reads all stored records at a limited rate, so that damage is repaired while another replica is still intact.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_partitions::node::rebuild::Pacer;
+use broker_partitions::replica::{Replica, bytes_of};
+use broker_partitions::revision::RevisionWatcher;
+use seglog::ReadError;
+use tokio::time::{Instant, sleep};
+
+use super::Replication;
+
+const READ_BYTES: usize = 1 << 20;
+/// A read counts as at least this large, so that many small logs do not keep the disk seeking.
+const CHARGE_BYTES_MIN: usize = 16 << 10;
+/// The pause after a pass is this multiple of its duration, within the limits below.
+const PAUSE_FACTOR: u32 = 10;
+const PAUSE_MIN: Duration = Duration::from_secs(60);
+const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
+
+impl Replication {
+    pub async fn scrub_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let (pacer, mut pause) = (Pacer::new(self.node.options.scrub_rate), PAUSE_MIN);
+        let passes = async {
+            while self.node.options.scrub_rate > 0 {
+                sleep(pause).await;
+                let began = Instant::now();
+                self.scrub_all(&pacer).await;
+                pause = (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+            }
+        };
+        stopped.unless_changed(passes).await;
+    }
+
+    async fn scrub_all(&self, pacer: &Pacer) {
+        let topics = self.topics.with_internal().into_iter();
+        let mut logs =
+            Vec::from_iter(topics.flat_map(|it| Vec::from_iter(it.replicas().map(|log| log.id))));
+        // Begin anywhere, so that a node that restarts often does not check the same logs every time.
+        let first = usize::from_ne_bytes(self.node.random_bytes()).checked_rem(logs.len());
+        logs.rotate_left(first.unwrap_or(0));
+        for id in logs {
+            if let Some(log) = self.topics.replica(id) {
+                self.scrub(&log, pacer).await;
+            }
+        }
+    }
+
+    async fn scrub(&self, log: &Replica, pacer: &Pacer) {
+        let (id, mut next, end) = (log.id, log.start(), log.end().min(log.synced_end()));
+        let bytes_max = READ_BYTES.min(pacer.transfer_bytes());
+        while next < end {
+            let from = next.max(log.start());
+            let read = self
+                .node
+                .on_disk(move |store| store.read(id, from, bytes_max))
+                .await;
+            let (after, bytes) = match read {
+                Ok(Ok(batches)) => {
+                    let last = batches.last().map(|it| it.header().last_offset);
+                    (
+                        last.map_or(end, |last| last.saturating_add(1)),
+                        bytes_of(&batches),
+                    )
+                }
+                Ok(Err(ReadError::Damaged { at, resume_at })) => {
+                    self.repair(id, at).await;
+                    (resume_at, 0)
+                }
+                Ok(Err(ReadError::Io(why))) => {
+                    tracing::error!(%id, at = %from, why, "the scrub cannot read stored records");
+                    self.node.counts.repairs_failed.add(1);
+                    return;
+                }
+                // The log was deleted or truncated meanwhile, or the node is stopping.
+                Ok(Err(ReadError::NoPartition | ReadError::OutOfRange { .. })) | Err(_) => return,
+            };
+            next = after.max(from.saturating_add(1));
+            self.node.counts.scrubbed_bytes.add(bytes as u64);
+            pacer.charge(bytes.max(CHARGE_BYTES_MIN)).await;
+        }
+    }
+}
