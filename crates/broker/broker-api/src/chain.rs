@@ -29,6 +29,8 @@ pub struct ChainRead {
     pub wait: Duration,
     /// True if the wait also ends when a position has moved over offsets without records.
     pub reports_skips: bool,
+    /// True if this node's in-sync replicas serve the read, up to the high watermark known here, instead of the leaders.
+    pub reads_followers: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -80,7 +80,9 @@ impl ReadService {
                 break;
             }
         }
-        let mut parts = Box::pin(self.finish(readers)).await.into_iter();
+        let mut parts = Box::pin(self.finish(readers, request.reads_followers))
+            .await
+            .into_iter();
         let mut all = Vec::new();
         for ((_, positions), chain) in request.topics.iter().zip(chains) {
             match chain {
@@ -183,11 +185,21 @@ impl ReadService {
         is_fresh
     }
 
-    async fn finish(&self, readers: Vec<PartitionReader>) -> Vec<Result<ChainPart, FetchError>> {
+    async fn finish(
+        &self,
+        readers: Vec<PartitionReader>,
+        reads_followers: bool,
+    ) -> Vec<Result<ChainPart, FetchError>> {
         let mut bounds = Bounds::default();
         for reader in &readers {
             if let Some((log, offsets)) = reader.log().zip(reader.part.bounds.clone()) {
                 bounds.insert(log.id(), offsets);
+            } else if let Some(log) = reader
+                .log()
+                .filter(|it| reads_followers && it.topic.needs_leaders())
+                && let Some(replica) = log.topic.in_sync_replica(log.index)
+            {
+                bounds.insert(log.id(), replica.start()..replica.end());
             }
         }
         let logs = readers.iter().filter_map(PartitionReader::last_open_log);
@@ -234,6 +246,11 @@ fn open_link(
         let slot = Slot::new(reader.requested.max_bytes, log.stop());
         Some(((log.index, reader.position), slot))
     });
-    let (slots, share) = (slots.collect(), &round.request.share);
-    Some(LinkRead::new(topic, slots, size, share, round.until))
+    Some(LinkRead::new(
+        topic,
+        slots.collect(),
+        size,
+        round.request,
+        round.until,
+    ))
 }

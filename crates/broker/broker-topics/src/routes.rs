@@ -1,7 +1,7 @@
 //! Chooses the node that a client should use for each partition of a chain.
 
 use std::cell::OnceCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_api::environment::Liveness;
@@ -78,6 +78,35 @@ impl Router<'_> {
             replicas: state.replicas.clone(),
             isr: state.isr.clone(),
         })
+    }
+
+    /// Returns an in-sync replica of each of these partitions that has one in a rack: this node, else the leader.
+    pub fn in_rack(
+        &self,
+        topic: &Topic,
+        indexes: &[PartitionIndex],
+        rack: &str,
+    ) -> BTreeMap<PartitionIndex, NodeId> {
+        let assigned = (!topic.needs_leaders()).then(|| self.topics.assigned_replicas(topic));
+        let is_near = |node: &NodeId| {
+            let known = self
+                .catalog
+                .node(*node)
+                .filter(|it| it.rack.as_deref() == Some(rack));
+            known.is_some() && self.has_door(*node) && !self.is_fenced(*node)
+        };
+        let nearest = |index: &PartitionIndex| {
+            let route = match &assigned {
+                Some(assigned) => self.origin_log(assigned, *index),
+                None => self.led(topic, *index)?,
+            };
+            let near = route.isr.iter().copied().filter(is_near);
+            Some((
+                *index,
+                near.min_by_key(|it| (*it != self.me(), Some(*it) != route.leader))?,
+            ))
+        };
+        indexes.iter().filter_map(nearest).collect()
     }
 
     /// Prefers the log's origin, then an assigned replica, then this node.

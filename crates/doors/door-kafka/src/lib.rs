@@ -18,6 +18,7 @@ mod cut_off;
 mod error;
 mod limits;
 mod membership;
+mod nearby;
 mod redirects;
 mod service;
 mod session;

@@ -17,6 +17,7 @@ use crate::append_order::AppendOrder;
 use crate::brokers::UsedAddress;
 use crate::cut_off::CutOff;
 use crate::limits::{CLIENT_ID_CHARS_MAX, REQUEST_BYTES_BEFORE_LOGIN_MAX};
+use crate::nearby::Referrals;
 use crate::redirects::Redirects;
 use crate::{KafkaService, Port};
 
@@ -26,6 +27,7 @@ pub(crate) struct Session {
     pub(crate) port: Port,
     pub(crate) used_address: UsedAddress,
     pub(crate) redirects: Redirects,
+    pub(crate) referrals: Referrals,
     pub(crate) appends: AppendOrder,
     pub(crate) cut_off: CutOff,
     identity: Mutex<Identity>,
@@ -64,6 +66,7 @@ impl Session {
             port: service.port,
             used_address,
             redirects: Redirects::default(),
+            referrals: Referrals::default(),
             appends: AppendOrder::default(),
             cut_off: CutOff::new(Instant::now()),
             identity: Mutex::new(Identity { door, client_id }),

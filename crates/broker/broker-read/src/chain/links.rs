@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::ReadAllowance;
+use broker_api::ChainRead;
 use broker_api::error::FetchError;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
@@ -53,13 +53,20 @@ impl LinkRead {
         topic: Arc<Topic>,
         slots: Vec<((PartitionIndex, Offset), Slot)>,
         size: &Arc<ResponseSize>,
-        share: &ReadAllowance,
+        request: &ChainRead,
         until: Instant,
     ) -> Self {
         let (positions, slots): (Vec<_>, Vec<_>) = slots.into_iter().unzip();
         let (partitions, output) = (slots.len(), Collector::new(size, slots));
-        let is_forwarded = positions.iter().any(|(index, _)| !topic.is_local(*index));
-        let scan = Scan::new(topic, positions, ReadPurpose::Chain, share.clone(), output);
+        let mut scan = Scan::new(
+            topic,
+            positions,
+            ReadPurpose::Chain,
+            request.share.clone(),
+            output,
+        );
+        scan.reads_followers |= request.reads_followers;
+        let is_forwarded = !scan.remote_partitions().is_empty();
         let mut read = Read::new(scan, until);
         read.first_response_wait = read.first_response_wait.max(FIRST_RESPONSE_WAIT_MIN);
         Self {
@@ -82,7 +89,7 @@ impl LinkRead {
                 return vec![part; self.partitions];
             }
         };
-        let failed = read.stop();
+        let (failed, remote) = (read.stop(), read.scan.remote_partitions());
         let Scan {
             topic,
             positions,
@@ -92,7 +99,8 @@ impl LinkRead {
         let slots = positions.into_iter().zip(output.slots);
         let parts = slots.map(|((index, next), slot)| {
             let bounds = output.bounds.get(&index).cloned();
-            let is_silent = self.has_run && bounds.is_none() && !topic.is_local(index);
+            let is_silent =
+                self.has_run && bounds.is_none() && remote.binary_search(&index).is_ok();
             let outage = failed.get(&index).cloned();
             let outage = outage.or_else(|| is_silent.then(|| unanswered(&topic, index)));
             let outage = outage.map(FetchError::LeaderUnavailable);

@@ -54,7 +54,7 @@ async fn switch(hub: &Hub, nodes: &[ClusterNode], mode: Mode, partitions: Option
     hub.until_switched(nodes).await;
 }
 
-fn request(positions: &[(u32, Offset)], wait: Duration) -> ChainRead {
+pub(crate) fn request(positions: &[(u32, Offset)], wait: Duration) -> ChainRead {
     let positions = positions.iter().map(|&(index, offset)| ChainPosition {
         partition: PartitionIndex(index),
         offset,
@@ -67,6 +67,7 @@ fn request(positions: &[(u32, Offset)], wait: Duration) -> ChainRead {
         share: ReadAllowance::default(),
         wait,
         reports_skips: true,
+        reads_followers: false,
     }
 }
 

@@ -4,10 +4,12 @@
 //! - A response holds at most the door's share of 8 MiB, unless its first batch is larger.
 //! - Leader epochs of requests are ignored, and those of batches are -1.
 //! - A node that does not lead a partition says so once per connection and epoch, and then forwards.
+//! - A consumer with a rack is referred to an in-sync replica there, which serves it without the leader.
 //! - A node that is cut off from the majority responds with `NOT_LEADER_OR_FOLLOWER` every few seconds, and disconnects.
 //! - There are no transactions, so the last stable offset is the high watermark.
 //! - A request with a replica id is served like a consumer's.
 
+use std::cell::OnceCell;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -19,10 +21,11 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use listener::LimitError;
-use model::{LeaderEpoch, Offset, PartitionIndex};
+use model::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use tokio::time::Instant;
 use wire::{Batch, CompactedRange};
 
+use crate::brokers;
 use crate::convert::{topic_id, topic_name};
 use crate::error::{Close, read_error};
 use crate::session::Context;
@@ -36,8 +39,8 @@ const FULL_REQUEST_EPOCHS: [i32; 2] = [-1, 0];
 /// The size of a batch's base offset and length, which the leader epoch follows.
 const LEADER_EPOCH_AT: usize = 12;
 
-/// A partition's position, or the error that keeps it from being read.
-type Planned = Result<ChainPosition, ResponseError>;
+/// A partition's position and its replica in the consumer's rack, or the error that keeps it from being read.
+type Planned = Result<(ChainPosition, Option<NodeId>), ResponseError>;
 
 pub(super) async fn handle(
     cx: &Context,
@@ -55,24 +58,33 @@ pub(super) async fn handle(
         share: cx.door.share().clone(),
         wait: Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0)),
         reports_skips: cx.version >= FIRST_VERSION_WITH_FILLERS,
+        reads_followers: false,
     };
     let mut planned = Vec::new();
     let checks_majority = cx.session.cut_off.is_check_due(Instant::now());
     for topic in &topics {
-        let (key, partitions) = plan(cx, topic, checks_majority);
-        let positions: Vec<_> = partitions.iter().flatten().copied().collect();
+        let (key, partitions) = plan(cx, topic, &request.rack_id, checks_majority);
+        let positions: Vec<_> = partitions.iter().flatten().map(|(it, _)| *it).collect();
         read.topics.extend(
             key.filter(|_| !positions.is_empty())
                 .map(|key| (key, positions)),
         );
         planned.extend(partitions);
     }
-    if planned.iter().any(Result::is_err) {
+    let (me, nearby) = (cx.client().node(), || {
+        planned.iter().flatten().filter_map(|(_, node)| *node)
+    });
+    read.reads_followers = nearby().any(|node| node == me);
+    if planned.iter().any(Result::is_err) || nearby().any(|node| node != me) {
         read.wait = Duration::ZERO;
     }
     let mut parts = read_or_wait(cx, read).await?.into_iter();
     let mut rows = planned.into_iter().filter_map(|planned| match planned {
-        Ok(position) => Some(row(cx, position, parts.next()?)),
+        Ok((position, nearby)) => Some(match (parts.next()?, nearby) {
+            // The read has shown that the offset is valid, which a follower cannot tell.
+            (Ok(part), Some(node)) if node != me => referral(&part, node),
+            (part, _) => row(cx, position, part),
+        }),
         Err(code) => Some(failed(code)),
     });
     let responses = topics.into_iter().map(|topic| {
@@ -124,6 +136,7 @@ fn distinct(topics: Vec<FetchTopic>) -> Vec<FetchTopic> {
 fn plan(
     cx: &Context,
     topic: &FetchTopic,
+    rack: &str,
     checks_majority: bool,
 ) -> (Option<TopicKey>, Vec<Planned>) {
     let key = match cx.version >= FIRST_VERSION_WITH_IDS {
@@ -137,7 +150,12 @@ fn plan(
     let positions: Vec<_> = topic.partitions.iter().map(position).collect();
     let indexes: Vec<_> = positions.iter().map(|it| it.partition).collect();
     let (client, redirects) = (cx.client(), &cx.session.redirects);
+    let near = (!rack.is_empty())
+        .then(|| client.replicas_in_rack(&key, &indexes, rack))
+        .flatten();
+    let near_node = |index: PartitionIndex| near.as_ref()?.1.get(&index).copied();
     let mut moved = client.routes_elsewhere(&key, &indexes);
+    moved.retain(|(_, index, _)| near_node(*index) != Some(client.node()));
     moved.retain(|(id, index, route)| redirects.is_due(client.node(), (*id, *index), route));
     let mut moved: HashSet<_> = moved.into_iter().map(|(_, index, _)| index).collect();
     if checks_majority {
@@ -147,11 +165,24 @@ fn plan(
         }
         moved.extend(cut_off);
     }
+    let listed = OnceCell::new();
+    let nearby = |index: PartitionIndex| {
+        let (node, (id, _)) = near_node(index).zip(near.as_ref())?;
+        // Behind a load balancer, all nodes have the same address.
+        let has_own_address = || {
+            let listed = listed.get_or_init(|| brokers::brokers(cx).unwrap_or_default());
+            brokers::live(listed, node)
+                .is_some_and(|it| it.listed_as == node && node != brokers::own_id(cx, listed))
+        };
+        let is_referred =
+            || cx.session.referrals.is_due((*id, index), Instant::now()) && has_own_address();
+        (node == client.node() || is_referred()).then_some(node)
+    };
     let planned = positions
         .into_iter()
         .map(|it| match moved.contains(&it.partition) {
             true => Err(ResponseError::NotLeaderOrFollower),
-            false => Ok(it),
+            false => Ok((it, nearby(it.partition))),
         });
     (Some(key), planned.collect())
 }
@@ -211,6 +242,13 @@ fn row(cx: &Context, asked: ChainPosition, part: Result<ChainPart, FetchError>) 
         }
         code => failed(code),
     }
+}
+
+fn referral(part: &ChainPart, node: NodeId) -> PartitionData {
+    let row = PartitionData::default()
+        .with_records(Some(Bytes::new()))
+        .with_preferred_read_replica(i32::from(node.0).into());
+    with_bounds(row, part.start, part.end)
 }
 
 fn failed(code: ResponseError) -> PartitionData {

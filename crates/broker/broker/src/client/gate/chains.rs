@@ -1,5 +1,6 @@
 //! Reads of many chains at once. Each topic is authorized by itself, and fails by itself.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, TopicRef};
@@ -7,7 +8,7 @@ use broker_api::{ChainPart, ChainRead, FoundOffset, OffsetQuery, PartitionRoute,
 use broker_topics::chain::Chain;
 use broker_topics::lookup::Lookup;
 use futures_util::future::BoxFuture;
-use model::{PartitionIndex, TopicId, TopicName};
+use model::{NodeId, PartitionIndex, TopicId, TopicName};
 
 use super::Client;
 use crate::client::Operation::{self, Describe, Read};
@@ -82,6 +83,21 @@ impl Client {
             Some((chain.id(), *index, router.led(chain.current(), *index)?))
         };
         others.filter_map(route).collect()
+    }
+
+    /// Returns the chain id, and a node in `rack` for each of these partitions that has an in-sync replica there.
+    pub fn replicas_in_rack(
+        &self,
+        key: &TopicKey,
+        partitions: &[PartitionIndex],
+        rack: &str,
+    ) -> Option<(TopicId, BTreeMap<PartitionIndex, NodeId>)> {
+        let chain = self.local_chain(Read, key).ok()?;
+        let router = self.services.topics.router();
+        Some((
+            chain.id(),
+            router.in_rack(chain.current(), partitions, rack),
+        ))
     }
 
     /// Returns those of the partitions that may have a leader that this node cannot learn of, because it is cut off from
