@@ -208,7 +208,7 @@ impl Plan<'_> {
         let in_rack = |rack| {
             remaining
                 .iter()
-                .filter(|it| rack_of(**it) == Some(rack))
+                .filter(|it| rack_of(***it) == Some(rack))
                 .count()
         };
         let free = self.candidates.iter_mut();

@@ -5,6 +5,7 @@ mod controller;
 mod corruption;
 mod crashes;
 mod csrf;
+mod edges;
 mod forming;
 mod gossip;
 mod identity;
@@ -16,6 +17,7 @@ mod recover;
 mod replication;
 mod rolling;
 mod sharded;
+mod sites;
 mod stalls;
 mod switching;
 

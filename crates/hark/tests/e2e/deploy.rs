@@ -10,5 +10,5 @@ mod monitoring;
 mod packages;
 mod report;
 mod sealed;
-mod shell;
+pub(crate) mod shell;
 mod ssh;

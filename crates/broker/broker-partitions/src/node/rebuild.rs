@@ -86,7 +86,8 @@ impl Pacer {
         let time = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
         let until = {
             let (mut next, now) = (self.next.lock(), Instant::now());
-            *next.insert(next.map_or(now, |next| next.max(now)) + time)
+            let start = next.map_or(now, |next| next.max(now));
+            *next.insert(start + time)
         };
         sleep_until(until).await;
     }

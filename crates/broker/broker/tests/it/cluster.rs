@@ -89,6 +89,10 @@ struct State {
     queued_bytes_max: usize,
     answer_bytes: usize,
     calls: usize,
+    /// The bytes of requests and responses that each node has sent and received.
+    traffic: BTreeMap<NodeId, (usize, usize)>,
+    /// The number of times that each node was cut off.
+    cuts: BTreeMap<NodeId, u64>,
     withholds_producer_ids: bool,
 }
 
@@ -147,17 +151,25 @@ impl Hub {
     }
 
     pub(crate) fn register(&self, id: NodeId) {
-        self.register_with(id, |random| {
-            catalog::new_boot_id(random, catalog::Encryption::Off)
+        self.register_with(id, None, newest_boot);
+    }
+
+    pub(crate) fn register_in_rack(&self, id: NodeId, rack: &str) {
+        self.register_with(id, Some(rack), newest_boot);
+    }
+
+    pub(crate) fn register_edge(&self, id: NodeId) {
+        self.register_with(id, None, |random| {
+            catalog::edge_boot_id(newest_boot(random))
         });
     }
 
     /// Registers a node of a release that announces no version.
     pub(crate) fn register_older(&self, id: NodeId) {
-        self.register_with(id, BootId::from_bytes);
+        self.register_with(id, None, BootId::from_bytes);
     }
 
-    fn register_with(&self, id: NodeId, boot: fn([u8; 16]) -> BootId) {
+    fn register_with(&self, id: NodeId, rack: Option<&str>, boot: fn([u8; 16]) -> BootId) {
         let [low, high] = id.0.to_be_bytes();
         let identity = [low, high, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1];
         let registration = Registration {
@@ -170,7 +182,7 @@ impl Hub {
                 peer: format!("node-{id}:7946"),
                 http: format!("node-{id}:7070"),
             },
-            rack: None,
+            rack: rack.map(str::to_owned),
             holder_is_alive: false,
             at: Timestamp::from_millis(0).unwrap(),
         };
@@ -272,6 +284,7 @@ impl Hub {
         let mut state = self.state.lock();
         if is_cut {
             state.cut.insert(id);
+            *state.cuts.entry(id).or_default() += 1;
         } else {
             state.cut.remove(&id);
             state.push_catalog(id);
@@ -398,6 +411,11 @@ impl Hub {
         self.state.lock().calls
     }
 
+    /// Returns the bytes that a node has sent and received since the last call.
+    pub(crate) fn take_traffic(&self, id: NodeId) -> (usize, usize) {
+        self.state.lock().traffic.remove(&id).unwrap_or_default()
+    }
+
     pub(crate) fn fence(&self, id: NodeId, fenced: bool) {
         let incarnation = self.catalog().node(id).unwrap().incarnation;
         let fence = Command::Fence {
@@ -440,7 +458,8 @@ impl State {
     fn reached(&self, from: NodeId, to: NodeId) -> Result<Broker, CallError> {
         let broker = self.brokers.get(&to).cloned();
         let is_parted = self.half.contains(&from) != self.half.contains(&to);
-        let is_cut = is_parted || self.cut.contains(&from) || self.cut.contains(&to);
+        let are_edges = self.catalog.is_edge(from) && self.catalog.is_edge(to);
+        let is_cut = is_parted || are_edges || self.cut.contains(&from) || self.cut.contains(&to);
         let broker = broker.filter(|_| !is_cut);
         broker.ok_or_else(|| CallError::Unreachable(format!("node {to} is cut off")))
     }
@@ -456,6 +475,10 @@ impl State {
         self.queued_bytes_max = self.queued_bytes_max.max(bytes);
         true
     }
+}
+
+fn newest_boot(random: [u8; 16]) -> BootId {
+    catalog::new_boot_id(random, catalog::Encryption::Off)
 }
 
 /// Uses up one of the faults that are left for a node. Returns false if there is none.

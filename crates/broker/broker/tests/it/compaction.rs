@@ -9,7 +9,7 @@ use broker::{
 };
 use bytes::Bytes;
 use model::limits::SEGMENT_BYTES_MIN;
-use model::{ProducerEpoch, Record, Sequence, TopicName};
+use model::{NodeId, ProducerEpoch, Record, Sequence, TopicName};
 use seglog::{LogOptions, LogStore};
 use simdisk::SimDisk;
 use test_broker::{FaultyStore, Retry, until};
@@ -19,9 +19,10 @@ use wire::{Batch, BatchBuilder};
 
 use crate::browse::{first_page, pages, records};
 use crate::calls::Calls as _;
-use crate::fixtures::{frequent_retention, keyed, peek, time};
+use crate::cluster::Hub;
+use crate::fixtures::{frequent_retention, keyed, peek, replicated_topic, time};
 use crate::growth::definition;
-use crate::node::{Engine, Node, on_both_engines};
+use crate::node::{Engine, Node, on_both_engines, open_store};
 
 const KEYS: u32 = 40;
 
@@ -291,4 +292,90 @@ async fn compaction_frees_space_on_a_full_disk() {
     let all = read(&node, &name).await;
     assert!(all.len() < count as usize, "{} records", all.len());
     check(&all, count);
+}
+
+/// Overwrites a text in every file below a directory.
+fn corrupt(dir: &std::path::Path, text: &[u8]) {
+    use std::os::unix::fs::FileExt as _;
+    for path in std::fs::read_dir(dir).unwrap().map(|it| it.unwrap().path()) {
+        if path.is_dir() {
+            corrupt(&path, text);
+        } else if path.extension().is_some_and(|it| it == "segment")
+            && let Ok(file) = std::fs::File::options().write(true).open(&path)
+            && let Some(at) = std::fs::read(&path)
+                .unwrap_or_default()
+                .windows(text.len())
+                .position(|it| it == text)
+        {
+            file.write_all_at(b"?", at as u64).unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn damage_is_repaired_from_a_replica_that_has_compacted_differently() {
+    for is_damaged_compacted in [true, false] {
+        let (hub, dirs) = (
+            Hub::registered(2),
+            [test_broker::data_dir(), test_broker::data_dir()],
+        );
+        let mut brokers = Vec::new();
+        for ((id, dir), compacts) in (0..)
+            .map(NodeId)
+            .zip(&dirs)
+            .zip([is_damaged_compacted, !is_damaged_compacted])
+        {
+            let options = if compacts {
+                frequent_retention(20)
+            } else {
+                test_broker::options()
+            };
+            brokers.push(
+                hub.open(id, dir, open_store(Engine::Log, dir), options)
+                    .await
+                    .unwrap(),
+            );
+        }
+        let mut new = replicated_topic("t", 1, 2);
+        new.settings.segment_bytes = Some(SEGMENT_BYTES_MIN);
+        let name = brokers[0].create(new).await.name;
+        brokers[0].set_compaction(&name, true).await.unwrap();
+        let mut first = numbered(&name, 0..7);
+        first.records.insert(3, keyed("lasting", "must survive"));
+        brokers[0].submit(first).await;
+        for from in (7..1_000).step_by(7) {
+            brokers[0].submit(numbered(&name, from..from + 7)).await;
+        }
+        let read_on = async |node: u16| {
+            let poll = crate::fixtures::from_replica(NodeId(node), peek(&name, Start::Earliest));
+            brokers[usize::from(node)].poll(poll).await.unwrap()
+        };
+        let is_lasting = |it: &Delivered| it.record.value.as_deref() == Some(b"must survive");
+        until(
+            async || read_on(u16::from(!is_damaged_compacted)).await.records,
+            |it| it.first().is_some_and(is_lasting),
+        )
+        .await;
+
+        let damage_and_read = async || {
+            corrupt(dirs[0].path(), b"must survive");
+            (read_on(0).await, brokers[0].monitor().repairs())
+        };
+        let (polled, stats) = until(damage_and_read, |(_, it)| {
+            it.repairs + it.repairs_failed > 0
+        })
+        .await;
+        assert_eq!((stats.repairs_failed, polled.gaps), (0, Vec::new()));
+        assert_eq!(
+            polled
+                .records
+                .iter()
+                .find(|it| is_lasting(it))
+                .unwrap()
+                .offset
+                .get(),
+            3
+        );
+        assert!(polled.records.is_sorted_by(|a, b| a.offset < b.offset));
+    }
 }

@@ -21,6 +21,7 @@ mod cluster;
 mod compaction;
 mod drained;
 mod duplicates;
+mod edges;
 mod equivalence;
 mod fetch;
 mod fixtures;

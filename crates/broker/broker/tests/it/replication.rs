@@ -16,6 +16,8 @@ mod leadership;
 mod minority;
 mod pending_write;
 mod producers;
+mod racks;
+mod rebuild;
 
 use std::sync::Arc;
 use std::time::Duration;

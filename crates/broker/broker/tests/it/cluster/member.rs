@@ -146,9 +146,20 @@ impl Cluster for Member {
         let catalog = self.catalog();
         let state = self.hub.state.lock();
         // A node in the minority sees no fences, so it judges by reachability.
-        let is_alone = state.minority.contains(&self.me);
+        let is_edge_link = node != self.me && (catalog.is_edge(node) || catalog.is_edge(self.me));
+        let is_alone = is_edge_link || state.minority.contains(&self.me);
         catalog.node(node).is_some_and(|node| node.fenced)
             || is_alone && state.reached(self.me, node).is_err()
+    }
+
+    fn connection_count(&self, _: NodeId) -> u64 {
+        self.hub
+            .state
+            .lock()
+            .cuts
+            .get(&self.me)
+            .copied()
+            .unwrap_or(0)
     }
 
     fn waits_for(&self) -> Option<String> {

@@ -40,6 +40,11 @@ impl Hub {
 
     /// Waits until a message and all earlier ones have crossed the link.
     pub(super) async fn cross_link(&self, from: NodeId, to: NodeId, bytes: usize) {
+        {
+            let traffic = &mut self.state.lock().traffic;
+            traffic.entry(from).or_default().0 += bytes;
+            traffic.entry(to).or_default().1 += bytes;
+        }
         let Some(throttle) = self.throttle_between(from, to) else {
             return;
         };

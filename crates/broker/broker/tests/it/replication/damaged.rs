@@ -1,10 +1,12 @@
 //! Repair of records that are damaged on one replica and intact on another.
 
+use model::Mode;
 use model::limits::TAIL_CACHE_BYTES_PER_PARTITION_MAX;
 use test_broker::options;
+use tokio::time::sleep;
 
 use super::*;
-use crate::fixtures::fetch;
+use crate::fixtures::{fetch, topic_in_mode};
 
 const SHORT_TEXTS: [&str; 4] = ["a", "b", "c", "d"];
 
@@ -79,4 +81,52 @@ async fn a_follower_catches_up_despite_damage_on_the_leader() {
     cluster.hub.set_down(late, false);
     cluster.until_converged().await;
     assert_eq!(cluster.stored(late).len(), 8);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_scrub_repairs_damage_that_nobody_reads_at_its_rate() {
+    let scrubbing = BrokerOptions {
+        scrub_rate: 100_000,
+        ..options()
+    };
+    for mode in [Mode::Leader, Mode::Gossip] {
+        let (_hub, nodes) = Hub::with_options(2, scrubbing.clone()).await;
+        let created = nodes[0].create(topic_in_mode("t", mode, Some(2))).await;
+        until_applied(&nodes).await;
+        let mut receipts = Vec::new();
+        for _ in 0..100 {
+            receipts.extend(
+                nodes[0]
+                    .send_texts(&created.name, &["x".repeat(20_000)])
+                    .await,
+            );
+        }
+        sleep(Duration::from_secs(5)).await;
+        let (topic, index) = (created.id, receipts[0].partition);
+        let log = PartitionId { topic, index };
+        for (node, damaged) in [(0, 10), (1, 50), (1, 90)] {
+            nodes[node]
+                .store
+                .engine()
+                .damage(log, receipts[damaged].offset.get());
+        }
+        sleep(Duration::from_secs(60)).await;
+        assert!(nodes[0].monitor().repairs().scrubbed_bytes < 1_000_000);
+        sleep(Duration::from_secs(30)).await;
+        for (node, repairs) in nodes.iter().zip([1, 2]) {
+            let stats = node.monitor().repairs();
+            assert_eq!(
+                (stats.repairs, stats.repairs_failed),
+                (repairs, 0),
+                "{mode:?}"
+            );
+            assert!(
+                node.store
+                    .read(log, receipts[0].offset, usize::MAX)
+                    .unwrap()
+                    .len()
+                    >= 100
+            );
+        }
+    }
 }
