@@ -95,6 +95,20 @@ tests:
         eval_time: 3m
         exp_samples: [{ labels: '{alertname="HarkDiskSlow",node="0"}', value: 1 }]
 
+  - name: lost messages are an alarm, repaired damage and absent edge nodes are none
+    interval: 1m
+    input_series:
+      - { series: 'hark_discarded_messages_total{job="hark",instance="a"}', values: 0 0 7x5 }
+      - { series: 'hark_repairs_failed_total{job="hark",instance="b"}', values: 0 0 1x5 }
+      - { series: 'hark_repairs_total{job="hark",instance="c"}', values: 0 0 1x5 }
+      - { series: 'hark_cluster_nodes{job="hark",instance="c",liveness="away"}', values: 30x7 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="HarkMessagesDiscarded",instance="a"}', value: 1 }
+          - { labels: '{alertname="HarkDamageNotRepaired",instance="b"}', value: 1 }
+
   - name: a clock may be wrong in both directions
     interval: 1m
     input_series:

@@ -144,6 +144,20 @@ groups:
           summary: "The disk of node {{ $labels.node }} will be full within four hours"
           description: "Shorten the retention, delete topics, or add space."
 
+      - alert: HarkMessagesDiscarded
+        expr: increase(hark_discarded_messages_total[1h]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has deleted acknowledged messages that no other node had"
+          description: "Its log names the topics. Their retention is shorter than an outage, or they were deleted during one."
+
+      - alert: HarkDamageNotRepaired
+        expr: increase(hark_repairs_failed_total[1d]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has damaged records that no other replica could supply"
+          description: "Its log names them. Start the other replicas, and check the disk."
+
       - alert: HarkDiskSlow
         expr: |
           max by (job, node) (label_replace(
