@@ -250,7 +250,8 @@ fn open_link(
         topic,
         slots.collect(),
         size,
-        round.request,
+        &round.request.share,
+        round.request.reads_followers,
         round.until,
     ))
 }

@@ -46,8 +46,8 @@ pub(crate) struct Banner {
     entry: JoinOutcome,
     /// The number of nodes in the local catalog.
     nodes: usize,
-    /// The advertised peer address.
-    peer: String,
+    /// The advertised peer address. An edge node has none.
+    peer: Option<String>,
     /// True if peer connections use TLS and the cluster key.
     protected: bool,
     /// The CA file with which clients can verify the node's certificate, if it is known.
@@ -85,7 +85,7 @@ impl Banner {
             cluster: member.cluster.to_string(),
             entry: JoinOutcome::Resumed,
             nodes: 1,
-            peer: own.addresses.peer.clone(),
+            peer: (!plan.cluster.is_edge).then(|| own.addresses.peer.clone()),
             protected: plan.cluster.directory.is_some(),
             authority: plan.access.authority.clone(),
         }
@@ -182,7 +182,10 @@ Hark {version}{name}
             binary = NodeId(self.id).binary(ID_DIGITS_MIN),
             cluster = self.cluster.get(..CLUSTER_DIGITS).unwrap_or(&self.cluster),
             entry = self.entry_text(),
-            peer = self.peer,
+            peer = self
+                .peer
+                .as_deref()
+                .unwrap_or("edge node, outgoing connections only"),
             protected = if self.protected {
                 "TLS and cluster key"
             } else {
@@ -280,7 +283,7 @@ mod tests {
             cluster: "0123456789abcdef0123456789abcdef".to_owned(),
             entry: JoinOutcome::Founded,
             nodes: 1,
-            peer: "127.0.0.1:7946".to_owned(),
+            peer: Some("127.0.0.1:7946".to_owned()),
             protected: false,
             authority: None,
         }

@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::ChainRead;
+use broker_api::ReadAllowance;
 use broker_api::error::FetchError;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
@@ -53,19 +53,14 @@ impl LinkRead {
         topic: Arc<Topic>,
         slots: Vec<((PartitionIndex, Offset), Slot)>,
         size: &Arc<ResponseSize>,
-        request: &ChainRead,
+        share: &ReadAllowance,
+        reads_followers: bool,
         until: Instant,
     ) -> Self {
         let (positions, slots): (Vec<_>, Vec<_>) = slots.into_iter().unzip();
         let (partitions, output) = (slots.len(), Collector::new(size, slots));
-        let mut scan = Scan::new(
-            topic,
-            positions,
-            ReadPurpose::Chain,
-            request.share.clone(),
-            output,
-        );
-        scan.reads_followers |= request.reads_followers;
+        let mut scan = Scan::new(topic, positions, ReadPurpose::Chain, share.clone(), output);
+        scan.reads_followers |= reads_followers;
         let is_forwarded = !scan.remote_partitions().is_empty();
         let mut read = Read::new(scan, until);
         read.first_response_wait = read.first_response_wait.max(FIRST_RESPONSE_WAIT_MIN);

@@ -200,7 +200,7 @@ impl ReadService {
         });
         let slots = vec![((log.index, rest.start), Slot::new(max_bytes, rest.end))];
         let (topic, share) = (Arc::clone(&log.topic), ReadAllowance::default());
-        let mut link = LinkRead::new(topic, slots, &size, &share, Instant::now());
+        let mut link = LinkRead::new(topic, slots, &size, &share, false, Instant::now());
         Box::pin(self.read_link(&mut link)).await;
         let part = link.into_parts().pop().unwrap_or_default();
         let next = match part.error {

@@ -119,7 +119,7 @@ async fn a_gossip_topic_is_stored_on_a_substitute_until_the_lost_node_returns() 
         .create(topic_in_mode("news", Mode::Gossip, Some(2)))
         .await;
     until_applied(&nodes).await;
-    let homes = nodes[0].subscribers().unwrap().remove(0).homes;
+    let homes = nodes[0].subscribers().remove(0).homes;
     let (kept, lost) = (&nodes[usize::from(homes[0].0)], homes[1]);
     let substitute = nodes.iter().find(|it| !homes.contains(&it.id)).unwrap();
     fill(kept, &created.name).await;

@@ -244,6 +244,10 @@ fn options(scenario: Scenario) -> BrokerOptions {
         commit_retention: Duration::from_secs(3600),
         retention_interval: Duration::from_secs(10),
         initial_rebalance_delay: Duration::ZERO,
+        // Short enough that longer faults get substitutes.
+        rebuild_after: Duration::from_secs(2),
+        rebuild_rate: 1 << 20,
+        scrub_rate: 0,
         topic_defaults: TopicSettings::default(),
         memory: memory::MemoryPlan::default(),
     }
