@@ -127,7 +127,12 @@ impl Groups {
             let announced = self.remote.check_announced(node, VERSION_OF_KAFKA);
             announced.map_err(unavailable)?;
         }
-        Ok(node)
+        // Clients of an edge node know no other node, so it forwards their requests.
+        Ok(if self.node.cluster.is_edge() {
+            self.node.id()
+        } else {
+            node
+        })
     }
 
     /// Returns the nodes that may hold a group's state: its coordinator, and the fallback coordinator if it needs one.

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, NodeChange, Start, TopicHealth};
+use broker::{Acks, BrokerOptions, NodeChange, Start, TopicHealth};
 use model::{Mode, NodeId, TopicName};
 use test_broker::{eventually, options};
 use tokio::time::sleep;
 
 use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::fixtures::{group_poll, publish_of, replicated_topic, texts, topic, topic_in_mode};
+use crate::fixtures::{group_poll, publish_of, replicated_topic, texts, topic};
 
 const EDGE: NodeId = NodeId(3);
 const OTHER_EDGE: NodeId = NodeId(4);
@@ -29,7 +29,12 @@ impl Sites {
         let (hub, mut nodes, name) = Hub::with_gossip_topic(3, 3).await;
         for id in [EDGE, OTHER_EDGE] {
             hub.register_edge(id);
-            nodes.push(hub.start(id, options()).await);
+            let options = BrokerOptions {
+                default_mode: Mode::Gossip,
+                default_copies: 3,
+                ..options()
+            };
+            nodes.push(hub.start(id, options).await);
         }
         until_applied(&nodes).await;
         sleep(SETTLE).await;
@@ -190,6 +195,13 @@ async fn hubs_miss_nothing_while_edge_nodes_are_away() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_edge_node_stands_in_for_the_coordinators_of_kafka_groups() {
+    let it = Sites::new().await;
+    let coordinators = it.node(EDGE).group_coordinators(&["a", "b", "c"]).await;
+    assert_eq!(coordinators, [Ok(EDGE), Ok(EDGE), Ok(EDGE)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_absent_edge_node_creates_topics_and_serves_groups() {
     let it = Sites::new().await;
     it.nodes[0]
@@ -198,8 +210,6 @@ async fn an_absent_edge_node_creates_topics_and_serves_groups() {
     until_applied(&it.nodes).await;
     it.set_away(EDGE, true);
     let (edge, name) = (it.node(EDGE), topic("local"));
-    edge.create(topic_in_mode("local", Mode::Gossip, None))
-        .await;
     edge.send_texts(&name, &["a", "b"]).await;
     let read = async || texts(&edge.poll_group(group_poll(&name, "c")).await.polled.records);
     test_broker::until(read, |texts| texts == &["a", "b"]).await;

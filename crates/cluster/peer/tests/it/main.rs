@@ -6,6 +6,7 @@
     reason = "a test fails by panicking, and its helpers are part of it"
 )]
 
+mod callbacks;
 mod calls;
 mod codec;
 mod disconnects;

@@ -13,7 +13,7 @@ async fn a_follower_serves_its_rack_without_calling_the_leader() {
         hub.register_in_rack(id, rack);
         nodes.push(hub.start(id, options()).await);
     }
-    let created = nodes[0].create(replicated_topic("t", 1, 3)).await;
+    let created = nodes[0].create(replicated_topic("news", 1, 3)).await;
     until_applied(&nodes).await;
     let (key, index) = (TopicKey::Name(created.name.clone()), PartitionIndex(0));
     let near = |rack| {
