@@ -80,6 +80,10 @@ impl Process {
             || self.thread_states().contains(&'T')
     }
 
+    pub(crate) fn is_named(self, name: &str) -> bool {
+        fs::read_to_string(format!("/proc/{}/comm", self.pid)).is_ok_and(|it| it.trim_end() == name)
+    }
+
     /// Returns true if a thread is running or sleeping, as opposed to stopped, dead or waiting for a disk.
     pub(crate) fn is_active(self) -> bool {
         let states = self.thread_states();

@@ -63,6 +63,10 @@ impl StoppedProcesses {
     }
 
     fn stop(&mut self, process: Process) {
+        // `script` stops itself when its child stops. If it learnt of that only after the stall, it would stay stopped.
+        if process.is_named("script") {
+            return self.0.push(process);
+        }
         if process.is_paused() || !process.signal(Signal::STOP) {
             return;
         }
