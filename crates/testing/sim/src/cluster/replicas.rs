@@ -26,6 +26,7 @@ mod scheduled;
 mod startup;
 mod store;
 mod storm;
+mod uplink;
 mod view;
 mod world;
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64};
 
 use broker::Broker;
 use catalog::Catalog;
-use model::{BootId, Incarnation, NodeId, StorageId};
+use model::{BootId, Incarnation, Instant, NodeId, StorageId};
 use parking_lot::Mutex;
 use simdisk::SimDisk;
 
@@ -37,6 +37,8 @@ pub(super) struct SimMachine {
     pub(super) process: Option<Process>,
     pub(super) is_removed: bool,
     pub(super) sync_us: u64,
+    /// No write completes before this time.
+    pub(super) disk_hangs_until: Instant,
     /// The time by which the wall clock is ahead; negative if it is behind.
     pub(super) clock_error_ms: Arc<AtomicI64>,
     /// Set while the machine is cut off from the controller. Broker traffic is unaffected.
@@ -68,6 +70,7 @@ impl SimMachine {
             process: None,
             is_removed: false,
             sync_us: 500,
+            disk_hangs_until: Instant::ZERO,
             clock_error_ms: Arc::default(),
             is_cut_off: false,
         }

@@ -2,10 +2,12 @@
 
 use std::future::pending;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use broker::environment::{CallError, Cluster, ClusterError, ClusterOverview, ProposeError};
+use broker::environment::{
+    CallError, Cluster, ClusterError, ClusterOverview, LinkSpeed, ProposeError,
+};
 use bytes::Bytes;
 use catalog::{Catalog, Command, Outcome};
 use futures_util::future::BoxFuture;
@@ -76,7 +78,24 @@ impl Member {
     }
 
     /// Delivers a request to another node and returns the response. `None` is a ping that bypasses the broker.
-    async fn carry(self, to: Machine, request: Option<Bytes>) -> CallOutcome {
+    /// Adds the time on a slow link to `queued_us`.
+    async fn carry(
+        self,
+        to: Machine,
+        request: Option<Bytes>,
+        queued_us: Arc<AtomicU64>,
+    ) -> CallOutcome {
+        let queue = |from, to, message: Option<&Bytes>| {
+            let (now, bytes) = (
+                self.world.now(),
+                message.map(Bytes::len).filter(|it| *it > 0),
+            );
+            let time = bytes.map_or(Duration::ZERO, |it| {
+                self.world.lock().cross_uplink(now, from, to, it)
+            });
+            queued_us.fetch_add(time.as_micros() as u64, Ordering::Relaxed);
+            time
+        };
         if !self.life.wait_while_paused().await {
             return pending().await;
         }
@@ -84,7 +103,7 @@ impl Member {
         let Some(there) = there else {
             return pending().await;
         };
-        sleep(there).await;
+        sleep(there + queue(self.machine, to, request.as_ref())).await;
         let Some((life, broker)) = self.world.broker_on(to) else {
             return CallOutcome::Refused;
         };
@@ -104,7 +123,7 @@ impl Member {
         let Some(back) = back else {
             return pending().await;
         };
-        sleep(back).await;
+        sleep(back + queue(to, self.machine, Some(&answer))).await;
         if self.life.wait_while_paused().await {
             CallOutcome::Answered(answer)
         } else {
@@ -166,7 +185,11 @@ impl Cluster for Member {
             let Some(machine) = self.world.lock().machine_of(node) else {
                 return false;
             };
-            let carried = timeout(time_limit, self.clone().carry(machine, None)).await;
+            let carried = timeout(
+                time_limit,
+                self.clone().carry(machine, None, Arc::default()),
+            )
+            .await;
             matches!(carried, Ok(CallOutcome::Answered(_)))
         })
     }
@@ -181,15 +204,32 @@ impl Cluster for Member {
             let unreachable = || CallError::Unreachable(format!("node {to} does not listen"));
             let machine = self.world.lock().machine_of(to).ok_or_else(unreachable)?;
             // The request stays in flight even if the caller gives up.
-            let (arrived, answer) = oneshot::channel();
-            let carried = self.clone().carry(machine, Some(request));
+            let ((arrived, mut answer), queued_us) =
+                (oneshot::channel(), Arc::<AtomicU64>::default());
+            let carried = self
+                .clone()
+                .carry(machine, Some(request), Arc::clone(&queued_us));
             drop(tokio::spawn(async move { arrived.send(carried.await) }));
-            match timeout(deadline, answer).await {
+            let mut outcome = timeout(deadline, &mut answer).await;
+            while outcome.is_err()
+                && let extension @ 1.. = queued_us.swap(0, Ordering::Relaxed)
+            {
+                outcome = timeout(Duration::from_micros(extension), &mut answer).await;
+            }
+            match outcome {
                 Ok(Ok(CallOutcome::Answered(answer))) => Ok(answer),
                 Ok(Ok(CallOutcome::Refused)) => Err(unreachable()),
                 Ok(_) => Err(CallError::Broken("the process has ended".to_owned())),
                 Err(_) => Err(CallError::TimedOut),
             }
+        })
+    }
+
+    fn link_speed(&self, node: NodeId) -> LinkSpeed {
+        let state = self.world.lock();
+        let other = state.machine_of(node);
+        other.map_or(LinkSpeed::UNLIMITED, |other| {
+            state.link_speed(self.machine, other)
         })
     }
 

@@ -193,6 +193,9 @@ impl World {
             loop {
                 let us = self.lock().machines[machine].sync_us;
                 sleep(Duration::from_micros(us / 2 + self.below(us))).await;
+                while self.now() < self.lock().machines[machine].disk_hangs_until {
+                    sleep(Duration::from_millis(20)).await;
+                }
                 if !process.life.wait_while_paused().await {
                     return;
                 }

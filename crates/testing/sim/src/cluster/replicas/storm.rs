@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use model::{Mode, Rng};
+use model::{Instant, Mode, Rng};
 use simdisk::Crash;
 
 use super::super::links::Machine;
 use super::super::timer::RandomTimer;
 use super::Scenario;
+use super::uplink::Uplink;
 use super::world::World;
 use crate::Violation;
 
@@ -31,6 +32,18 @@ impl FaultSchedule {
         let mut state = world.lock();
         let has_operator = state.mode == Mode::Leader && state.scenario != Scenario::Access;
         let mut rng = state.rng.fork();
+        if rng.chance(25) {
+            let machine = rng.below(state.machines.len() as u64) as Machine;
+            let bytes_per_second = *rng.pick(&[8_000, 125_000]).unwrap_or(&8_000);
+            state.note(format_args!(
+                "the link of node {machine} carries {bytes_per_second} B/s"
+            ));
+            state.uplink = Some(Uplink {
+                machine,
+                bytes_per_second,
+                free_at: [now; 2],
+            });
+        }
         Self {
             network_fault: rng.chance(70),
             kills: rng.chance(75),
@@ -87,6 +100,13 @@ impl World {
             }
             6..11 => self.start(machine),
             11..13 if storm.pauses => self.pause_a_while(machine, rng),
+            13 if storm.slow_disks && rng.chance(40) => {
+                let time = Duration::from_millis(2_000 + rng.below(10_000));
+                self.note(format_args!(
+                    "the disk of node {machine} hangs for {time:?}"
+                ));
+                self.lock().machines[machine].disk_hangs_until = self.now().after(time);
+            }
             13 if storm.slow_disks => {
                 let us = *rng.pick(&[100, 500, 20_000, 400_000]).unwrap_or(&500);
                 self.lock().machines[machine].sync_us = us;
@@ -134,8 +154,10 @@ impl World {
             let mut state = self.lock();
             state.note(format_args!("calm"));
             state.links.heal();
+            state.uplink = None;
             for machine in &mut state.machines {
                 machine.sync_us = 500;
+                machine.disk_hangs_until = Instant::ZERO;
                 machine.is_cut_off = false;
                 if let Some(process) = &machine.process {
                     process.life.pause(false);

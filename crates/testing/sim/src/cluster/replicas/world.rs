@@ -16,6 +16,7 @@ use super::contents::Witness;
 use super::history::History;
 use super::life::Life;
 use super::machine::SimMachine;
+use super::uplink::Uplink;
 use super::{Report, Scenario, in_sync};
 use crate::Violation;
 use crate::trace::Trace;
@@ -37,6 +38,7 @@ struct WorldInner {
 pub(super) struct State {
     pub(super) rng: Rng,
     pub(super) links: Links,
+    pub(super) uplink: Option<Uplink>,
     pub(super) machines: Vec<SimMachine>,
     pub(super) agreement: MockRaft,
     pub(super) witness: Witness,
@@ -57,6 +59,7 @@ impl World {
         let origin = tokio::time::Instant::now();
         let state = State {
             links: Links::new(rng.next(), machines),
+            uplink: None,
             machines: (0..machines)
                 .map(|number| SimMachine::new(number, rng.next(), files))
                 .collect(),

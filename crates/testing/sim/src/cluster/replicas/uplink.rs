@@ -1,0 +1,49 @@
+//! A machine's slow link to all others, on which messages queue in each direction.
+
+use std::time::Duration;
+
+use broker::environment::LinkSpeed;
+use model::Instant;
+
+use super::super::links::Machine;
+use super::world::State;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Uplink {
+    pub(super) machine: Machine,
+    pub(super) bytes_per_second: usize,
+    /// The times at which the messages from and to the machine will have crossed.
+    pub(super) free_at: [Instant; 2],
+}
+
+impl State {
+    /// Queues a message, and returns the time until it has crossed.
+    pub(super) fn cross_uplink(
+        &mut self,
+        now: Instant,
+        from: Machine,
+        to: Machine,
+        bytes: usize,
+    ) -> Duration {
+        let Some(uplink) = self
+            .uplink
+            .as_mut()
+            .filter(|it| [from, to].contains(&it.machine))
+        else {
+            return Duration::ZERO;
+        };
+        let free_at = &mut uplink.free_at[usize::from(to == uplink.machine)];
+        let time = Duration::from_micros((bytes * 1_000_000 / uplink.bytes_per_second) as u64);
+        *free_at = now.max(*free_at).after(time);
+        free_at.since(now)
+    }
+
+    pub(super) fn link_speed(&self, one: Machine, other: Machine) -> LinkSpeed {
+        let uplink = self.uplink.filter(|it| [one, other].contains(&it.machine));
+        uplink.map_or(LinkSpeed::UNLIMITED, |it| LinkSpeed {
+            send_bytes: it.bytes_per_second / 2,
+            receive_bytes: it.bytes_per_second / 2,
+            is_slow: true,
+        })
+    }
+}
