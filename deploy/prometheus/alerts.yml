@@ -155,7 +155,7 @@ groups:
         expr: increase(hark_repairs_failed_total[1d]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} has damaged records that no other replica could supply"
+          summary: "{{ $labels.instance }} has damaged or unreadable records that it could not repair"
           description: "Its log names them. Start the other replicas, and check the disk."
 
       - alert: HarkDiskSlow

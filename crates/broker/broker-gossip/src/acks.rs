@@ -25,7 +25,7 @@ pub enum RequiredDisks {
     /// No other node's disk.
     Own,
     AtLeast(u16),
-    /// The disks of all live hubs that store the topic.
+    /// The disks of all live hubs that store the topic, except substitutes.
     All,
 }
 
@@ -60,6 +60,10 @@ impl Gossip {
             return Err(TopicError::Unknown(TopicRef::Id(log.topic)).into());
         };
         let mut others = self.others_nearest_first(&topic);
+        if disks == RequiredDisks::All {
+            let substitutes = self.substitutes(&topic);
+            others.retain(|node| !substitutes.contains(node));
+        }
         let wanted = match disks {
             RequiredDisks::AtLeast(count) => usize::from(count).saturating_sub(1),
             _ => others.len(),
@@ -114,6 +118,7 @@ impl Gossip {
     }
 
     /// Returns the other live hubs that store a topic, beginning with this node's direct push targets.
+    /// Substitutes come last.
     pub fn others_nearest_first(&self, topic: &GossipTopic) -> VecDeque<NodeId> {
         let (me, members) = (Peer::from(self.node.id()), self.members(topic));
         let levels = 1..=members.levels(me);
@@ -124,7 +129,12 @@ impl Gossip {
         };
         let rest: Vec<Peer> = members.iter().filter(|it| !others.contains(it)).collect();
         others.extend(rest.into_iter().filter(|peer| *peer != me));
-        others.into_iter().filter_map(Peer::node).collect()
+        let (others, substitutes) = (
+            others.into_iter().filter_map(Peer::node),
+            self.substitutes(topic),
+        );
+        let (last, first): (Vec<_>, Vec<_>) = others.partition(|node| substitutes.contains(node));
+        first.into_iter().chain(last).collect()
     }
 
     /// Returns the end of the local replica of `log` once it reaches `end`, or `None` at the deadline.

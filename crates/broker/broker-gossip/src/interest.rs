@@ -103,12 +103,16 @@ impl Gossip {
 
     /// Returns the nodes that store a gossip topic: its assigned replicas, their substitutes, and its subscribers.
     pub fn storing_nodes(&self, topic: &GossipTopic) -> BTreeSet<NodeId> {
+        self.with_subscribers(topic, self.topics.replicas_and_substitutes(topic))
+    }
+
+    fn with_subscribers(&self, topic: &GossipTopic, replicas: Vec<NodeId>) -> BTreeSet<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let nodes = || catalog.nodes().filter(|node| !node.awaits_disk);
         if self.is_stored_everywhere(topic) {
             return nodes().map(|node| node.id).collect();
         }
-        let mut storing = BTreeSet::from_iter(self.topics.replicas_and_substitutes(topic));
+        let mut storing = BTreeSet::from_iter(replicas);
         let announced = self.interests.announced.lock();
         let subscribed = nodes().filter(|node| has_subscribed(&announced, node, topic.id));
         storing.extend(subscribed.map(|node| node.id));
@@ -129,15 +133,15 @@ impl Gossip {
         self.storing_nodes(topic).contains(&self.node.id())
     }
 
-    /// Returns whether this node stores a topic only in place of a lost node.
-    pub(crate) fn is_substitute(&self, topic: &GossipTopic) -> bool {
-        !self.node.rebuild.lost_nodes().is_empty()
-            && !self.is_stored_everywhere(topic)
-            && !self.is_subscribed(topic)
-            && !self
-                .topics
-                .assigned_replicas(topic)
-                .contains(&self.node.id())
+    /// Returns the nodes that store a topic only in place of a lost node. They may still lack most of it.
+    pub(crate) fn substitutes(&self, topic: &GossipTopic) -> Vec<NodeId> {
+        if self.node.rebuild.lost_nodes().is_empty() {
+            return Vec::new();
+        }
+        let regular = self.with_subscribers(topic, self.topics.assigned_replicas(topic));
+        let mut nodes = self.topics.replicas_and_substitutes(topic);
+        nodes.retain(|node| !regular.contains(node));
+        nodes
     }
 
     /// Returns whether this node is subscribed to a topic, explicitly or through recent reads.

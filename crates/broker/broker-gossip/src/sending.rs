@@ -24,6 +24,8 @@ const MESSAGE_BYTES: usize = 4 << 20;
 /// Size limit for a log whose end offset on the receiver is uncertain, to limit duplicate traffic.
 const UNCERTAIN_END_BYTES: usize = 64 << 10;
 const PUSH_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const WITHHELD_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const WITHHELD_ATTEMPTS_MAX: usize = 10;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 enum PushPart {
@@ -177,7 +179,10 @@ impl Gossip {
             return;
         };
         let pulled = match self.open_log(&topic, id.index).await {
-            Ok(log) => self.pull(node, &log).await.map(|()| log.synced_end()),
+            Ok(log) => self
+                .pull_or_detour(node, &topic, &log)
+                .await
+                .map(|()| log.synced_end()),
             Err(error) => Err(error.to_string()),
         };
         match pulled {
@@ -186,7 +191,37 @@ impl Gossip {
         }
     }
 
-    pub(crate) async fn pull(&self, node: NodeId, log: &Arc<Replica>) -> Result<(), String> {
+    /// Pulls once. A node behind a slow uplink withholds records that it sends to another node, which then has them.
+    async fn pull_or_detour(
+        &self,
+        source: NodeId,
+        topic: &GossipTopic,
+        log: &Arc<Replica>,
+    ) -> Result<(), String> {
+        let before = log.synced_end();
+        for _ in 0..WITHHELD_ATTEMPTS_MAX {
+            if log.synced_end() > before
+                || self.pull(source, log).await? <= before
+                || log.synced_end() > before
+            {
+                break;
+            }
+            let others = self
+                .others_nearest_first(topic)
+                .into_iter()
+                .filter(|it| *it != source);
+            let mut responses = self.fetch_heads(topic, others).await.into_iter();
+            match responses.find(|(_, ahead)| ahead.iter().any(|(index, _)| *index == log.id.index))
+            {
+                Some((other, _)) => return self.pull(other, log).await.map(drop),
+                None => sleep(WITHHELD_RETRY_INTERVAL).await,
+            }
+        }
+        Ok(())
+    }
+
+    /// Pulls the next batches of a log, and returns its end offset on the other node.
+    pub(crate) async fn pull(&self, node: NodeId, log: &Arc<Replica>) -> Result<Offset, String> {
         let revision = self.revision_of([log.id.topic].into_iter());
         let turn = self.wait_for_pull_turn(node).await;
         let from = log.synced_end();
@@ -199,7 +234,8 @@ impl Gossip {
         if !batches.is_empty() {
             log.marks.lock().source_node = Some(node);
         }
-        self.store_batches(log, part.start, batches).await
+        self.store_batches(log, part.start, batches).await?;
+        Ok(part.end)
     }
 
     async fn wait_for_pull_turn(&self, node: NodeId) -> Option<OwnedMutexGuard<()>> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use broker_api::FetchedPartition;
 use broker_api::error::{FetchError, TopicRef};
 use broker_partitions::node::budget::ResponseMemory;
+use broker_partitions::node::rebuild::Room;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::lookup::read_failed;
 use model::limits::FETCH_BYTES_MAX;
@@ -115,11 +116,11 @@ impl Gossip {
     async fn pace_rebuild(&self, log: &Replica, batches: &[Batch]) -> Result<(), String> {
         let topic = self.topics.gossip_by_id(log.id.topic);
         if self.node.own_slot() == Some(log.id.index)
-            || !topic.is_some_and(|it| self.is_substitute(&it))
+            || !topic.is_some_and(|it| self.substitutes(&it).contains(&self.node.id()))
         {
             return Ok(());
         }
-        if !self.node.rebuild.has_room() {
+        if self.node.rebuild.room() != Room::Ample {
             return Err("the disk has no room for the replica of a lost node".to_owned());
         }
         let recent = self.node.time().before(RECENT);

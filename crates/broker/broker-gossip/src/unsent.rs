@@ -34,6 +34,10 @@ impl Gossip {
         let mut unsaved = Vec::new();
         for topic in self.topics.gossip_topics() {
             let Some(log) = self.log_to_replicate(&topic) else {
+                // Records that had nowhere to go must not count as lost once there is another replica.
+                if let Some(log) = self.node.own_slot().and_then(|own| topic.replica(own)) {
+                    self.note_replicated(log.id, log.start());
+                }
                 continue;
             };
             self.discard(

@@ -166,13 +166,21 @@ impl<O: Output> Scan<O> {
 
     pub(super) fn has_updates_at(&self, (index, next): (PartitionIndex, Offset)) -> bool {
         match (self.local(index), self.fetched.get(&index)) {
-            // A follower may lag behind a position that the reader reached on another node.
-            (Some(replica), _) if self.reads_followers => {
+            (Some(replica), _) if self.may_lag(&replica, next) => {
                 is_unresolved(next) || next < replica.end()
             }
             (Some(replica), _) => next != replica.end(),
             (None, part) => part.is_some_and(|part| next != part.end || part.batches.is_err()),
         }
+    }
+
+    /// Returns whether a replica may lag behind a position that the reader has reached on another node.
+    fn may_lag(&self, replica: &Replica, position: Offset) -> bool {
+        // Readers of chains must learn that a position is out of range. An in-sync follower has all valid ones on disk.
+        let is_exact = self.purpose == ReadPurpose::Chain && self.topic.needs_leaders();
+        self.reads_followers
+            && (!is_exact
+                || !self.topic.is_local(replica.id.index) && position <= replica.synced_end())
     }
 
     pub(super) fn local(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
@@ -256,9 +264,9 @@ impl<O: Output> Scan<O> {
             topic: &self.topic,
             positions: &self.positions,
         };
+        let may_lag = local.as_ref().is_some_and(|it| self.may_lag(it, span.next));
         let (output, wanted) = (&mut self.output, span.next);
-        if output.wanted(&span).is_none() || self.reads_followers && local.is_some() && wanted > end
-        {
+        if output.wanted(&span).is_none() || may_lag && wanted > end {
             return Ok(());
         }
         if !(start..=end).contains(&wanted) {

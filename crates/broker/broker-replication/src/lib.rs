@@ -21,7 +21,7 @@ use broker_partitions::replica::Replica;
 use broker_remote::Remote;
 use broker_topics::Topics;
 use catalog::Command;
-use model::PartitionId;
+use model::{Offset, PartitionId};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::serve::Followers;
@@ -42,8 +42,8 @@ pub struct Replication {
     topics: Arc<Topics>,
     watchdog: Arc<Watchdog>,
     followers: Followers,
-    /// The time of each partition's last failed repair. The lock also serializes repairs.
-    repairs: tokio::sync::Mutex<HashMap<PartitionId, Instant>>,
+    /// The time of the recent failed repairs, by partition and offset. The lock also serializes repairs.
+    repairs: tokio::sync::Mutex<HashMap<(PartitionId, Offset), Instant>>,
 }
 
 impl Replication {

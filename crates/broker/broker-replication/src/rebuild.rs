@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::{Condition, NodeHealth};
+use broker_partitions::node::rebuild::Room;
 use broker_partitions::revision::{RevisionWatcher, every};
 use catalog::{Catalog, Command, NodeState, PartitionChange, PartitionState};
 use model::limits::REPLICAS_MAX;
@@ -33,12 +34,22 @@ struct Plan<'a> {
     withdrawn: &'a mut BTreeSet<(PartitionId, NodeId)>,
 }
 
-fn has_free(health: Option<NodeHealth>, percent: u64) -> bool {
-    let disk = health.and_then(|it| it.disk);
-    health.is_none_or(|it| it.condition != Condition::DiskFull)
-        && disk.is_none_or(|it| {
+fn room_of(health: Option<NodeHealth>) -> Room {
+    let Some(health) = health else {
+        return Room::Ample;
+    };
+    let has_free = |percent: u64| {
+        health.disk.is_none_or(|it| {
             it.free_bytes >= it.used_bytes.saturating_add(it.free_bytes) / 100 * percent
         })
+    };
+    if health.condition == Condition::DiskFull || !has_free(FREE_TO_CONTINUE) {
+        Room::None
+    } else if has_free(FREE_TO_BEGIN) {
+        Room::Ample
+    } else {
+        Room::Scarce
+    }
 }
 
 impl Replication {
@@ -72,8 +83,13 @@ impl Replication {
     /// Returns whether this node copies a partition at the limited rate. It does not while appends wait for it.
     pub(crate) fn is_rebuilding(&self, id: PartitionId) -> bool {
         let catalog = self.node.catalog();
-        let takes_appends =
-            |it: &Arc<PartitionState>| it.isr.len() >= it.replicas.len().div_ceil(2);
+        let in_sync_min = catalog
+            .replication_of(id.topic)
+            .in_sync_min
+            .map(usize::from);
+        let takes_appends = |it: &Arc<PartitionState>| {
+            it.isr.len() >= in_sync_min.unwrap_or_else(|| it.replicas.len().div_ceil(2))
+        };
         !self.node.rebuild.lost_nodes().is_empty()
             && catalog.partition(id).is_some_and(takes_appends)
     }
@@ -88,10 +104,7 @@ impl Replication {
             &down.map(|hub| hub.id).collect(),
             self.node.options.rebuild_after,
         );
-        rebuild.set_has_room(has_free(
-            self.watchdog.health_of(self.node.id()),
-            FREE_TO_BEGIN,
-        ));
+        rebuild.set_room(room_of(self.watchdog.health_of(self.node.id())));
         let lost = rebuild.lost_nodes();
         for node in lost.difference(&before) {
             tracing::warn!(
@@ -112,11 +125,11 @@ impl Replication {
             .filter(|it| it.state == NodeState::Active && !it.fenced && !it.awaits_disk);
         let hubs = Vec::from_iter(hubs.map(|it| (it.id, self.watchdog.health_of(it.id))));
         let fit = hubs.iter().filter(|(id, health)| {
-            has_free(*health, FREE_TO_BEGIN) && !self.watchdog.has_slow_disk(*id)
+            room_of(*health) == Room::Ample && !self.watchdog.has_slow_disk(*id)
         });
         let crowded = hubs
             .iter()
-            .filter(|(_, health)| !has_free(*health, FREE_TO_CONTINUE));
+            .filter(|(_, health)| room_of(*health) == Room::None);
         let plan = Plan {
             catalog: &catalog,
             lost,

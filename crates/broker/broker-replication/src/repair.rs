@@ -25,7 +25,7 @@ use wire::Batch;
 use super::Replication;
 use crate::rpc::{self, Response};
 
-/// The time after a failed repair during which the partition is not tried again.
+/// The time after a failed repair during which it is not tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 const REPAIR_BYTES: usize = 4 << 20;
@@ -44,11 +44,10 @@ impl Replication {
             let others = self.other_holders(id);
             // Many readers may hit the same damage. The first one repairs it for all.
             let mut repairs = self.repairs.lock().await;
-            let failed = repairs.get(&id);
-            if failed.is_some_and(|at| at.elapsed() < RETRY_INTERVAL) {
+            repairs.retain(|_, failed| failed.elapsed() < RETRY_INTERVAL);
+            if repairs.contains_key(&(id, at)) {
                 return false;
             }
-            repairs.remove(&id);
             match self.repair_from(&others, id, at).await {
                 Ok(None) => true,
                 Ok(Some(Range { start, end })) => {
@@ -59,7 +58,7 @@ impl Replication {
                 Err(why) => {
                     tracing::error!(%id, %at, why, "damaged records cannot be put back");
                     self.node.counts.repairs_failed.add(1);
-                    repairs.insert(id, Instant::now());
+                    repairs.insert((id, at), Instant::now());
                     false
                 }
             }

@@ -14,6 +14,8 @@ use super::Replication;
 const READ_BYTES: usize = 1 << 20;
 /// A read counts as at least this large, so that many small logs do not keep the disk seeking.
 const CHARGE_BYTES_MIN: usize = 16 << 10;
+/// The wait before the second attempt to read, which tells a broken disk from a passing error.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The pause after a pass is this multiple of its duration, within the limits below.
 const PAUSE_FACTOR: u32 = 10;
 const PAUSE_MIN: Duration = Duration::from_secs(60);
@@ -52,10 +54,15 @@ impl Replication {
         let bytes_max = READ_BYTES.min(pacer.transfer_bytes());
         while next < end {
             let from = next.max(log.start());
-            let read = self
-                .node
-                .on_disk(move |store| store.read(id, from, bytes_max))
-                .await;
+            let read_once = || {
+                self.node
+                    .on_disk(move |store| store.read(id, from, bytes_max))
+            };
+            let mut read = read_once().await;
+            if matches!(read, Ok(Err(ReadError::Io(_)))) {
+                sleep(RETRY_DELAY).await;
+                read = read_once().await;
+            }
             let (after, bytes) = match read {
                 Ok(Ok(batches)) => {
                     let last = batches.last().map(|it| it.header().last_offset);
@@ -71,7 +78,13 @@ impl Replication {
                 Ok(Err(ReadError::Io(why))) => {
                     tracing::error!(%id, at = %from, why, "the scrub cannot read stored records");
                     self.node.counts.repairs_failed.add(1);
-                    return;
+                    let parts = self
+                        .node
+                        .try_on_disk(move |store| store.finished(id))
+                        .await
+                        .unwrap_or_default();
+                    let part = parts.into_iter().find(|it| it.offsets.contains(&from));
+                    (part.map_or(end, |it| it.offsets.end), 0)
                 }
                 // The log was deleted or truncated meanwhile, or the node is stopping.
                 Ok(Err(ReadError::NoPartition | ReadError::OutOfRange { .. })) | Err(_) => return,

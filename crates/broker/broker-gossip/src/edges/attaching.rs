@@ -80,6 +80,10 @@ impl Gossip {
             false => self.topics.replicas_and_substitutes(topic),
         };
         hubs.retain(|hub| *hub != self.node.id() && self.node.is_up(*hub));
+        let substitutes = self.substitutes(topic);
+        if hubs.iter().any(|hub| !substitutes.contains(hub)) {
+            hubs.retain(|hub| !substitutes.contains(hub));
+        }
         // A fenced hub is cut off from the others, so records would get no further.
         let catalog = self.node.catalog();
         let is_unfenced = |hub: &NodeId| catalog.node(*hub).is_some_and(|it| !it.fenced);

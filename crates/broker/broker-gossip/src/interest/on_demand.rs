@@ -84,7 +84,7 @@ impl Gossip {
     }
 
     /// Queries a few nodes for the end offsets of the logs in which they are ahead of this node.
-    async fn fetch_heads(
+    pub(crate) async fn fetch_heads(
         &self,
         topic: &GossipTopic,
         nodes: impl IntoIterator<Item = NodeId>,

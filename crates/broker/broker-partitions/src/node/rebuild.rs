@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use model::NodeId;
@@ -17,8 +16,17 @@ pub struct Rebuild {
     /// The time at which this node first saw each node down. A restart begins the wait again.
     down_since: Mutex<BTreeMap<NodeId, Instant>>,
     lost: Mutex<Arc<BTreeSet<NodeId>>>,
-    has_room: AtomicBool,
+    room: Mutex<Room>,
     pub pacer: Pacer,
+}
+
+/// The space on a disk for the replicas of a lost node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Room {
+    Ample,
+    /// Enough to finish the copies that have begun.
+    Scarce,
+    None,
 }
 
 /// A limit on the bytes per second of all its callers together.
@@ -33,7 +41,7 @@ impl Rebuild {
         Self {
             down_since: Mutex::default(),
             lost: Mutex::default(),
-            has_room: AtomicBool::new(true),
+            room: Mutex::new(Room::Ample),
             pacer: Pacer::new(bytes_per_second),
         }
     }
@@ -59,13 +67,12 @@ impl Rebuild {
         }
     }
 
-    /// Returns whether this node's disk has room for the replicas of a lost node.
-    pub fn has_room(&self) -> bool {
-        self.has_room.load(Ordering::Relaxed)
+    pub fn room(&self) -> Room {
+        *self.room.lock()
     }
 
-    pub fn set_has_room(&self, has_room: bool) {
-        self.has_room.store(has_room, Ordering::Relaxed);
+    pub fn set_room(&self, room: Room) {
+        *self.room.lock() = room;
     }
 }
 

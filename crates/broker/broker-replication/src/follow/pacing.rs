@@ -1,10 +1,12 @@
-//! Limits the rate at which a follower copies the replicas of a lost node.
+//! Limits the rate at which a follower copies the replicas of a lost node, and stops before its disk is full.
 
 use std::collections::BTreeMap;
 
-use model::Offset;
+use broker_partitions::node::rebuild::Room;
+use model::{Offset, PartitionId};
+use tokio::time::sleep;
 
-use super::FollowerReplica;
+use super::{FULL_RETRY_INTERVAL, FollowerReplica};
 use crate::Replication;
 use crate::message::ReplicaUpdate;
 
@@ -17,6 +19,17 @@ impl Replication {
         parts: &[ReplicaUpdate],
         backlogs: &mut BTreeMap<u32, Offset>,
     ) {
+        let copies = || {
+            parts
+                .iter()
+                .filter(|it| it.bytes() > 0)
+                .filter_map(|it| replicas.get(it.place as usize))
+        };
+        while self.node.rebuild.room() == Room::None
+            && copies().any(|it| self.is_substitute(it.replica.id))
+        {
+            sleep(FULL_RETRY_INTERVAL).await;
+        }
         let paced = parts.iter().filter(|part| {
             let end = *backlogs.entry(part.place).or_insert(part.committed);
             let copy = replicas.get(part.place as usize);
@@ -28,5 +41,11 @@ impl Replication {
         if bytes > 0 {
             self.node.rebuild.pacer.charge(bytes).await;
         }
+    }
+
+    fn is_substitute(&self, id: PartitionId) -> bool {
+        let catalog = self.node.catalog();
+        let last = catalog.partition(id).and_then(|it| it.replicas.last());
+        last == Some(&self.node.id()) && self.is_rebuilding(id)
     }
 }

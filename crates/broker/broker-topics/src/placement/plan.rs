@@ -104,7 +104,12 @@ fn step(
         replicas.extend(leaving);
     }
     let down = state.replicas.iter().filter(|id| !is_up(id)).count();
-    postpone_excess_replicas(&mut replicas, state, down);
+    // A replica that is catching up will make room for more, so there is no need to risk blocked appends.
+    let is_copying = state
+        .replicas
+        .iter()
+        .any(|id| is_up(id) && !state.isr.contains(id));
+    postpone_excess_replicas(&mut replicas, state, if is_copying { 0 } else { down });
     let isr = state.isr.iter().filter(|id| replicas.contains(id));
     let change = PartitionChange {
         partition,

@@ -37,8 +37,12 @@ struct CompactionState {
 impl Retention {
     pub async fn compact_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut ticks = every(self.node.options.retention_interval);
-        let mut state = HashMap::new();
+        let (mut state, mut repairs) = (HashMap::<_, CompactionState>::new(), 0);
         while stopped.unless_changed(ticks.tick()).await.is_some() {
+            // A repair may have brought back superseded records, which must go before their tombstones do.
+            if std::mem::replace(&mut repairs, self.node.counts.repairs.get()) != repairs {
+                state.values_mut().for_each(|it| it.clean = Offset::ZERO);
+            }
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,

@@ -1,6 +1,6 @@
 //! Readers that name their rack are served by an in-sync replica there.
 
-use broker::{ChainRead, TopicKey};
+use broker::{ChainRead, FetchError, TopicKey};
 
 use super::*;
 use crate::chain_reads::request;
@@ -42,6 +42,18 @@ async fn a_follower_serves_its_rack_without_calling_the_leader() {
     assert_eq!((part.next, part.end), (offset(2), offset(2)));
 
     hub.part([]);
+    let beyond = ChainRead {
+        reads_followers: true,
+        ..request(&[(0, offset(3))], Duration::ZERO)
+    };
+    for node in &nodes {
+        let read = node.read_chains(&beyond).await.remove(0);
+        assert!(
+            matches!(read, Err(FetchError::OutOfRange { .. })),
+            "{read:?}"
+        );
+    }
+
     hub.set_down(follower.id, true);
     let rack = ["a", "b", "c"][usize::from(follower.id.0)];
     eventually("the replica is no longer offered", || near(rack).is_none()).await;

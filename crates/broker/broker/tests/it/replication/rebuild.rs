@@ -126,6 +126,10 @@ async fn a_gossip_topic_is_stored_on_a_substitute_until_the_lost_node_returns() 
     sleep(Duration::from_secs(5)).await;
     hub.set_down(lost, true);
     until_rebuilt(|| stored_bytes(substitute, created.id) >= MESSAGES * MESSAGE_BYTES).await;
+    let receipts = kept
+        .publish(publish_of(&created.name, &["a"]), Acks::All)
+        .await;
+    assert_eq!(receipts.unwrap()[0].copies, 1);
     let described = kept.topic_detailed(&created.name).await.unwrap();
     assert_eq!(described.health, Some(TopicHealth::Ok));
 
