@@ -9,6 +9,7 @@ mod parents;
 mod reports;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 
 use broker_api::EdgeReport;
 use broker_partitions::topic::GossipTopic;
@@ -28,6 +29,8 @@ pub(crate) struct Edges {
     /// Used on an edge node.
     parents: Mutex<Parents>,
     parents_changed: Notify,
+    /// True once a client of this edge node has used a group or a queue.
+    has_groups: AtomicBool,
     /// Used on a hub.
     reports: Mutex<BTreeMap<NodeId, EdgeReport>>,
 }

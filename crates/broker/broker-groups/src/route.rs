@@ -42,6 +42,7 @@ impl Groups {
     ) -> BoxFuture<'_, Result<GroupResponse, GroupError>> {
         Box::pin(async move {
             self.check_not_blocked(&request)?;
+            self.gossip.note_group_request();
             // The deadline for retries counts from the first failure, which may come late in a long poll.
             let mut retry_until = None;
             loop {

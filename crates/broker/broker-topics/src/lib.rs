@@ -48,6 +48,8 @@ use self::snapshots::Snapshots;
 
 /// The timeout for refreshing the catalog when a topic is not known locally.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+/// Added to that timeout on an edge node, whose idle connection to the controller may have to be opened again.
+const EDGE_ROUND_TRIPS: u32 = 8;
 
 /// The service that holds this node's open topics, by name and by id. Clients see only user topics.
 #[derive(Debug)]
@@ -213,7 +215,10 @@ impl Topics {
     /// Waits until this node has applied every topic change acknowledged before this call.
     pub fn refresh(&self) -> BoxFuture<'_, Result<(), TopicError>> {
         Box::pin(async move {
-            let until = Instant::now() + REFRESH_TIMEOUT + self.node.cluster.failure_grace();
+            let mut until = Instant::now() + REFRESH_TIMEOUT + self.node.cluster.failure_grace();
+            if self.node.cluster.is_edge() {
+                until += self.node.farthest() * EDGE_ROUND_TRIPS;
+            }
             let unavailable = |why: Outage| Err(TopicError::Unavailable(why));
             let catalog = match timeout_at(until, self.node.cluster.fresh()).await {
                 Ok(Ok(catalog)) => catalog,

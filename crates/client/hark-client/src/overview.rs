@@ -1,6 +1,6 @@
 //! The cluster information that is available to every client, regardless of its permissions.
 
-use http_api::{StatusAnswer, WhoamiAnswer};
+use http_api::{ClusterAnswer, StatusAnswer, WhoamiAnswer};
 
 use crate::client::{Call, DISCOVERY_TIMEOUT};
 use crate::response::{decode, read_body};
@@ -12,7 +12,7 @@ use crate::{CallError, Client, Request};
 pub struct Overview {
     /// The cluster id, or `None` until the cluster has formed.
     pub cluster: Option<String>,
-    /// The client addresses of the nodes, as `host:port`. Omits edge nodes other than the one that responded.
+    /// The client addresses of the nodes, as `host:port`. An edge node lists only itself, and hubs omit it.
     pub servers: Vec<String>,
     /// The server's time in milliseconds since 1970. The first release does not send it.
     pub time: Option<i64>,
@@ -39,14 +39,7 @@ impl Client {
         // Tries `/status` first, because earlier releases lack `/whoami`. Not every user may read `/status`.
         let overview = match ask("status").await {
             Ok(body) => decode::<StatusAnswer>(&body).map(|status| Overview {
-                servers: Vec::from_iter(
-                    status
-                        .cluster
-                        .nodes
-                        .into_iter()
-                        .filter(|it| it.edge.is_none() || it.id == status.cluster.id)
-                        .map(|it| it.http),
-                ),
+                servers: servers_in(&status.cluster),
                 cluster: status.cluster.cluster,
                 time: status.time,
             }),
@@ -64,5 +57,18 @@ impl Client {
             error @ (CallError::Unreachable(_) | CallError::Insecure(_)) => error,
             error => CallError::Unreachable(format!("{server}: {error}").into()),
         })
+    }
+}
+
+fn servers_in(cluster: &ClusterAnswer) -> Vec<String> {
+    match cluster.node(cluster.id).filter(|own| own.edge.is_some()) {
+        Some(edge) => vec![edge.http.clone()],
+        None => Vec::from_iter(
+            cluster
+                .nodes
+                .iter()
+                .filter(|it| it.edge.is_none())
+                .map(|it| it.http.clone()),
+        ),
     }
 }

@@ -85,7 +85,10 @@ impl Control {
                 .checked_sub(has.unwrap_or_default());
             let node = catalog.node(id.node());
             let is_in_use = |node: &Arc<Node>| {
-                node.raft_id() == id && node.state == NodeState::Active && !node.fenced
+                node.raft_id() == id
+                    && node.state == NodeState::Active
+                    && !node.fenced
+                    && !node.is_edge()
             };
             node.is_some_and(is_in_use) && lag.is_some_and(|lag| lag <= LAG_MAX)
         }

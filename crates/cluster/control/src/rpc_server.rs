@@ -256,9 +256,10 @@ impl Inner {
         let members = self.deps.liveness.members();
         let seen = members.iter().find(|(id, _)| *id == holder.id);
         // The holder did not respond. It is dead if gossip says so, or if it is fenced and gossip has not seen it.
+        // An edge node is never fenced.
         match seen {
             Some((_, is)) if !is.alive => Ok(false),
-            None if holder.fenced => Ok(false),
+            None if holder.fenced || holder.is_edge() => Ok(false),
             _ => Err(format!(
                 "whether node {} at {} still runs is not known yet",
                 holder.id, holder.addresses.peer

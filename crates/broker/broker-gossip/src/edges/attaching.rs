@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use broker_api::map_of;
 use broker_partitions::revision::RevisionWatcher;
@@ -39,10 +40,19 @@ impl Gossip {
         requests.shutdown().await;
     }
 
+    /// Makes an edge node receive the progress of groups, from which they continue while it is away.
+    pub fn note_group_request(&self) {
+        if self.is_edge
+            && !self.edges.has_groups.swap(true, Ordering::Relaxed)
+            && let Some(topic) = self.topics.gossip_by_id(PROGRESS_ID)
+        {
+            self.choose_parent(&topic);
+        }
+    }
+
     /// Updates what this edge node sends and receives of a topic, and the hubs that can serve it.
     pub(crate) fn choose_parent(&self, topic: &GossipTopic) {
-        // A site that only publishes does not need the progress of groups.
-        let is_needless = topic.id == PROGRESS_ID && self.subscribed_topics().is_empty();
+        let is_needless = topic.id == PROGRESS_ID && !self.edges.has_groups.load(Ordering::Relaxed);
         let downloads = self.is_stored_here(topic) && !is_needless;
         let own_log = self.node.own_slot().and_then(|own| topic.replica(own));
         let candidates = self.parent_candidates(topic);
@@ -101,16 +111,11 @@ impl Gossip {
         let hubs = catalog.hubs().filter(|hub| self.node.is_up(hub.id));
         let sessions =
             map_of(hubs.map(|hub| (hub.id, (hub.incarnation, cluster.connection_count(hub.id)))));
-        // A first read pulls the existing records, which a feed would send a second time.
-        let may_attach = |id| {
-            let topic = self.topics.gossip_by_id(id);
-            topic.is_some_and(|it| it.gossip.demand.asking.try_lock().is_ok())
-        };
         let due = self
             .edges
             .parents
             .lock()
-            .take_due(self.node.now(), &sessions, may_attach);
+            .take_due(self.node.now(), &sessions);
         let mut by_hub = BTreeMap::<NodeId, Vec<Attach>>::new();
         for attach in due {
             by_hub.entry(attach.hub).or_default().push(attach);

@@ -95,10 +95,9 @@ impl Parents {
         &mut self,
         now: Instant,
         sessions: &BTreeMap<NodeId, Session>,
-        may_attach: impl Fn(TopicId) -> bool,
     ) -> Vec<Attach> {
         let due = self.0.iter_mut().filter_map(|(topic, choice)| {
-            let (hub, session) = choice.due(now, sessions).filter(|_| may_attach(*topic))?;
+            let (hub, session) = choice.due(now, sessions)?;
             let (topic, downloads) = (*topic, choice.downloads);
             choice.parent = Some(Parent {
                 hub,
@@ -146,7 +145,7 @@ mod tests {
     fn due(parents: &mut Parents, seconds: u64, connections: u64) -> Vec<(u16, bool)> {
         let now = Instant::ZERO.after(Duration::from_secs(seconds));
         let sessions = [1, 2].map(|id| (NodeId(id), (Incarnation(1), connections)));
-        let due = parents.take_due(now, &sessions.into(), |_| true);
+        let due = parents.take_due(now, &sessions.into());
         due.iter().map(|it| (it.hub.0, it.downloads)).collect()
     }
 

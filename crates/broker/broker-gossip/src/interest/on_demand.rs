@@ -71,7 +71,8 @@ impl Gossip {
             }
         }
         let logs = furthest.into_iter();
-        let logs = logs.map(|(index, (end, node))| self.pull_up_to(topic, index, end, node));
+        let logs =
+            logs.map(|(index, (end, node))| self.receive_up_to(topic, (index, end), node, until));
         let pulled = stream::iter(logs).buffer_unordered(CONCURRENT_REQUESTS_MAX);
         let is_complete = pulled.all(async |is_done| is_done);
         let is_complete = timeout_at(until, is_complete).await.unwrap_or(false);
@@ -83,6 +84,23 @@ impl Gossip {
         demand.is_whole.store(is_whole, Ordering::Release);
     }
 
+    async fn receive_up_to(
+        &self,
+        topic: &GossipTopic,
+        (index, end): (PartitionIndex, Offset),
+        from: NodeId,
+        until: Deadline,
+    ) -> bool {
+        match self.is_edge {
+            // The parent sends the records by itself.
+            true => self
+                .until_stored(topic.partition_id(index), end, until)
+                .await
+                .is_some(),
+            false => self.pull_up_to(topic, index, end, from).await,
+        }
+    }
+
     /// Queries a few nodes for the end offsets of the logs in which they are ahead of this node.
     pub(crate) async fn fetch_heads(
         &self,
@@ -90,7 +108,7 @@ impl Gossip {
         nodes: impl IntoIterator<Item = NodeId>,
     ) -> Vec<(NodeId, Vec<(PartitionIndex, Offset)>)> {
         let (heads, revision) = (topic.synced_ends(), topic.agreed().changed);
-        // An edge node asks only its parent, which knows what it is already sending.
+        // An edge node asks only its parent, whose records it gets.
         let count = if self.is_edge {
             1
         } else {

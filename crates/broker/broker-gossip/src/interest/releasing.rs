@@ -18,7 +18,12 @@ impl Gossip {
         for topic in self.topics.gossip_topics() {
             if topic.is_listed() && !self.node.is_closed() {
                 let unwanted = self.unwanted_logs(&topic);
-                if !unwanted.is_empty() && self.are_on_assigned_replicas(&topic, &unwanted).await {
+                if self.is_edge && !unwanted.is_empty() {
+                    // An edge node keeps them until they expire, or the next reader would download them again.
+                    topic.gossip.demand.forget();
+                } else if !unwanted.is_empty()
+                    && self.are_on_assigned_replicas(&topic, &unwanted).await
+                {
                     self.release(&topic, &unwanted).await;
                 }
             }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_api::error::{InvalidSetting, TopicError, TopicRef};
+use broker_api::error::{InvalidSetting, Outage, TopicError, TopicRef};
 use broker_nodes::directory::Profile;
 use broker_nodes::directory::rpc::supports_profiles;
 use broker_topics::internal::SUBSCRIPTIONS_ID;
@@ -34,6 +34,16 @@ impl Gossip {
         let was_pending = !is_on && self.cancel_pending(topics, node).await?;
         if node == self.node.id() {
             return self.change_subscriptions(node, topics, is_on).await;
+        }
+        if self.is_edge && is_on && self.node.catalog().is_edge(node) {
+            // Only a hub can deliver it.
+            let hub = self
+                .node
+                .other_hubs()
+                .into_iter()
+                .find(|hub| self.node.is_up(*hub));
+            let hub = hub.ok_or(TopicError::Unavailable(Outage::Down(node)))?;
+            return self.change_remotely(hub, node, topics, true).await;
         }
         match self.deliver(node, topics, is_on).await {
             Ok(undelivered) if is_on => self.change_subscriptions(node, &undelivered, true).await,

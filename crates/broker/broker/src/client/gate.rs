@@ -42,6 +42,8 @@ pub struct Readiness {
     pub waits_for: Option<String>,
     pub steps_aside: bool,
     pub has_majority: bool,
+    /// True on an edge node, which is meant to serve without its cluster.
+    pub is_edge: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,9 +61,9 @@ impl Readiness {
     pub fn obstacle(&self) -> Option<NotReadyCause<'_>> {
         match (&self.health, &self.waits_for) {
             (Health::Failed(why), _) => Some(NotReadyCause::StoreFailed(why)),
-            (_, Some(what)) => Some(NotReadyCause::NotRegistered(what)),
+            (_, Some(what)) if !self.is_edge => Some(NotReadyCause::NotRegistered(what)),
             _ if self.steps_aside => Some(NotReadyCause::DiskSlow),
-            _ => (!self.has_majority).then_some(NotReadyCause::NoMajority),
+            _ => (!self.has_majority && !self.is_edge).then_some(NotReadyCause::NoMajority),
         }
     }
 }
@@ -390,8 +392,8 @@ impl Client {
 
     pub fn addresses(&self) -> BTreeMap<NodeId, String> {
         let nodes = self.services.node.cluster.overview().nodes.into_iter();
-        let me = self.services.node.id();
-        let nodes = nodes.filter(|node| node.id == me || !node.registered.is_edge());
+        let here = &self.services.node;
+        let nodes = nodes.filter(|node| node.id == here.id() || !here.is_edge_link(node.id));
         let all = nodes.map(|node| (node.id, node.registered.addresses.http.clone()));
         map_of(all.filter(|(_, address)| !address.is_empty()))
     }
@@ -434,6 +436,7 @@ impl Client {
             waits_for: node.registration.waits_for(),
             steps_aside: node.steps_aside(),
             has_majority: node.cluster.overview().has_majority,
+            is_edge: self.services.node.cluster.is_edge(),
         }
     }
 

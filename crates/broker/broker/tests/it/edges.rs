@@ -225,6 +225,48 @@ async fn an_absent_edge_node_creates_topics_and_serves_groups() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_group_continues_from_its_commits_when_the_link_drops() {
+    let it = Sites::new().await;
+    let edge = it.node(EDGE);
+    edge.send_texts(&it.name, &["a"]).await;
+    let poll = async || edge.poll_group(group_poll(&it.name, "c")).await.polled;
+    let polled = test_broker::until(poll, |it| !it.records.is_empty()).await;
+    edge.commit_as("c", polled.cursor).await;
+    sleep(SETTLE).await;
+
+    it.set_away(EDGE, true);
+    edge.send_texts(&it.name, &["b"]).await;
+    let polled = test_broker::until(poll, |it| !it.records.is_empty()).await;
+    assert_eq!(texts(&polled.records), ["b"]);
+    assert_eq!(edge.readiness().obstacle(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_occasional_reader_downloads_only_what_is_new() {
+    let it = Sites::new().await;
+    it.hub.take_traffic(EDGE);
+    for round in 1..=2 {
+        it.publish(NodeId(0), 50).await;
+        sleep(SETTLE).await;
+        assert_eq!(it.node(EDGE).read_all(&it.name).await.len(), round * 50);
+        sleep(Duration::from_secs(330)).await;
+    }
+    assert_once(it.hub.take_traffic(EDGE).1, 100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_edge_node_subscribes_another() {
+    let it = Sites::new().await;
+    let topics = [it.name.clone()];
+    it.node(EDGE)
+        .subscribe_node(&topics, Some(OTHER_EDGE), true)
+        .await
+        .unwrap();
+    let is_subscribed = || it.node(OTHER_EDGE).monitor().status().subscriptions == topics;
+    eventually("the subscription has arrived", is_subscribed).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn hubs_remember_the_last_visit_and_the_backlog_across_a_restart() {
     let mut it = Sites::new().await;
     it.hub.throttle(EDGE, 10_000);

@@ -131,6 +131,8 @@ async fn an_edge_node_waits_for_its_cluster_and_keeps_its_role() {
     hubs.introduce();
     hubs.node(0).up().await.unwrap();
     edge.ready().await.unwrap();
+    hubs.node(0).stop().await.unwrap();
+    assert_eq!(edges_seen_by(&edge).await[0].role, "learner");
     edge.stop().await.unwrap();
 
     let mut as_hub = node(&edge.data);
