@@ -312,7 +312,7 @@ fn corrupt(dir: &std::path::Path, text: &[u8]) {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn damage_is_repaired_from_a_replica_that_has_compacted_differently() {
     for is_damaged_compacted in [true, false] {
         let (hub, dirs) = (

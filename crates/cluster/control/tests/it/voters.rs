@@ -229,10 +229,11 @@ async fn voters_spread_over_racks() {
         world.start(id).await.unwrap();
     }
     world.until_voters(5, 20).await;
-    // The three founding voters are in rack a, so the other two must come from racks b and c.
-    let in_a = world.voters().range(..=3).count();
-    let in_b = world.voters().range(4..=7).count();
-    assert_eq!((in_a, in_b), (3, 1), "{:?}", world.voters());
+    sleep_secs(20).await;
+    // The three founding voters are in rack a, so one of them must give up its vote.
+    let mut by_rack = [1..=3, 4..=7, 8..=9].map(|ids| world.voters().range(ids).count());
+    by_rack.sort_unstable();
+    assert_eq!(by_rack, [1, 2, 2], "{:?}", world.voters());
 }
 
 #[tokio::test(start_paused = true)]

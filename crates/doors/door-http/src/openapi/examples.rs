@@ -225,6 +225,7 @@ fn cluster(schemas: &mut Components) {
     }));
     schemas.add::<StatusAnswer>(&json!({
         "node": "hark", "version": "0.2.0", "storage_id": ID, "store": "log", "health": "ok", "started": TIME,
+        "unsent_messages": 0, "discarded_messages": 0,
         "uptime_ms": 5000, "topics": 1, "partitions": 8, "partitions_led": 3, "partitions_lacking": 0,
         "partitions_unavailable": 0, "groups": 0, "connections": 2, "counters": {"records_published": 0,
         "bytes_published": 0, "publishes_failed": 0, "records_delivered": 0, "bytes_delivered": 0, "polls_waiting": 0,

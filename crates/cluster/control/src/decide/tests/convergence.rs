@@ -196,7 +196,13 @@ proptest! {
             node.state == NodeState::Active && !node.fenced && is_caught_up && scene.is_live(node.raft_id)
         });
         let fit: BTreeSet<RaftId> = fit.map(|node| node.raft_id).collect();
-        let wanted = model::limits::voters_among(fit.len());
+        let mut wanted = model::limits::voters_among(fit.len());
+        // Three are enough if one rack would have the majority of five.
+        let in_rack = |rack: u8| scene.facts.nodes.iter().filter(|it| fit.contains(&it.raft_id) && it.rack == Some(rack.to_string())).count();
+        let surplus: usize = (1..=9).map(|rack| in_rack(rack).saturating_sub(2)).sum();
+        if fit.len() - surplus < 5 {
+            wanted = wanted.min(3);
+        }
         // A lagging voter still counts, because it will catch up.
         let serve = voters.iter().filter(|it| scene.is_live(**it) && scene.is_active(**it));
         prop_assert!(serve.count() >= wanted || stuck, "{:?}", scene.facts);
