@@ -294,17 +294,24 @@ impl NodeCluster {
         let outcome = tokio::select! {
             outcome = request => outcome,
             silent = self.majority_lost() => {
-                return Err(control::ProposeError::Unavailable(majority::lost(&silent)));
+                return Err(control::ProposeError::Unavailable(self.describe_loss(&silent)));
             }
         };
         outcome.map_err(
             |error| match (error, self.majority(&self.control.status())) {
                 (control::ProposeError::Unavailable(_), seen) if !seen.answers => {
-                    control::ProposeError::Unavailable(majority::lost(&seen.silent))
+                    control::ProposeError::Unavailable(self.describe_loss(&seen.silent))
                 }
                 (error, _) => error,
             },
         )
+    }
+
+    fn describe_loss(&self, silent: &[NodeId]) -> String {
+        match self.is_edge() {
+            true => majority::AWAY.to_owned(),
+            false => majority::lost(silent),
+        }
     }
 
     /// Waits until a periodic check finds no majority, and returns the silent voters.

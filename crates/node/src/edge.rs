@@ -82,6 +82,7 @@ async fn keep_connected(links: Links, hub: NodeId) {
                     if began.elapsed() > RETRY_DELAY_MAX {
                         delay = RETRY_DELAY_MIN;
                     }
+                    links.check_other_hubs().await;
                     (last_address, failure, is_reported) = (Some(address), reason, false);
                     break;
                 }

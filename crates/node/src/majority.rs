@@ -27,6 +27,9 @@ impl Majority {
     }
 }
 
+/// Describes an edge node that reaches too few hubs, which is no fault.
+pub const AWAY: &str = "this edge node is away from its cluster. It serves gossip topics, and sends their messages when it is connected again";
+
 /// Describes a lost majority: the silent voters, the operations that still work, and how to recover.
 pub fn lost(silent: &[NodeId]) -> String {
     let down = match silent {

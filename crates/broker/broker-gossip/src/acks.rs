@@ -107,8 +107,18 @@ impl Gossip {
         for outcome in join_all(handed_off).await {
             if let Err(why) = outcome {
                 is_all = false;
-                tracing::warn!(%why, "the last records of a gossip topic are on this node only");
+                if !self.is_edge {
+                    tracing::warn!(%why, "the last records of a gossip topic are on this node only");
+                }
             }
+        }
+        if self.is_edge
+            && let messages @ 1.. = self.unsent_messages()
+        {
+            tracing::info!(
+                messages,
+                "unsent messages stay on this node until it runs and is connected"
+            );
         }
         if is_all && let Some((log, end)) = self.write_handoff_marker().await {
             let another = RequiredDisks::AtLeast(2);

@@ -115,6 +115,7 @@ fn health(status: &StatusAnswer) -> String {
     let own = &status.health;
     let mut text = match (&status.reason, &status.waits_for) {
         (Some(reason), _) => format!("{own}: {reason}"),
+        (None, _) if is_away(status) => format!("{own}; {}", majority::AWAY),
         (None, Some(what)) => format!("{own}, read only: waiting for {what}"),
         (None, None) if !status.cluster.has_majority => {
             format!("{own}, but no majority of the voters answers")
@@ -131,7 +132,7 @@ fn health(status: &StatusAnswer) -> String {
         let node = status.cluster.node_label(clock.node);
         text = format!("{text}; the clock of node {node} is {by} {way} the others");
     }
-    if status.partitions_unavailable > 0 {
+    if status.partitions_unavailable > 0 && !is_away(status) {
         let (count, of) = (status.partitions_unavailable, status.partitions);
         let away = counted(count, "partition");
         let away = format!("{away} of {of} cannot be read or written: {}", down(status));
@@ -146,6 +147,11 @@ fn health(status: &StatusAnswer) -> String {
         storage_failures if text == "ok" => format!("ok, but {storage_failures}"),
         storage_failures => format!("{text}; {storage_failures}"),
     }
+}
+
+fn is_away(status: &StatusAnswer) -> bool {
+    let own = status.cluster.node(status.cluster.id);
+    own.is_some_and(|it| it.edge.is_some()) && !status.cluster.has_majority
 }
 
 fn disk(status: &StatusAnswer) -> String {
@@ -190,7 +196,7 @@ fn down(status: &StatusAnswer) -> String {
 
 /// Explains a lost majority, unless the health row already shows that the node is waiting.
 fn lost_majority(status: &StatusAnswer) -> Option<String> {
-    if status.cluster.has_majority || status.waits_for.is_some() {
+    if status.cluster.has_majority || status.waits_for.is_some() || is_away(status) {
         return None;
     }
     let silent = status.cluster.silent_voters.iter().copied().map(NodeId);

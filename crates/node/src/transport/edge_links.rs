@@ -3,10 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use model::{Clock as _, Instant, NodeId, Timestamp};
 use peer::{CallError, SentFlag, Service};
 
 use super::Links;
+
+const PING_TIMEOUT: Duration = Duration::from_secs(2);
+/// Added to that timeout, because a ping may need a new connection.
+const PING_ROUND_TRIPS: u32 = 8;
 
 /// The state of the connection between this node and an edge node or, on an edge node, a hub.
 #[derive(Debug, Clone, Copy)]
@@ -53,6 +58,28 @@ impl Links {
         // The other connections have probably died with this one, and would hold up the first calls after its return.
         self.0.peers.disconnect(address);
         served.inspect_err(|error| self.note_rejection(error))
+    }
+
+    /// Closes the connections to the hubs that ignore a ping. When one connection ends, the uplink is probably down.
+    pub(crate) async fn check_other_hubs(&self) {
+        let check = async |hub: NodeId| {
+            let timeout =
+                PING_TIMEOUT + self.round_trip(hub).unwrap_or_default() * PING_ROUND_TRIPS;
+            let is_silent = self
+                .call(hub, Service::Ping, Bytes::new(), timeout)
+                .await
+                .is_err();
+            // A ping is easily delayed on a full link.
+            if is_silent && !self.link_speed(hub).is_slow() {
+                self.0.peers.close_callback(hub);
+            }
+        };
+        let catalog = self.catalog();
+        let hubs = catalog
+            .hubs()
+            .map(|hub| hub.id)
+            .filter(|hub| self.is_connected(*hub));
+        join_all(hubs.map(check)).await;
     }
 
     pub(super) async fn call_over_edge_link(

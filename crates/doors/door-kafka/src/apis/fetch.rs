@@ -182,7 +182,13 @@ fn plan(
         .into_iter()
         .map(|it| match moved.contains(&it.partition) {
             true => Err(ResponseError::NotLeaderOrFollower),
-            false => Ok((it, nearby(it.partition))),
+            false => Ok(match nearby(it.partition) {
+                // A referral has no records.
+                Some(node) if node != client.node() => {
+                    (ChainPosition { max_bytes: 0, ..it }, Some(node))
+                }
+                nearby => (it, nearby),
+            }),
         });
     (Some(key), planned.collect())
 }

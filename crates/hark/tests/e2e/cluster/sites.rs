@@ -44,7 +44,7 @@ fn the_commands_for_three_zones_and_a_shop_work() {
 
     let _shop = nodes.pop();
     nodes.clear();
-    let offline = Vec::from_iter(block().map(|line| shell.run(line).out));
+    let offline = Vec::from_iter(block().map(|line| shell.ok(line)));
     let unsent = offline
         .last()
         .unwrap()
