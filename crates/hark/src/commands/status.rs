@@ -42,7 +42,7 @@ pub(crate) async fn run(mut context: Context) -> Outcome {
     for warning in &status.warnings {
         note(&format!("warning: {warning}"));
     }
-    match status.cluster.has_majority {
+    match status.cluster.has_majority || is_away(&status) {
         true => Ok(()),
         // The explanation has already been printed.
         false => Err(Failure::new(Exit::NoMajority, "")),
