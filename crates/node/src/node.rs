@@ -20,6 +20,7 @@ use system::{OsEntropy, SystemClock};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::PeerAddress;
 use crate::client_ports::ClientPorts;
 use crate::cluster::{NodeCluster, notices};
 use crate::error::{Result, StartError};
@@ -114,10 +115,7 @@ impl Node {
             failure_grace: plan.failure_grace(),
         });
         let mut registration = Registration::spawn(Arc::clone(&join), membership);
-        match plan.cluster.is_edge {
-            true => tasks.spawn(crate::edge::connect_to_hubs(Arc::clone(&join))),
-            false => tasks.spawn(membership::watch_name(own.peer.clone())),
-        };
+        tasks.spawn(stay_reachable(Arc::clone(&join), own.peer.clone()));
         let readable = registration.unless_failed(join.progress.wait_until_readable());
         let waiting = ports.http.until(plan, &join, readable);
         let (readable, http) = waiting.await?;
@@ -226,6 +224,14 @@ async fn start_control(
     };
     let control = loaded.start(deps).await;
     control.map_err(StartError::control)
+}
+
+/// Keeps the way open by which other nodes call this one: its connections on an edge node, otherwise its name.
+async fn stay_reachable(join: Arc<Join>, own: PeerAddress) {
+    match join.control.is_edge() {
+        true => crate::edge::connect_to_hubs(join).await,
+        false => membership::watch_name(own).await,
+    }
 }
 
 fn spawn_cluster_tasks(tasks: &mut JoinSet<()>, cluster: Arc<NodeCluster>, join: Arc<Join>) {

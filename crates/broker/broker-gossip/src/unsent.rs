@@ -67,7 +67,7 @@ impl Gossip {
                 }
             }
             Err(error) => {
-                tracing::debug!(%error, "could not save the replicated ends of origin logs; retrying")
+                tracing::debug!(%error, "could not save the replicated ends of origin logs; retrying");
             }
         }
     }

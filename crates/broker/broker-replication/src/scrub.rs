@@ -23,9 +23,12 @@ const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
 
 impl Replication {
     pub async fn scrub_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        if self.node.options.scrub_rate == 0 {
+            return;
+        }
         let (pacer, mut pause) = (Pacer::new(self.node.options.scrub_rate), PAUSE_MIN);
         let passes = async {
-            while self.node.options.scrub_rate > 0 {
+            loop {
                 sleep(pause).await;
                 let began = Instant::now();
                 self.scrub_all(&pacer).await;

@@ -207,7 +207,7 @@ impl Disseminator {
                 }
             }
             Input::LinkSpeed { peer, is_slow } => {
-                self.links.entry(peer).or_default().is_slow = is_slow
+                self.links.entry(peer).or_default().is_slow = is_slow;
             }
             Input::Heard(peer) => self.heard(now, peer),
             Input::AnnounceResponse { by, topic, heads } => {

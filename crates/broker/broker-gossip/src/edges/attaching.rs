@@ -21,8 +21,11 @@ const TOPICS_PER_REQUEST_MAX: usize = 64;
 
 impl Gossip {
     pub async fn attach_topics(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        if !self.is_edge {
+            return;
+        }
         let mut requests = JoinSet::new();
-        while self.is_edge {
+        loop {
             for (hub, due) in self.due_attachments() {
                 let gossip = Arc::clone(&self);
                 requests.spawn(async move {
