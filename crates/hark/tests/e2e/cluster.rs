@@ -5,7 +5,6 @@ mod controller;
 mod corruption;
 mod crashes;
 mod csrf;
-mod edges;
 mod forming;
 mod gossip;
 mod identity;

@@ -12,6 +12,7 @@ mod connections;
 mod console;
 mod crash_recovery;
 mod deploy;
+mod edges;
 mod examples;
 mod fixtures;
 mod full_disk;

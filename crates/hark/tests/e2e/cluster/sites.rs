@@ -29,16 +29,19 @@ fn the_commands_for_three_zones_and_a_shop_work() {
     };
     let starts = Vec::from_iter(block().enumerate());
     let mut nodes = Vec::from_iter(starts.iter().copied().map(serve));
-    for (_, start) in &starts {
-        let address = start
-            .split_once("--http ")
-            .unwrap()
-            .1
-            .split(' ')
-            .next()
-            .unwrap();
-        shell.until(&format!("hark ready --server {address}"));
-    }
+    let until_ready = || {
+        for (_, start) in &starts {
+            let address = start
+                .split_once("--http ")
+                .unwrap()
+                .1
+                .split(' ')
+                .next()
+                .unwrap();
+            shell.until(&format!("hark ready --server {address}"));
+        }
+    };
+    until_ready();
     let online = Vec::from_iter(block().map(|line| shell.ok(line)));
     assert!(online.last().unwrap().contains(" edge "), "{online:?}");
 
@@ -53,5 +56,6 @@ fn the_commands_for_three_zones_and_a_shop_work() {
     assert!(unsent.unwrap().contains('1'), "{offline:?}");
 
     let _hubs = Vec::from_iter(starts[..3].iter().copied().map(serve));
+    until_ready();
     assert_eq!(shell.ok(block().next().unwrap()), "tea\ncoffee");
 }

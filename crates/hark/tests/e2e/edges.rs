@@ -20,6 +20,11 @@ fn edge(hubs: &Cluster, id: usize) -> Node {
     edge
 }
 
+async fn start_all(nodes: &mut [Node]) {
+    let started = join_all(nodes.iter_mut().map(Node::up)).await;
+    started.into_iter().for_each(Result::unwrap);
+}
+
 async fn publish(node: &Node, message: String) {
     let body = json!({"topic": "sales", "message": message});
     node.post("/publish", Some(body)).await.unwrap();
@@ -59,8 +64,8 @@ async fn three_hubs_and_thirty_edge_nodes_work_apart_and_together() {
     run(&hubs.servers(), "topic create orders --partitions 6").ok();
     let mut edges = Vec::from_iter((HUBS..HUBS + EDGES).map(|id| edge(&hubs, id)));
     let mut expected = BTreeSet::new();
-    for (number, edge) in edges.iter_mut().enumerate() {
-        edge.up().await.unwrap();
+    start_all(&mut edges).await;
+    for (number, edge) in edges.iter().enumerate() {
         assert!(
             TcpStream::connect(edge.peer).is_err(),
             "an edge node listens"
@@ -92,10 +97,7 @@ async fn three_hubs_and_thirty_edge_nodes_work_apart_and_together() {
     );
 
     // The edge nodes without the hubs.
-    join_all(edges.iter_mut().map(Node::up))
-        .await
-        .into_iter()
-        .for_each(Result::unwrap);
+    start_all(&mut edges).await;
     hubs.nodes.iter_mut().for_each(Node::kill);
     for (number, edge) in edges.iter().enumerate() {
         publish(edge, format!("offline {number}")).await;
@@ -103,10 +105,7 @@ async fn three_hubs_and_thirty_edge_nodes_work_apart_and_together() {
         assert!(edge.status().await.unwrap().unsent_messages >= 1);
     }
 
-    join_all(hubs.nodes.iter_mut().map(Node::up))
-        .await
-        .into_iter()
-        .for_each(Result::unwrap);
+    start_all(&mut hubs.nodes).await;
     for node in hubs.nodes.iter().chain(edges.first()) {
         until_has(node, &expected).await;
     }
