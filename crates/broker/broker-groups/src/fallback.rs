@@ -1,9 +1,9 @@
 //! The fallback coordinator, which keeps groups reading gossip topics while their regular coordinator is unreachable or
 //! has too few replicas to commit.
 //!
-//! The reachable hub with the lowest id takes this role, or an edge node that reaches no hub.
-//! It resumes from the offsets in [`super::progress`], and keeps
-//! members in memory only. Once the regular coordinator works again, it rejects requests so that members return there.
+//! The reachable hub with the lowest id takes this role, or an edge node that reaches no hub. It resumes from the offsets
+//! in [`super::progress`], and keeps members in memory only. Once the regular coordinator works again, it
+//! rejects requests so that members return there.
 
 use std::future::pending;
 use std::sync::Arc;

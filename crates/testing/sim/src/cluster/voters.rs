@@ -1,6 +1,6 @@
 //! Checks the voters and the leader of a cluster that has converged.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use catalog::{Catalog, NodeState, RaftId};
 use model::{NodeId, limits};
@@ -30,7 +30,7 @@ pub(super) fn check_voters_and_leader(
         .collect();
     let voting = voters.iter().map(|voter| voter.node());
     let voting = voting.filter(|id| eligible.contains(id));
-    let (live, wanted) = (voting.clone().count(), limits::voters_among(eligible.len()));
+    let (live, wanted) = (voting.clone().count(), voters_wanted(catalog, &eligible));
     let is_complete = live >= wanted && voters.len() <= limits::VOTERS_MAX;
     ensure(is_complete, B3, || {
         format!("{live} of {eligible:?} vote, and {wanted} should: {voters:?}")
@@ -40,4 +40,21 @@ pub(super) fn check_voters_and_leader(
     ensure(leader == highest || highest.is_none(), V2, || {
         format!("{leader:?} leads, and {highest:?} should")
     })
+}
+
+/// Returns the number of voters that these nodes should have. Three are enough if one rack would have most of five.
+fn voters_wanted(catalog: &Catalog, eligible: &[NodeId]) -> usize {
+    let mut sizes = BTreeMap::<&str, usize>::new();
+    for rack in eligible
+        .iter()
+        .filter_map(|id| catalog.node(*id)?.rack.as_deref())
+    {
+        *sizes.entry(rack).or_default() += 1;
+    }
+    let surplus: usize = sizes.values().map(|size| size.saturating_sub(2)).sum();
+    let wanted = limits::voters_among(eligible.len());
+    match eligible.len() - surplus < limits::VOTERS_MAX {
+        true => wanted.min(3),
+        false => wanted,
+    }
 }

@@ -124,6 +124,7 @@ impl Workload {
             ensure(self.world.now() < until, D1, || obstacle)?;
         }
         self.world.pass(Duration::from_secs(3)).await?;
-        self.ledger.lock().check_order()
+        let mode = self.world.lock().mode;
+        self.ledger.lock().check_order(mode)
     }
 }

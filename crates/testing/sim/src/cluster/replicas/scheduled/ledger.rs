@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::ScheduleReceipt;
-use model::{Delivered, Offset, PartitionIndex, Timestamp};
+use model::{Delivered, Mode, Offset, PartitionIndex, Timestamp};
 
 use super::super::check::{D1, D2, D3, D4};
 use crate::check::{Violation, ensure};
@@ -22,6 +22,8 @@ struct Message {
     is_acknowledged: bool,
     /// The time in the receipt, if that was the first attempt's and arrived before the message was due.
     waited_for: Option<Timestamp>,
+    /// True if it waited in `__scheduled` instead of a node's own log.
+    is_replicated: bool,
     may_be_cancelled: bool,
     is_cancelled: bool,
     position: Option<(PartitionIndex, Offset)>,
@@ -40,6 +42,7 @@ impl Ledger {
         let message = self.message(&receipt.id);
         message.is_acknowledged = true;
         let has_waited = !is_retry && now.after(ROUNDING) < receipt.deliver_at;
+        message.is_replicated = receipt.copies > 1;
         message.waited_for = has_waited.then_some(receipt.deliver_at);
     }
 
@@ -80,10 +83,14 @@ impl Ledger {
         Some(format!("{id} has not arrived: {message:?}"))
     }
 
-    /// A message that was stored before its time must precede all later ones in its partition.
-    pub(super) fn check_order(&self) -> Result<(), Violation> {
-        let waited = self.0.iter();
-        let waited = waited.filter_map(|(id, it)| Some((it.position?, it.waited_for?, id)));
+    /// A message that was stored before its time must precede all later ones in its partition. In a gossip topic that
+    /// holds among the messages of one log: a node that steps aside schedules in `__scheduled` instead of its own.
+    pub(super) fn check_order(&self, mode: Mode) -> Result<(), Violation> {
+        let waited = self.0.iter().filter_map(|(id, it)| {
+            let (partition, offset) = it.position?;
+            let source = (partition, mode == Mode::Gossip && it.is_replicated);
+            Some(((source, offset), it.waited_for?, id))
+        });
         let mut waited: Vec<_> = waited.collect();
         waited.sort_unstable();
         for (first, second) in waited.iter().zip(waited.iter().skip(1)) {
