@@ -177,7 +177,7 @@ fn introduction(world: &World, machine: Machine) -> JoinSettings {
             peer: address_of(machine).to_string(),
             http: String::new(),
         },
-        rack: machine.is_multiple_of(2).then(|| "even".to_owned()),
+        rack: machine.is_multiple_of(3).then(|| "shared".to_owned()),
     }
 }
 
