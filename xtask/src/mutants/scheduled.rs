@@ -8,7 +8,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         file: "broker/broker-schedule/src/release.rs",
         find: "to_publish(&it.message)",
         replace: "it.message.record.clone()",
-        caught_by: &["D1"],
+        caught_by: &["D1", "D4"],
         why: "after a failover, only the id shows that an unfinished release has already published a message",
     },
     Mutant {
