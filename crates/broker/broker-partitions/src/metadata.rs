@@ -361,6 +361,25 @@ insert.execute(params![topic.id.as_bytes(), index])?;
         self.database.lock().change(change)
     }
 
+    /// Saves one offset per partition. Skips partitions that were dropped concurrently, to leave no orphaned rows.
+    fn save_offsets(
+        &self,
+        table: &'static str,
+        column: &'static str,
+        offsets: &[(PartitionId, Offset)],
+    ) -> rusqlite::Result<()> {
+        self.change(|change| {
+            let mut insert = change.prepare(&format!(
+                "INSERT OR REPLACE INTO {table} (topic, partition, {column}) SELECT ?1, ?2, ?3 \
+                 WHERE EXISTS (SELECT 1 FROM held WHERE topic = ?1 AND partition = ?2)"
+            ))?;
+            for (PartitionId { topic, index }, offset) in offsets {
+                insert.execute(params![topic.as_bytes(), index.0, offset.to_wire()])?;
+            }
+            Ok(())
+        })
+    }
+
     fn execute(&self, change: &str, values: impl Params + Clone) -> rusqlite::Result<()> {
         self.change(|it| it.execute(change, values.clone()).map(drop))
     }

@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 
 use model::{Offset, PartitionId};
-use rusqlite::params;
 
 use super::{Metadata, rows};
 
@@ -17,16 +16,6 @@ impl Metadata {
     }
 
     pub fn save_id_windows(&self, windows: &[(PartitionId, Offset)]) -> rusqlite::Result<()> {
-        self.change(|change| {
-            // Skip partitions that were dropped concurrently, to leave no orphaned rows.
-            let mut insert = change.prepare(
-                "INSERT OR REPLACE INTO id_windows (topic, partition, start) SELECT ?1, ?2, ?3 \
-                 WHERE EXISTS (SELECT 1 FROM held WHERE topic = ?1 AND partition = ?2)",
-            )?;
-            for (PartitionId { topic, index }, start) in windows {
-                insert.execute(params![topic.as_bytes(), index.0, start.to_wire()])?;
-            }
-            Ok(())
-        })
+        self.save_offsets("id_windows", "start", windows)
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 
 use model::{Offset, PartitionId, PartitionIndex};
-use rusqlite::params;
 
 use super::{Metadata, rows};
 
@@ -21,16 +20,6 @@ impl Metadata {
     }
 
     pub fn save_replicated_ends(&self, ends: &[(PartitionId, Offset)]) -> rusqlite::Result<()> {
-        self.change(|change| {
-            // Skip logs that were dropped concurrently, to leave no orphaned rows.
-            let mut insert = change.prepare(
-                "INSERT OR REPLACE INTO replicated_ends (topic, partition, end_offset) SELECT ?1, ?2, ?3 \
-                 WHERE EXISTS (SELECT 1 FROM held WHERE topic = ?1 AND partition = ?2)",
-            )?;
-            for (PartitionId { topic, index }, end) in ends {
-                insert.execute(params![topic.as_bytes(), index.0, end.to_wire()])?;
-            }
-            Ok(())
-        })
+        self.save_offsets("replicated_ends", "end_offset", ends)
     }
 }
