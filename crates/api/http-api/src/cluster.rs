@@ -88,7 +88,7 @@ pub struct DiskAnswer {
     pub free_bytes: u64,
 }
 
-/// What the responding node knows of an edge node. Edge nodes know nothing of each other.
+/// The responding node's view of an edge node. Edge nodes know nothing of each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(rename = "Edge"))]

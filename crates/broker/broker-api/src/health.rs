@@ -30,7 +30,7 @@ pub struct RepairStats {
     pub repairs_failed: u64,
 }
 
-/// What a hub last learnt from an edge node.
+/// The latest report that a hub received from an edge node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct EdgeReport {
     pub last_seen: Timestamp,

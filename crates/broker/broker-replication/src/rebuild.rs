@@ -18,7 +18,7 @@ use super::{PROPOSAL_TIMEOUT, Replication};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const CONCURRENT_PARTITIONS_MAX: usize = 32;
-/// The percentage of its disk that a node must have free to get a substitute, and to go on copying one.
+/// Free disk space, in percent, that a node needs to begin and to continue a rebuild.
 const FREE_TO_BEGIN: u64 = 10;
 const FREE_TO_CONTINUE: u64 = 5;
 
