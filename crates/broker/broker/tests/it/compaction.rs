@@ -8,7 +8,7 @@ use broker::{
     Acks, ChangeMode, Delivered, Publish, PublishError, Start, TopicChanges, TopicSettings,
 };
 use bytes::Bytes;
-use model::limits::SEGMENT_BYTES_MIN;
+use model::limits::{SEGMENT_BYTES_MIN, TAIL_CACHE_BYTES_PER_PARTITION_MAX};
 use model::{NodeId, ProducerEpoch, Record, Sequence, TopicName};
 use seglog::{LogOptions, LogStore};
 use simdisk::SimDisk;
@@ -343,7 +343,9 @@ async fn damage_is_repaired_from_a_replica_that_has_compacted_differently() {
         let mut first = numbered(&name, 0..7);
         first.records.insert(3, keyed("lasting", "must survive"));
         brokers[0].submit(first).await;
-        for from in (7..1_000).step_by(7) {
+        // A leader would serve the first batch from its tail cache, and never see the damage.
+        let beyond_cache = u32::try_from(TAIL_CACHE_BYTES_PER_PARTITION_MAX / 1_000).unwrap() + 100;
+        for from in (7..beyond_cache).step_by(7) {
             brokers[0].submit(numbered(&name, from..from + 7)).await;
         }
         let read_on = async |node: u16| {
