@@ -96,10 +96,7 @@ def history(world: World, client: str) -> None:
     values = world.once("history", fill)
     consumer = world.start(client, "consume", "history", group=f"history.{client}")
     wait_for_values([consumer], values)
-    # The leaders of a new topic may be balanced meanwhile. kafkajs then rejoins its group, which voids a commit in flight.
-    has_rejoined = client == "kafkajs" and world.cluster.group(f"history.{client}")["generation"] > 1
-    received = consumer.stop().values()
-    expect(sorted(set(received) if has_rejoined else received), sorted(values), "messages")
+    expect(sorted(consumer.stop().values()), sorted(values), "messages")
     eventually(lambda: expect(world.cluster.group(f"history.{client}")["lag"], 0, "lag of the group"))
 
 

@@ -103,6 +103,16 @@ impl Fetches {
         !self.in_flight.is_empty()
     }
 
+    /// Returns true if a response may be crossing a slow link. The read must not end before it: the next read would
+    /// request the same bytes, and be too short for them as well. The call itself ends if it makes no progress.
+    pub(crate) fn awaits_slow_link(&self) -> bool {
+        let pending = self.partitions.iter().filter(|it| !self.idle.contains(it));
+        let pending = pending.filter(|it| !self.failed.contains_key(it));
+        let leaders = pending.filter_map(|it| self.topic.partition(*it)?.agreed().leader);
+        let is_slow = |leader| self.remote.cluster.link_speed(leader).is_slow;
+        BTreeSet::from_iter(leaders).into_iter().any(is_slow)
+    }
+
     /// Fetches each idle partition from the lowest of its positions. Leaders wait up to `wait` for batches.
     pub(crate) fn send(&mut self, positions: &[(PartitionIndex, Offset)], wait: Duration) {
         if self.idle.is_empty() {
@@ -230,10 +240,11 @@ impl Fetch {
         led: Vec<PartitionEpoch>,
     ) -> FetchResult {
         let position = |led: PartitionEpoch| Some((led, *self.positions.get(&led.index)?));
+        let link_bytes = self.remote.cluster.link_speed(leader).receive_bytes;
         let request = Request::Fetch {
             topic: self.topic,
             positions: led.into_iter().filter_map(position).collect(),
-            max_bytes: u32::try_from(self.size.max_bytes).unwrap_or(u32::MAX),
+            max_bytes: u32::try_from(self.size.max_bytes.min(link_bytes)).unwrap_or(u32::MAX),
             max_records: self.size.max_records.and_then(|it| u32::try_from(it).ok()),
             wait: self.wait,
         };

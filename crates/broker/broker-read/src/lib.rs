@@ -248,8 +248,8 @@ impl ReadService {
                 read.waiter = Some(read.scan.waiter());
                 continue;
             };
-            if let Some(fetches) = &mut read.fetches {
-                let wait = read.deadline.saturating_duration_since(Instant::now());
+            let wait = read.deadline.saturating_duration_since(Instant::now());
+            if let Some(fetches) = read.fetches.as_mut().filter(|_| !wait.is_zero()) {
                 fetches.send(&read.scan.positions, wait);
             }
             tokio::select! {
@@ -273,6 +273,11 @@ impl ReadService {
         }
         let now = Instant::now();
         let until = match &read.fetches {
+            Some(fetches)
+                if now >= *deadline && scan.output.is_empty() && fetches.awaits_slow_link() =>
+            {
+                now + progress::SLOW_LINK_CHECK_INTERVAL
+            }
             Some(fetches) if O::POLICY.reports_positions => fetches.deadline_for_all(*deadline),
             Some(fetches) if fetches.partitions().len() == scan.positions.len() => {
                 fetches.deadline_for_any(*deadline)?

@@ -22,6 +22,8 @@ use crate::fetches::Fetches;
 const FIRST_RESPONSE_WAIT: Duration = Duration::from_millis(200);
 /// The wait for those responses if the deadline is too close for that.
 const FIRST_RESPONSE_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The step by which a read extends its wait for a response that is crossing a slow link.
+pub(super) const SLOW_LINK_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
 pub struct Read<O> {
@@ -92,7 +94,7 @@ impl<O: Output> Read<O> {
             return;
         };
         fetches.send(&self.scan.positions, Duration::ZERO);
-        let limit = Instant::now() + self.first_response_wait;
+        let mut limit = Instant::now() + self.first_response_wait;
         let mut until = limit;
         while fetches.is_in_flight() {
             if !O::POLICY.reports_positions && until == limit && self.scan.has_updates() {
@@ -100,10 +102,19 @@ impl<O: Output> Read<O> {
             }
             match timeout_at(until, fetches.next()).await {
                 Ok(parts) => self.scan.receive(parts),
-                Err(_) if until == limit && Instant::now() >= self.deadline => {
-                    return fetches.time_out();
+                Err(_) if until < limit => return,
+                Err(_) => {
+                    let is_overdue = Instant::now() >= self.deadline;
+                    if !((is_overdue || O::POLICY.reports_positions) && fetches.awaits_slow_link())
+                    {
+                        if is_overdue {
+                            fetches.time_out();
+                        }
+                        return;
+                    }
+                    limit += SLOW_LINK_CHECK_INTERVAL;
+                    until = limit;
                 }
-                Err(_) => return,
             }
         }
     }

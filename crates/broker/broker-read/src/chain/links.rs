@@ -26,7 +26,8 @@ use crate::{Interrupt, Read, ReadPurpose, ReadService, Scan};
 
 /// The number of links that the first pass fetches from other nodes at once. Each may return a full response.
 const FORWARDED_AT_ONCE_MAX: usize = 8;
-/// The minimum wait for a remote leader's first response. A partition without one is reported as unavailable.
+/// The minimum wait for a remote leader's first response, in addition to the failure grace. A partition without one is
+/// reported as unavailable, and some Kafka consumers then rejoin their group.
 const FIRST_RESPONSE_WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// The read of some partitions of one link.
@@ -62,10 +63,8 @@ impl LinkRead {
         let mut scan = Scan::new(topic, positions, ReadPurpose::Chain, share.clone(), output);
         scan.reads_followers |= reads_followers;
         let is_forwarded = !scan.remote_partitions().is_empty();
-        let mut read = Read::new(scan, until);
-        read.first_response_wait = read.first_response_wait.max(FIRST_RESPONSE_WAIT_MIN);
         Self {
-            read: Some(Ok(read)),
+            read: Some(Ok(Read::new(scan, until))),
             partitions,
             is_forwarded,
             has_run: false,
@@ -149,7 +148,9 @@ impl ReadService {
 
     async fn run_link(&self, link: &mut LinkRead, interrupt: Interrupt<'_>) {
         link.has_run = true;
-        if let Some(Ok(read)) = link.read.take_if(|read| read.is_ok()) {
+        if let Some(Ok(mut read)) = link.read.take_if(|read| read.is_ok()) {
+            let wait_min = FIRST_RESPONSE_WAIT_MIN + self.node.cluster.failure_grace();
+            read.first_response_wait = read.first_response_wait.max(wait_min);
             let memory = &mut ResponseMemory::default();
             link.read = Some(self.wait(read, memory, interrupt).await);
         }

@@ -7,17 +7,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, ChainPart, ChainPosition, ChainRead, FetchError, OffsetQuery, ReadAllowance,
-    TopicKey,
+    Acks, Broker, ChainPart, ChainPosition, ChainRead, FetchError, OffsetQuery, Poll,
+    ReadAllowance, Start, TopicKey,
 };
 use model::limits::TAIL_CACHE_BYTES_PER_PARTITION_MAX;
 use model::{ErrorCode, Mode, NodeId, Offset, PartitionId, PartitionIndex, TopicName};
 use test_broker::Retry;
+use tokio::time::Instant;
 use wire::BatchBuilder;
 
 use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub};
-use crate::fixtures::{offset, producer_batch, publish_of, replicated_topic, time, timed, topic};
+use crate::fixtures::{
+    offset, poll, producer_batch, publish_of, replicated_topic, time, timed, topic,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -194,6 +197,45 @@ async fn a_waiting_read_gets_records_from_another_leader() {
     let (mut parts, _) = tokio::join!(other.read_chains(&request), publish);
     let part = parts.remove(0).unwrap();
     assert_eq!((texts(&part), part.end), (vec!["a".to_owned()], offset(1)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_leader_is_unavailable_only_after_the_failure_timeout() {
+    let (hub, nodes) = cluster(2, 1, 1).await;
+    let leader = led(&hub, 0).1;
+    hub.set_failure_grace(Duration::from_secs(8));
+    hub.pause(nodes[leader].id);
+    let started = Instant::now();
+    let request = request(&[(0, Offset::ZERO)], Duration::from_millis(500));
+    let parts = nodes[1 - leader].read_chains(&request).await;
+    assert!(matches!(parts[0], Err(FetchError::LeaderUnavailable(_))));
+    assert!(started.elapsed() >= Duration::from_secs(8));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_that_needs_longer_than_the_read_crosses_a_slow_link() {
+    let (hub, nodes) = cluster(2, 1, 1).await;
+    let leader = led(&hub, 0).1;
+    let (leader, other, text) = (&nodes[leader], &nodes[1 - leader], "x".repeat(200_000));
+    append(leader, 0, &text, 1).await;
+    hub.throttle(leader.id, 8_000);
+    for wait in [
+        Duration::ZERO,
+        Duration::from_millis(500),
+        Duration::from_secs(5),
+    ] {
+        let mut parts = other
+            .read_chains(&request(&[(0, Offset::ZERO)], wait))
+            .await;
+        assert!(texts(&parts.remove(0).unwrap()) == [&*text], "{wait:?}");
+        let polled = other
+            .poll(Poll {
+                wait,
+                ..poll(&name(), Start::Earliest)
+            })
+            .await;
+        assert_eq!(polled.unwrap().records.len(), 1, "{wait:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -94,6 +94,7 @@ struct State {
     /// The number of times that each node was cut off.
     cuts: BTreeMap<NodeId, u64>,
     withholds_producer_ids: bool,
+    failure_grace: Duration,
 }
 
 pub(crate) struct ClusterNode {
@@ -373,6 +374,10 @@ impl Hub {
         } else {
             state.unregistered.remove(&id);
         }
+    }
+
+    pub(crate) fn set_failure_grace(&self, grace: Duration) {
+        self.state.lock().failure_grace = grace;
     }
 
     pub(crate) fn congest(&self, id: NodeId) {

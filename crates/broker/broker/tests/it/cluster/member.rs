@@ -138,6 +138,10 @@ impl Cluster for Member {
         Box::pin(async move { answers })
     }
 
+    fn failure_grace(&self) -> Duration {
+        self.hub.state.lock().failure_grace
+    }
+
     fn link_speed(&self, node: NodeId) -> LinkSpeed {
         self.hub.link_speed(self.me, node)
     }
