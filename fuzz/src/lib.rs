@@ -59,3 +59,13 @@ pub fn mutate(
         None => fuzzer_mutate(data, size, max_size),
     }
 }
+
+/// Returns the bytes of each line of a file in `tests/golden/`.
+pub fn golden_samples(text: &str) -> Vec<Vec<u8>> {
+    let bytes = |hex: &str| -> Vec<u8> {
+        let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+        (0..hex.len()).step_by(2).map(byte).collect()
+    };
+    let samples = text.lines().filter_map(|line| line.split(' ').nth(1));
+    samples.map(bytes).collect()
+}

@@ -1,8 +1,8 @@
 //! The command-line definition.
 //!
 //! Every option has a `HARK_…` environment variable; an empty variable counts as unset. The confirmations `--yes`,
-//! `--lose-partitions`, `--last` and `--admin` have none, because they must be given each time. Nor does `serve
-//! --check`, which would prevent every node from starting.
+//! `--lose-partitions`, `--last` and `--admin` have none, because they must be given each time. Nor does `--check`,
+//! which would prevent every node from starting, and every restore.
 
 mod empty;
 #[cfg(test)]
@@ -105,6 +105,10 @@ pub(crate) enum Command {
     /// Manage the access rules of users.
     #[command(subcommand)]
     Acl(acl::AclCommand),
+    /// Copy a running cluster into a directory, or bring that copy up to date.
+    Backup(backup::save::BackupArgs),
+    /// Restore a backup, or some of its topics, into a running cluster.
+    Restore(backup::restore::RestoreArgs),
     /// Print or publish the messages in the data directory of a stopped node.
     Export(export::ExportArgs),
     /// Show the state of a node and of its cluster.

@@ -14,8 +14,8 @@ pub(crate) mod user;
 
 use measure::{analyze, bench, load, simulate, verify};
 use pubsub::{browse, key, last, publish, subscribe};
-use serve::{ServeOptions, discovery, export};
-use terminal::context::{Settings, with_client};
+use serve::{ServeOptions, discovery, export, storage_keys};
+use terminal::context::{Settings, block_on, with_client};
 use terminal::exit::Outcome;
 
 use crate::cli::Command;
@@ -43,6 +43,22 @@ pub(crate) fn run(command: Command, settings: Settings, serve: ServeOptions) -> 
         Command::User(command) => with_client(&settings, |context| user::run(command, context)),
         Command::Token(command) => with_client(&settings, |context| token::run(command, context)),
         Command::Acl(command) => with_client(&settings, |context| acl::run(command, context)),
+        Command::Backup(mut args) => {
+            let keys = storage_keys(
+                args.encryption_key_file
+                    .take()
+                    .or(serve.encryption_key_file),
+            )?;
+            with_client(&settings, |context| backup::save::run(args, keys, context))
+        }
+        Command::Restore(mut args) => {
+            let keys = storage_keys(
+                args.encryption_key_file
+                    .take()
+                    .or(serve.encryption_key_file),
+            )?;
+            block_on(Box::pin(backup::restore::run(args, keys, &settings)))
+        }
         Command::Export(args) => export::run(args, &settings, serve),
         Command::Status => with_client(&settings, status::run),
         Command::Ready(args) => ready::run(&args, &settings, serve.http.as_ref()),

@@ -110,6 +110,8 @@ pub enum StartError {
     /// The handshake with a member showed that this process cannot take part in the cluster.
     #[error("{}", .0.reason)]
     Rejected(Rejection),
+    #[error("this node was away while its cluster was restored, and {}", rejoin_advice(*.0))]
+    LostHistory(ClusterId),
     #[error(transparent)]
     Unencrypted(#[from] catalog::EncryptionRequired),
     /// A member permanently denied the join request, with this message.
@@ -133,6 +135,13 @@ pub enum StartError {
     /// A system call failed or a task panicked. `action` is a verb phrase, such as `open hark.db`.
     #[error("cannot {action}: {source}")]
     System { action: String, source: io::Error },
+}
+
+pub(crate) fn rejoin_advice(cluster: ClusterId) -> String {
+    format!(
+        "knows changes that the cluster has lost; stop it, run `hark node recover --rejoin {cluster} --yes` with its \
+         --data, and start it again. It keeps its messages"
+    )
 }
 
 impl StartError {

@@ -21,7 +21,7 @@ use serde::Serialize;
 use system::SystemClock;
 use tokio::time::Instant;
 
-use self::checks::{Duplicate, check_accepted, missed_recovery};
+use self::checks::{Duplicate, check_accepted, is_refusal, missed_recovery};
 use self::client::{JoinClient, ProbeError, probe};
 use self::formation::FormationRules;
 use self::id_offer::IdRequest;
@@ -294,7 +294,10 @@ impl Join {
             .await;
         let mut readable_with = None;
         if let Some(member) = self.control.identity().member {
-            let each = responses.iter();
+            let ignored = self.ignored_refusals(&responses);
+            let each = responses
+                .iter()
+                .filter(|(_, address)| !ignored.contains(&address.to_string()));
             let each =
                 each.map(|(response, address)| (response, configured_peers.contains(address)));
             check_accepted(member.cluster, each)?;
@@ -309,6 +312,36 @@ impl Join {
             self.admit_readers(members).await;
         }
         Ok(known)
+    }
+
+    /// Returns the addresses of the nodes that call this node's directory outdated, but may have missed a restore.
+    fn ignored_refusals(
+        &self,
+        responses: &[(Result<ProbeResponse, ProbeError>, PeerAddress)],
+    ) -> BTreeSet<String> {
+        let refusals = responses
+            .iter()
+            .filter(|(response, _)| is_refusal(response));
+        let mut refused_at = BTreeSet::from_iter(refusals.map(|(_, address)| address.to_string()));
+        let has_refused = |id: &NodeId| {
+            self.links
+                .addresses(*id)
+                .iter()
+                .any(|it| refused_at.contains(it))
+        };
+        let refusing = BTreeSet::from_iter(
+            self.control
+                .view()
+                .nodes()
+                .map(|it| it.id)
+                .filter(has_refused),
+        );
+        let ignored = refusing
+            .iter()
+            .filter(|it| !self.control.yields_to(**it, &refusing));
+        let ignored = BTreeSet::from_iter(ignored.flat_map(|it| self.links.addresses(*it)));
+        refused_at.retain(|it| ignored.contains(it));
+        refused_at
     }
 
     /// Lets clients read before this boot is registered, unless the local catalog may still accept revoked logins.

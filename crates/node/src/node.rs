@@ -1,5 +1,6 @@
 //! Starts the parts of a node in dependency order, and closes them in reverse order.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
@@ -23,6 +24,7 @@ use tokio::time::{sleep, timeout};
 use crate::PeerAddress;
 use crate::client_ports::ClientPorts;
 use crate::cluster::{NodeCluster, notices};
+use crate::error::rejoin_advice;
 use crate::error::{Result, StartError};
 use crate::join::{Join, JoinOutcome};
 use crate::kafka::{KafkaPorts, own_host};
@@ -364,7 +366,7 @@ fn map_listener(control: &Control, links: &Links) -> impl Fn(BrokerMap) + Clone 
 /// Waits for a failure that forces this process to stop: a Raft failure, or a rejection by the catalog or by a member.
 /// Being suspected in gossip is not fatal.
 async fn fatal_failure(control: &Control, links: &Links) -> StartError {
-    let mut catalogs = control.watch();
+    let (mut catalogs, mut reported) = (control.watch(), BTreeSet::new());
     let failure = loop {
         if let Some(why) = control.status().failure {
             break StartError::Control(why);
@@ -372,8 +374,30 @@ async fn fatal_failure(control: &Control, links: &Links) -> StartError {
         if let Err(refusal) = control.view().admit(&control.claim()) {
             break refusal.into();
         }
-        if let Some(rejection) = links.final_rejection() {
-            break StartError::Rejected(rejection.clone());
+        let cluster = control.identity().member.map(|it| it.cluster);
+        if let Some(cluster) = cluster.filter(|_| control.has_lost_history(&links.outdated_peers()))
+        {
+            break StartError::LostHistory(cluster);
+        }
+        let mut rejections = links.final_rejections();
+        let refusing = rejections.keys().copied().collect();
+        if let Some((_, rejection)) = rejections
+            .extract_if(.., |by, _| control.yields_to(*by, &refusing))
+            .next()
+        {
+            break StartError::Rejected(rejection);
+        }
+        let is_restored = control.view().rolled_back_at().is_some();
+        for (node, cluster) in rejections
+            .into_keys()
+            .filter_map(|it| Some((it, cluster.filter(|_| is_restored)?)))
+        {
+            if reported.insert(node) {
+                tracing::error!(
+                    "node {node} was away while this cluster was restored, and {}",
+                    rejoin_advice(cluster)
+                );
+            }
         }
         tokio::select! {
             _ = catalogs.changed() => {}

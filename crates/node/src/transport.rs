@@ -2,11 +2,12 @@
 
 mod address_book;
 mod edge_links;
+mod outdated;
 pub(crate) mod services;
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
-use std::sync::{Arc, Once, OnceLock};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,6 +26,7 @@ use system::{OsEntropy, SystemClock};
 use tokio::time::Instant;
 
 use self::address_book::AddressBook;
+use self::outdated::OutdatedPeers;
 
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum reconnect delay. It is short because Raft may need a returning node for its majority.
@@ -43,8 +45,9 @@ struct Inner {
     gossip: Gossip,
     routes: Routes,
     clock: SystemClock,
-    /// Set once a member has permanently rejected this process.
-    final_rejection: OnceLock<Rejection>,
+    /// The members that have called this process's data directory outdated or removed.
+    final_rejections: Mutex<BTreeMap<NodeId, Rejection>>,
+    outdated: OutdatedPeers,
     missed_recovery: Once,
     /// The last connection error for each node. A call during the reconnect backoff would otherwise see only a timeout.
     last_errors: Mutex<BTreeMap<NodeId, CallError>>,
@@ -72,7 +75,8 @@ impl Links {
             gossip,
             routes: Routes::default(),
             clock,
-            final_rejection: OnceLock::new(),
+            final_rejections: Mutex::default(),
+            outdated: OutdatedPeers::default(),
             missed_recovery: Once::new(),
             last_errors: Mutex::default(),
         }))
@@ -129,8 +133,13 @@ impl Links {
 
     /// Returns a member's permanent rejection of this process. A removed or replaced node gets no catalog updates, so
     /// this is the only way for it to find out.
-    pub(crate) fn final_rejection(&self) -> Option<&Rejection> {
-        self.0.final_rejection.get()
+    pub(crate) fn final_rejections(&self) -> BTreeMap<NodeId, Rejection> {
+        self.0.final_rejections.lock().clone()
+    }
+
+    /// Returns the peers that keep running although this node takes their data directories for old copies.
+    pub(crate) fn outdated_peers(&self) -> BTreeSet<NodeId> {
+        self.0.outdated.persistent()
     }
 
     #[cfg(test)]
@@ -147,7 +156,7 @@ impl Links {
         self.0.book.addresses(to, &self.0.state.view())
     }
 
-    fn addresses(&self, to: NodeId) -> Vec<String> {
+    pub(crate) fn addresses(&self, to: NodeId) -> Vec<String> {
         let connected = self.0.peers.callback(to).and_then(|it| it.address);
         connected.map_or_else(|| self.known_addresses(to), |address| vec![address])
     }
@@ -191,8 +200,9 @@ impl Links {
             }
         }
         self.report(to, &response);
+        self.0.outdated.note(to, response.as_ref().err());
         if let Err(error) = &response {
-            self.note_rejection(error);
+            self.note_rejection(to, error);
         }
         self.with_last_error(to, response)
     }
@@ -220,16 +230,19 @@ impl Links {
         response
     }
 
-    fn note_rejection(&self, error: &CallError) {
+    fn note_rejection(&self, by: NodeId, error: &CallError) {
         let CallError::Refused(rejection) = error else {
             return;
         };
         if is_final(rejection) {
             let reason = escaped(&rejection.reason).into_owned();
-            self.0.final_rejection.get_or_init(|| Rejection {
-                reason,
-                ..*rejection
-            });
+            self.0.final_rejections.lock().insert(
+                by,
+                Rejection {
+                    reason,
+                    ..*rejection
+                },
+            );
         }
         // The peer belongs to a cluster that was recovered without this node. Keep running: the recovery may have been
         // a mistake, and the old cluster may still have a majority.
@@ -317,8 +330,8 @@ impl Admission for CatalogAdmission {
     }
 }
 
-/// Returns true if the peer has permanently rejected this process. One member's rejection is enough, because every
-/// later catalog revision rejects the process too.
+/// Returns true if the peer has permanently rejected this process, because every later revision of its catalog will
+/// too. [`control::Control::yields_to`] decides whether that counts.
 pub(crate) fn is_final(rejection: &Rejection) -> bool {
     use RejectionCode::{OldCopy, OtherDisk, Removed};
     matches!(rejection.code, OldCopy | Removed | OtherDisk) && rejection.by == Side::Them

@@ -42,7 +42,7 @@ const CONFINED: &[(&str, &str)] = &[
         "rusqlite",
         "statedb seglog control broker-api broker-partitions",
     ),
-    ("seglog", "broker* node serve sim test-broker"),
+    ("seglog", "broker* node serve backup sim test-broker"),
     // Only `broker` checks rights, so nothing else may reach its services.
     ("broker-*", "broker*"),
     ("xaes-256-gcm", "seglog"),
@@ -63,7 +63,7 @@ const EXCLUDED: &[(&str, &str)] = &[
 ];
 
 /// Crates that cannot use files, sockets, clocks or threads.
-const NO_STD: &str = "model wire overlay catalog replica groups queue";
+const NO_STD: &str = "model wire overlay catalog replica groups queue archive";
 
 struct Package<'a> {
     name: &'a str,

@@ -151,6 +151,23 @@ impl Batch {
         self
     }
 
+    /// Removes the producer, or the marker of a message id, so that no later batch counts as a retry of this one.
+    #[must_use]
+    pub fn without_producer(mut self) -> Self {
+        let producer = |it: Fields| (it.producer_id, it.producer_epoch, it.base_sequence);
+        if head_of(&self.bytes).is_ok_and(|head| producer(Fields::read(head)) != (-1, -1, -1)) {
+            self.header.producer = None;
+            self.bytes = with_checksum(rewritten(self.bytes, |fields| {
+                (
+                    fields.producer_id,
+                    fields.producer_epoch,
+                    fields.base_sequence,
+                ) = (-1, -1, -1);
+            }));
+        }
+        self
+    }
+
     #[must_use]
     pub(crate) fn into_control(mut self) -> Self {
         self.header.is_control = true;

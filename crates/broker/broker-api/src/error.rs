@@ -16,6 +16,7 @@ macro_rules! codes {
 }
 
 mod access;
+mod backup;
 mod causes;
 mod denied;
 mod node;
@@ -25,6 +26,7 @@ pub(crate) mod schedule;
 mod trim;
 
 pub use self::access::AccessError;
+pub use self::backup::BackupError;
 pub use self::causes::{
     InvalidGrowth, InvalidSetting, Limit, NotRegistered, StoreFailure, TopicRef,
 };

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker_api::{Extent, map_of, sort_by};
-use broker_partitions::partition::extent;
+use broker_api::{map_of, sort_by};
 use broker_partitions::topic::Topic;
 use broker_topics::log_extent::LogExtent;
 use futures_util::future::join_all;
@@ -50,7 +49,7 @@ impl Groups {
         if let Some(topic) = topic.as_gossip() {
             return self.gossip.local_logs(&topic);
         }
-        let led = |index| Some(contiguous(index, extent(&*topic.led(index)?)));
+        let led = |index| Some(LogExtent::of(&*topic.led(index)?));
         topic.indexes().filter_map(led).collect()
     }
 
@@ -103,19 +102,8 @@ impl Groups {
                 partitions.insert(*index, Err(why.clone()));
                 false
             });
-            let found = broker_read::rpc::extents(&self.remote, topic.id, missing)
-                .await
-                .into_iter();
-            partitions.extend(found.map(|(index, it)| (index, it.map(|it| contiguous(index, it)))));
+            partitions.extend(broker_read::rpc::log_extents(&self.remote, topic.id, missing).await);
         }
         TopicExtents { topic, partitions }
-    }
-}
-
-const fn contiguous(index: PartitionIndex, extent: Extent) -> LogExtent {
-    LogExtent {
-        index,
-        extent,
-        skipped: Vec::new(),
     }
 }

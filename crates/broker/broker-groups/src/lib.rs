@@ -6,6 +6,7 @@
 mod activity;
 mod admin;
 mod backlog;
+mod backup;
 mod blocked;
 mod classic;
 mod clock;

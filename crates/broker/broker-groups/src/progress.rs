@@ -101,6 +101,12 @@ impl Progress {
         }
     }
 
+    /// Returns the names of the groups and queues that any node has shared.
+    pub(super) fn names(&self) -> Vec<GroupName> {
+        let groups = Vec::from_iter(self.groups.lock().keys().cloned());
+        [groups, Vec::from_iter(self.queues.lock().keys().cloned())].concat()
+    }
+
     pub(super) fn advance(&self, group: &GroupName, positions: &Positions) {
         self.change(group, positions, |progress, offset| GroupOffset {
             offset: progress.offset.max(Some(offset)),

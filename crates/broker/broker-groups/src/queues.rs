@@ -11,6 +11,7 @@
 //! ```
 
 mod admin;
+mod backup;
 mod cache;
 mod client;
 mod copy;

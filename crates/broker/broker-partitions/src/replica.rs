@@ -10,6 +10,7 @@
 
 mod first_sequences;
 pub mod ids;
+pub mod jumps;
 pub mod origin;
 mod outcome;
 pub mod partial;
@@ -29,7 +30,7 @@ use std::sync::{Arc, OnceLock};
 use broker_api::Acks;
 use broker_api::error::{Outage, PublishError};
 use catalog::PartitionState;
-use model::{Instant, LeaderEpoch, Mode, NodeId, Offset, PartitionId};
+use model::{Instant, LeaderEpoch, Mode, NodeId, Offset, PartitionId, Timestamp};
 use parking_lot::Mutex;
 use seglog::{AppendError, Bounds, Store};
 use tokio::sync::{Notify, oneshot};
@@ -39,6 +40,7 @@ use wire::batch::Producer;
 use self::first_sequences::FirstSequences;
 use self::ids::IdTable;
 use self::ids::marker::Fingerprint;
+use self::jumps::RollbackTime;
 use self::origin::{GrownLogs, Origin};
 pub use self::outcome::AppendOutcome;
 use self::outcome::{Original, Outcomes};
@@ -130,6 +132,8 @@ pub struct ReplicaContext {
     pub closed: Arc<AtomicBool>,
     /// True if the topic has a predecessor.
     pub follows_others: bool,
+    /// The cluster's rollback, and the topic's time of creation. Set only for user topics in leader mode.
+    pub rollback: Option<(Arc<RollbackTime>, Timestamp)>,
 }
 
 /// The state that appends are serialized on.
@@ -361,6 +365,7 @@ impl Replica {
             if id.is_some() && !log.ids.has_room() {
                 return Err(PublishError::TooManyIds);
             }
+            self.skip_rolled_back(&mut log, store)?;
             // Assign the offset while the buffer is unshared, which avoids a copy.
             batch = batch.placed_at(log.next, self.leader_epoch());
             match self.store(&mut log, store, (batch.clone(), acks), Arc::clone(&budget)) {
@@ -399,7 +404,8 @@ impl Replica {
         (batch, acks): (Batch, Acks),
         budget: impl Send + 'static,
     ) -> Appending {
-        let next = log.next.checked_add(u64::from(batch.header().record_count));
+        let offsets = batch.header().last_offset.since(batch.header().base_offset) + 1;
+        let next = log.next.checked_add(offsets);
         let Some(next) = next else {
             return Err(AppendError::Stopped(
                 "the partition is out of offsets".to_owned(),

@@ -65,7 +65,9 @@ impl Switching {
     async fn close_superseded(&self) -> WaitingFor {
         let catalog = self.node.catalog();
         let mut awaited = WaitingFor::Nothing;
-        for (id, after) in catalog.successions().filter(|(_, it)| !it.is_complete()) {
+        let closing = catalog.successions().filter(|(_, it)| !it.is_complete());
+        // A restore still appends to its predecessors.
+        for (id, after) in closing.filter(|(id, _)| catalog.restoring(*id).is_none()) {
             let Some(topic) = self.topics.any_by_id(id).filter(|it| it.is_superseded()) else {
                 awaited = WaitingFor::ThisNode;
                 continue;

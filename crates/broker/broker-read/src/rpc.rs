@@ -12,11 +12,12 @@ use broker_partitions::partition::extent;
 use broker_remote::codec::Rpc;
 use broker_remote::message::fetched_size;
 use broker_remote::{Destination, PartitionEpoch, Rejection, Reply, RpcHandler, RpcRequest};
+use broker_topics::log_extent::LogExtent;
 use bytes::Bytes;
 use model::{NodeId, Offset, PartitionIndex, TopicId};
 use wire::cursor::Cursor;
 
-pub use self::calls::{DESCRIBE_TIMEOUT, extents};
+pub use self::calls::{DESCRIBE_TIMEOUT, extents, log_extents, logs};
 pub(crate) use self::calls::{last, poll, resolve, search_key, watch};
 use crate::{FetchSize, ReadService};
 
@@ -60,6 +61,8 @@ pub enum Request {
         cursors: Vec<Cursor>,
         wait: Duration,
     },
+    /// Describes the receiver's replicas of a topic, with the offsets that they skip. Supported from version 16 on.
+    Logs { topic: TopicId },
 }
 
 #[derive(Debug)]
@@ -76,6 +79,7 @@ pub enum Response {
     SearchBefore(Offset),
     /// The watched topics that have records, or that the node no longer leads.
     ReadyTopics(Vec<TopicId>),
+    Logs(Vec<LogExtent>),
 }
 
 wire::coded! { Rpc:
@@ -87,6 +91,7 @@ wire::coded! { Rpc:
         13 => Poll(poll),
         22 => SearchKey { topic, partition, key, before },
         130 => Watch { cursors, wait },
+        150 => Logs { topic },
     }
     enum Response {
         4 => Fetched(parts),
@@ -97,6 +102,7 @@ wire::coded! { Rpc:
         18 => Polled(polled),
         22 => SearchBefore(before),
         130 => ReadyTopics(topics),
+        21 => Logs(logs),
     }
 }
 
@@ -120,7 +126,7 @@ impl RpcRequest for Request {
             Self::SearchKey {
                 topic, partition, ..
             } => Destination::Leader(*topic, vec![*partition]),
-            Self::Poll(_) | Self::Watch { .. } => Destination::Node,
+            Self::Poll(_) | Self::Watch { .. } | Self::Logs { .. } => Destination::Node,
         }
     }
 
@@ -175,6 +181,13 @@ impl RpcHandler for ReadService {
                 let replicas = partitions.iter().filter_map(|it| topic.led(it.index));
                 Ok(Response::Extents(
                     replicas.map(|it| (it.id.index, extent(&it))).collect(),
+                ))
+            }),
+            Request::Logs { topic } => Box::pin(async move {
+                let topic = self.topics.by_id(topic);
+                let replicas = topic.iter().flat_map(|it| it.replicas());
+                Ok(Response::Logs(
+                    replicas.map(|it| LogExtent::of(&it)).collect(),
                 ))
             }),
             Request::Last { topic, partitions } => Box::pin(async move {

@@ -62,6 +62,15 @@ impl Scheduler {
         self.store_all(&topic, checked, is_local).await
     }
 
+    /// Stores the messages of a backup in `__scheduled`. Those that wait there already are skipped.
+    pub async fn restore(
+        &self,
+        topic: &Topic,
+        messages: Vec<ScheduledMessage>,
+    ) -> Result<(), ScheduleError> {
+        self.store_all(topic, messages, false).await.map(drop)
+    }
+
     fn check(
         &self,
         topic: &Topic,

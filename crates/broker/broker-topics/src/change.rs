@@ -144,7 +144,8 @@ impl Topics {
         name: &TopicName,
         permit: Permit<'_>,
     ) -> Result<(), TopicError> {
-        let id = self.find_topic(name).await?.id;
+        let found = self.find_topic(name).await.map(|topic| topic.id);
+        let id = found.or_else(|error| self.being_restored(name).ok_or(error))?;
         self.agree(name, Command::DeleteTopic { id }, permit)
             .await?;
         Ok(())

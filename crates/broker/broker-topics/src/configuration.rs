@@ -22,6 +22,7 @@ use wire::cursor::Cursor;
 use super::Topics;
 use super::change::refused;
 use super::placement::overridden;
+use super::restore::public_properties;
 
 /// A validated change of a topic's configuration.
 #[derive(Debug)]
@@ -46,7 +47,7 @@ impl Topics {
                 settings: agreed.settings.clone(),
                 in_sync_min: catalog.replication_of(topic.id).in_sync_min,
                 is_compacted: catalog.is_compacted(topic.id),
-                properties: catalog.properties_of(topic.id).clone(),
+                properties: public_properties(&catalog, topic.id),
             },
             defaults: self.node.options.topic_defaults.clone(),
         })

@@ -16,6 +16,7 @@ pub mod matching;
 pub mod placement;
 mod provisional;
 pub mod replicas;
+mod restore;
 pub mod retention;
 mod routes;
 mod snapshots;
@@ -171,10 +172,11 @@ impl Topics {
         index(&mut maps.led, topic.leads_followers());
     }
 
-    pub fn insert(&self, topic: &Arc<Topic>) {
+    /// Registers a topic. One that is being restored gets its name only when it is inserted again.
+    pub fn insert(&self, topic: &Arc<Topic>, is_hidden: bool) {
         let mut maps = self.maps.write();
         maps.by_id.insert(topic.id, Arc::clone(topic));
-        if !topic.is_superseded() {
+        if !topic.is_superseded() && !is_hidden {
             maps.by_name.insert(topic.name.clone(), Arc::clone(topic));
         }
         drop(maps);
@@ -196,7 +198,10 @@ impl Topics {
     /// Returns a user topic, without asking the cluster.
     pub fn topic(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
         let found = self.by_name(name);
-        found.ok_or_else(|| TopicError::Unknown(name.into()))
+        found.ok_or_else(|| match self.being_restored(name) {
+            Some(_) => TopicError::Unavailable(Outage::Restoring(name.clone().into())),
+            None => TopicError::Unknown(name.into()),
+        })
     }
 
     /// Returns a user topic. Refreshes the catalog once before reporting it as unknown, because it may just have been

@@ -8,7 +8,7 @@ use broker_partitions::replica::Replica;
 use broker_remote::codec::Rpc;
 use model::{Offset, PartitionIndex};
 
-/// One node's replica of an origin log.
+/// One node's replica of a log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogExtent {
     pub index: PartitionIndex,
@@ -24,6 +24,12 @@ impl LogExtent {
             extent: extent(replica),
             skipped: replica.origin.skipped.ranges(),
         }
+    }
+
+    /// Returns the number of offsets between the log's start and end that have no message.
+    pub fn skipped_count(&self) -> u64 {
+        let Extent { start, end, .. } = self.extent;
+        end.since(start) - self.records(start..end)
     }
 
     /// Returns the number of readable messages in a range of offsets.

@@ -84,8 +84,8 @@ impl Topics {
     pub fn existed_at(&self, topic: &Arc<Topic>, origin: Origin) -> bool {
         let first = self.oldest_of(topic);
         let is_unchanged = first.agreed().changed <= origin.revision;
-        first.created <= origin.time
-            && (is_unchanged || first.created < origin.time.before(CLOCK_SKEW_MAX))
+        let since = self.existing_since(&first);
+        since <= origin.time && (is_unchanged || since < origin.time.before(CLOCK_SKEW_MAX))
     }
 
     pub fn first_created(&self, topic: &Arc<Topic>) -> Timestamp {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use broker_api::error::{StoreFailure, TopicError};
 use broker_partitions::ages::AgeMarks;
@@ -11,6 +12,7 @@ use broker_partitions::metadata::{Metadata, MetadataError, SavedProducers, Topic
 use broker_partitions::node::Node;
 use broker_partitions::node::counts::Counts;
 use broker_partitions::replica::ids::{IdPool, IdTable};
+use broker_partitions::replica::jumps::RollbackTime;
 use broker_partitions::replica::origin::GrownLogs;
 use broker_partitions::replica::partial::{NodeBatchCache, PartialBatchCache};
 use broker_partitions::replica::producers::ProducerTable;
@@ -33,6 +35,8 @@ use super::Topics;
 use super::applied::Inventory;
 use super::id_windows::replay_ids;
 
+const SECOND: Duration = Duration::from_secs(1);
+
 /// A hook that writes the first records of new replicas. Receives the partitions that this node leads with their
 /// epochs, the topic's partition count, and the time.
 pub type Prefill =
@@ -44,6 +48,7 @@ pub struct ReplicaResources {
     /// Notified when followers have new batches to fetch.
     pub replication: Arc<Notify>,
     pub grown: Arc<GrownLogs>,
+    pub rollback: Arc<RollbackTime>,
     fresh_bytes: Arc<AtomicUsize>,
     partial: Arc<Mutex<NodeBatchCache>>,
     ids: Arc<IdPool>,
@@ -131,7 +136,11 @@ impl Topics {
             (id, producers, inventory.id_windows.get(&id).copied())
         });
         let now = self.node.time();
-        let lost_at = restart_offset(topic.created, now);
+        let mut lost_at = restart_offset(topic.created, now);
+        if self.may_have_jumped(topic) {
+            lost_at =
+                lost_at.max(OriginEpoch::after(Offset::ZERO, now.after(SECOND)).first_offset());
+        }
         let after_others = self.begins_after_others(topic);
         let restarted = new.iter().filter_map(|index| {
             let lost_at = self.leads_after_loss(topic, *index).then_some(lost_at);
@@ -174,6 +183,18 @@ impl Topics {
         (topic.needs_leaders() && has_others()).then_some(first)
     }
 
+    /// Returns true if a restore may have given the topic higher offsets than its age allows for.
+    fn may_have_jumped(&self, topic: &Topic) -> bool {
+        let catalog = self.node.catalog();
+        catalog.restored_at(topic.id).is_some() || catalog.rolled_back_at() > Some(topic.created)
+    }
+
+    /// Returns the time since which this cluster has had the topic. A restored topic keeps its original creation time.
+    pub fn existing_since(&self, topic: &Topic) -> Timestamp {
+        let restored = self.node.catalog().restored_at(topic.id);
+        restored.map_or(topic.created, |it| it.max(topic.created))
+    }
+
     /// Returns true if this node is to lead a newly created, empty replica of a partition that had earlier leaders.
     fn leads_after_loss(&self, topic: &Topic, index: PartitionIndex) -> bool {
         let Some(agreed) = topic.partition(index).map(|partition| partition.agreed()) else {
@@ -200,6 +221,8 @@ impl Topics {
             grown: is_own.then(|| Arc::clone(&shared.grown)),
             closed: Arc::clone(&topic.state.superseded),
             follows_others: self.begins_after_others(topic).is_some(),
+            rollback: (topic.needs_leaders() && !topic.name.is_internal())
+                .then(|| (Arc::clone(&shared.rollback), self.existing_since(topic))),
         };
         let cache = ReplicaCaches {
             tail: TailCache::new(Arc::clone(&shared.fresh_bytes)),
@@ -288,21 +311,17 @@ fn find(
     if let Some(start) = id_window_start {
         replay_ids(store, (id, bounds), start, &mut ids).map_err(|error| unreadable(id, &error))?;
     }
-    let skipped = match duplicates {
-        Some(duplicates) => {
-            let replayed = duplicates.replay(store, id, bounds);
-            replayed.map_err(|error| unreadable(id, &error))?;
-            SkippedOffsets::find(store, id, bounds)
-        }
-        None => SkippedOffsets::default(),
-    };
+    if let Some(duplicates) = duplicates {
+        let replayed = duplicates.replay(store, id, bounds);
+        replayed.map_err(|error| unreadable(id, &error))?;
+    }
     Ok(RecoveredState {
         bounds,
         bytes,
         producers,
         ids,
         id_window_start,
-        skipped,
+        skipped: SkippedOffsets::find(store, id, bounds),
         marks: AgeMarks::default(),
     })
 }
@@ -370,6 +389,7 @@ impl ReplicaResources {
         Self {
             counts: Arc::clone(&node.counts),
             grown: Arc::default(),
+            rollback: Arc::default(),
             replication: Arc::default(),
             fresh_bytes: Arc::default(),
             partial: Arc::default(),

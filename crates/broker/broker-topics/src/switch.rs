@@ -219,7 +219,7 @@ impl Topics {
 
 /// Returns the creation time of a successor. Its start offsets derive from that second, and must exceed those of any
 /// origin epoch that starts now.
-fn later_than_all(before: Timestamp, now: Timestamp) -> Timestamp {
+pub(crate) fn later_than_all(before: Timestamp, now: Timestamp) -> Timestamp {
     let second = Duration::from_secs(1);
     now.after(second).max(before.after(2 * second))
 }

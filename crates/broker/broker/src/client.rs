@@ -4,6 +4,7 @@
 //! check does not compile. `authorize_change` also returns the permit that services need to change the catalog.
 
 mod access;
+mod backup;
 mod classic;
 mod cluster;
 mod configuration;

@@ -8,11 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use broker_api::BrokerOptions;
 use broker_api::environment::Cluster;
 use broker_api::error::{Corruption, ForeignData, OpenError};
 use broker_api::settings::{check_settings, effective};
+use broker_backup::DataDirectory;
 use broker_groups::legacy_log;
 use broker_partitions::blocking::unblock;
 use broker_partitions::metadata::rows::SavedAges;
@@ -28,6 +30,7 @@ use seglog::Store;
 pub(crate) struct RestoredState {
     pub(crate) metadata: Metadata,
     pub(crate) registration: Registration,
+    pub(crate) directory: DataDirectory,
     pub(crate) inventory: Inventory,
     pub(crate) ages: SavedAges,
     pub(crate) provisional: Vec<provisional::Entry>,
@@ -81,9 +84,15 @@ impl Restorer {
         self.check_partitions(&rows)?;
         self.apply_settings(&rows, &metadata)?;
         let saved = saved.into_iter().map(|saved| (saved.partition, saved));
+        let registration = Registration::new(Arc::clone(&self.cluster), owner.storage, boot);
+        let (directory, is_copy) = DataDirectory::open(data);
+        registration
+            .is_copy_unchecked
+            .store(is_copy, Ordering::SeqCst);
         Ok(RestoredState {
             metadata,
-            registration: Registration::new(Arc::clone(&self.cluster), owner.storage, boot),
+            registration,
+            directory,
             ages,
             provisional,
             inventory: Inventory {

@@ -78,6 +78,7 @@ impl Reconciler {
         if self.node.is_closed() {
             return true;
         }
+        self.topics.shared.rollback.set(catalog.rolled_back_at());
         let is_imported = self.import(catalog, &mut inventory).await;
         let due = self.topics_due(catalog, &inventory);
         let mut has_followers = self.follows_any(&due);
@@ -274,6 +275,7 @@ impl Reconciler {
         // Update the leaders before opening replicas, so that no partition accepts a batch under an old leader epoch.
         let copies = self.node.catalog().replication_of(agreed.id);
         let (me, now) = (self.node.id(), self.node.now());
+        let is_hidden = self.node.catalog().restoring(agreed.id).is_some();
         let has_grown = agreed.partitions.len() > topic.partitions.len();
         topic.agree(Arc::clone(agreed), copies, me, now);
         if known.is_some() {
@@ -290,7 +292,7 @@ impl Reconciler {
             .open_replicas(&topic, agreed, &mine, inventory, prefill)
             .await;
         if known.is_none() {
-            self.topics.insert(&topic);
+            self.topics.insert(&topic, is_hidden);
             self.topics.index_replicas(&topic);
             if let Some(topic) = &gossip_topic {
                 self.gossip.register_topic(topic);
@@ -305,6 +307,9 @@ impl Reconciler {
             }
             tracing::debug!(topic = %topic.name, id = %topic.id, partitions, "topic is known");
         } else {
+            if !is_hidden && topic.is_listed() && self.topics.by_name(&topic.name).is_none() {
+                self.reveal(&topic);
+            }
             // Waiting readers may now find a local replica.
             topic.waiters.notify_all();
             if has_grown || agreed.name.is_predecessor() {
@@ -314,6 +319,13 @@ impl Reconciler {
             }
         }
         opened
+    }
+
+    /// Gives a restored topic its name.
+    fn reveal(&self, topic: &Arc<Topic>) {
+        self.topics.insert(topic, false);
+        self.topics.expected.notify(&topic.name);
+        self.gossip.interests.changed.notify_one();
     }
 
     fn new_topic(&self, agreed: &Arc<catalog::Topic>, inventory: &mut Inventory) -> Arc<Topic> {

@@ -31,6 +31,7 @@ static ROUTES: &[&dyn Route] = &[
     &To(|it| &it.read),
     &To(|it| &it.groups),
     &To(|it| &it.scheduler),
+    &To(|it| &it.backups),
     &To(|it| &it.admin),
 ];
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use broker_access::Access;
 use broker_api::BrokerOptions;
 use broker_api::error::OpenError;
+use broker_backup::Backups;
 use broker_gossip::Gossip;
 use broker_groups::{Groups, QueueClient};
 use broker_nodes::directory::Directory;
@@ -48,6 +49,7 @@ pub(crate) struct Services {
     pub(crate) groups: Arc<Groups>,
     pub(crate) queues: QueueClient,
     pub(crate) scheduler: Arc<Scheduler>,
+    pub(crate) backups: Arc<Backups>,
     pub(crate) admin: Arc<Admin>,
 }
 
@@ -129,6 +131,15 @@ impl Services {
             publish.clone(),
         );
         let scheduler = Scheduler::new(watchdog.clone(), publish.clone(), read.clone());
+        let backups = Arc::new(Backups {
+            node: node.clone(),
+            remote: remote.clone(),
+            topics: topics.clone(),
+            replication: replication.clone(),
+            groups: groups.clone(),
+            scheduler: scheduler.clone(),
+            directory: restored.directory,
+        });
         let reconciler = Arc::new(Reconciler {
             node: node.clone(),
             access: access.clone(),
@@ -166,6 +177,7 @@ impl Services {
             queues: QueueClient::new(groups.clone()),
             groups,
             scheduler,
+            backups,
             admin,
         });
         let tasks = services.start_tasks(&reconciler, &switching);
@@ -205,6 +217,7 @@ impl Services {
         tasks.spawn(&self.groups, Groups::run_coordinators);
         tasks.spawn(&self.groups, Groups::exchange_progress);
         tasks.spawn(&self.scheduler, Scheduler::run_shards);
+        tasks.spawn(&self.backups, Backups::check_copy);
         tasks
     }
 

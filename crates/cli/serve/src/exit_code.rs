@@ -43,6 +43,7 @@ pub(crate) fn failure(error: StartError) -> Failure {
         | Registration(ControlError::Abandoned(_))
         | Refused(_)
         | Rejected(_)
+        | LostHistory(_)
         | Unencrypted(_)
         | JoinDenied(_)
         | PeersOfOtherCluster(_)

@@ -23,8 +23,7 @@ use tokio::sync::mpsc;
 
 use self::present::ExistingMessages;
 use crate::exit_code::failure;
-use crate::plan::{KEY_VARIABLE, read_keys};
-use crate::{ServeOptions, lock_directory};
+use crate::{ServeOptions, lock_directory, storage_keys};
 
 const CHUNK_RECORDS: usize = 1000;
 const CHUNKS_WAITING_MAX: usize = 8;
@@ -72,7 +71,7 @@ async fn export(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> O
     let keys = keys.or(serve.encryption_key_file);
     // The lock keeps nodes out of the directory until the export ends.
     let disk = lock_directory(&data)?;
-    let keys = read_keys(keys, std::env::var(KEY_VARIABLE).ok())?;
+    let keys = storage_keys(keys)?;
     let store = open_stopped(&data, disk, keys).map_err(failure)?;
     let topics = stored_topics(&data).map_err(|error| Failure::failed(error.to_string()))?;
     let topics = select_topics(topics, &args.topics)?;

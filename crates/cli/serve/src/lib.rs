@@ -22,6 +22,7 @@ mod supervisor;
 pub use allocator::limit_malloc_arenas;
 pub use data_directory::{lock_directory, standalone_broker};
 pub use options::{EngineArg, ServeOptions};
+pub use plan::storage_keys;
 pub use process::ProcessPorts;
 pub use serve::serve;
 pub use sources::Sources;

@@ -153,10 +153,12 @@ fn client_address(text: &str) -> Outcome<PeerAddress> {
 }
 
 /// Reads the encryption keys, if any. Runs before the node writes anything, so that a bad key leaves no files behind.
-pub(crate) fn read_keys(
-    file: Option<PathBuf>,
-    text: Option<String>,
-) -> Outcome<Option<Arc<Sealer>>> {
+/// Reads the keys of a command other than `serve`, from its file or from the environment.
+pub fn storage_keys(file: Option<PathBuf>) -> Outcome<Option<Arc<Sealer>>> {
+    read_keys(file, std::env::var(KEY_VARIABLE).ok())
+}
+
+fn read_keys(file: Option<PathBuf>, text: Option<String>) -> Outcome<Option<Arc<Sealer>>> {
     let keys = match (file, text.map(Zeroizing::new)) {
         (None, None) => return Ok(None),
         (Some(file), None) => Sealer::from_file(&file),

@@ -18,6 +18,7 @@ use crate::heartbeat::RaftMembers;
 use crate::identity::{Identity, Member};
 use crate::install_snapshot::SnapshotReceiver;
 use crate::log::LogStore;
+use crate::lost_history::HistoryCheck;
 use crate::raft_types::{self, Raft};
 use crate::rpc_client::{ClientFactory, LeaderGate};
 use crate::runtime::Scope;
@@ -70,6 +71,7 @@ pub(crate) struct Inner {
     pub(crate) engine: OnceLock<RaftNode>,
     pub(crate) snapshot_receiver: Mutex<Option<SnapshotReceiver>>,
     pub(crate) duplicates: DuplicateChecks,
+    pub(crate) history: HistoryCheck,
     pub(crate) transfer_seen: Mutex<Option<Instant>>,
     /// The last time that this node led a quorum or received a message from the leader.
     leader_contact: Mutex<tokio::time::Instant>,

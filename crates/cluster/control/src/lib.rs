@@ -25,6 +25,7 @@ mod install_snapshot;
 mod join;
 mod leader_transfer;
 mod log;
+mod lost_history;
 mod propose;
 mod raft_types;
 mod recover;

@@ -75,6 +75,8 @@ pub(crate) fn config(timings: &Timings, snapshot_after: Option<u64>) -> Result<C
         enable_pre_vote: Some(true),
         // A restarted leader must be elected again, because it may have been replaced.
         enable_leader_restore: Some(false),
+        // A learner discards its log to rejoin after a restore. The chain of boots keeps a voter from doing so.
+        allow_log_reversion: Some(true),
         backoff: "100ms 200ms ...1000ms".to_owned(),
         ..Config::default()
     };

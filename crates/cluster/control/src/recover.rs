@@ -188,8 +188,8 @@ impl StoppedNode {
         Ok(cluster)
     }
 
-    /// Moves this node to a cluster that was recovered from another survivor. Erases its Raft state, and keeps its
-    /// identity. Runs [`Self::check_rejoin`] first.
+    /// Moves this node to a cluster that was recovered from another survivor, or restored without this node. Erases
+    /// its Raft state, and keeps its identity. Runs [`Self::check_rejoin`] first.
     pub async fn rejoin(self, cluster: ClusterId) -> Result<(), RecoverError> {
         self.check_rejoin(cluster)?;
         let identity = self.identity.moved_to(cluster, self.boots);
@@ -205,11 +205,17 @@ impl StoppedNode {
         Ok(())
     }
 
-    /// Checks that `wanted` is a recovery of this node's cluster, or of a common ancestor.
+    /// Checks that `wanted` is a recovery of this node's cluster, or of a common ancestor. A node that does not vote may
+    /// also rejoin its own cluster, because its log counts towards no majority.
     pub fn check_rejoin(&self, wanted: ClusterId) -> Result<(), RecoverError> {
         let mine = self.member.cluster;
         match mine.lineage(wanted) {
             ClusterLineage::Later | ClusterLineage::Split => Ok(()),
+            ClusterLineage::Same
+                if self.last.is_some() && !self.voters.contains(&self.member.raft_id) =>
+            {
+                Ok(())
+            }
             ClusterLineage::Same => Err(RecoverError::Rejoined(mine)),
             ClusterLineage::Earlier | ClusterLineage::Unrelated => {
                 Err(RecoverError::OtherCluster { wanted, mine })

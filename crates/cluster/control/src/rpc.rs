@@ -13,6 +13,7 @@
 //! | 8 | boot id | |
 //! | 9 | status | |
 //! | 10 | users | |
+//! | 11 | rollback | |
 //!
 //! | kind | response | |
 //! |---|---|---|
@@ -28,9 +29,10 @@
 //! | 9 | status | see `status` |
 //! | 10 | not the leader | leader `u64` (optional) |
 //! | 11 | users | revision of the catalog `u64`, whether it has users `u8` |
+//! | 12 | rollback | optional: time `u64`, node id `u16`, incarnation `u64` |
 
 use bytes::Bytes;
-use catalog::{Outcome, RaftId, Refusal};
+use catalog::{Outcome, RaftId, Refusal, Rollback};
 use model::{BootId, limits};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
@@ -55,6 +57,8 @@ pub(crate) enum Request {
     Status,
     /// Asks whether the receiver's catalog has users. Releases before version 10 respond with a failure.
     Users,
+    /// Asks for the last rollback in the receiver's catalog. Supported from version 16 on.
+    GetRollback,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,6 +88,7 @@ pub(crate) enum Response {
     NotLeader(Option<RaftId>),
     /// The revision of the catalog, and whether it has users.
     Users(u64, bool),
+    Rollback(Option<Rollback>),
 }
 
 impl Request {
@@ -93,7 +98,12 @@ impl Request {
             Self::Vote(request) | Self::PreVote(request) => Some(&request.vote),
             Self::Snapshot(chunk) => Some(&chunk.vote),
             Self::Transfer(request) => Some(request.from_leader()),
-            Self::Propose(_) | Self::Read | Self::GetBootId | Self::Status | Self::Users => None,
+            Self::Propose(_)
+            | Self::Read
+            | Self::GetBootId
+            | Self::Status
+            | Self::Users
+            | Self::GetRollback => None,
         }
     }
 
@@ -128,6 +138,7 @@ wire::coded! { RaftFormat:
         8 => GetBootId,
         9 => Status,
         10 => Users,
+        11 => GetRollback,
     }
     enum Response {
         0 => Failed(why),
@@ -142,7 +153,9 @@ wire::coded! { RaftFormat:
         9 => Status(status),
         10 => NotLeader(leader),
         11 => Users(revision, has_users),
+        12 => Rollback(rollback),
     }
+    struct Rollback { at, node, incarnation }
     struct AppendEntriesRequest<TypeConfig> { vote, prev_log_id, leader_commit, entries => is_consecutive }
     enum AppendEntriesResponse<TypeConfig> {
         0 => Success,

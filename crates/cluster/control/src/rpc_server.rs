@@ -44,6 +44,9 @@ impl Inner {
             Request::GetBootId => return Response::BootId(self.boot),
             Request::Status => return Response::Status(Box::new(Status::of(self))),
             Request::Users => return self.users(),
+            Request::GetRollback => {
+                return Response::Rollback(self.views.catalog.borrow().rollback());
+            }
             _ => {}
         }
         let Some(running) = self.engine.get() else {
@@ -54,6 +57,12 @@ impl Inner {
         {
             tracing::error!(%refusal, from = from.0, "rejected a Raft request");
             return Response::Failed(refusal);
+        }
+        let is_from_leader = matches!(request, Request::Append(_) | Request::Snapshot(_));
+        if is_from_leader && !self.may_follow(running, from, boot).await {
+            return Response::Failed(
+                "this node cannot confirm that the leader continues its history".to_owned(),
+            );
         }
         self.scope.run(self.dispatch(running, from, request)).await
     }
@@ -110,7 +119,7 @@ impl Inner {
             }
             Request::Propose(proposal) => self.handle_proposal(running, proposal).await,
             Request::Read => self.handle_read_index(running).await,
-            Request::GetBootId | Request::Status | Request::Users => {
+            Request::GetBootId | Request::Status | Request::Users | Request::GetRollback => {
                 Response::Failed("asked already".to_owned())
             }
         }

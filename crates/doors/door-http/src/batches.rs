@@ -19,7 +19,7 @@ use crate::input::{Query, Topic, coding, media_type, topic_name};
 use crate::publish::{AcksName, accepted};
 use crate::reply::{self, Reply};
 
-const OCTETS: &str = "application/octet-stream";
+pub(crate) const OCTETS: &str = "application/octet-stream";
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]

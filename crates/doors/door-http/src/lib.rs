@@ -7,6 +7,7 @@
 
 mod access;
 mod admin;
+mod backup;
 mod batches;
 mod brokers;
 mod browse;

@@ -11,8 +11,8 @@ use crate::error::HttpError;
 use crate::hosts::Hosts;
 use crate::input::{check_path, check_query, check_transfer};
 use crate::{
-    access, admin, batches, brokers, browse, cors, fetch, groups, leases, lists, metrics, nodes,
-    poll, progress, publish, queues, scheduled, stats, status, stream, subscriptions, ws,
+    access, admin, backup, batches, brokers, browse, cors, fetch, groups, leases, lists, metrics,
+    nodes, poll, progress, publish, queues, scheduled, stats, status, stream, subscriptions, ws,
 };
 
 pub(crate) struct Route {
@@ -98,6 +98,7 @@ pub(crate) const ROUTES: &[Route] = &[
         post(nodes::replace)
     }),
     route("GET", "/admin/stats", || get(stats::stats)),
+    route("POST", "/admin/backup", || post(backup::call)),
     route("GET", "/admin/users", || get(access::users)),
     route("POST", "/admin/users", || post(access::add_user)),
     route("PATCH", "/admin/users/{user}", || {

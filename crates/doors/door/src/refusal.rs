@@ -1,8 +1,8 @@
 //! The protocol-neutral error of a request. Each door maps its code to a status of its own protocol.
 
 use broker::{
-    AccessError, Denied, FetchError, GroupError, LeaseError, MultiCursorError, NodeError,
-    PublishError, ScheduleError, SelectionError, TopicError, lease_error_code,
+    AccessError, BackupError, Denied, FetchError, GroupError, LeaseError, MultiCursorError,
+    NodeError, PublishError, ScheduleError, SelectionError, TopicError, lease_error_code,
 };
 use listener::LimitError;
 use model::{ErrorCode, Offset, PartitionIndex};
@@ -68,6 +68,7 @@ macro_rules! from_broker_errors {
 
 from_broker_errors!(
     AccessError,
+    BackupError,
     NodeError,
     PublishError,
     ScheduleError,

@@ -29,6 +29,10 @@ impl UnusedOptions {
             ["node", "recover"] => (false, true),
             ["ready"] => (!leaf.contains_id("pid"), true),
             ["export"] if leaf.get_flag("missing") || leaf.get_flag("publish") => (true, true),
+            ["restore"] if leaf.get_flag("check") => {
+                path.push("--check");
+                (false, false)
+            }
             ["node", "clean"]
             | [
                 "analyze" | "bench" | "completions" | "discovery" | "export" | "fleet" | "init"

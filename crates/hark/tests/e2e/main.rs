@@ -7,6 +7,7 @@
 )]
 #![expect(clippy::print_stderr, reason = "figures, shown with --nocapture")]
 
+mod backup;
 mod cluster;
 mod connections;
 mod console;

@@ -140,6 +140,7 @@ impl Catalog {
             Command::AddPartitions { id, first, places } => {
                 self.add_partitions(*id, *first, places)
             }
+            Command::MarkRolledBack(rollback) => Ok(self.mark_rolled_back(*rollback)),
         }
     }
 

@@ -12,7 +12,7 @@ use model::{
 
 use crate::{
     AclEntry, Addresses, GuardedCommand, NodeState, Properties, PublicKey, RaftId,
-    ReplicationChanges, ReplicationSettings, Topic, TopicChanges, TopicSettings, User,
+    ReplicationChanges, ReplicationSettings, Rollback, Topic, TopicChanges, TopicSettings, User,
 };
 
 /// An entry of the Raft log. It carries all nondeterministic input: timestamps, random ids and observed state.
@@ -176,6 +176,8 @@ pub enum Command {
         /// The replicas of each new partition, preferred leader first.
         places: Vec<Vec<NodeId>>,
     },
+    /// Records that the whole cluster has started from copies of its data directories, which may lack later changes.
+    MarkRolledBack(Rollback),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

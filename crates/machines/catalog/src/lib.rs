@@ -24,6 +24,7 @@ mod provisional;
 mod reads;
 mod recovery;
 mod refusal;
+mod restore;
 mod succession;
 mod topic;
 mod touched;
@@ -50,6 +51,7 @@ pub use node::{Addresses, Node, NodeState, RaftId};
 pub use properties::Properties;
 pub use provisional::ProvisionalTopic;
 pub use refusal::{ExceededLimit, Refusal};
+pub use restore::{OWN_PROPERTY_PREFIX, RESTORED_PROPERTY, RESTORING_PROPERTY, Rollback};
 pub use succession::SuccessorLink;
 pub use topic::{
     PartitionState, ReplicationChanges, ReplicationSettings, Topic, TopicChanges, TopicSettings,
@@ -96,6 +98,7 @@ pub struct Catalog {
     properties: PropertyTable,
     /// The partition count at creation, for topics that have gained partitions in place.
     initial_partitions: Map<TopicId, u32>,
+    rolled_back: Option<Rollback>,
     touched: RecentChanges,
 }
 

@@ -10,10 +10,6 @@ use model::{ClusterId, ClusterLineage, LeaderEpoch, NodeId};
 
 use crate::{Catalog, PartitionState, Topic};
 
-/// The number of producer ids that a recovery skips. The latest allocations may have been lost, and the records of a
-/// producer with a reused id would be dropped as duplicates.
-const PRODUCER_IDS_SKIPPED: u64 = 1 << 32;
-
 impl Catalog {
     /// Returns the catalog with which `survivor` continues as `cluster`. All other nodes are fenced until they return,
     /// so that a lost node gets no new partitions. The survivor becomes the only replica of each partition whose ISR
@@ -46,8 +42,7 @@ impl Catalog {
                 }
             });
         }
-        let skipped = self.next_producer_id.saturating_add(PRODUCER_IDS_SKIPPED);
-        self.next_producer_id = skipped.min(i64::MAX.cast_unsigned());
+        self.skip_producer_ids();
         self.revision = self.revision.saturating_add(1);
         self
     }

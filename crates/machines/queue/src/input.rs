@@ -1,5 +1,6 @@
 //! The inputs of a queue.
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -7,7 +8,7 @@ use core::time::Duration;
 use model::{Offset, PartitionId, TopicId, TopicName};
 use wire::Cursor;
 
-use crate::{Lease, Message, SettingsChange};
+use crate::{Lease, Message, SavedQueue, SettingsChange};
 
 /// Matches a reply to its request. Waiting takes are served in the order of their tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,6 +80,8 @@ pub enum Request {
     },
     /// Closes all messages, and continues at this cursor.
     Reset(Cursor),
+    /// Replaces the whole state. Fails if the queue reads another topic.
+    Restore(Box<SavedQueue>),
     /// Writes the whole state, which makes all earlier writes obsolete.
     Snapshot,
     Delete,

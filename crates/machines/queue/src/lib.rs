@@ -47,6 +47,6 @@ pub use message::{KeyHash, Message, MessageNumber, State};
 pub use output::{
     Error, GrantedLease, KeyBlocker, OpenMessage, Output, QueueReply, StateCounts, Summary, Totals,
 };
-pub use queue::Queue;
+pub use queue::{Queue, SavedQueue};
 pub use record::{Record, reread};
 pub use settings::{InvalidSetting, Settings, SettingsChange, check_delay, check_lease};

@@ -67,6 +67,10 @@ impl Loader {
         }
     }
 
+    pub(crate) fn into_stored(self) -> Option<Stored> {
+        self.stored.filter(|_| !self.has_gap)
+    }
+
     /// Starts the queue, unless the records held no snapshot. After a gap it gets the id `random`, so that the leases of
     /// the missing writes cannot be mistaken for new ones.
     pub fn start(self, now: Instant, random: u64) -> Option<Queue> {

@@ -2,6 +2,7 @@
 
 mod admin;
 mod answer;
+mod backup;
 mod query;
 mod storage;
 mod take;
@@ -12,6 +13,7 @@ use alloc::vec::Vec;
 use model::{Instant, Offset, PartitionId};
 use wire::Cursor;
 
+pub use self::backup::SavedQueue;
 use self::storage::Storage;
 use crate::loader::Stored;
 use crate::message::Status;
@@ -42,7 +44,7 @@ pub struct Queue {
     outputs: VecDeque<Output>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Cursors {
     topic: Cursor,
     /// The position after the copies that were redriven or discarded.
@@ -159,6 +161,7 @@ impl Queue {
             } => self.redrive_copies(messages, cursor, is_at_end),
             Request::DiscardFailed { cursor } => self.discard_failed(cursor),
             Request::Reset(cursor) => self.reset(cursor)?,
+            Request::Restore(saved) => self.restore(*saved)?,
             Request::Snapshot => {
                 self.storage.require_snapshot();
                 QueueReply::Done

@@ -77,6 +77,13 @@ pub(super) fn check_accepted<'a>(
     Ok(())
 }
 
+/// Returns true if a peer has called this node's data directory outdated or removed.
+pub(super) fn is_refusal(response: &Result<ProbeResponse, ProbeError>) -> bool {
+    response
+        .as_ref()
+        .is_err_and(|it| it.rejection.as_ref().is_some_and(is_final))
+}
+
 /// Returns the rejection if it says that this node's cluster was recovered without this node.
 pub(super) fn missed_recovery(response: &Result<ProbeResponse, ProbeError>) -> Option<&Rejection> {
     let rejection = response.as_ref().err()?.rejection.as_ref()?;

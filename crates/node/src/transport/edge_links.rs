@@ -57,7 +57,8 @@ impl Links {
         let served = self.0.peers.serve_callbacks(hub, address, on_open).await;
         // The other connections have probably died with this one, and would hold up the first calls after its return.
         self.0.peers.disconnect(address);
-        served.inspect_err(|error| self.note_rejection(error))
+        self.0.outdated.note(hub, served.as_ref().err());
+        served.inspect_err(|error| self.note_rejection(hub, error))
     }
 
     /// Closes the connections to the hubs that ignore a ping. When one connection ends, the uplink is probably down.

@@ -21,6 +21,7 @@
 //! AES-GCM allow only 2³² batches per key (NIST SP 800-38D), which a busy node writes in a day. A counter would have to
 //! survive power cuts and copied directories. Random 192-bit nonces are safe for 2⁸⁰ batches and need no state.
 
+mod blob;
 mod check;
 mod envelope;
 mod keys;

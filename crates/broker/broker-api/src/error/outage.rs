@@ -23,6 +23,10 @@ pub enum Outage {
     ChangeNotApplied,
     #[error("this node has not opened the topic yet")]
     TopicNotOpen,
+    #[error(
+        "topic '{0}' is being restored; if `hark restore` was interrupted, run it again, or delete the topic"
+    )]
+    Restoring(Box<TopicName>),
     #[error("the topic has changed its mode, and this node has not applied the change yet")]
     SuccessorUnknown,
     #[error("this node has just started and does not know its subscriptions yet")]

@@ -121,7 +121,7 @@ impl QueueService {
         host.call_all(requests).await.map(|()| host)
     }
 
-    async fn add_queue(
+    pub(super) async fn add_queue(
         &self,
         coordinator: &Coordinator,
         group: GroupName,

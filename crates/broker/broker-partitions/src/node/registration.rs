@@ -18,6 +18,8 @@ pub struct Registration {
     pub start: (StorageId, BootId),
     /// Stays true once set: if another process registers as this node, this one exits.
     is_registered: AtomicBool,
+    /// True while a node that runs on a copied directory does not know whether the whole cluster does.
+    pub is_copy_unchecked: AtomicBool,
 }
 
 impl Registration {
@@ -26,6 +28,7 @@ impl Registration {
             cluster,
             start: (storage, boot),
             is_registered: AtomicBool::new(false),
+            is_copy_unchecked: AtomicBool::new(false),
         }
     }
 
@@ -39,12 +42,26 @@ impl Registration {
     pub fn check_not_replaced(&self) -> Result<(), NotRegistered> {
         match self.cluster.waits_for() {
             Some(_) => Ok(()),
-            None => self.check(),
+            None => self.check_boot(),
         }
     }
 
     /// Checks that this boot is registered. Call it before accepting any write that will be acknowledged.
     pub fn check(&self) -> Result<(), NotRegistered> {
+        if self.is_registered.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        self.check_boot()?;
+        if self.is_copy_unchecked.load(Ordering::SeqCst) {
+            let what = "the check whether the whole cluster was restored from copies";
+            return Err(NotRegistered::Reported(what.into()));
+        }
+        self.is_registered.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Checks only that the catalog lists this boot.
+    pub fn check_boot(&self) -> Result<(), NotRegistered> {
         if self.is_registered.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -56,7 +73,6 @@ impl Registration {
         if me.map(|node| (node.storage, node.boot)) != Some(self.start) {
             return Err(NotRegistered::Replaced);
         }
-        self.is_registered.store(true, Ordering::Relaxed);
         Ok(())
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
-use broker_api::error::{PublishError, StoreFailure};
+use broker_api::error::PublishError;
 use broker_api::{Acks, Receipt};
 use model::{LeaderEpoch, Offset, OriginEpoch, PartitionId, Timestamp};
 use parking_lot::Mutex;
@@ -13,6 +13,7 @@ use seglog::Store;
 use tokio::sync::{Notify, oneshot};
 use wire::{Batch, EpochStart};
 
+use super::jumps::epoch_start;
 use super::producers::Verdict;
 use super::replication::WriteCompletion;
 use super::signer::Signer;
@@ -45,22 +46,13 @@ impl Replica {
         // Batches recovered from other nodes may still be in flight to the disk, and precede the new epoch.
         let previous_end = log.next;
         let epoch = OriginEpoch::after(previous_end.max(elsewhere), now);
-        let start = EpochStart { previous_end }.into_batch(now);
-        let start = start.ok_or(PublishError::Stopped(StoreFailure::EpochStart))?;
+        let start = epoch_start(previous_end, now)?;
         let leader_epoch = LeaderEpoch(epoch.get());
-        log.next = epoch.first_offset();
-        log.epoch_start = Some((log.next, previous_end));
         self.role
             .leader_epoch
             .store(leader_epoch.0, Ordering::Release);
-        let batch = start.placed_at(log.next, leader_epoch);
-        self.origin.skipped.note(&batch);
-        let stored = self.store(&mut log, store, (batch, Acks::Leader), ());
-        stored.map_err(|error| {
-            // Undo the jump to the new epoch, or the next marker would name an end that the log never reached.
-            log.next = previous_end;
-            PublishError::from_append(error, self.id)
-        })
+        let marker = start.placed_at(epoch.first_offset(), leader_epoch);
+        self.store_jump(&mut log, store, (marker, Acks::Leader))
     }
 
     /// Appends batches of another node's origin log, skipping known ones and stopping at a gap.
@@ -105,7 +97,8 @@ impl Replica {
         })
     }
 
-    fn continues(&self, batch: &Batch, end: Offset) -> bool {
+    /// Returns true if a batch from another node may follow a log that ends at `end`.
+    pub(super) fn continues(&self, batch: &Batch, end: Offset) -> bool {
         let base = batch.header().base_offset;
         if base == end {
             return true;
@@ -113,7 +106,7 @@ impl Replica {
         let Some(start) = EpochStart::read(batch).filter(|_| base > end) else {
             return false;
         };
-        if start.previous_end < end {
+        if start.previous_end < end && self.is_origin_log() {
             tracing::error!(
                 partition = %self.id, %end, known = %start.previous_end,
                 "a node has lost the end of its log, and others still have it; was an old backup put back?"

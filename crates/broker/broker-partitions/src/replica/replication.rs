@@ -34,7 +34,8 @@ impl Replica {
         let attempt = self.apply_losses(&mut log);
         let mut last = None;
         for batch in batches {
-            let copied = (batch.header().base_offset == log.next)
+            let copied = self
+                .continues(&batch, log.next)
                 .then(|| self.store_replicated(&mut log, store, batch, attempt));
             match copied.flatten() {
                 Some(copied) => last = Some(copied),
@@ -59,7 +60,7 @@ impl Replica {
         let this = Arc::clone(self);
         // Cache batches of an origin log, because readers and other nodes will want them soon.
         let kept = self.is_origin_log().then(|| batch.clone());
-        kept.iter().for_each(|it| self.origin.skipped.note(it));
+        self.origin.skipped.note(&batch);
         let is_visible = kept.is_some();
         let done = Box::new(move |result: Result<(), seglog::AppendError>| {
             this.context.counts.appends.finish();
@@ -172,9 +173,7 @@ impl Replica {
 
     /// Truncates an origin log at `end`, after the later records were republished elsewhere.
     pub fn take_back(&self, store: &dyn Store, end: Offset) -> Result<(), StoreError> {
-        self.end_at(store, end)?;
-        self.origin.skipped.truncate(end);
-        Ok(())
+        self.end_at(store, end)
     }
 
     fn end_at(&self, store: &dyn Store, end: Offset) -> Result<(), StoreError> {
@@ -200,6 +199,7 @@ impl Replica {
         }
         self.cache.tail.clear();
         self.marks.lock().cut(bounds.end);
+        self.origin.skipped.truncate(bounds.end);
         let mut outcomes = self.outcomes.lock();
         outcomes.replica.truncate(bounds.end);
         let (extent, end) = (&self.extent, bounds.end.get());
@@ -352,7 +352,8 @@ impl EpochHistory for StoredHistory<'_> {
             if header.leader_epoch <= epoch {
                 low = header.last_offset.saturating_add(1);
             } else {
-                high = header.base_offset.max(low);
+                // In the unused offsets before a jump, the batch lies beyond `half`.
+                high = header.base_offset.clamp(low, half);
             }
         }
         Ok(low)

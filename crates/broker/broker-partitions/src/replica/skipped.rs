@@ -1,4 +1,4 @@
-//! The offsets of an origin log that have no message: the gaps between epochs, and the epoch markers.
+//! The offsets of a log that have no message: those before each jump, and its marker.
 
 use std::ops::Range;
 
@@ -20,7 +20,10 @@ impl SkippedOffsets {
         let mut end = bounds.end;
         while let Some(last) = end.get().checked_sub(1).filter(|_| end > bounds.start) {
             let base = Offset::new(last - last % OFFSETS_PER_EPOCH).unwrap_or_default();
-            let first = batch_at(store, log, base.max(bounds.start)).ok().flatten();
+            if base < bounds.start || base == Offset::ZERO {
+                break;
+            }
+            let first = batch_at(store, log, base).ok().flatten();
             let range = first.as_ref().and_then(range_of);
             // A large epoch overflows into the offset blocks after its own, which then have no marker.
             end = range.as_ref().map_or(base, |range| range.start.min(base));

@@ -82,6 +82,7 @@ pub fn replica(id: PartitionId, mode: Mode, end: Offset) -> Replica {
         grown: None,
         closed: Arc::default(),
         follows_others: false,
+        rollback: None,
     };
     let cache = ReplicaCaches {
         tail: TailCache::new(Arc::default()),

@@ -6,12 +6,13 @@ use std::time::Duration;
 use broker_api::error::{FetchError, Outage};
 use broker_api::{Delivered, Extent, Poll, Polled, Start};
 use broker_partitions::topic::lookup::SearchResult;
-use broker_remote::version::VERSION_OF_QUEUES;
-use broker_remote::{Remote, RpcError, unexpected};
+use broker_remote::version::{VERSION_OF_BACKUPS, VERSION_OF_QUEUES};
+use broker_remote::{Remote, RpcError, unexpected, unexpected_response};
+use broker_topics::log_extent::LogExtent;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use model::limits::{PEER_FETCH_WAIT_MAX, POLL_TIMEOUT_MAX};
-use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
+use model::{NodeId, OFFSETS_PER_EPOCH, Offset, PartitionId, PartitionIndex, TopicId};
 use wire::cursor::Cursor;
 
 use super::{Request, Response};
@@ -42,6 +43,62 @@ pub fn extents(
         }
         all
     })
+}
+
+/// Like [`extents`], with the offsets that each log skips. That takes another call to the leaders of logs that are wide
+/// enough to contain a jump.
+pub fn log_extents(
+    remote: &Remote,
+    topic: TopicId,
+    partitions: Vec<PartitionIndex>,
+) -> BoxFuture<'_, BTreeMap<PartitionIndex, Result<LogExtent, String>>> {
+    Box::pin(async move {
+        let extents = extents(remote, topic, partitions).await;
+        let block = |offset: Offset| offset.get().div_ceil(OFFSETS_PER_EPOCH);
+        let is_wide = |it: &Extent| block(it.start).max(1) < block(it.end);
+        let wide = extents
+            .iter()
+            .filter(|(_, it)| it.as_ref().is_ok_and(is_wide));
+        let wide = Vec::from_iter(wide.map(|(index, _)| *index));
+        let mut skipped = BTreeMap::new();
+        for (node, led) in remote.leaders(topic, &wide).others {
+            let logs = logs(remote, node, topic).await.into_iter().flatten();
+            let logs = logs.filter(|log| led.iter().any(|it| it.index == log.index));
+            skipped.extend(logs.map(|log| (log.index, log.skipped)));
+        }
+        let logs = extents.into_iter().map(|(index, extent)| {
+            let skipped = skipped.remove(&index).unwrap_or_default();
+            (
+                index,
+                extent.map(|extent| LogExtent {
+                    index,
+                    extent,
+                    skipped,
+                }),
+            )
+        });
+        logs.collect()
+    })
+}
+
+/// Describes a node's replicas of a topic.
+pub async fn logs(
+    remote: &Remote,
+    node: NodeId,
+    topic: TopicId,
+) -> Result<Vec<LogExtent>, RpcError> {
+    remote.check_announced(node, VERSION_OF_BACKUPS)?;
+    let (revision, timeout) = (
+        remote.cluster.catalog().revision(),
+        remote.request_timeout(node),
+    );
+    match remote
+        .request(node, revision, Request::Logs { topic }, timeout)
+        .await?
+    {
+        Response::Logs(logs) => Ok(logs),
+        _ => Err(unexpected_response(node)),
+    }
 }
 
 /// Resolves a start position, which must not be a cursor, to an offset in each partition.

@@ -1,6 +1,8 @@
 //! The encoding of errors, which preserves their code and message. [`compat`](super::compat) encodes their causes.
 
-use broker_api::error::{FetchError, GroupError, PublishError, ScheduleError, TopicError};
+use broker_api::error::{
+    BackupError, FetchError, GroupError, PublishError, ScheduleError, TopicError,
+};
 use wire::BatchError;
 use wire::batch::RecordFault;
 
@@ -25,6 +27,16 @@ wire::coded! { Rpc:
         15 => TooManyTopics(why),
         16 => Denied(why),
         17 => NoLogin(why),
+    }
+    enum BackupError {
+        1 => Topic(error),
+        2 => Read(error),
+        3 => Append(error),
+        4 => Group(error),
+        5 => Schedule(error),
+        6 => NotAdministrator,
+        7 => NotRestoring,
+        8 => Invalid(why),
     }
     enum PublishError {
         1 => Topic(error),

@@ -100,10 +100,12 @@ impl Admin {
         let mut partitions: Vec<_> = topic.known_partitions().map(Partition::describe).collect();
         let elsewhere = partitions.iter().filter(|p| p.held.is_none());
         let elsewhere: Vec<PartitionIndex> = elsewhere.map(|p| p.index).collect();
-        let mut found = broker_read::rpc::extents(&self.remote, topic.id, elsewhere).await;
+        let mut found = broker_read::rpc::log_extents(&self.remote, topic.id, elsewhere).await;
         for partition in &mut partitions {
             match found.remove(&partition.index) {
-                Some(Ok(extent)) => partition.held = Some(extent),
+                Some(Ok(log)) => {
+                    (partition.held, partition.skipped) = (Some(log.extent), log.skipped_count());
+                }
                 Some(Err(why)) => partition.silence = Some(why),
                 None => {}
             }
@@ -124,8 +126,6 @@ impl Admin {
                 .filter(|id| !catalog.is_edge(*id) || self.node.is_up(*id));
             let replicas: BTreeSet<NodeId> = replicas.collect();
             let isr = replicas.iter().copied().filter(|id| self.node.is_up(*id));
-            let offsets = log.extent.start..log.extent.end;
-            let records = log.records(offsets.clone());
             PartitionDescription {
                 index: log.index,
                 leader,
@@ -136,7 +136,7 @@ impl Admin {
                 note: None,
                 held: Some(log.extent),
                 silence: None,
-                skipped: offsets.end.since(offsets.start) - records,
+                skipped: log.skipped_count(),
             }
         });
         described.collect()

@@ -153,12 +153,12 @@ impl Node {
 }
 
 /// Copies a directory's files as a crash would leave them. A copy is needed because the unclosed broker, which runs in
-/// this process, still holds `hark.db` open.
+/// this process, still holds `hark.db` open. Without `ORIGINAL`, it does not count as a restored backup.
 pub(crate) fn copy_as_crashed(dir: &TempDir) -> TempDir {
     let copy = data_dir();
     for entry in std::fs::read_dir(dir.path()).unwrap() {
         let entry = entry.unwrap();
-        if entry.file_type().unwrap().is_file() {
+        if entry.file_type().unwrap().is_file() && entry.file_name() != "ORIGINAL" {
             std::fs::copy(entry.path(), copy.path().join(entry.file_name())).unwrap();
         }
     }

@@ -97,6 +97,7 @@ async fn a_lost_or_older_hark_db_prevents_startup() {
         assert!(why.contains("hark node replace"), "{why}");
     }
     put(&newest, &database(&dir));
+    std::fs::remove_file(dir.path().join("ORIGINAL")).unwrap();
     run(&hub, &dir, &next, "third").await;
 
     let last = claim(4, &[3], 3);

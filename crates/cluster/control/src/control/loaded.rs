@@ -12,6 +12,7 @@ use super::{
     Control, ControlOptions, DuplicateChecks, Inner, LeaderGate, LogStore, Scope, StateMachine,
     Views, Writer, draw,
 };
+use crate::lost_history::HistoryCheck;
 use crate::{
     Change, ControlDeps, Entropy, Identity, Key, Member, OpenError, SavedState, Store, StoreError,
     Timings,
@@ -88,6 +89,7 @@ impl LoadedControl {
             engine: OnceLock::new(),
             snapshot_receiver: Mutex::default(),
             duplicates: DuplicateChecks::default(),
+            history: HistoryCheck::default(),
             transfer_seen: Mutex::default(),
             leader_contact: Mutex::new(tokio::time::Instant::now()),
             snapshot_after: self.snapshot_after,

@@ -71,8 +71,15 @@ impl Evaluation<'_> {
         (self.survives_any_rack(&next) || !can_do_better).then_some(next)
     }
 
-    /// Moves a vote from the most crowded rack to one that has at least two fewer.
+    /// Moves a vote from the most crowded rack to one that has at least two fewer. With two racks, one has the majority
+    /// anyway, and a vote in a remote one would only make it depend on the link.
     fn spread(&self) -> Option<BTreeSet<RaftId>> {
+        let racks = self
+            .fit()
+            .map(|node| node.rack.as_deref().ok_or(node.raft_id));
+        if BTreeSet::from_iter(racks).len() < 3 {
+            return None;
+        }
         let voters = &self.facts.voters;
         let out = self.most_crowded(voters)?;
         let mut next = without(voters, &[out]);

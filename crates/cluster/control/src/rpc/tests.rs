@@ -57,6 +57,7 @@ fn requests() -> Vec<Request> {
         Request::GetBootId,
         Request::Status,
         Request::Users,
+        Request::GetRollback,
     ]
 }
 
@@ -80,6 +81,7 @@ fn responses() -> Vec<Response> {
         Response::NotLeader(Some(RaftId(4))),
         Response::NotLeader(None),
         Response::Users(14, true),
+        Response::Rollback(None),
     ]
 }
 

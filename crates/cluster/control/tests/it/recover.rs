@@ -90,12 +90,12 @@ async fn nodes_with_a_longer_log_rejoin_the_recovered_cluster() {
     for id in 2..=4 {
         world.kill(id);
         read(&world, id).await.rejoin(cluster).await.unwrap();
-        world.start(id).await.unwrap();
         let again = read_again(&world, id).await;
         assert_eq!(
             again.check_rejoin(cluster),
             Err(RecoverError::Rejoined(cluster))
         );
+        world.start(id).await.unwrap();
     }
     world.converge(4).await;
     let view = world.control(2).view();

@@ -222,6 +222,9 @@ fn cluster() -> Vec<Operation> {
         op("GET /admin/nodes", "listNodes", "List the nodes").ok::<ClusterAnswer>("This node's view of the cluster."),
         op("GET /admin/stats", "clusterStats", "Get the counters and links of all nodes")
             .ok::<StatsAnswer>("The nodes that responded within half a second, and the others."),
+        op("POST /admin/backup", "backup", "Answer one call of `hark backup` or `hark restore`")
+            .describe(&["Only for administrators. The page on formats describes the calls."])
+            .body_as(OCTETS, binary("One call.")).response(200, "The call has succeeded.", &[(OCTETS, binary("Its response."))]),
         op("DELETE /admin/nodes/{node}", "removeNode", "Remove a node permanently; its id is never reused")
             .query::<LossQuery>().ok::<ClusterAnswer>(updated),
         op("POST /admin/nodes/{node}/drain", "drainNode", "Move a node's replicas away, and assign it no new ones")

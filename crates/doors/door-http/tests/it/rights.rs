@@ -235,6 +235,11 @@ async fn every_route_needs_a_login_and_each_of_its_rights() {
             node.broker.remove_rule(&denial).await.unwrap();
         }
     }
+    // No right suffices for a backup.
+    let backup = "POST /admin/backup";
+    assert_eq!(execute(request(&node, backup, "")).await.0, 401);
+    assert_eq!(as_ann(&node, backup, "").await.0, 403);
+    tried.insert(backup.to_owned());
     assert_eq!(state(), before);
     let (_, index) = as_ann(&node, "GET /", "").await;
     let (_, routes) = index.as_str().unwrap().split_once(".json:\n\n").unwrap();

@@ -13,7 +13,7 @@ use terminal::output::{Format, Out};
 
 /// The files listed in `docs/formats.md`. The ones that identify a data directory are deleted last, so that an
 /// interrupted run can be repeated.
-const FILES: [&str; 15] = [
+const FILES: [&str; 16] = [
     "hark.db",
     "hark-log.sqlite",
     "hark-log.reserve",
@@ -26,6 +26,7 @@ const FILES: [&str; 15] = [
     "signing.key",
     "KEY_CHECK",
     "PEER_NAME",
+    "ORIGINAL",
     "LOCK",
     "ENGINE",
     "NODE.LOCK",

@@ -25,7 +25,7 @@ pub(crate) struct RecoverArgs {
     /// Data directory of the stopped node [default: ./hark-data].
     #[arg(long, env = "HARK_DATA", value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Rejoin the cluster with this id, which was recovered from another node.
+    /// Rejoin the cluster with this id, which was recovered from another node, or restored while this one was away.
     #[arg(long, env = "HARK_NODE_RECOVER_REJOIN", value_name = "CLUSTER")]
     rejoin: Option<ClusterId>,
     /// Recover now. Without this, the command only shows this node's state and the possible losses.

@@ -39,7 +39,8 @@ impl Catalog {
         let is_repartitioned = self.version >= VERSION_OF_REPARTITIONING
             && next.mode == Mode::Leader
             && next.places.len() != topic.partitions.len();
-        if topic.mode == next.mode && !is_repartitioned {
+        // A restore stores the origin logs of a gossip topic as partitions, so two of its links may look alike.
+        if topic.mode == next.mode && !is_repartitioned && self.restoring(id).is_none() {
             return Ok(Outcome::Topic(topic));
         }
         if self.version < VERSION_OF_SWITCHING {

@@ -11,7 +11,7 @@ use wire::codec::{Coded, DecodeError};
 
 use super::{
     Compact, FORMAT_COMPACTION, FORMAT_MIN_ISR, FORMAT_PROPERTIES, FORMAT_REPLICATION,
-    FORMAT_SIGNING, FORMAT_SUCCESSIONS, Reader, VERSION, Writer,
+    FORMAT_ROLLBACK, FORMAT_SIGNING, FORMAT_SUCCESSIONS, Reader, VERSION, Writer,
 };
 use crate::load::Loads;
 use crate::properties::PropertyTable;
@@ -72,6 +72,7 @@ impl Coded<Compact> for Catalog {
             keys: Arc::default(),
             properties: PropertyTable::default(),
             initial_partitions: Map::default(),
+            rolled_back: None,
             touched: RecentChanges::after(revision),
         };
         from.check(catalog.is_valid(), "catalog")?;
@@ -97,7 +98,9 @@ impl Catalog {
     /// Returns the oldest format that can represent this catalog, so that older releases can read it as long as
     /// possible.
     pub(super) fn format(&self) -> u8 {
-        if !self.properties.by_topic.is_empty() || !self.initial_partitions.is_empty() {
+        if self.rolled_back.is_some() {
+            FORMAT_ROLLBACK
+        } else if !self.properties.by_topic.is_empty() || !self.initial_partitions.is_empty() {
             FORMAT_PROPERTIES
         } else if !self.signed.is_empty() || !self.keys.is_empty() {
             FORMAT_SIGNING
@@ -140,6 +143,9 @@ impl Catalog {
             write_by_topic(&self.properties.by_topic, to);
             write_by_topic(&self.initial_partitions, to);
         }
+        if let Some(rollback) = &self.rolled_back {
+            rollback.write(to);
+        }
     }
 
     pub(super) fn read_additions(
@@ -173,6 +179,9 @@ impl Catalog {
         if format >= FORMAT_PROPERTIES {
             self.read_properties(from)?;
             self.read_initial_partitions(from)?;
+        }
+        if format >= FORMAT_ROLLBACK {
+            self.rolled_back = Some(from.get()?);
         }
         let is_explicit = |(id, settings): (&TopicId, &ReplicationSettings)| {
             self.topics_by_id.contains_key(id) && *settings != ReplicationSettings::default()

@@ -12,8 +12,8 @@ use super::{Compact, Reader, Writer};
 use crate::{
     AclEntry, Addresses, AuthorizationBasis, Command, Effect, ExceededLimit, GuardedCommand, Node,
     NodeState, Operation, Outcome, PartitionChange, PartitionState, RaftId, Refusal, Registration,
-    ReplicationChanges, ReplicationSettings, Resource, SuccessorLink, Topic, TopicChanges,
-    TopicDefinition, TopicSettings, TopicUpdate, User,
+    ReplicationChanges, ReplicationSettings, Resource, Rollback, SuccessorLink, Topic,
+    TopicChanges, TopicDefinition, TopicSettings, TopicUpdate, User,
 };
 
 coded! { Compact:
@@ -49,7 +49,9 @@ coded! { Compact:
         29 => DefineTopic(definition),
         30 => UpdateTopic(update),
         31 => AddPartitions { id, first, places },
+        32 => MarkRolledBack(rollback),
     }
+    struct Rollback { at, node, incarnation }
     struct TopicDefinition { id, name, places, mode, created, settings, replication, is_compacted, properties }
     struct TopicUpdate { id, settings, replication, is_compacted, properties }
     enum AuthorizationBasis { 0 => Open, 1 => Anonymous, 2 => Account(user), 3 => AccountAndRules(user) }

@@ -37,6 +37,9 @@ impl CheckedCatalog {
             Err(_) => assert_eq!(self.catalog, before, "{command:?}"),
             Ok(outcome) => self.watch(command, &outcome),
         }
+        if self.catalog.rollback() != before.rollback() {
+            self.producer_ids += 1 << 32;
+        }
         self.check_touched(&before);
         self.check();
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use catalog::{
     AclEntry, Addresses, Command, Effect, NodeState, Operation, PartitionChange, Registration,
-    ReplicationChanges, ReplicationSettings, Resource, TopicChanges, TopicDefinition,
+    ReplicationChanges, ReplicationSettings, Resource, Rollback, TopicChanges, TopicDefinition,
     TopicSettings, TopicUpdate, User,
 };
 use model::{
@@ -273,6 +273,11 @@ fn of_configuration() -> impl Strategy<Value = Command> {
             first,
             places
         }),
+        (0..3u32, 0..3u16).prop_map(|(seconds, node)| Command::MarkRolledBack(Rollback {
+            at: Timestamp::from_millis(1000 * i64::from(seconds)).unwrap(),
+            node: NodeId(node),
+            incarnation: Incarnation(1),
+        })),
     ]
 }
 

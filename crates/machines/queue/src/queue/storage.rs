@@ -198,7 +198,12 @@ impl Queue {
 }
 
 /// Adds the changes that turn `written` into `cursor`.
-fn write_cursor(source: Source, cursor: &Cursor, written: &mut Cursor, changes: &mut Vec<Change>) {
+pub(super) fn write_cursor(
+    source: Source,
+    cursor: &Cursor,
+    written: &mut Cursor,
+    changes: &mut Vec<Change>,
+) {
     if cursor == written {
         return;
     }

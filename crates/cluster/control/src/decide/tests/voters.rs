@@ -200,7 +200,7 @@ fn no_rack_keeps_a_majority_whatever_order_the_nodes_joined_in() {
         ("aaaaabc", 5, "abc"),
         ("abcaa", 3, "abc"),
         ("abcab", 3, "aabbc"),
-        ("aaaaabb", 5, "aaabb"),
+        ("aaaaabb", 5, "aaaaa"),
         ("aaaaa", 3, "aaaaa"),
     ];
     for (racks, voters, expected) in cases {

@@ -156,8 +156,8 @@ deleted ones may be back, and settings, users and nodes may be as they were befo
 each node keeps those of its partitions, and those of lost nodes are gone with them.";
 
 const REJOIN_LOSS: &str = "\
-This node replaces its catalog with that of the recovered cluster. It keeps its id and its records;
-those of a topic that the recovered cluster does not know are kept, and not served.";
+This node replaces its catalog with that of the cluster. It keeps its id and its records;
+those of a topic that the cluster does not know are kept, and not served.";
 
 const RECOVER_STEPS: &str = "\
 Nothing is changed yet.

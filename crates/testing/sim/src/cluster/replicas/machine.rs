@@ -84,7 +84,10 @@ impl SimMachine {
         if let Some(last) = &self.files {
             for entry in fs::read_dir(last)? {
                 let entry = entry?;
-                fs::copy(entry.path(), next.join(entry.file_name()))?;
+                // With this file, the copy would count as a restored backup.
+                if entry.file_name() != "ORIGINAL" {
+                    fs::copy(entry.path(), next.join(entry.file_name()))?;
+                }
             }
         }
         self.files = Some(next.clone());

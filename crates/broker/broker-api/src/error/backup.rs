@@ -1,0 +1,44 @@
+//! The errors of backing up and restoring.
+
+use thiserror::Error;
+
+use super::{Denied, FetchError, GroupError, PublishError, ScheduleError, TopicError};
+
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum BackupError {
+    #[error(transparent)]
+    Topic(#[from] TopicError),
+    #[error(transparent)]
+    Read(#[from] FetchError),
+    #[error(transparent)]
+    Append(#[from] PublishError),
+    #[error(transparent)]
+    Group(#[from] GroupError),
+    #[error(transparent)]
+    Schedule(#[from] ScheduleError),
+    #[error("only an administrator may back up or restore a cluster")]
+    NotAdministrator,
+    #[error("the topic is not being restored; it was deleted or completed meanwhile")]
+    NotRestoring,
+    /// The text is the decoder's, or names the rule that the call breaks.
+    #[error("the call is invalid: {0}")]
+    Invalid(String),
+}
+codes!(
+    BackupError,
+    Self::Topic(inner) => inner,
+    Self::Read(inner) => inner,
+    Self::Append(inner) => inner,
+    Self::Group(inner) => inner,
+    Self::Schedule(inner) => inner {
+        Self::NotAdministrator => NotAuthorized;
+        Self::NotRestoring => TopicReplaced;
+        Self::Invalid(_) => InvalidRequest;
+    }
+);
+
+impl From<Denied> for BackupError {
+    fn from(denied: Denied) -> Self {
+        Self::Topic(denied.into())
+    }
+}

@@ -1,0 +1,170 @@
+//! Notices that a whole cluster has started from copies of its data directories.
+//!
+//! The cluster refuses a single outdated copy, but if all directories go back together, no node knows of a later history.
+//! Its leaders would assign offsets that readers have already passed. So each directory records when its `hark.db` was
+//! created, which a copy changes. A node that runs on a copy acknowledges nothing in leader mode until a voter confirms the
+//! present history, as after a move to another disk. If none can, it marks the cluster as rolled back.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, UNIX_EPOCH};
+
+use broker_api::environment::Role;
+use broker_partitions::blocking::unblock;
+use broker_partitions::revision::RevisionWatcher;
+use broker_remote::version::VERSION_OF_BACKUPS;
+use catalog::{Command, Rollback};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use model::Incarnation;
+use tokio::time::sleep;
+
+use crate::Backups;
+
+const MARKER: &str = "ORIGINAL";
+const DATABASE: &str = "hark.db";
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// The number of times that voters who do not answer are asked. Their brokers may still be opening.
+const ROUNDS: usize = 10;
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Clone)]
+pub struct DataDirectory(PathBuf);
+
+impl DataDirectory {
+    /// Returns the directory, and whether it is a copy. One without a marker counts as an original. Blocks.
+    pub fn open(path: &Path) -> (Self, bool) {
+        let directory = Self(path.to_owned());
+        let recorded = files::durable::read_unless_empty(&path.join(MARKER))
+            .ok()
+            .flatten();
+        let is_copy = recorded
+            .as_ref()
+            .zip(directory.birth())
+            .is_some_and(|(then, now)| *then != now.as_bytes());
+        if recorded.is_none() {
+            directory.mark_original();
+        }
+        (directory, is_copy)
+    }
+
+    /// Returns the time at which the database's file was created, if the file system records that.
+    fn birth(&self) -> Option<String> {
+        let created = std::fs::metadata(self.0.join(DATABASE))
+            .ok()?
+            .created()
+            .ok()?;
+        Some(format!(
+            "{}\n",
+            created.duration_since(UNIX_EPOCH).ok()?.as_nanos()
+        ))
+    }
+
+    /// Blocks. A full disk must not stop the node, so a failure is only logged, and the next start tries again.
+    fn mark_original(&self) {
+        let write =
+            |birth: String| files::durable::replace(&self.0.join(MARKER), birth.as_bytes(), 0o600);
+        let written: io::Result<()> = self.birth().map_or(Ok(()), write);
+        if let Err(error) = written {
+            tracing::debug!(%error, "could not write the file {MARKER}");
+        }
+    }
+}
+
+impl Backups {
+    /// Settles whether a copied directory was moved or restored, and then lets the node acknowledge writes.
+    pub async fn check_copy(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let registration = &self.node.registration;
+        while registration.is_copy_unchecked.load(Ordering::SeqCst) {
+            let settle = async {
+                if registration.check_boot().is_ok() && self.settle().await {
+                    let directory = self.directory.clone();
+                    let _ = unblock(move || directory.mark_original()).await;
+                    registration
+                        .is_copy_unchecked
+                        .store(false, Ordering::SeqCst);
+                } else {
+                    sleep(RETRY_INTERVAL).await;
+                }
+            };
+            if stopped.unless_changed(settle).await.is_none() {
+                return;
+            }
+        }
+    }
+
+    pub(crate) fn is_current(&self) -> bool {
+        !self
+            .node
+            .registration
+            .is_copy_unchecked
+            .load(Ordering::SeqCst)
+    }
+
+    /// Returns false if it must be tried again.
+    async fn settle(&self) -> bool {
+        // An earlier release cannot copy a jump of the offset.
+        let can_jump = self.node.catalog().all_understand(VERSION_OF_BACKUPS);
+        if can_jump && !self.node.cluster.is_edge() && !self.is_confirmed().await {
+            let (node, at) = (self.node.id(), self.node.time());
+            let present = self
+                .node
+                .catalog()
+                .node(node)
+                .map_or(0, |it| it.incarnation.0);
+            let incarnation = Incarnation(present.saturating_sub(1));
+            let command = Command::MarkRolledBack(Rollback {
+                at,
+                node,
+                incarnation,
+            });
+            let is_raised = self
+                .remote
+                .require_version(VERSION_OF_BACKUPS)
+                .await
+                .is_ok();
+            if !is_raised
+                || self
+                    .node
+                    .propose_within(PROPOSE_TIMEOUT, command)
+                    .await
+                    .is_err()
+            {
+                return false;
+            }
+            tracing::warn!(
+                "the cluster runs on copies of its data directories, which may lack later messages; offsets in leader mode \
+                 jump at the next publish, so that no reader skips a new message"
+            );
+        }
+        let Ok(catalog) = self.node.cluster.fresh().await else {
+            return false;
+        };
+        self.topics.shared.rollback.set(catalog.rolled_back_at());
+        true
+    }
+
+    /// Returns true if another voter has the present history.
+    async fn is_confirmed(&self) -> bool {
+        for _ in 0..ROUNDS {
+            let nodes = self.node.cluster.overview().nodes.into_iter();
+            let voters = nodes.filter(|it| it.role == Role::Voter && it.id != self.node.id());
+            let mut answers =
+                FuturesUnordered::from_iter(voters.map(|it| self.is_current_at(it.id)));
+            let mut is_decided = answers.is_empty();
+            while let Some(answer) = answers.next().await {
+                if answer == Some(true) {
+                    return true;
+                }
+                is_decided |= answer.is_some();
+            }
+            if is_decided {
+                break;
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+        false
+    }
+}

@@ -1,0 +1,173 @@
+//! The node's side of `hark backup` and `hark restore`, which drive it call by call and keep all state themselves.
+//!
+//! ```text
+//! backup:  groups ─► delayed messages ─► ends of the logs ─► batches           read.rs
+//! restore: hidden topics ─► batches ─► groups, delayed messages ─► reveal      restore.rs
+//! ```
+//!
+//! A backup reads in that order, so that no commit lies beyond its records, and no delayed message slips between the list
+//! and the log. `copies.rs` handles the other kind of restore, from copied data directories.
+
+mod copies;
+mod fill;
+mod read;
+mod restore;
+pub mod rpc;
+
+use std::sync::Arc;
+
+use archive::{ClusterSummary, Request, Response};
+use broker_access::Permit;
+use broker_api::error::{BackupError, FetchError, Outage, TopicError};
+use broker_groups::Groups;
+use broker_partitions::node::Node;
+use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::Remote;
+use broker_replication::Replication;
+use broker_schedule::Scheduler;
+use broker_topics::Topics;
+use model::{PartitionId, PartitionIndex};
+
+pub use self::copies::DataDirectory;
+
+#[derive(Debug)]
+pub struct Backups {
+    pub node: Arc<Node>,
+    pub remote: Remote,
+    pub topics: Arc<Topics>,
+    pub replication: Arc<Replication>,
+    pub groups: Arc<Groups>,
+    pub scheduler: Arc<Scheduler>,
+    pub directory: DataDirectory,
+}
+
+impl Backups {
+    /// Answers an administrator's call.
+    pub async fn call(
+        &self,
+        request: Request,
+        permit: Permit<'_>,
+    ) -> Result<Response, BackupError> {
+        match request {
+            Request::DescribeCluster => self.describe_cluster().await,
+            Request::ReadAccess => self.read_access().await,
+            Request::ReadGroups { partition, after } => {
+                self.topics.refresh().await?;
+                if !Groups::state_topic().exists_in(&self.node.catalog()) {
+                    return Ok(Response::Groups {
+                        groups: Vec::new(),
+                        has_more: false,
+                    });
+                }
+                self.at_leader(
+                    groups_log(partition),
+                    Request::ReadGroups { partition, after },
+                )
+                .await
+            }
+            Request::ReadDelayed { topic, after } => {
+                self.read_delayed(&topic, after.as_deref()).await
+            }
+            Request::DescribeTopic(name) => self.describe_topic(&name).await,
+            Request::Read(read) if read.holders.is_empty() => {
+                self.at_leader(read.log, Request::Read(read)).await
+            }
+            Request::Read(read) => self.read_from_holders(read).await,
+            Request::BeginTopic { topic, backup } => {
+                let (links, replication) =
+                    self.topics.begin_restore(&topic, &backup, permit).await?;
+                Ok(Response::Begun { links, replication })
+            }
+            Request::Append(append) => {
+                self.topics.refresh_if_unknown(append.log.topic).await?;
+                self.at_leader(append.log, Request::Append(append)).await
+            }
+            Request::PutGroup(group) => {
+                self.groups.prepare_coordinators(&group.name).await?;
+                self.at_leader(
+                    groups_log(self.coordinator_of(&group.name)?),
+                    Request::PutGroup(group),
+                )
+                .await
+            }
+            Request::PutDelayed { topic, messages } => self.put_delayed(topic, messages).await,
+            Request::Finish { topics, access } => self.finish(topics, access).await,
+        }
+    }
+
+    /// Answers a call that needs this node's replica or coordinator.
+    async fn serve(
+        &self,
+        request: Request,
+        memory: &mut ResponseMemory,
+    ) -> Result<Response, BackupError> {
+        match request {
+            Request::ReadGroups { partition, after } => {
+                let (groups, has_more) = self.groups.save(partition, after.as_deref()).await?;
+                Ok(Response::Groups { groups, has_more })
+            }
+            Request::Read(read) => Ok(Response::Batches(self.read(read, memory).await?)),
+            Request::Append(append) => Ok(Response::Appended(self.append(append).await?)),
+            Request::PutGroup(group) => {
+                self.groups
+                    .restore(self.coordinator_of(&group.name)?, *group)
+                    .await?;
+                Ok(Response::Done)
+            }
+            _ => Err(BackupError::Invalid(
+                "it is not forwarded between nodes".to_owned(),
+            )),
+        }
+    }
+
+    async fn at_leader(&self, log: PartitionId, request: Request) -> Result<Response, BackupError> {
+        let catalog = self.node.catalog();
+        let state = catalog.partition(log).ok_or_else(|| unknown_topic(log))?;
+        let leader = state
+            .leader
+            .ok_or(FetchError::LeaderUnavailable(Outage::NoLeader))?;
+        self.at_node(leader, request).await
+    }
+
+    async fn describe_cluster(&self) -> Result<Response, BackupError> {
+        self.topics.refresh().await?;
+        let catalog = self.node.catalog();
+        let (mut topics, mut restoring, mut restored) = (Vec::new(), Vec::new(), Vec::new());
+        for topic in catalog.topics().filter(|it| !it.name.is_internal()) {
+            match catalog.restoring(topic.id) {
+                Some(backup) => restoring.push((topic.name.clone(), backup.to_owned())),
+                None if self.topics.is_provisional(topic.id) => {}
+                None => {
+                    topics.push(topic.name.clone());
+                    restored.extend(catalog.restored_at(topic.id).map(|_| topic.name.clone()));
+                }
+            }
+        }
+        Ok(Response::Cluster(ClusterSummary {
+            id: catalog
+                .cluster()
+                .ok_or(TopicError::Unavailable(Outage::NoMajority))?,
+            time: self.node.time(),
+            encrypts: catalog.encrypts(),
+            topics,
+            restoring,
+            restored,
+        }))
+    }
+
+    fn coordinator_of(&self, group: &str) -> Result<PartitionIndex, BackupError> {
+        let index = Groups::state_topic().partition_of(&self.node.catalog(), group.as_bytes());
+        Ok(index.ok_or(TopicError::Unavailable(Outage::CoordinatorUnknown))?)
+    }
+}
+
+fn groups_log(index: PartitionIndex) -> PartitionId {
+    PartitionId {
+        topic: Groups::state_topic().id,
+        index,
+    }
+}
+
+const fn unknown_topic(log: PartitionId) -> TopicError {
+    TopicError::Unknown(broker_api::error::TopicRef::Id(log.topic))
+}

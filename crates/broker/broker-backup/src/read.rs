@@ -1,0 +1,296 @@
+//! Reads a cluster for a backup. Nothing here changes it, or subscribes a node to a gossip topic.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use archive::contents::{Access, DelayedMessage, Log};
+use archive::{BatchPage, Read, Request, Response};
+use broker_api::SCHEDULED_PAGE_MAX;
+use broker_api::error::{BackupError, FetchError, Outage, TopicError};
+use broker_partitions::log_reader::Visibility;
+use broker_partitions::node::budget::ResponseMemory;
+use broker_partitions::replica::Replica;
+use broker_partitions::topic::lookup::read_failed;
+use broker_partitions::topic::{GossipTopic, Topic, led_locally};
+use broker_topics::log_extent::LogExtent;
+use futures_util::future::join_all;
+use model::{NodeId, Offset, PartitionIndex, TopicId, TopicName};
+use seglog::ReadError;
+use tokio::time::{Instant, sleep};
+use wire::Batch;
+
+use crate::Backups;
+
+const PAGE_BYTES: usize = 2 << 20;
+/// The time that a leader waits for its followers to commit what it has acknowledged alone.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+const COMMIT_CHECK_INTERVAL: Duration = Duration::from_millis(5);
+
+impl Backups {
+    pub(crate) async fn read_access(&self) -> Result<Response, BackupError> {
+        self.topics.refresh().await?;
+        let catalog = self.node.catalog();
+        Ok(Response::Access(Access {
+            users: catalog.users().map(|it| catalog::User::clone(it)).collect(),
+            rules: catalog.acls().cloned().collect(),
+        }))
+    }
+
+    pub(crate) async fn read_delayed(
+        &self,
+        topic: &TopicName,
+        after: Option<&str>,
+    ) -> Result<Response, BackupError> {
+        let page = self
+            .scheduler
+            .list(topic, after, SCHEDULED_PAGE_MAX)
+            .await?;
+        let messages = page.messages.into_iter().map(|it| DelayedMessage {
+            id: it.id,
+            deliver_at: it.deliver_at,
+            partition: it.partition,
+            record: it.record,
+        });
+        Ok(Response::Delayed {
+            messages: messages.collect(),
+            next: page.next,
+            is_incomplete: page.is_incomplete,
+        })
+    }
+
+    pub(crate) async fn describe_topic(&self, name: &TopicName) -> Result<Response, BackupError> {
+        self.topics.refresh().await?;
+        let mut topic = self.topics.to_saved(&self.topics.topic(name)?);
+        let mut unreachable = Vec::new();
+        for link in &mut topic.links {
+            let open = self
+                .topics
+                .by_id(link.id)
+                .ok_or_else(|| TopicError::Unknown(name.into()))?;
+            match open.as_gossip() {
+                Some(gossip) => {
+                    unreachable.extend(self.measure_origin_logs(&gossip, &mut link.logs).await);
+                }
+                None => self.measure_partitions(&open, &mut link.logs).await?,
+            }
+        }
+        unreachable.sort_unstable();
+        unreachable.dedup();
+        Ok(Response::Topic {
+            topic: Box::new(topic),
+            at: self.node.time(),
+            unreachable,
+        })
+    }
+
+    async fn measure_partitions(&self, topic: &Topic, logs: &mut [Log]) -> Result<(), BackupError> {
+        let mut by_leader = BTreeMap::<NodeId, Vec<PartitionIndex>>::new();
+        for index in topic.indexes().take(logs.len()) {
+            let leader = topic.partition(index).and_then(|it| it.agreed().leader);
+            let leader = leader.ok_or(FetchError::LeaderUnavailable(Outage::NoLeader))?;
+            by_leader.entry(leader).or_default().push(index);
+        }
+        let calls = by_leader
+            .iter()
+            .map(|(node, led)| self.bounds_at(*node, topic.id, led.clone()));
+        for (bounds, led) in join_all(calls).await.into_iter().zip(by_leader.values()) {
+            for (index, bounds) in led.iter().zip(bounds?) {
+                if let Some(log) = logs.get_mut(index.0 as usize) {
+                    (log.start, log.end) = (bounds.start, bounds.end);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the bounds of partitions that this node leads. Waits for those records that only this node has so far,
+    /// because `acks=leader` has acknowledged them.
+    pub(crate) async fn led_bounds(
+        &self,
+        topic: TopicId,
+        partitions: &[PartitionIndex],
+    ) -> Result<Vec<Range<Offset>>, BackupError> {
+        let topic = self
+            .topics
+            .by_id(topic)
+            .ok_or(TopicError::Unavailable(Outage::TopicNotOpen))?;
+        let replicas = partitions.iter().map(|index| led_locally(&topic, *index));
+        let replicas = replicas.collect::<Result<Vec<_>, _>>()?;
+        let ends = Vec::from_iter(replicas.iter().map(|it| it.synced_end()));
+        for (replica, end) in replicas.iter().zip(ends) {
+            until_committed(replica, end).await?;
+        }
+        Ok(replicas.iter().map(|it| it.start()..it.end()).collect())
+    }
+
+    /// Combines the replicas of all nodes. Returns the nodes that did not answer although their logs may have grown.
+    async fn measure_origin_logs(&self, topic: &GossipTopic, logs: &mut [Log]) -> Vec<NodeId> {
+        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let mut others = self.node.others();
+        others.sort_by_key(|node| catalog.is_edge(*node));
+        let calls = others
+            .iter()
+            .map(|node| broker_read::rpc::logs(&self.remote, *node, topic.id));
+        let local = (
+            me,
+            Ok(topic.replicas().map(|it| LogExtent::of(&it)).collect()),
+        );
+        let mut unreachable = Vec::new();
+        for (node, held) in [local]
+            .into_iter()
+            .chain(others.iter().copied().zip(join_all(calls).await))
+        {
+            let Ok(held) = held else {
+                unreachable.push(node);
+                continue;
+            };
+            for LogExtent { index, extent, .. } in
+                held.into_iter().filter(|it| it.extent.end > Offset::ZERO)
+            {
+                let Some(log) = logs.get_mut(index.0 as usize) else {
+                    continue;
+                };
+                log.start = if log.holders.is_empty() {
+                    extent.start
+                } else {
+                    log.start.min(extent.start)
+                };
+                log.end = log.end.max(extent.end).min(self.limit_of(topic, index));
+                log.start = log.start.min(log.end);
+                log.holders.push(node);
+            }
+        }
+        let succession = self.topics.succession(topic);
+        let is_closed = |node: &NodeId| {
+            let slot = catalog.node(*node).map(|it| PartitionIndex(it.slot.0));
+            let succession = succession.as_ref().zip(slot);
+            succession
+                .is_some_and(|(it, slot)| slot.0 >= it.partitions || it.end_of(slot).is_some())
+        };
+        unreachable.retain(|node| !is_closed(node));
+        unreachable
+    }
+
+    /// Returns the offset at which readers leave an origin log of a superseded topic. Later records move to the successor.
+    fn limit_of(&self, topic: &GossipTopic, index: PartitionIndex) -> Offset {
+        let closed = self
+            .topics
+            .succession(topic)
+            .and_then(|it| it.end_of(index));
+        closed
+            .or_else(|| self.topics.late_limit(topic))
+            .unwrap_or(Offset::MAX)
+    }
+
+    /// Reads an origin log from the first holder that has the offset intact, or else from the one that skips the least.
+    pub(crate) async fn read_from_holders(&self, read: Read) -> Result<Response, BackupError> {
+        let (mut best, mut failure) = (None::<(Offset, BatchPage)>, None);
+        for node in &read.holders {
+            match self.at_node(*node, Request::Read(read.clone())).await {
+                Ok(Response::Batches(page)) if page.next <= read.from => {}
+                Ok(Response::Batches(page)) if page.start <= read.from && !page.is_damaged => {
+                    return Ok(Response::Batches(page));
+                }
+                Ok(Response::Batches(page)) => {
+                    let resumes_at = if page.is_damaged {
+                        page.next
+                    } else {
+                        page.start
+                    };
+                    best = best
+                        .filter(|(at, _)| *at <= resumes_at)
+                        .or(Some((resumes_at, page)));
+                }
+                other => failure = other.err().or(failure),
+            }
+        }
+        match (best, failure) {
+            (Some((_, page)), _) => Ok(Response::Batches(page)),
+            (None, failure) => {
+                Err(failure
+                    .unwrap_or_else(|| FetchError::LeaderUnavailable(Outage::Isolated).into()))
+            }
+        }
+    }
+
+    pub(crate) async fn read(
+        &self,
+        read: Read,
+        memory: &mut ResponseMemory,
+    ) -> Result<BatchPage, BackupError> {
+        let index = read.log.index;
+        let topic = self
+            .topics
+            .by_id(read.log.topic)
+            .ok_or_else(|| crate::unknown_topic(read.log))?;
+        let replica = led_locally(&topic, index)?;
+        let limit = topic
+            .as_gossip()
+            .map_or(Offset::MAX, |it| self.limit_of(&it, index));
+        memory.take(&self.node.budget, PAGE_BYTES).await;
+        loop {
+            let (start, end) = (replica.start(), replica.end().min(limit));
+            let (id, from) = (replica.id, read.from.max(start));
+            let mut page = BatchPage {
+                start,
+                end,
+                next: from,
+                ..BatchPage::default()
+            };
+            if from >= end {
+                return Ok(page);
+            }
+            match self
+                .node
+                .on_disk(move |store| store.read(id, from, PAGE_BYTES))
+                .await?
+            {
+                Ok(mut batches) => {
+                    batches.retain(|it| it.header().base_offset < end);
+                    page.next = batches
+                        .last()
+                        .map_or(end, |it| it.header().last_offset.saturating_add(1));
+                    page.batches = visible(&topic, &read, batches);
+                }
+                Err(ReadError::Damaged { at, .. }) if self.replication.repair(id, at).await => {
+                    continue;
+                }
+                Err(ReadError::Damaged { resume_at, .. }) => {
+                    (page.next, page.is_damaged) = (resume_at, true);
+                }
+                // Retention has moved the start.
+                Err(ReadError::OutOfRange { bounds, .. }) if bounds.start > from => {
+                    page.next = bounds.start;
+                }
+                Err(error) => return Err(read_failed(error, &topic, &replica).into()),
+            }
+            return Ok(page);
+        }
+    }
+}
+
+pub(crate) async fn until_committed(replica: &Replica, end: Offset) -> Result<(), FetchError> {
+    let until = Instant::now() + COMMIT_TIMEOUT;
+    while replica.end() < end {
+        if !replica.serves() || Instant::now() >= until {
+            return Err(FetchError::LeaderUnavailable(Outage::FollowersSilent));
+        }
+        sleep(COMMIT_CHECK_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Keeps the batches that a group would read.
+fn visible(topic: &Arc<Topic>, read: &Read, mut batches: Vec<Batch>) -> Vec<Batch> {
+    let ends = Vec::from_iter((0..).map(PartitionIndex).zip(read.ends.iter().copied()));
+    batches.retain(|batch| {
+        let at = (read.log.index, batch.header().base_offset);
+        let is_duplicate = topic
+            .duplicates()
+            .is_some_and(|it| it.is_second(at) && it.is_passed(at, &ends));
+        Visibility::Published.includes(&batch.header()) && !is_duplicate
+    });
+    batches.into_iter().map(Batch::without_signature).collect()
+}

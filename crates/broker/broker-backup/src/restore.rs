@@ -1,0 +1,179 @@
+//! Fills the hidden topics of a restore, and reveals them.
+
+use std::sync::Arc;
+
+use archive::contents::{Access, DelayedMessage};
+use archive::{Append, Response};
+use broker_api::ScheduledMessage;
+use broker_api::environment::ProposeError;
+use broker_api::error::{BackupError, Outage, PublishError, TopicError};
+use broker_partitions::replica::{Replica, bytes_of};
+use broker_partitions::topic::{Topic, led_locally};
+use catalog::{Command, Refusal};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use model::{Offset, TopicId};
+use wire::Batch;
+
+use crate::Backups;
+use crate::fill::fill;
+use crate::read::until_committed;
+
+const COMMANDS_AT_ONCE: usize = 32;
+
+impl Backups {
+    /// Returns the log's committed end.
+    pub(crate) async fn append(&self, append: Append) -> Result<Offset, BackupError> {
+        self.node.registration.check().map_err(TopicError::from)?;
+        let topic = self.hidden_topic(append.log.topic).await?;
+        let replica = led_locally(&topic, append.log.index)?;
+        let memory = Arc::new(
+            self.node
+                .budget
+                .reserve_local(bytes_of(&append.batches))
+                .await?,
+        );
+        let next = replica.next_offset();
+        if next >= append.from {
+            let mut outcomes = Vec::new();
+            for batch in continuation(next, append.batches, append.until)? {
+                outcomes.push(replica.append_restored(
+                    &*self.node.store,
+                    batch,
+                    Arc::clone(&memory),
+                )?);
+            }
+            drop(memory);
+            for outcome in outcomes {
+                outcome.await.map_err(|_| PublishError::stopping())??;
+            }
+        }
+        // An earlier attempt of this call may still be in flight.
+        until_committed(&replica, next).await?;
+        self.trim(&replica, append.start.min(replica.end())).await?;
+        Ok(replica.end())
+    }
+
+    async fn trim(&self, replica: &Arc<Replica>, start: Offset) -> Result<(), TopicError> {
+        if start > replica.start() {
+            let replica = Arc::clone(replica);
+            let deleted = self.node.change_store(move |store| {
+                replica.shrunk(store, store.delete_before(replica.id, start)?.start);
+                Ok(())
+            });
+            deleted.await?;
+            self.topics.shared.replication.notify_waiters();
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn put_delayed(
+        &self,
+        topic: TopicId,
+        messages: Vec<DelayedMessage>,
+    ) -> Result<Response, BackupError> {
+        let topic = self.hidden_topic(topic).await?;
+        let messages = messages.into_iter().map(|it| ScheduledMessage {
+            id: it.id,
+            deliver_at: it.deliver_at,
+            partition: it.partition,
+            record: it.record,
+        });
+        self.scheduler.restore(&topic, messages.collect()).await?;
+        Ok(Response::Done)
+    }
+
+    /// The caller's right was confirmed before. It is not checked again, because the new users may take it away.
+    pub(crate) async fn finish(
+        &self,
+        topics: Vec<TopicId>,
+        access: Access,
+    ) -> Result<Response, BackupError> {
+        let catalog = self.node.catalog();
+        let (mut new, mut kept) = (Vec::new(), Vec::new());
+        for user in access.users {
+            match catalog.user(&user.name) {
+                None => new.push(user),
+                Some(present) if **present == user => {}
+                Some(_) => kept.push(user.name),
+            }
+        }
+        if !new.is_empty() || !access.rules.is_empty() {
+            self.remote
+                .require_version(broker_remote::version::VERSION_OF_BACKUPS)
+                .await?;
+        }
+        // An interruption must leave a cluster that an administrator can log in to, and no user without its deny rules.
+        let is_admin = |user: &catalog::User| {
+            login::Account::decode(&user.credential).is_ok_and(|it| it.is_admin)
+        };
+        let (admins, others): (Vec<_>, Vec<_>) = new.into_iter().partition(is_admin);
+        let add = |user| Command::SwapUser { user, before: None };
+        self.propose_all(access.rules.into_iter().map(Command::PutAcl).collect())
+            .await?;
+        self.propose_all(admins.into_iter().map(add).collect())
+            .await?;
+        self.propose_all(others.into_iter().map(add).collect())
+            .await?;
+        let revealed = stream::iter(topics).map(|id| self.topics.finish_restore(id));
+        revealed
+            .buffer_unordered(COMMANDS_AT_ONCE)
+            .try_collect::<()>()
+            .await?;
+        Ok(Response::Finished(kept))
+    }
+
+    async fn propose_all(&self, commands: Vec<Command>) -> Result<(), BackupError> {
+        let mut outcomes = stream::iter(commands)
+            .map(|it| self.node.cluster.propose(it))
+            .buffer_unordered(COMMANDS_AT_ONCE);
+        while let Some(outcome) = outcomes.next().await {
+            match outcome {
+                // Stale: another client has just added a user of this name.
+                Ok(_) | Err(ProposeError::Refused(Refusal::Stale)) => {}
+                Err(ProposeError::Refused(refusal)) => {
+                    return Err(BackupError::Invalid(refusal.to_string()));
+                }
+                Err(error) => return Err(TopicError::Unavailable(error.into()).into()),
+            }
+        }
+        Ok(())
+    }
+
+    async fn hidden_topic(&self, id: TopicId) -> Result<Arc<Topic>, BackupError> {
+        self.topics.refresh_if_unknown(id).await?;
+        if self.node.catalog().restoring(id).is_none() {
+            return Err(BackupError::NotRestoring);
+        }
+        Ok(self
+            .topics
+            .by_id(id)
+            .ok_or(TopicError::Unavailable(Outage::TopicNotOpen))?)
+    }
+}
+
+/// Returns what a log that ends at `end` lacks of `batches`, with the holes before, between and after them filled.
+fn continuation(
+    mut end: Offset,
+    batches: Vec<Batch>,
+    until: Offset,
+) -> Result<Vec<Batch>, BackupError> {
+    let mut all = Vec::with_capacity(batches.len());
+    for batch in batches {
+        let header = batch.header();
+        if header.last_offset < end {
+            continue;
+        }
+        if header.base_offset < end || header.is_control {
+            return Err(BackupError::Invalid(format!(
+                "the batch at offset {} does not fit the log",
+                header.base_offset
+            )));
+        }
+        all.extend(fill(end, header.base_offset)?);
+        // This cluster gives the same producer ids to other producers, whose batches would count as retries.
+        all.push(batch.without_signature().without_producer());
+        end = header.last_offset.saturating_add(1);
+    }
+    all.extend(fill(end, until)?);
+    Ok(all)
+}

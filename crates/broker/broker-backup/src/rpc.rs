@@ -1,0 +1,162 @@
+//! The messages of backups between nodes. All need version 16.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{BackupError, FetchError};
+use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::codec::Rpc;
+use broker_remote::version::VERSION_OF_BACKUPS;
+use broker_remote::{Reply, RpcError, RpcHandler, RpcRequest, unexpected_response};
+use bytes::Bytes;
+use model::{NodeId, Offset, PartitionIndex, TopicId};
+
+use crate::Backups;
+
+/// Added to the usual timeout, because a call may wait for a commit, a repair, or a coordinator that is loading.
+const WAIT_MAX: Duration = Duration::from_secs(20);
+
+#[derive(Debug)]
+pub enum Request {
+    /// An encoded [`archive::Request`] for the receiver's replica or coordinator.
+    Forward(Bytes),
+    /// Returns the bounds of partitions that the receiver leads, once their acknowledged records are committed.
+    Bounds {
+        topic: TopicId,
+        partitions: Vec<PartitionIndex>,
+    },
+    /// Asks whether the receiver's data directory is known to hold the cluster's present history.
+    IsCurrent,
+}
+
+#[derive(Debug)]
+pub enum Response {
+    /// An encoded [`archive::Response`].
+    Forwarded(Bytes),
+    Bounds(Vec<(Offset, Offset)>),
+    IsCurrent(bool),
+    Failed(BackupError),
+}
+
+wire::coded! { Rpc:
+    enum Request { 151 => Forward(call), 152 => Bounds { topic, partitions }, 153 => IsCurrent }
+    enum Response { 151 => Forwarded(answer), 152 => Bounds(bounds), 153 => IsCurrent(is_current), 154 => Failed(error) }
+}
+
+impl RpcRequest for Request {
+    type Response = Response;
+
+    fn is_repeatable(&self) -> bool {
+        true
+    }
+}
+
+impl RpcHandler for Backups {
+    type Request = Request;
+
+    fn handle<'a>(
+        self: &'a Arc<Self>,
+        _: NodeId,
+        request: Request,
+        memory: &'a mut ResponseMemory,
+    ) -> Reply<'a, Request> {
+        Box::pin(async move {
+            let response = match request {
+                Request::Forward(call) => match archive::decode(&call) {
+                    Ok(call) => self
+                        .serve(call, memory)
+                        .await
+                        .map(|it| Response::Forwarded(archive::encode(&it).into())),
+                    Err(error) => Err(BackupError::Invalid(error.to_string())),
+                },
+                Request::Bounds { topic, partitions } => {
+                    let bounds = self.led_bounds(topic, &partitions).await;
+                    bounds.map(|all| {
+                        Response::Bounds(all.into_iter().map(|it| (it.start, it.end)).collect())
+                    })
+                }
+                Request::IsCurrent => Ok(Response::IsCurrent(self.is_current())),
+            };
+            Ok(response.unwrap_or_else(Response::Failed))
+        })
+    }
+}
+
+impl Backups {
+    /// Has a node, which may be this one, [serve](Self::serve) a call.
+    pub(crate) async fn at_node(
+        &self,
+        node: NodeId,
+        call: archive::Request,
+    ) -> Result<archive::Response, BackupError> {
+        if node == self.node.id() {
+            return Box::pin(self.serve(call, &mut ResponseMemory::default())).await;
+        }
+        let request = Request::Forward(archive::encode(&call).into());
+        drop(call);
+        match self.request(node, request, WAIT_MAX).await? {
+            Response::Forwarded(answer) => {
+                archive::decode(&answer).map_err(|_| failed(unexpected_response(node)))
+            }
+            _ => Err(failed(unexpected_response(node))),
+        }
+    }
+
+    pub(crate) async fn bounds_at(
+        &self,
+        node: NodeId,
+        topic: TopicId,
+        partitions: Vec<PartitionIndex>,
+    ) -> Result<Vec<Range<Offset>>, BackupError> {
+        if node == self.node.id() {
+            return self.led_bounds(topic, &partitions).await;
+        }
+        let count = partitions.len();
+        match self
+            .request(node, Request::Bounds { topic, partitions }, WAIT_MAX)
+            .await?
+        {
+            Response::Bounds(bounds) if bounds.len() == count => {
+                Ok(bounds.into_iter().map(|(start, end)| start..end).collect())
+            }
+            _ => Err(failed(unexpected_response(node))),
+        }
+    }
+
+    /// Returns `None` if the node does not answer.
+    pub(crate) async fn is_current_at(&self, node: NodeId) -> Option<bool> {
+        match self.request(node, Request::IsCurrent, Duration::ZERO).await {
+            Ok(Response::IsCurrent(is_current)) => Some(is_current),
+            _ => None,
+        }
+    }
+
+    async fn request(
+        &self,
+        node: NodeId,
+        request: Request,
+        wait: Duration,
+    ) -> Result<Response, BackupError> {
+        self.remote
+            .check_announced(node, VERSION_OF_BACKUPS)
+            .map_err(failed)?;
+        let (revision, timeout) = (
+            self.node.catalog().revision(),
+            self.remote.request_timeout(node) + wait,
+        );
+        match self
+            .remote
+            .request(node, revision, request, timeout)
+            .await
+            .map_err(failed)?
+        {
+            Response::Failed(error) => Err(error),
+            response => Ok(response),
+        }
+    }
+}
+
+pub(crate) fn failed(error: RpcError) -> BackupError {
+    FetchError::from(error).into()
+}

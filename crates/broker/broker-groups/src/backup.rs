@@ -1,0 +1,142 @@
+//! Saves commits and queues for a backup, and restores them, at their coordinator.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use archive::contents::{GroupState, SavedCommit, SavedGroup};
+use broker_api::error::GroupError;
+use broker_coordinator::StateTopic;
+use groups::{Commit, CommitRequest, Error, FetchCommits, GroupName, GroupReply, Request};
+use model::PartitionIndex;
+
+use super::coordinator::Coordinator;
+use super::error::{refused, stopping};
+use super::member::name;
+use super::{GROUPS, Groups};
+
+/// A page ends after the group with which it has this many commits and open messages.
+const PAGE_ENTRIES: usize = 20_000;
+
+impl Groups {
+    pub fn state_topic() -> &'static StateTopic {
+        &GROUPS
+    }
+
+    /// Returns the groups and queues of a partition that this node leads, by name, and whether more pages follow.
+    pub async fn save(
+        &self,
+        index: PartitionIndex,
+        after: Option<&str>,
+    ) -> Result<(Vec<SavedGroup>, bool), GroupError> {
+        let (coordinator, catalog) = (self.local_coordinator(index).await?, self.node.catalog());
+        // Only the gossiped progress knows a group that began at a fallback coordinator.
+        let mut names = BTreeSet::from_iter(self.progress.names());
+        names.retain(|name| GROUPS.partition_of(&catalog, name.as_str().as_bytes()) == Some(index));
+        names.extend(coordinator.names());
+        let (mut page, mut entries) = (Vec::new(), 0);
+        let mut names = names
+            .into_iter()
+            .filter(|name| Some(name.as_str()) > after)
+            .peekable();
+        while let Some(name) = names.next_if(|_| entries < PAGE_ENTRIES) {
+            let state = match self.queues.save(&coordinator, &name) {
+                Some(queue) => GroupState::Queue(Box::new(queue)),
+                None => GroupState::Commits(saved_commits(&coordinator, &name)?),
+            };
+            entries += 1 + match &state {
+                GroupState::Commits(commits) => commits.len(),
+                GroupState::Queue(queue) => queue.open_count(),
+            };
+            page.push(SavedGroup {
+                name: name.as_str().to_owned(),
+                state,
+            });
+        }
+        // A coordinator that has stopped looks empty.
+        match broker_coordinator::Coordinator::is_current(&*coordinator) {
+            true => Ok((page, names.peek().is_some())),
+            false => Err(stopping()),
+        }
+    }
+
+    /// Stores the commits of a group, even if it has members, or replaces the state of a queue.
+    pub async fn restore(
+        &self,
+        index: PartitionIndex,
+        saved: SavedGroup,
+    ) -> Result<(), GroupError> {
+        self.node.registration.check()?;
+        let (coordinator, group) = (
+            self.local_coordinator(index).await?,
+            name::<GroupName>(&saved.name)?,
+        );
+        let commits = match saved.state {
+            GroupState::Queue(queue) => {
+                return self.queues.restore(&coordinator, group, queue).await;
+            }
+            GroupState::Commits(commits) => commits,
+        };
+        if coordinator.queues.get(&group).is_some() {
+            return Err(broker_api::error::QueueError::IsQueue.into());
+        }
+        let offsets = commits.into_iter().map(|it| {
+            let commit = Commit {
+                offset: it.offset,
+                leader_epoch: None,
+                metadata: it.metadata.into(),
+            };
+            (it.partition, commit)
+        });
+        let request = CommitRequest {
+            group,
+            fence: None,
+            offsets: offsets.collect(),
+        };
+        let count = request.offsets.len();
+        let mut reply = coordinator
+            .call_with_permits(Request::Commit(request.clone()), count)
+            .await;
+        if matches!(reply, Some(Err(Error::GroupNotEmpty))) {
+            reply = coordinator
+                .call_with_permits(Request::LateCommit(request), count)
+                .await;
+        }
+        let stored = match reply.ok_or_else(stopping)? {
+            Ok(GroupReply::Committed(results)) => results.into_iter().try_for_each(|(_, it)| it),
+            other => other.map(drop),
+        };
+        stored.map_err(|error| refused(&error, &saved.name, ""))
+    }
+}
+
+fn saved_commits(
+    coordinator: &Coordinator,
+    group: &GroupName,
+) -> Result<Vec<SavedCommit>, GroupError> {
+    let fetch = FetchCommits {
+        group: group.clone(),
+        partitions: None,
+    };
+    let Some(Ok(GroupReply::Commits(stored))) = coordinator.call_now(Request::FetchCommits(fetch))
+    else {
+        return Err(stopping());
+    };
+    let metadata = stored
+        .into_iter()
+        .filter_map(|(id, commit)| Some((id, commit?.metadata)));
+    let metadata = BTreeMap::from_iter(metadata);
+    let commits = coordinator
+        .commits(group, None)
+        .into_iter()
+        .map(|(partition, offset)| {
+            let metadata = metadata
+                .get(&partition)
+                .map(ToString::to_string)
+                .unwrap_or_default();
+            SavedCommit {
+                partition,
+                offset,
+                metadata,
+            }
+        });
+    Ok(commits.collect())
+}

@@ -1,0 +1,57 @@
+//! Saves a queue for a backup, and restores it.
+
+use std::collections::BTreeMap;
+
+use broker_api::error::GroupError;
+use groups::GroupName;
+use queue::{CallId, Input, Queue, Request, SavedQueue};
+use wire::Cursor;
+
+use super::QueueService;
+use super::host::stored_reply;
+use crate::coordinator::Coordinator;
+
+impl QueueService {
+    /// Returns `None` if the name is not that of a queue.
+    pub(crate) fn save(&self, coordinator: &Coordinator, name: &GroupName) -> Option<SavedQueue> {
+        if let Some(host) = coordinator.queues.get(name) {
+            return Some(host.update(|state| {
+                host.exchange_marks(state);
+                state.queue.save()
+            }));
+        }
+        // Only a fallback coordinator has run this queue, and has shared its marks.
+        let (topic, settings) = self.progress.queue(name)?;
+        let (id, mut marks) = (self.topics.by_name(&topic)?.id, BTreeMap::new());
+        self.progress.merge(name, None, &mut marks);
+        let marks = marks.into_iter().filter(|(log, _)| log.topic == id);
+        let start = Cursor::new(id, marks.map(|(log, at)| (log.index, at)));
+        let (now, request) = (self.node.now(), Request::Bind { topic, start });
+        let mut queue = Queue::new(now, 0, settings);
+        queue.handle(
+            now,
+            Input::Request {
+                token: CallId(0),
+                request,
+            },
+        );
+        Some(queue.save())
+    }
+
+    pub(crate) async fn restore(
+        &self,
+        coordinator: &Coordinator,
+        name: GroupName,
+        saved: Box<SavedQueue>,
+    ) -> Result<(), GroupError> {
+        let host = self
+            .add_queue(coordinator, name, saved.settings.clone())
+            .await?;
+        let _lock = host.failed_lock.lock().await;
+        let (_, mut reply) = host.update(|state| {
+            host.interrupt_reader();
+            host.submit(state, Request::Restore(saved))
+        });
+        stored_reply(&mut reply).await.map(drop)
+    }
+}

@@ -1,0 +1,104 @@
+//! Jumps of the offset in a leader's log: after the cluster was rolled back, and in a log that is being restored.
+//!
+//! A jump is an [`EpochStart`] at a multiple of 2²², as in an origin log. Followers copy it like any other batch.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use broker_api::Acks;
+use broker_api::error::{PublishError, StoreFailure};
+use model::{Offset, OriginEpoch, Timestamp};
+use seglog::Store;
+use tokio::sync::oneshot;
+use wire::{Batch, EpochStart};
+
+use super::{AppendOutcome, Log, Replica, deposed};
+
+/// The time at which the cluster last started from copies of its data directories. All replicas of a node share it.
+#[derive(Debug, Default)]
+pub struct RollbackTime(AtomicI64);
+
+impl RollbackTime {
+    pub fn set(&self, at: Option<Timestamp>) {
+        self.0
+            .fetch_max(at.map_or(0, Timestamp::as_millis), Ordering::SeqCst);
+    }
+
+    /// Returns the time of the rollback, if it came after `created`.
+    pub fn since(&self, created: Timestamp) -> Option<Timestamp> {
+        Timestamp::from_millis(self.0.load(Ordering::SeqCst)).filter(|at| *at > created)
+    }
+}
+
+impl Replica {
+    /// Returns one past the last offset that the log has assigned.
+    pub fn next_offset(&self) -> Offset {
+        let mut log = self.log.lock();
+        self.apply_losses(&mut log);
+        log.next
+    }
+
+    /// Appends a batch of a backup at its own offsets, which must continue the log. Also works in a superseded topic.
+    pub fn append_restored(
+        self: &Arc<Self>,
+        store: &dyn Store,
+        batch: Batch,
+        budget: impl Send + 'static,
+    ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
+        let mut log = self.log.lock();
+        self.apply_losses(&mut log);
+        let (base, jump) = (batch.header().base_offset, EpochStart::read(&batch));
+        let continues = jump.map_or(base, |it| it.previous_end) == log.next;
+        if !log.leads || self.role.resigns.load(Ordering::Acquire) || !continues {
+            return Err(deposed());
+        }
+        let batch = batch.placed_at(base, self.leader_epoch());
+        if jump.is_some() {
+            return self.store_jump(&mut log, store, (batch, Acks::All));
+        }
+        let stored = self.store(&mut log, store, (batch, Acks::All), budget);
+        stored.map_err(|error| PublishError::from_append(error, self.id))
+    }
+
+    /// Jumps over the offsets that the log may have assigned between a backup of its directory and the restore. A reader
+    /// that holds one of them then continues with the first new record.
+    pub(super) fn skip_rolled_back(
+        self: &Arc<Self>,
+        log: &mut Log,
+        store: &dyn Store,
+    ) -> Result<(), PublishError> {
+        let rollback = self.context.rollback.as_ref();
+        let Some(at) = rollback.and_then(|(rollback, created)| rollback.since(*created)) else {
+            return Ok(());
+        };
+        let first = OriginEpoch::after(Offset::ZERO, at).first_offset();
+        if log.next < first {
+            tracing::info!(partition = %self.id, from = %log.next, to = %first, "offsets jump, because the cluster was restored");
+            let marker = epoch_start(log.next, at)?.placed_at(first, self.leader_epoch());
+            self.store_jump(log, store, (marker, Acks::Leader))?;
+        }
+        Ok(())
+    }
+
+    /// Stores a marker that has its offset, and continues the log there.
+    pub(super) fn store_jump(
+        self: &Arc<Self>,
+        log: &mut Log,
+        store: &dyn Store,
+        (marker, acks): (Batch, Acks),
+    ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
+        let previous_end = std::mem::replace(&mut log.next, marker.header().base_offset);
+        log.epoch_start = Some((log.next, previous_end));
+        self.origin.skipped.note(&marker);
+        self.store(log, store, (marker, acks), ()).map_err(|error| {
+            // Undo the jump, or the next marker would name an end that the log never reached.
+            log.next = previous_end;
+            PublishError::from_append(error, self.id)
+        })
+    }
+}
+
+pub fn epoch_start(previous_end: Offset, now: Timestamp) -> Result<Batch, PublishError> {
+    let marker = EpochStart { previous_end }.into_batch(now);
+    marker.ok_or(PublishError::Stopped(StoreFailure::EpochStart))
+}

@@ -1,0 +1,258 @@
+//! Creates the topics of a backup, which stay hidden until they are complete.
+//!
+//! Each link of the saved topic becomes a link in leader mode, with the same partitions and offsets. The origin logs of a
+//! gossip link become partitions too, because their nodes need not exist in this cluster. A topic in gossip mode then gets
+//! an empty successor in that mode.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use archive::contents::{Link, SavedTopic};
+use broker_access::Permit;
+use broker_api::error::{Outage, TopicError};
+use broker_partitions::topic::Topic;
+use broker_remote::version::VERSION_OF_BACKUPS;
+use catalog::{
+    Catalog, Command, OWN_PROPERTY_PREFIX, Properties, RESTORED_PROPERTY, RESTORING_PROPERTY,
+    ReplicationChanges, ReplicationSettings, TopicChanges, TopicDefinition, TopicUpdate,
+};
+use model::{Mode, NodeId, OFFSETS_PER_EPOCH, Offset, OriginEpoch, Timestamp, TopicId, TopicName};
+
+use super::Topics;
+use super::change::refused;
+use super::switch::later_than_all;
+
+impl Topics {
+    /// Returns the id of the hidden topic that has this name.
+    pub fn being_restored(&self, name: &TopicName) -> Option<TopicId> {
+        let catalog = self.node.catalog();
+        let id = catalog.topic(name)?.id;
+        catalog.restoring(id).map(|_| id)
+    }
+
+    /// Describes a topic's configuration and links. Their logs are left empty.
+    pub fn to_saved(&self, topic: &Arc<Topic>) -> SavedTopic {
+        let (catalog, chain) = (self.node.catalog(), self.chain(topic));
+        let links = chain.links().iter().map(|link| Link {
+            id: link.id,
+            mode: link.mode(),
+            created: link.created,
+            initial_partitions: catalog.initial_partitions(link.id),
+            logs: vec![Default::default(); chain.partitions_in(link) as usize],
+        });
+        SavedTopic {
+            name: topic.name.clone(),
+            settings: topic.agreed().settings.clone(),
+            replication: catalog.replication_of(topic.id),
+            is_compacted: catalog.is_compacted(topic.id),
+            is_signed: catalog.is_signed(topic.id),
+            properties: public_properties(&catalog, topic.id).into_iter().collect(),
+            links: links.collect(),
+        }
+    }
+
+    /// Creates the hidden links of a topic, or the missing ones if the same backup has begun it. Returns their ids, and the
+    /// replication settings, which are lowered to what this cluster can hold.
+    pub async fn begin_restore(
+        &self,
+        saved: &SavedTopic,
+        backup: &str,
+        permit: Permit<'_>,
+    ) -> Result<(Vec<TopicId>, ReplicationSettings), TopicError> {
+        let name = &saved.name;
+        if name.is_internal() {
+            return Err(TopicError::Reserved);
+        }
+        self.remote.require_version(VERSION_OF_BACKUPS).await?;
+        self.refresh().await?;
+        let replication = self.fitted(saved.replication);
+        if saved.links.last().is_some_and(|it| it.mode == Mode::Gossip) {
+            self.create_subscriptions_topic().await?;
+        }
+        loop {
+            let catalog = self.node.catalog();
+            let mut links = Vec::new();
+            if let Some(current) = catalog.topic(name) {
+                if catalog.restoring(current.id) != Some(backup) {
+                    return Err(TopicError::Exists(name.into()));
+                }
+                links = catalog.before(current.id);
+                links.push(current.id);
+            }
+            let Some(command) = self.next_step(&catalog, (saved, backup), replication, &links)?
+            else {
+                let failure = links.iter().find_map(|id| self.applied.failure(*id));
+                return failure.map_or(Ok((links, replication)), Err);
+            };
+            if let (Command::DefineTopic(new), true) = (&command, saved.is_signed) {
+                self.agree(
+                    name,
+                    Command::Sign {
+                        id: new.id,
+                        is_on: true,
+                    },
+                    permit,
+                )
+                .await?;
+            }
+            self.agree(name, command, permit).await?;
+        }
+    }
+
+    /// Reveals a restored topic. Does nothing if it is visible.
+    pub async fn finish_restore(&self, id: TopicId) -> Result<(), TopicError> {
+        let catalog = self.node.catalog();
+        let topic = catalog.topic_by_id(id);
+        let topic = topic.ok_or(TopicError::Unknown(broker_api::error::TopicRef::Id(id)))?;
+        if catalog.restoring(id).is_none() {
+            return Ok(());
+        }
+        let now = self.node.time().as_millis().to_string();
+        let update = TopicUpdate {
+            id,
+            settings: TopicChanges::default(),
+            replication: ReplicationChanges::default(),
+            is_compacted: None,
+            properties: vec![
+                (RESTORING_PROPERTY.into(), None),
+                (RESTORED_PROPERTY.into(), Some(now)),
+            ],
+        };
+        let command = Command::UpdateTopic(Box::new(update));
+        self.agree(&topic.name, command, Permit::Node)
+            .await
+            .map(drop)
+    }
+
+    /// Returns the next command that completes the `links` which exist, or `None` if none is missing.
+    fn next_step(
+        &self,
+        catalog: &Catalog,
+        (saved, backup): (&SavedTopic, &str),
+        replication: ReplicationSettings,
+        links: &[TopicId],
+    ) -> Result<Option<Command>, TopicError> {
+        let places =
+            |id, partitions| self.places_of(catalog, (id, &saved.name), partitions, replication);
+        let (next, missing) = (self.new_topic_id(), saved.links.get(links.len()));
+        let Some(current) = links.last().and_then(|id| catalog.topic_by_id(*id)) else {
+            let first = missing.ok_or(TopicError::Unavailable(Outage::CatalogBehind))?;
+            let places = places(next, 0..initial_partitions(first))?;
+            let mut properties = Properties::from_iter(saved.properties.iter().cloned());
+            properties.insert(RESTORING_PROPERTY.into(), backup.into());
+            properties.insert(
+                RESTORED_PROPERTY.into(),
+                self.node.time().as_millis().to_string(),
+            );
+            return Ok(Some(Command::DefineTopic(Box::new(TopicDefinition {
+                id: next,
+                name: saved.name.clone(),
+                places,
+                mode: Mode::Leader,
+                created: first.created,
+                settings: saved.settings.clone(),
+                replication: ReplicationSettings {
+                    in_sync_min: None,
+                    ..replication
+                },
+                is_compacted: saved.is_compacted,
+                properties,
+            }))));
+        };
+        let Some(link) = saved.links.get(links.len() - 1) else {
+            return Ok(None);
+        };
+        let (id, first, count) = (
+            current.id,
+            current.partitions.len() as u32,
+            link.logs.len() as u32,
+        );
+        let switch = |mode, places, at| Command::SwitchMode {
+            id,
+            next,
+            mode,
+            places,
+            at,
+        };
+        Ok(match missing {
+            _ if first < count => Some(Command::AddPartitions {
+                id,
+                first,
+                places: places(id, first..count)?,
+            }),
+            Some(link) => Some(switch(
+                Mode::Leader,
+                places(next, 0..initial_partitions(link))?,
+                link.created,
+            )),
+            None if link.mode == Mode::Gossip => {
+                let at = later_than_offsets(link, later_than_all(link.created, self.node.time()));
+                Some(switch(Mode::Gossip, Vec::new(), at))
+            }
+            None => {
+                (catalog.replication_of(id).in_sync_min != replication.in_sync_min).then(|| {
+                    let changes = ReplicationChanges {
+                        copies: None,
+                        in_sync_min: Some(replication.in_sync_min),
+                    };
+                    Command::ConfigureReplication { id, changes }
+                })
+            }
+        })
+    }
+
+    fn places_of(
+        &self,
+        catalog: &Catalog,
+        (id, name): (TopicId, &TopicName),
+        partitions: std::ops::Range<u32>,
+        replication: ReplicationSettings,
+    ) -> Result<Vec<Vec<NodeId>>, TopicError> {
+        let places = catalog.preview_range(id, partitions, self.placeable(replication.copies));
+        places.map_err(|refusal| refused(refusal.into(), name))
+    }
+
+    fn fitted(&self, saved: ReplicationSettings) -> ReplicationSettings {
+        let hubs = u16::try_from(self.node.catalog().hubs().count())
+            .unwrap_or(u16::MAX)
+            .max(1);
+        let most = saved
+            .copies
+            .unwrap_or(self.node.options.default_copies)
+            .min(hubs);
+        ReplicationSettings {
+            copies: saved.copies.map(|_| most),
+            in_sync_min: saved.in_sync_min.map(|it| it.min(most)),
+        }
+    }
+}
+
+/// Returns a topic's properties without the marks of a restore.
+pub(crate) fn public_properties(catalog: &Catalog, topic: TopicId) -> Properties {
+    let mut properties = catalog.properties_of(topic).clone();
+    properties.retain(|name, _| !name.starts_with(OWN_PROPERTY_PREFIX));
+    properties
+}
+
+/// A gossip link counts as grown from one partition, because a key may be in any of its logs.
+fn initial_partitions(link: &Link) -> u32 {
+    let count = link.logs.len() as u32;
+    match link.mode {
+        Mode::Leader => link
+            .initial_partitions
+            .map_or(count, |it| it.clamp(1, count)),
+        Mode::Gossip => 1,
+    }
+}
+
+/// Moves the creation time of a successor forward until its offsets follow the link's, in case this cluster's clock is behind.
+fn later_than_offsets(link: &Link, at: Timestamp) -> Timestamp {
+    let end = link
+        .logs
+        .iter()
+        .map(|log| log.end)
+        .max()
+        .unwrap_or_default();
+    let lacking = end.since(OriginEpoch::after(Offset::ZERO, at).first_offset());
+    at.after(Duration::from_secs(lacking.div_ceil(OFFSETS_PER_EPOCH)))
+}

@@ -1,0 +1,70 @@
+//! Sends the calls of a backup or a restore, and repeats them while the cluster fails over.
+
+use std::time::Duration;
+
+use archive::{ClusterSummary, Request, Response};
+use hark_client::{Backoff, CallError, Client};
+use model::ErrorCode;
+use terminal::exit::{Failure, Outcome};
+
+/// Covers a failover and the restart of a node.
+const RETRY_FOR: Duration = Duration::from_secs(60);
+/// Allows for a node that waits for a commit or a repair, or reveals many topics.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Sends a call, and returns its response.
+pub(crate) async fn call(client: &Client, request: &Request) -> Result<Response, CallError> {
+    send(client, to_http(request), Backoff::lasting(RETRY_FOR)).await
+}
+
+/// Makes the first call, which fails quickly if no server answers, or if `has_secrets` and the connection is not safe.
+pub(crate) async fn describe_cluster(
+    client: &Client,
+    has_secrets: bool,
+) -> Outcome<ClusterSummary> {
+    let request = to_http(&Request::DescribeCluster);
+    let request = if has_secrets {
+        request.secret()
+    } else {
+        request
+    };
+    match send(client, request, Backoff::brief()).await {
+        Ok(Response::Cluster(summary)) => {
+            client.discover_servers().await;
+            Ok(summary)
+        }
+        Ok(_) => Err(unexpected()),
+        Err(error) if error.code() == Some(ErrorCode::NotFound) => Err(Failure::refused(
+            "the server's release has no backups; upgrade all nodes first",
+        )),
+        Err(error) => Err(error.into()),
+    }
+}
+
+pub(crate) fn unexpected() -> Failure {
+    Failure::failed("the server sent an unexpected response")
+}
+
+fn to_http(request: &Request) -> hark_client::Request {
+    let post = hark_client::Request::post(&["admin", "backup"])
+        .harmless()
+        .with_timeout(TIMEOUT);
+    post.body("application/octet-stream", archive::encode(request))
+}
+
+async fn send(
+    client: &Client,
+    request: hark_client::Request,
+    mut backoff: Backoff,
+) -> Result<Response, CallError> {
+    loop {
+        match client.call_bytes(&request).await {
+            Ok(body) => {
+                return archive::decode(&body)
+                    .map_err(|error| CallError::InvalidResponse(error.to_string()));
+            }
+            Err(error) if error.may_retry(&request) && backoff.pause(&error).await => {}
+            Err(error) => return Err(error),
+        }
+    }
+}

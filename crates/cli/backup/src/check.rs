@@ -1,0 +1,130 @@
+//! Reads every file that a restore needs, so that a damaged backup is refused before anything changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use archive::contents::DelayedMessage;
+use archive::{Chunk, CopiedTopic};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use model::{Offset, Record, Timestamp};
+use terminal::exit::{Failure, Outcome};
+use wire::Batch;
+
+use crate::directory::{Directory, name_of};
+use crate::meter::Meter;
+
+const FILES_AT_ONCE: usize = 4;
+const ID_HEADER: &[u8] = b"hark-id";
+/// A node drops a message whose id it has seen within this time.
+const ID_WINDOW: Duration = Duration::from_secs(5 * 60);
+
+/// The ids of the delayed messages that were delivered while the backup ran, and so are among its records too.
+pub(crate) type Delivered = BTreeSet<String>;
+
+/// The delayed messages that were due, by id, each with the earliest timestamp that its record can have.
+type Due = BTreeMap<String, Timestamp>;
+
+pub(crate) async fn check(
+    directory: &Directory,
+    topics: &[&CopiedTopic],
+) -> Outcome<Vec<Delivered>> {
+    let bytes = topics
+        .iter()
+        .flat_map(|it| it.files())
+        .map(|it| it.bytes)
+        .sum();
+    let meter = Meter::start("checking", topics.len(), Some(bytes));
+    let checks = stream::iter(topics).map(async |topic| {
+        check_topic(directory, topic, &meter).await.map_err(|it| {
+            let repair = match topic.is_deleted {
+                true => "`hark backup --prune` drops this deleted topic",
+                false => "`hark backup --full` copies it again",
+            };
+            let name = &topic.topic.name;
+            Failure::new(it.exit, format!("topic '{name}': {it}; {repair}"))
+        })
+    });
+    meter
+        .during(checks.buffered(FILES_AT_ONCE).try_collect())
+        .await
+}
+
+async fn check_topic(
+    directory: &Directory,
+    topic: &CopiedTopic,
+    meter: &Meter,
+) -> Outcome<Delivered> {
+    let (mut due, mut delivered) = (Due::new(), Delivered::new());
+    for file in topic.delayed.iter().copied() {
+        let messages: Vec<DelayedMessage> = directory.run(move |it| it.read(&file)).await?;
+        let messages = messages
+            .into_iter()
+            .filter(|it| it.deliver_at <= topic.copied.after(ID_WINDOW));
+        due.extend(messages.map(|it| {
+            (
+                it.id,
+                it.record
+                    .timestamp
+                    .unwrap_or_else(|| it.deliver_at.before(ID_WINDOW)),
+            )
+        }));
+        meter.add_bytes(file.bytes);
+    }
+    let due = std::sync::Arc::new(due);
+    let chunks = topic.logs.iter().flat_map(|log| {
+        let starts = [Offset::ZERO]
+            .into_iter()
+            .chain(log.chunks.iter().map(|it| it.end));
+        starts.zip(log.chunks.iter().copied())
+    });
+    let checks = stream::iter(chunks).map(|(from, chunk)| {
+        let due = due.clone();
+        directory.run(move |it| Ok((chunk.file.bytes, check_chunk(it, from, &chunk, &due)?)))
+    });
+    let mut checks = checks.buffered(FILES_AT_ONCE);
+    while let Some((bytes, ids)) = checks.try_next().await? {
+        meter.add_bytes(bytes);
+        delivered.extend(ids);
+    }
+    meter.finish_topic();
+    Ok(delivered)
+}
+
+/// Checks that the batches ascend from `from` to the chunk's end. Returns the ids of the `due` messages among them.
+fn check_chunk(
+    directory: &Directory,
+    mut from: Offset,
+    chunk: &Chunk,
+    due: &Due,
+) -> Outcome<Vec<String>> {
+    let (batches, mut ids): (Vec<Batch>, _) = (directory.read(&chunk.file)?, Vec::new());
+    let out_of_order = || {
+        directory.damaged(
+            &name_of(&chunk.file),
+            "does not have the offsets that the manifest lists",
+        )
+    };
+    for batch in &batches {
+        let header = batch.header();
+        if header.base_offset < from || header.is_control {
+            return Err(out_of_order());
+        }
+        from = header.last_offset.saturating_add(1);
+        if !due.is_empty() && header.record_count == 1 {
+            let records = compress::records(batch).into_iter().flatten().flatten();
+            ids.extend(records.filter_map(|(_, record)| due_id(&record, due)));
+        }
+    }
+    (from == chunk.end).then_some(ids).ok_or_else(out_of_order)
+}
+
+fn due_id(record: &Record, due: &Due) -> Option<String> {
+    let id = record
+        .headers
+        .iter()
+        .find(|it| it.name == ID_HEADER)?
+        .value
+        .as_deref()?;
+    let (id, earliest) = due.get_key_value(str::from_utf8(id).ok()?)?;
+    (record.timestamp >= Some(*earliest)).then(|| id.clone())
+}

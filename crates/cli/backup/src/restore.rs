@@ -1,0 +1,280 @@
+//! `hark restore`: copies a backup, or some of its topics, into a running cluster.
+
+mod contents;
+mod groups;
+mod select;
+mod topic;
+
+use std::path::PathBuf;
+
+use archive::contents::Access;
+use archive::{ClusterSummary, Manifest, Request, Response};
+use clap::Args;
+use clap::builder::BoolishValueParser;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use hark_client::Client;
+use model::{ClusterLineage, TopicId, TopicName};
+use serde::Serialize;
+use terminal::context::{Context, Settings};
+use terminal::exit::{Failure, Outcome};
+use terminal::output::{Out, note};
+use terminal::text::{counted, joined};
+use tokio::sync::Semaphore;
+
+use self::groups::Relocation;
+use self::select::Selected;
+use crate::calls::{call, describe_cluster, unexpected};
+use crate::check::{Delivered, check};
+use crate::directory::{Directory, Opened};
+use crate::meter::Meter;
+use crate::{Keys, hex, in_topic};
+
+/// The number of topics, and of logs, that are restored at once. Each log holds a file in memory.
+const AT_ONCE: usize = 8;
+const TOPICS_PER_CALL: usize = 256;
+
+/// Options of `hark restore`.
+#[derive(Debug, Args)]
+pub struct RestoreArgs {
+    /// Directory of the backup.
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    /// Restore only this topic, even a deleted one, with its commits, queues and delayed messages. Takes a name, or an id
+    /// from --check. Repeatable [default: all topics, users and rules].
+    #[arg(
+        long,
+        env = "HARK_RESTORE_TOPIC",
+        value_name = "TOPIC",
+        value_delimiter = ','
+    )]
+    topic: Vec<String>,
+    /// Give the one topic of --topic another name.
+    #[arg(
+        long = "as",
+        env = "HARK_RESTORE_AS",
+        value_name = "NAME",
+        requires = "topic"
+    )]
+    new_name: Option<TopicName>,
+    /// Read every file, list the topics, and change nothing. Needs no cluster.
+    #[arg(long, conflicts_with = "new_name")]
+    check: bool,
+    /// File with the keys that the backup is encrypted with.
+    #[arg(long, env = "HARK_ENCRYPTION_KEY_FILE", value_name = "FILE")]
+    pub encryption_key_file: Option<PathBuf>,
+    /// Restore the backup of an encrypted cluster into one that does not encrypt its records.
+    #[arg(long, env = "HARK_RESTORE_ALLOW_UNENCRYPTED", value_parser = BoolishValueParser::new())]
+    allow_unencrypted: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct Summary {
+    topics: usize,
+    records: u64,
+    groups: usize,
+    delayed_messages: usize,
+    users: usize,
+    rules: usize,
+}
+
+/// The state of one run.
+struct Run {
+    client: Client,
+    directory: Directory,
+    /// Identifies the backup in the catalog, so that only the same one resumes a topic.
+    backup: String,
+    meter: Meter,
+    logs_at_once: Semaphore,
+}
+
+pub async fn run(args: RestoreArgs, keys: Keys, settings: &Settings) -> Outcome {
+    if let Some(name) = args.new_name.as_ref().filter(|it| it.is_internal()) {
+        return Err(Failure::usage(format!(
+            "the name '{name}' is reserved for internal topics"
+        )));
+    }
+    let directory = Directory::to_read(&args.directory, keys)?;
+    let Opened {
+        value: manifest,
+        is_encrypted,
+    } = read_manifest(&directory)?;
+    if args.check {
+        let topics = select::for_check(&manifest, &args.topic)?;
+        check(&directory, &topics).await?;
+        return contents::show(
+            &manifest,
+            is_encrypted,
+            &topics,
+            &mut Out::new(settings.format)?,
+        );
+    }
+    let Context {
+        client, mut out, ..
+    } = settings.context()?;
+    let is_whole = args.topic.is_empty();
+    let access = if is_whole {
+        manifest.access.clone()
+    } else {
+        Access::default()
+    };
+    let selected = select::for_restore(&manifest, &args.topic, args.new_name)?;
+    let cluster = describe_cluster(&client, !access.users.is_empty()).await?;
+    if manifest.is_cluster_encrypted && !cluster.encrypts && !args.allow_unencrypted {
+        return Err(Failure::refused(
+            "the backup is of a cluster that encrypts its records, and this one does not; start its nodes with a key, or \
+             add --allow-unencrypted",
+        ));
+    }
+    let backup = hex(&manifest.id);
+    let selected = select::missing_in(&cluster, selected, &backup)?;
+    let delivered = check(
+        &directory,
+        &Vec::from_iter(selected.iter().map(|it| it.copied)),
+    )
+    .await?;
+    let bytes = selected
+        .iter()
+        .flat_map(|it| it.copied.files())
+        .map(|it| it.bytes)
+        .sum();
+    let meter = Meter::start("restoring", selected.len(), Some(bytes));
+    let run = Run {
+        client,
+        directory,
+        backup,
+        meter,
+        logs_at_once: Semaphore::new(AT_ONCE),
+    };
+    let restored = Box::pin(run.restore(
+        &manifest,
+        &cluster,
+        selected.iter().zip(&delivered).collect(),
+        (access, is_whole),
+    ));
+    let summary = run.meter.during(restored).await.inspect_err(|_| {
+        note("hark: the restore is not finished, and its topics stay hidden; the same command continues it");
+    })?;
+    out.show_text(&summary, || summary.text())
+}
+
+fn read_manifest(directory: &Directory) -> Outcome<Opened<Manifest>> {
+    let path = directory.path().display();
+    match (directory.manifest()?, directory.is_unfinished()) {
+        (Some(manifest), is_unfinished) => {
+            if is_unfinished {
+                let begun = system::rfc3339(manifest.value.begun.as_millis());
+                note(&format!(
+                    "hark: the last run of `hark backup` did not finish, so this is the backup of {begun}"
+                ));
+            }
+            Ok(manifest)
+        }
+        (None, true) => Err(Failure::refused(format!(
+            "the backup in {path} is incomplete; `hark backup` continues it"
+        ))),
+        (None, false) => Err(Failure::refused(format!(
+            "{path} has no backup: the file 'manifest' is missing"
+        ))),
+    }
+}
+
+impl Run {
+    async fn restore(
+        &self,
+        manifest: &Manifest,
+        cluster: &ClusterSummary,
+        topics: Vec<(&Selected<'_>, &Delivered)>,
+        (access, is_whole): (Access, bool),
+    ) -> Outcome<Summary> {
+        // All names are reserved first, because a producer that connects early would create its topic.
+        let begun = stream::iter(&topics).map(|(topic, _)| async move {
+            self.begin(topic).await.map_err(in_topic(&topic.name))
+        });
+        let begun: Vec<_> = begun.buffered(AT_ONCE).try_collect().await?;
+        let copies = stream::iter(topics.into_iter().zip(begun)).map(
+            |((topic, delivered), links)| async move {
+                let restored = Box::pin(self.restore_topic(topic, links, delivered)).await;
+                restored.map_err(in_topic(&topic.name))
+            },
+        );
+        let topics: Vec<_> = copies.buffer_unordered(AT_ONCE).try_collect().await?;
+        let is_same_cluster = manifest.cluster.lineage(cluster.id) != ClusterLineage::Unrelated;
+        let relocation = Relocation::new(&topics, is_same_cluster);
+        let mut groups = Vec::from_iter(topics.iter().flat_map(|it| relocation.groups_of(it)));
+        groups.extend(
+            manifest
+                .queues
+                .iter()
+                .filter(|_| is_whole)
+                .map(|it| relocation.relocated(it, None)),
+        );
+        let groups = groups::restore(&self.client, groups).await?;
+        let (users, rules) = (access.users.len(), access.rules.len());
+        let kept = self
+            .finish(&Vec::from_iter(topics.iter().map(|it| it.current)), access)
+            .await?;
+        if !kept.is_empty() {
+            note(&format!(
+                "hark: these users exist already, and keep their passwords and tokens: {}",
+                joined(&kept, ", ")
+            ));
+        }
+        Ok(Summary {
+            topics: topics.len(),
+            records: topics.iter().map(|it| it.selected.copied.records()).sum(),
+            delayed_messages: topics.iter().map(|it| it.delayed).sum(),
+            users: users - kept.len(),
+            groups,
+            rules,
+        })
+    }
+
+    /// Reveals the topics. The users come with the last call, because they may lock this client out.
+    async fn finish(&self, topics: &[TopicId], mut access: Access) -> Outcome<Vec<String>> {
+        let mut rest = topics;
+        loop {
+            let topics;
+            (topics, rest) = rest.split_at(rest.len().min(TOPICS_PER_CALL));
+            let access = if rest.is_empty() {
+                std::mem::take(&mut access)
+            } else {
+                Access::default()
+            };
+            match call(
+                &self.client,
+                &Request::Finish {
+                    topics: topics.to_vec(),
+                    access,
+                },
+            )
+            .await?
+            {
+                Response::Finished(kept) if rest.is_empty() => return Ok(kept),
+                Response::Finished(_) => {}
+                _ => return Err(unexpected()),
+            }
+        }
+    }
+}
+
+impl Summary {
+    fn text(&self) -> String {
+        let mut parts = vec![
+            counted(self.topics as u64, "topic"),
+            counted(self.records, "record"),
+        ];
+        let others = [
+            (self.groups, "group"),
+            (self.delayed_messages, "delayed message"),
+            (self.users, "user"),
+            (self.rules, "rule"),
+        ];
+        parts.extend(
+            others
+                .into_iter()
+                .filter(|(count, _)| *count > 0)
+                .map(|(count, name)| counted(count as u64, name)),
+        );
+        format!("restored {}", parts.join(", "))
+    }
+}

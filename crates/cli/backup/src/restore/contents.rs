@@ -1,0 +1,90 @@
+//! Lists the contents of a backup that has passed its check.
+
+use archive::{CopiedTopic, Manifest};
+use serde::Serialize;
+use system::rfc3339;
+use terminal::exit::Outcome;
+use terminal::output::{Out, Table};
+use terminal::text::{counted, joined, yes_or_no};
+use terminal::units::Size;
+
+#[derive(Debug, Serialize)]
+struct Contents {
+    cluster: String,
+    begun_ms: i64,
+    encrypted: bool,
+    users: usize,
+    rules: usize,
+    topics: Vec<Row>,
+}
+
+#[derive(Debug, Serialize)]
+struct Row {
+    name: String,
+    id: String,
+    mode: String,
+    records: u64,
+    bytes: u64,
+    groups: Vec<String>,
+    copied_ms: i64,
+    deleted: bool,
+}
+
+pub(super) fn show(
+    manifest: &Manifest,
+    encrypted: bool,
+    topics: &[&CopiedTopic],
+    out: &mut Out,
+) -> Outcome {
+    let rows = topics.iter().map(|it| Row {
+        name: it.topic.name.to_string(),
+        id: joined(it.topic.id(), ""),
+        mode: joined(it.topic.links.last().map(|link| link.mode.as_str()), ""),
+        records: it.records(),
+        bytes: it.files().map(|file| file.bytes).sum(),
+        groups: it.groups.iter().map(|group| group.name.clone()).collect(),
+        copied_ms: it.copied.as_millis(),
+        deleted: it.is_deleted,
+    });
+    let contents = Contents {
+        cluster: manifest.cluster.to_string(),
+        begun_ms: manifest.begun.as_millis(),
+        encrypted,
+        users: manifest.access.users.len(),
+        rules: manifest.access.rules.len(),
+        topics: rows.collect(),
+    };
+    out.show_text(&contents, || contents.text())
+}
+
+impl Contents {
+    fn text(&self) -> String {
+        let mut table = Table::new(&[
+            "TOPIC", "ID", "MODE", "RECORDS", "SIZE", "GROUPS", "COPIED", "DELETED",
+        ]);
+        for it in &self.topics {
+            let (size, copied) = (Size(it.bytes), rfc3339(it.copied_ms));
+            let cells: [&dyn ToString; 8] = [
+                &it.name,
+                &it.id,
+                &it.mode,
+                &it.records,
+                &size,
+                &it.groups.len(),
+                &copied,
+                &yes_or_no(it.deleted),
+            ];
+            table.row(cells.map(ToString::to_string));
+        }
+        let (users, rules) = (
+            counted(self.users as u64, "user"),
+            counted(self.rules as u64, "rule"),
+        );
+        format!(
+            "{}\nthe {}encrypted backup of {} is intact, and has {users} and {rules}",
+            table.text(),
+            if self.encrypted { "" } else { "un" },
+            rfc3339(self.begun_ms)
+        )
+    }
+}

@@ -1,0 +1,168 @@
+//! Moves commits and queues to the new ids of their topics, and stores them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use archive::Request;
+use archive::contents::{GroupState, SavedCommit, SavedGroup};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use hark_client::Client;
+use model::{ErrorCode, Mode, Offset, PartitionId, PartitionIndex, TopicId, TopicName};
+use terminal::exit::{Failure, Outcome};
+use terminal::output::note;
+
+use super::topic::Restored;
+use crate::calls::call;
+
+const GROUPS_AT_ONCE: usize = 32;
+const COMMITS_PER_CALL: usize = 1_000;
+
+pub(super) struct Relocation {
+    /// The restored links, by their old ids.
+    links: BTreeMap<TopicId, NewLink>,
+    /// True if the other topics of the backup may exist under their old ids.
+    is_same_cluster: bool,
+}
+
+struct NewLink {
+    id: TopicId,
+    mode: Mode,
+    ends: Vec<Offset>,
+}
+
+impl Relocation {
+    pub(super) fn new(topics: &[Restored<'_>], is_same_cluster: bool) -> Self {
+        let links = topics
+            .iter()
+            .flat_map(|it| it.selected.copied.topic.links.iter().zip(&it.links));
+        let links = links.map(|(link, id)| {
+            (
+                link.id,
+                NewLink {
+                    id: *id,
+                    mode: link.mode,
+                    ends: link.logs.iter().map(|it| it.end).collect(),
+                },
+            )
+        });
+        Self {
+            links: links.collect(),
+            is_same_cluster,
+        }
+    }
+
+    pub(super) fn groups_of<'a>(
+        &'a self,
+        topic: &'a Restored<'_>,
+    ) -> impl Iterator<Item = SavedGroup> {
+        let groups = topic.selected.copied.groups.iter();
+        groups.map(|it| self.relocated(it, Some(&topic.selected.name)))
+    }
+
+    pub(super) fn relocated(&self, group: &SavedGroup, topic: Option<&TopicName>) -> SavedGroup {
+        let state = match &group.state {
+            GroupState::Commits(commits) => GroupState::Commits(self.commits(commits)),
+            GroupState::Queue(queue) => {
+                let mut queue = queue.clone();
+                queue.topic = topic.cloned().or(queue.topic);
+                let new_id = |old| {
+                    self.links
+                        .get(&old)
+                        .map(|it| it.id)
+                        .or_else(|| self.is_same_cluster.then_some(old))
+                };
+                queue.relocate(new_id, |old| {
+                    self.links
+                        .get(&old.topic)?
+                        .ends
+                        .get(old.index.0 as usize)
+                        .copied()
+                });
+                GroupState::Queue(queue)
+            }
+        };
+        SavedGroup {
+            name: group.name.clone(),
+            state,
+        }
+    }
+
+    fn commits(&self, saved: &[SavedCommit]) -> Vec<SavedCommit> {
+        let (mut commits, mut seen) = (BTreeMap::new(), BTreeSet::new());
+        for commit in saved {
+            let Some(link) = self.links.get(&commit.partition.topic) else {
+                continue;
+            };
+            let id = |index| PartitionId {
+                topic: link.id,
+                index,
+            };
+            // A group reads an origin log without a commit from its start, but a partition from where it is told to.
+            if link.mode == Mode::Gossip && seen.insert(link.id) {
+                let unread = |partition| {
+                    (
+                        partition,
+                        SavedCommit {
+                            partition,
+                            offset: Offset::ZERO,
+                            metadata: String::new(),
+                        },
+                    )
+                };
+                commits.extend(
+                    (0..)
+                        .take(link.ends.len())
+                        .map(PartitionIndex)
+                        .map(id)
+                        .map(unread),
+                );
+            }
+            let partition = id(commit.partition.index);
+            commits.insert(
+                partition,
+                SavedCommit {
+                    partition,
+                    ..commit.clone()
+                },
+            );
+        }
+        commits.into_values().collect()
+    }
+}
+
+/// Returns the number of groups and queues that were restored.
+pub(super) async fn restore(client: &Client, groups: Vec<SavedGroup>) -> Outcome<usize> {
+    let stored = stream::iter(groups.into_iter().flat_map(parts)).map(|group| async move {
+        let name = group.name.clone();
+        match call(client, &Request::PutGroup(Box::new(group))).await {
+            Ok(_) => Ok(Some(name)),
+            Err(error) if matches!(error.code(), Some(ErrorCode::WrongGroupKind | ErrorCode::WrongTopic)) => {
+                note(&format!("hark: '{name}' is left as it is, because it is of another kind or reads another topic now"));
+                Ok(None)
+            }
+            Err(error) => {
+                let Failure { exit, message } = error.into();
+                Err(Failure::new(exit, format!("group '{name}': {message}")))
+            }
+        }
+    });
+    let names: Vec<_> = stored
+        .buffer_unordered(GROUPS_AT_ONCE)
+        .try_collect()
+        .await?;
+    Ok(BTreeSet::from_iter(names.into_iter().flatten()).len())
+}
+
+fn parts(group: SavedGroup) -> Vec<SavedGroup> {
+    let GroupState::Commits(commits) = &group.state else {
+        return vec![group];
+    };
+    let parts = commits
+        .chunks(COMMITS_PER_CALL)
+        .map(|it| GroupState::Commits(it.to_vec()));
+    parts
+        .map(|state| SavedGroup {
+            name: group.name.clone(),
+            state,
+        })
+        .collect()
+}

@@ -1,0 +1,145 @@
+//! Chooses the topics of a restore.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use archive::{ClusterSummary, CopiedTopic, Manifest};
+use model::TopicName;
+use terminal::exit::{Failure, Outcome};
+use terminal::output::note;
+use terminal::text::joined;
+
+/// The number of topics that an error names.
+const NAMED_MAX: usize = 10;
+
+pub(super) struct Selected<'a> {
+    pub(super) copied: &'a CopiedTopic,
+    /// The name in the cluster.
+    pub(super) name: TopicName,
+    /// True if an earlier run has begun the topic.
+    pub(super) is_resumed: bool,
+}
+
+pub(super) fn for_check<'a>(
+    manifest: &'a Manifest,
+    wanted: &[String],
+) -> Outcome<Vec<&'a CopiedTopic>> {
+    match wanted {
+        [] => Ok(manifest.topics.iter().collect()),
+        wanted => wanted.iter().map(|it| find(manifest, it)).collect(),
+    }
+}
+
+pub(super) fn for_restore<'a>(
+    manifest: &'a Manifest,
+    wanted: &[String],
+    new_name: Option<TopicName>,
+) -> Outcome<Vec<Selected<'a>>> {
+    if new_name.is_some() && wanted.len() != 1 {
+        return Err(Failure::usage("--as renames one topic; give --topic once"));
+    }
+    let mut by_name = BTreeMap::new();
+    for copied in for_check(manifest, wanted)?
+        .into_iter()
+        .filter(|it| !it.is_deleted || !wanted.is_empty())
+    {
+        let name = new_name.as_ref().unwrap_or(&copied.topic.name).clone();
+        let selected = Selected {
+            copied,
+            name: name.clone(),
+            is_resumed: false,
+        };
+        if by_name
+            .insert(name, selected)
+            .is_some_and(|other| !std::ptr::eq(other.copied, copied))
+        {
+            let name = &copied.topic.name;
+            return Err(Failure::usage(format!(
+                "two of the topics are named '{name}'; restore one of them with --as"
+            )));
+        }
+    }
+    Ok(by_name.into_values().collect())
+}
+
+/// Refuses topics that the cluster has. Leaves out those that an interrupted run has completed.
+pub(super) fn missing_in<'a>(
+    cluster: &ClusterSummary,
+    mut selected: Vec<Selected<'a>>,
+    backup: &str,
+) -> Outcome<Vec<Selected<'a>>> {
+    let (present, restoring) = (
+        BTreeSet::from_iter(&cluster.topics),
+        BTreeMap::from_iter(cluster.restoring.iter().cloned()),
+    );
+    for topic in &mut selected {
+        match restoring.get(&topic.name) {
+            Some(own) if own == backup => topic.is_resumed = true,
+            Some(_) => {
+                let (name, delete) = (
+                    &topic.name,
+                    terminal::context::delete_command(topic.name.as_str()),
+                );
+                return Err(Failure::refused(format!(
+                    "topic '{name}' is being restored from another backup; finish that, or run `hark {delete}`"
+                )));
+            }
+            None => {}
+        }
+    }
+    let (is_resumed, restored) = (
+        selected.iter().any(|it| it.is_resumed),
+        BTreeSet::from_iter(&cluster.restored),
+    );
+    let (completed, taken): (Vec<_>, Vec<_>) = selected
+        .extract_if(.., |it| present.contains(&it.name))
+        .map(|it| it.name)
+        .partition(|name| is_resumed && restored.contains(name));
+    if !taken.is_empty() {
+        return Err(Failure::refused(format!(
+            "nothing was changed, because these topics exist: {}; delete them, choose others with --topic, or restore \
+             one under another name with --topic and --as",
+            some_of(&taken)
+        )));
+    }
+    if !completed.is_empty() {
+        note(&format!(
+            "hark: these topics are restored already: {}",
+            some_of(&completed)
+        ));
+    }
+    Ok(selected)
+}
+
+fn some_of(names: &[TopicName]) -> String {
+    let more = if names.len() > NAMED_MAX { ", …" } else { "" };
+    joined(names.iter().take(NAMED_MAX), ", ") + more
+}
+
+/// Finds a topic by its name or id.
+fn find<'a>(manifest: &'a Manifest, wanted: &str) -> Outcome<&'a CopiedTopic> {
+    let matches = |it: &&CopiedTopic| {
+        it.topic.name.as_str() == wanted || it.topic.id().is_some_and(|id| id.to_string() == wanted)
+    };
+    match Vec::from_iter(manifest.topics.iter().filter(matches)).as_slice() {
+        [one] => Ok(one),
+        [] => Err(Failure::not_found(format!(
+            "the backup has no topic '{wanted}'; --check lists its topics"
+        ))),
+        several => {
+            let described = several.iter().map(|it| {
+                let (id, copied) = (
+                    joined(it.topic.id(), ""),
+                    system::rfc3339(it.copied.as_millis()),
+                );
+                format!(
+                    "{id} ({}last copied {copied})",
+                    if it.is_deleted { "deleted, " } else { "" }
+                )
+            });
+            let ids = joined(described, ", ");
+            Err(Failure::usage(format!(
+                "the backup has several topics named '{wanted}'; give --topic one of their ids: {ids}"
+            )))
+        }
+    }
+}

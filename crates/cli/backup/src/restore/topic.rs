@@ -1,0 +1,181 @@
+//! Creates one hidden topic, and fills it with its records and delayed messages.
+
+use archive::contents::{DelayedMessage, Log};
+use archive::{Append, CopiedLog, Request, Response};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use model::{Offset, PartitionId, TopicId};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
+use terminal::output::note;
+use wire::Batch;
+
+use super::select::Selected;
+use super::{AT_ONCE, Run};
+use crate::calls::{call, unexpected};
+use crate::check::Delivered;
+
+/// The size after which a call ends.
+const CALL_BYTES: usize = 2 << 20;
+
+pub(super) struct Restored<'a> {
+    pub(super) selected: &'a Selected<'a>,
+    /// The new id of each saved link.
+    pub(super) links: Vec<TopicId>,
+    /// The id of the link that has the name.
+    pub(super) current: TopicId,
+    pub(super) delayed: usize,
+}
+
+impl Run {
+    pub(super) async fn restore_topic<'a>(
+        &self,
+        selected: &'a Selected<'a>,
+        links: Vec<TopicId>,
+        delivered: &Delivered,
+    ) -> Outcome<Restored<'a>> {
+        let saved = &selected.copied.topic;
+        let current = *links.last().ok_or_else(unexpected)?;
+        let new_ids = saved
+            .links
+            .iter()
+            .zip(&links)
+            .flat_map(|(link, id)| link.logs.iter().map(move |log| (*id, log)));
+        let logs =
+            stream::iter(new_ids.zip(&selected.copied.logs)).map(|((topic, log), copied)| {
+                let id = PartitionId {
+                    topic,
+                    index: copied.id.index,
+                };
+                Box::pin(self.restore_log(id, log, copied, selected.is_resumed))
+            });
+        logs.buffer_unordered(AT_ONCE).try_collect::<()>().await?;
+        let mut delayed = 0;
+        for file in selected.copied.delayed.iter().copied() {
+            let mut messages: Vec<DelayedMessage> =
+                self.directory.run(move |it| it.read(&file)).await?;
+            messages.retain(|it| !delivered.contains(&it.id));
+            delayed += messages.len();
+            call(
+                &self.client,
+                &Request::PutDelayed {
+                    topic: current,
+                    messages,
+                },
+            )
+            .await?;
+            self.meter.add_bytes(file.bytes);
+        }
+        self.meter.finish_topic();
+        Ok(Restored {
+            selected,
+            links,
+            current,
+            delayed,
+        })
+    }
+
+    /// Creates the hidden topic, which reserves its name, and returns the ids of its links.
+    pub(super) async fn begin(&self, selected: &Selected<'_>) -> Outcome<Vec<TopicId>> {
+        let mut topic = Box::new(selected.copied.topic.clone());
+        topic.name = selected.name.clone();
+        let (saved, backup) = (topic.replication, self.backup.clone());
+        let Response::Begun { links, replication } =
+            call(&self.client, &Request::BeginTopic { topic, backup }).await?
+        else {
+            return Err(unexpected());
+        };
+        let settings = [
+            ("replication factor", saved.copies, replication.copies),
+            ("min-isr", saved.in_sync_min, replication.in_sync_min),
+        ];
+        for (setting, before, after) in settings {
+            if let Some((before, after)) =
+                before.zip(after).filter(|(before, after)| after < before)
+            {
+                note(&format!(
+                    "hark: the {setting} of '{}' is {after} instead of {before}, because the cluster has fewer nodes",
+                    selected.name
+                ));
+            }
+        }
+        Ok(links)
+    }
+
+    async fn restore_log(
+        &self,
+        id: PartitionId,
+        log: &Log,
+        copied: &CopiedLog,
+        is_resumed: bool,
+    ) -> Outcome {
+        if log.end == Offset::ZERO {
+            return Ok(());
+        }
+        let _turn = self
+            .logs_at_once
+            .acquire()
+            .await
+            .while_doing("restore a log")?;
+        let append = |from, batches, until| {
+            self.append(Append {
+                log: id,
+                from,
+                batches,
+                until,
+                start: log.start,
+            })
+        };
+        let mut end = Offset::ZERO;
+        if is_resumed {
+            end = append(end, Vec::new(), end).await?;
+        }
+        for chunk in &copied.chunks {
+            if chunk.end > end {
+                let file = chunk.file;
+                let batches: Vec<Batch> = self.directory.run(move |it| it.read(&file)).await?;
+                for part in parts(batches) {
+                    end = append(end, part, Offset::ZERO).await?;
+                }
+            }
+            self.meter.add_bytes(chunk.file.bytes);
+        }
+        if end < log.end {
+            append(end, Vec::new(), log.end).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the log's new end.
+    async fn append(&self, append: Append) -> Outcome<Offset> {
+        let last = append
+            .batches
+            .last()
+            .map(|it| it.header().last_offset.saturating_add(1));
+        let (index, expected) = (
+            append.log.index,
+            append.from.max(append.until).max(last.unwrap_or_default()),
+        );
+        match call(&self.client, &Request::Append(append)).await? {
+            Response::Appended(end) if end >= expected => Ok(end),
+            Response::Appended(end) => Err(Failure::failed(format!(
+                "partition {index} has lost its records from offset {end} on"
+            ))),
+            _ => Err(unexpected()),
+        }
+    }
+}
+
+/// Splits batches into the parts for one call each.
+fn parts(batches: Vec<Batch>) -> Vec<Vec<Batch>> {
+    let (mut parts, mut bytes) = (Vec::<Vec<Batch>>::new(), 0);
+    for batch in batches {
+        bytes += batch.bytes().len();
+        match parts.last_mut().filter(|_| bytes <= CALL_BYTES) {
+            Some(part) => part.push(batch),
+            None => {
+                bytes = batch.bytes().len();
+                parts.push(vec![batch]);
+            }
+        }
+    }
+    parts
+}

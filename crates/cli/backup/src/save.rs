@@ -1,0 +1,333 @@
+//! `hark backup`: brings a directory up to date with a running cluster.
+
+mod delayed;
+mod groups;
+mod log;
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use archive::contents::Access;
+use archive::{
+    ClusterSummary, CopiedLog, CopiedTopic, DataFile, Manifest, Progress, Request, Response,
+};
+use clap::Args;
+use clap::builder::BoolishValueParser;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use hark_client::{CallError, Client};
+use model::{ClusterId, ClusterLineage, ErrorCode, NodeId, PartitionId, TopicId, TopicName};
+use serde::Serialize;
+use terminal::context::Context;
+use terminal::exit::{Failure, Outcome};
+use terminal::output::note;
+use terminal::stop::StopSignal;
+use terminal::text::{counted, joined};
+use terminal::units::Size;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+
+use crate::calls::{call, describe_cluster, unexpected};
+use crate::directory::Directory;
+use crate::meter::Meter;
+use crate::{Keys, in_topic, random};
+
+/// The size at which a file ends.
+const FILE_BYTES: usize = 8 << 20;
+/// The number of topics, and of logs, that are copied at once. Each log holds up to a file in memory.
+const AT_ONCE: usize = 8;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Options of `hark backup`.
+#[derive(Debug, Args)]
+pub struct BackupArgs {
+    /// Directory of the backup. If it has an earlier one, only the changes are copied.
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    /// File with the key that encrypts the backup. Required if the cluster encrypts its records.
+    #[arg(long, env = "HARK_ENCRYPTION_KEY_FILE", value_name = "FILE")]
+    pub encryption_key_file: Option<PathBuf>,
+    /// Copy all records again. This replaces damaged files, and drops records that the cluster has lost.
+    #[arg(long, env = "HARK_BACKUP_FULL", value_parser = BoolishValueParser::new())]
+    full: bool,
+    /// Drop the topics that the cluster has deleted.
+    #[arg(long, env = "HARK_BACKUP_PRUNE", value_parser = BoolishValueParser::new())]
+    prune: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct Summary {
+    topics: usize,
+    deleted_topics: usize,
+    records: u64,
+    bytes: u64,
+    copied_bytes: u64,
+    /// The nodes whose unsent gossip messages the backup lacks.
+    unreachable_nodes: Vec<u16>,
+}
+
+/// The state of one run.
+struct Run {
+    client: Client,
+    directory: Directory,
+    cluster: ClusterId,
+    meter: Meter,
+    /// The logs of the last finished run.
+    earlier: BTreeMap<PartitionId, CopiedLog>,
+    earlier_delayed: BTreeMap<TopicId, Vec<DataFile>>,
+    /// The logs that have got files since.
+    changed: RefCell<BTreeMap<PartitionId, CopiedLog>>,
+    logs_at_once: Semaphore,
+    unreachable: RefCell<BTreeSet<NodeId>>,
+}
+
+/// The reason why the copy of a topic ends early.
+enum Stop {
+    Deleted,
+    Failed(Failure),
+}
+
+pub async fn run(args: BackupArgs, keys: Keys, mut context: Context) -> Outcome {
+    let cluster = describe_cluster(&context.client, false).await?;
+    if cluster.encrypts && keys.is_none() {
+        return Err(Failure::config(
+            "the cluster encrypts its records, so the backup must be encrypted too; give a key with --encryption-key-file",
+        ));
+    }
+    let directory = Directory::to_write(&args.directory, keys)?;
+    let (previous, changed) = earlier_runs(&directory, cluster.id, args.full)?;
+    let kept = previous.iter().filter(|_| !args.full);
+    let earlier = kept.clone().flat_map(|it| &it.logs);
+    let run = Run {
+        client: context.client.clone(),
+        meter: Meter::start("copying", cluster.topics.len(), None),
+        cluster: cluster.id,
+        earlier: earlier.map(|it| (it.id, it.clone())).collect(),
+        earlier_delayed: kept
+            .filter_map(|it| Some((it.topic.id()?, it.delayed.clone())))
+            .collect(),
+        changed: RefCell::new(changed.into_iter().map(|it| (it.id, it)).collect()),
+        logs_at_once: Semaphore::new(AT_ONCE),
+        unreachable: RefCell::default(),
+        directory,
+    };
+    let mut manifest = run.until_interrupted(cluster).await?;
+    if !args.prune {
+        let present = BTreeSet::from_iter(manifest.topics.iter().map(|it| it.topic.id()));
+        let deleted = previous
+            .into_iter()
+            .filter(|it| !present.contains(&it.topic.id()));
+        manifest.topics.extend(deleted.map(|it| CopiedTopic {
+            is_deleted: true,
+            ..it
+        }));
+    }
+    run.directory.finish(&manifest)?;
+    let summary = run.summary(&manifest);
+    context.out.show_text(&summary, || summary.text())
+}
+
+/// Returns the topics of the last finished run, and the logs of unfinished ones.
+fn earlier_runs(
+    directory: &Directory,
+    cluster: ClusterId,
+    is_full: bool,
+) -> Outcome<(Vec<CopiedTopic>, Vec<CopiedLog>)> {
+    let check = |own: ClusterId, is_encrypted: bool| {
+        let fault = match own.lineage(cluster) {
+            ClusterLineage::Unrelated => format!("is of cluster {own}, not of {cluster}"),
+            _ if is_encrypted != directory.encrypts() => {
+                "is not encrypted, but a key is given".to_owned()
+            }
+            _ => return Ok(()),
+        };
+        Err(Failure::refused(format!(
+            "the backup in {} {fault}; use another directory",
+            directory.path().display()
+        )))
+    };
+    let (manifest, progress) = (directory.manifest()?, directory.progress());
+    // Damaged progress only costs the work of the unfinished runs.
+    let progress = if manifest.is_some() || is_full {
+        progress.unwrap_or_default()
+    } else {
+        progress?
+    };
+    manifest
+        .iter()
+        .try_for_each(|it| check(it.value.cluster, it.is_encrypted))?;
+    progress
+        .iter()
+        .try_for_each(|it| check(it.value.cluster, it.is_encrypted))?;
+    let logs = progress.filter(|_| !is_full).map(|it| it.value.logs);
+    Ok((
+        manifest.map(|it| it.value.topics).unwrap_or_default(),
+        logs.unwrap_or_default(),
+    ))
+}
+
+impl Run {
+    /// Copies the cluster. Saves the progress meanwhile, and if the run fails.
+    async fn until_interrupted(&self, cluster: ClusterSummary) -> Outcome<Manifest> {
+        let mut signal = StopSignal::new()?;
+        self.save_progress()?;
+        let copied = tokio::select! {
+            copied = self.meter.during(Box::pin(self.copy(cluster))) => copied,
+            saved = self.save_progress_regularly() => saved.map(|never| match never {}),
+            _ = signal.next() => Err(Failure::interrupted()),
+        };
+        if copied.is_err() && self.save_progress().is_ok() {
+            note("hark: the backup is not finished; the same command continues it");
+        }
+        copied
+    }
+
+    /// Writes only when a file was added, and takes at most a tenth of the time.
+    async fn save_progress_regularly(&self) -> Outcome<Infallible> {
+        let (mut saved_bytes, mut pause) = (0, PROGRESS_INTERVAL);
+        loop {
+            sleep(pause).await;
+            if std::mem::replace(&mut saved_bytes, self.meter.bytes()) != saved_bytes {
+                let begun = Instant::now();
+                self.save_progress()?;
+                pause = PROGRESS_INTERVAL.max(begun.elapsed() * 10);
+            }
+        }
+    }
+
+    /// Blocks, so that no write of the file can outlive the run.
+    fn save_progress(&self) -> Outcome {
+        let logs = self.changed.borrow().values().cloned().collect();
+        self.directory.save_progress(&Progress {
+            cluster: self.cluster,
+            logs,
+        })
+    }
+
+    async fn copy(&self, cluster: ClusterSummary) -> Outcome<Manifest> {
+        // Groups come first, so that the records include every commit.
+        let groups = groups::read(&self.client).await?;
+        let access = self.read_access().await?;
+        let copies = stream::iter(&cluster.topics).map(|name| async move {
+            let copied = Box::pin(self.copy_topic(name)).await;
+            self.meter.finish_topic();
+            match copied {
+                Ok(topic) => Ok(Some(topic)),
+                Err(Stop::Deleted) => Ok(None),
+                Err(Stop::Failed(failure)) => Err(in_topic(name)(failure)),
+            }
+        });
+        let topics: Vec<_> = copies.buffer_unordered(AT_ONCE).try_collect().await?;
+        let mut topics = Vec::from_iter(topics.into_iter().flatten());
+        topics.sort_by(|a, b| a.topic.name.cmp(&b.topic.name));
+        Ok(Manifest {
+            id: random(),
+            cluster: cluster.id,
+            begun: cluster.time,
+            is_cluster_encrypted: cluster.encrypts,
+            queues: groups::distribute(groups, &mut topics),
+            topics,
+            access,
+        })
+    }
+
+    async fn read_access(&self) -> Outcome<Access> {
+        match call(&self.client, &Request::ReadAccess).await? {
+            Response::Access(access) => Ok(access),
+            _ => Err(unexpected()),
+        }
+    }
+
+    async fn copy_topic(&self, name: &TopicName) -> Result<CopiedTopic, Stop> {
+        // A message that is delivered after this list was read lies before the ends, or is in the list.
+        let mut delayed = self.copy_delayed(name).await?;
+        let Response::Topic {
+            mut topic,
+            at,
+            unreachable,
+        } = call(&self.client, &Request::DescribeTopic(name.clone())).await?
+        else {
+            return Err(unexpected().into());
+        };
+        self.unreachable.borrow_mut().extend(unreachable);
+        self.keep_unlisted(topic.id(), &mut delayed).await?;
+        let copies = stream::iter(log::plans(&topic, at)).map(|plan| Box::pin(self.copy_log(plan)));
+        let copies: Vec<_> = copies.buffered(AT_ONCE).try_collect().await?;
+        let (logs, extents): (Vec<_>, Vec<_>) = copies.into_iter().unzip();
+        for (log, extent) in topic
+            .links
+            .iter_mut()
+            .flat_map(|it| &mut it.logs)
+            .zip(extents)
+        {
+            *log = extent;
+        }
+        Ok(CopiedTopic {
+            topic: *topic,
+            copied: at,
+            is_deleted: false,
+            logs,
+            groups: Vec::new(),
+            delayed: delayed.files,
+        })
+    }
+
+    fn summary(&self, manifest: &Manifest) -> Summary {
+        let (topics, unreachable) = (&manifest.topics, self.unreachable.borrow());
+        if !unreachable.is_empty() {
+            note(&format!(
+                "hark: warning: the backup lacks the gossip messages that only these nodes have, which did not answer: {}",
+                joined(unreachable.iter(), ", ")
+            ));
+        }
+        let deleted_topics = topics.iter().filter(|it| it.is_deleted).count();
+        Summary {
+            topics: topics.len() - deleted_topics,
+            deleted_topics,
+            records: topics.iter().map(CopiedTopic::records).sum(),
+            bytes: topics
+                .iter()
+                .flat_map(CopiedTopic::files)
+                .map(|it| it.bytes)
+                .sum(),
+            copied_bytes: self.meter.bytes(),
+            unreachable_nodes: unreachable.iter().map(|it| it.0).collect(),
+        }
+    }
+}
+
+impl Summary {
+    fn text(&self) -> String {
+        let deleted = match self.deleted_topics {
+            0 => String::new(),
+            count => format!(
+                " and {} (--prune drops them)",
+                counted(count as u64, "deleted topic")
+            ),
+        };
+        format!(
+            "the backup has {}{deleted}, with {} in {}; this run copied {}",
+            counted(self.topics as u64, "topic"),
+            counted(self.records, "record"),
+            Size(self.bytes),
+            Size(self.copied_bytes)
+        )
+    }
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
+impl From<CallError> for Stop {
+    fn from(error: CallError) -> Self {
+        match error.code() {
+            Some(ErrorCode::UnknownTopic) => Self::Deleted,
+            _ => Self::Failed(error.into()),
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Copies the delayed messages of a topic. Each run copies all of them, because any may have been delivered or cancelled.
+
+use std::collections::BTreeSet;
+
+use archive::contents::DelayedMessage;
+use archive::{DataFile, Request, Response};
+use model::{TopicId, TopicName};
+
+use super::{FILE_BYTES, Run, Stop};
+use crate::calls::{call, unexpected};
+
+#[derive(Default)]
+pub(super) struct CopiedDelayed {
+    pub(super) files: Vec<DataFile>,
+    ids: BTreeSet<String>,
+    /// True if a node that may hold further ones did not answer.
+    is_incomplete: bool,
+}
+
+impl Run {
+    pub(super) async fn copy_delayed(&self, topic: &TopicName) -> Result<CopiedDelayed, Stop> {
+        let (mut copied, mut after) = (CopiedDelayed::default(), None);
+        let (mut pending, mut bytes) = (Vec::<DelayedMessage>::new(), 0);
+        loop {
+            let request = Request::ReadDelayed {
+                topic: topic.clone(),
+                after,
+            };
+            let Response::Delayed {
+                messages,
+                next,
+                is_incomplete,
+            } = call(&self.client, &request).await?
+            else {
+                return Err(unexpected().into());
+            };
+            copied.is_incomplete |= is_incomplete;
+            copied.ids.extend(messages.iter().map(|it| it.id.clone()));
+            bytes += messages
+                .iter()
+                .map(|it| it.record.size() + it.id.len())
+                .sum::<usize>();
+            pending.extend(messages);
+            if bytes >= FILE_BYTES || next.is_none() {
+                self.write_delayed(std::mem::take(&mut pending), &mut copied)
+                    .await?;
+                bytes = 0;
+            }
+            match next {
+                Some(_) => after = next,
+                None => return Ok(copied),
+            }
+        }
+    }
+
+    /// If a node did not answer, keeps the messages of the last run that no node has listed. That node may have the only copy.
+    pub(super) async fn keep_unlisted(
+        &self,
+        topic: Option<TopicId>,
+        copied: &mut CopiedDelayed,
+    ) -> Result<(), Stop> {
+        let earlier = topic
+            .filter(|_| copied.is_incomplete)
+            .and_then(|id| self.earlier_delayed.get(&id));
+        for file in earlier.cloned().unwrap_or_default() {
+            let mut messages: Vec<DelayedMessage> =
+                self.directory.run(move |it| it.read(&file)).await?;
+            messages.retain(|it| !copied.ids.contains(&it.id));
+            self.write_delayed(messages, copied).await?;
+        }
+        Ok(())
+    }
+
+    async fn write_delayed(
+        &self,
+        messages: Vec<DelayedMessage>,
+        copied: &mut CopiedDelayed,
+    ) -> Result<(), Stop> {
+        if !messages.is_empty() {
+            let file = self.directory.run(move |it| it.add(&messages)).await?;
+            self.meter.add_bytes(file.bytes);
+            copied.files.push(file);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,171 @@
+//! The encoding of calls and of a backup's files: the version 1, and a value in [`wire::codec`] with varints.
+//!
+//! Backups outlive releases, so existing entries must never change.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+use catalog::{AclEntry, Effect, Operation, ReplicationSettings, Resource, TopicSettings, User};
+use model::limits::PARTITIONS_PER_TOPIC_MAX;
+use model::{Header, Mode, Record};
+use queue::SavedQueue;
+use wire::Batch;
+use wire::codec::{Coded, DecodeError, Format};
+
+use crate::contents::{
+    Access, DelayedMessage, GroupState, Link, Log, SavedCommit, SavedGroup, SavedTopic,
+};
+use crate::{
+    Append, BatchPage, Chunk, ClusterSummary, CopiedLog, CopiedTopic, DataFile, Manifest, Progress,
+    Read, Request, Response,
+};
+
+const VERSION: u8 = 1;
+
+#[derive(Debug)]
+pub struct Archive;
+
+impl Format for Archive {
+    const NAME: &str = "the format of backups";
+    const VARINTS: bool = true;
+    const LIST_MAX: usize = 1 << 21;
+}
+
+type Reader<'a> = wire::codec::Reader<'a, Archive>;
+type Writer = wire::codec::Writer<Archive>;
+
+pub fn encode(value: &impl Coded<Archive>) -> Vec<u8> {
+    Writer::default().u8(VERSION).put(value).finish()
+}
+
+/// Decodes a value. Its batches share the buffer.
+pub fn decode<T: Coded<Archive>>(bytes: &Bytes) -> Result<T, DecodeError> {
+    Reader::shared(bytes).version(VERSION)?.last()
+}
+
+/// Decodes the bytes as each kind of call and file. Returns the name of each kind that accepts them, with the value
+/// encoded again. For tests and fuzzing.
+#[doc(hidden)]
+pub fn reread(bytes: &Bytes) -> Vec<(&'static str, Vec<u8>)> {
+    fn again<T: Coded<Archive>>(bytes: &Bytes) -> Option<Vec<u8>> {
+        Some(encode(&decode::<T>(bytes).ok()?))
+    }
+    let kinds = [
+        ("request", again::<Request>(bytes)),
+        ("response", again::<Response>(bytes)),
+        ("manifest", again::<Manifest>(bytes)),
+        ("progress", again::<Progress>(bytes)),
+        ("batches", again::<Vec<Batch>>(bytes)),
+        ("delayed", again::<Vec<DelayedMessage>>(bytes)),
+    ];
+    kinds
+        .into_iter()
+        .filter_map(|(kind, it)| Some((kind, it?)))
+        .collect()
+}
+
+wire::coded! { Archive:
+    struct SavedTopic {
+        name, settings, replication, is_compacted, is_signed, properties, links => |it| !it.links.is_empty()
+    }
+    struct Link {
+        id, mode, created, initial_partitions, logs
+        => |it| (1..=PARTITIONS_PER_TOPIC_MAX as usize).contains(&it.logs.len())
+    }
+    struct Log { start, end, holders }
+    enum Mode { 0 => Leader, 1 => Gossip }
+    struct TopicSettings { retention, retention_bytes, segment_bytes, max_message_bytes }
+    struct ReplicationSettings { copies, in_sync_min }
+    struct SavedGroup { name, state }
+    enum GroupState { 1 => Commits(commits), 2 => Queue(queue) }
+    struct SavedCommit { partition, offset, metadata }
+    struct DelayedMessage { id, deliver_at, partition, record }
+    struct Record { key, value, headers, timestamp }
+    struct Header { name, value }
+    struct Access { users, rules }
+    struct User { name, credential }
+    struct AclEntry { principal, operation, resource, effect }
+    enum Operation {
+        0 => Read, 1 => Write, 2 => Admin, 3 => Create, 4 => Delete, 5 => Alter, 6 => Describe,
+        7 => DescribeConfigs, 8 => AlterConfigs, 9 => ClusterAction, 10 => IdempotentWrite, 11 => All,
+    }
+    enum Resource { 0 => Cluster, 1 => Topic(name), 2 => Group(name), 3 => TransactionalId(name) }
+    enum Effect { 0 => Allow, 1 => Deny }
+
+    struct Manifest { id, cluster, begun, is_cluster_encrypted, topics, queues, access }
+    struct CopiedTopic { topic, copied, is_deleted, logs, groups, delayed => Self::is_valid }
+    struct CopiedLog { id, since, next, last, chunks }
+    struct Chunk { file, end, records }
+    struct DataFile { name, bytes, checksum, key }
+    struct Progress { cluster, logs }
+
+    enum Request {
+        1 => DescribeCluster,
+        2 => ReadAccess,
+        3 => ReadGroups { partition, after },
+        4 => ReadDelayed { topic, after },
+        5 => DescribeTopic(name),
+        6 => Read(read),
+        7 => BeginTopic { topic, backup },
+        8 => Append(append),
+        9 => PutGroup(group),
+        10 => PutDelayed { topic, messages },
+        11 => Finish { topics, access },
+    }
+    enum Response {
+        0 => Done,
+        1 => Cluster(summary),
+        2 => Access(access),
+        3 => Groups { groups, has_more },
+        4 => Delayed { messages, next, is_incomplete },
+        5 => Topic { topic, at, unreachable },
+        6 => Batches(page),
+        7 => Begun { links, replication },
+        8 => Appended(end),
+        11 => Finished(kept),
+    }
+    struct ClusterSummary { id, time, encrypts, topics, restoring, restored }
+    struct Read { log, from, holders, ends }
+    struct BatchPage { start, end, batches, next, is_damaged }
+    struct Append { log, from, batches, until, start }
+}
+
+/// Encoded as milliseconds.
+impl Coded<Archive> for Duration {
+    fn write(&self, to: &mut Writer) {
+        to.put(&u64::try_from(self.as_millis()).unwrap_or(u64::MAX));
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        from.get().map(Self::from_millis)
+    }
+}
+
+/// Encoded as bytes, and validated when it is read.
+impl Coded<Archive> for Batch {
+    fn write(&self, to: &mut Writer) {
+        to.put(self.bytes());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Self::parse(from.get()?).map_err(|_| from.invalid("batch"))
+    }
+}
+
+/// Encoded as the list of the records of a snapshot, each as bytes.
+impl Coded<Archive> for SavedQueue {
+    fn write(&self, to: &mut Writer) {
+        let records = self.to_records();
+        to.put(&Vec::from_iter(
+            records.iter().map(|it| Bytes::from(it.encode())),
+        ));
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let records: Vec<Bytes> = from.get()?;
+        let records = records.iter().map(|it| queue::Record::decode(it).ok());
+        let saved = records.collect::<Option<_>>().and_then(Self::from_records);
+        saved.ok_or_else(|| from.invalid("queue"))
+    }
+}

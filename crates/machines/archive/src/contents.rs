@@ -1,0 +1,97 @@
+//! The parts of a cluster that a backup holds.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use catalog::{AclEntry, ReplicationSettings, TopicSettings, User};
+use model::{
+    Mode, NodeId, Offset, PartitionId, PartitionIndex, Record, Timestamp, TopicId, TopicName,
+};
+use queue::SavedQueue;
+
+/// A topic's configuration, and the extent of its records.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SavedTopic {
+    pub name: TopicName,
+    pub settings: TopicSettings,
+    pub replication: ReplicationSettings,
+    pub is_compacted: bool,
+    pub is_signed: bool,
+    pub properties: Vec<(String, String)>,
+    /// The predecessors, oldest first, and then the topic itself. Never empty.
+    pub links: Vec<Link>,
+}
+
+/// A topic between two changes of its mode or partition count.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Link {
+    pub id: TopicId,
+    pub mode: Mode,
+    /// The time from which the first offsets of a successor derive.
+    pub created: Timestamp,
+    /// The partition count at creation, if the link has gained partitions in place.
+    pub initial_partitions: Option<u32>,
+    /// The partitions or origin logs, by index. Never empty.
+    pub logs: Vec<Log>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Log {
+    pub start: Offset,
+    pub end: Offset,
+    /// The nodes that store an origin log, in the order in which to ask them. Empty in leader mode.
+    pub holders: Vec<NodeId>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SavedGroup {
+    pub name: String,
+    pub state: GroupState,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum GroupState {
+    Commits(Vec<SavedCommit>),
+    Queue(Box<SavedQueue>),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SavedCommit {
+    pub partition: PartitionId,
+    pub offset: Offset,
+    /// A Kafka client's own text.
+    pub metadata: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DelayedMessage {
+    pub id: String,
+    pub deliver_at: Timestamp,
+    pub partition: Option<PartitionIndex>,
+    pub record: Record,
+}
+
+/// The users, with the hashes of their passwords and tokens, and the rules.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Access {
+    pub users: Vec<User>,
+    pub rules: Vec<AclEntry>,
+}
+
+impl SavedTopic {
+    /// Returns the id of the first link, which no change of mode or partition count affects.
+    pub fn id(&self) -> Option<TopicId> {
+        Some(self.links.first()?.id)
+    }
+
+    pub fn logs(&self) -> impl Iterator<Item = (PartitionId, &Log)> {
+        self.links.iter().flat_map(|link| {
+            let id = |index| PartitionId {
+                topic: link.id,
+                index: PartitionIndex(index),
+            };
+            (0..).map(id).zip(&link.logs)
+        })
+    }
+}

@@ -1,0 +1,17 @@
+//! The contents of a backup, and the calls by which `hark backup` and `hark restore` read and restore them.
+//!
+//! [`contents`] has the parts of a cluster. A [`Request`] carries them between the commands and a node, and a [`Manifest`]
+//! lists them in a backup's directory. All share one encoding, which `codec.rs` lists field by field.
+
+#![no_std]
+
+extern crate alloc;
+
+mod calls;
+mod codec;
+pub mod contents;
+mod manifest;
+
+pub use calls::{Append, BatchPage, ClusterSummary, Read, Request, Response};
+pub use codec::{Archive, decode, encode, reread};
+pub use manifest::{Chunk, CopiedLog, CopiedTopic, DataFile, Manifest, Progress};

@@ -1,0 +1,72 @@
+//! The marks that restoring a backup leaves in the catalog.
+//!
+//! `hark restore` builds each topic under new ids, and marks it with two properties. A restore of copied data directories
+//! keeps all ids, so the catalog records its time, and leaders then skip the offsets that the lost history may have used.
+
+use model::{Incarnation, NodeId, Timestamp, TopicId};
+
+use crate::{Catalog, Outcome};
+
+/// The prefix of the properties that clients neither see nor change.
+pub const OWN_PROPERTY_PREFIX: &str = "hark.";
+/// Hides a topic until it is complete. The value identifies the backup, so that only the same one can resume it.
+pub const RESTORING_PROPERTY: &str = "hark.restoring";
+/// The time at which a topic was restored, in milliseconds.
+pub const RESTORED_PROPERTY: &str = "hark.restored";
+
+/// The number of producer ids that a restore or a recovery skips. The latest allocations may have been lost, and the
+/// records of a producer with a reused id would be dropped as duplicates.
+const PRODUCER_IDS_SKIPPED: u64 = 1 << 32;
+
+/// A start of the whole cluster from copies of its data directories.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Rollback {
+    pub at: Timestamp,
+    /// The node that noticed it, and its incarnation in its copy. The lost history begins with its next one.
+    pub node: NodeId,
+    pub incarnation: Incarnation,
+}
+
+impl Catalog {
+    /// Returns the identifier of the backup from which a topic is being restored.
+    pub fn restoring(&self, topic: TopicId) -> Option<&str> {
+        Some(self.properties_of(topic).get(RESTORING_PROPERTY)?)
+    }
+
+    /// Returns the time at which `hark restore` completed a topic.
+    pub fn restored_at(&self, topic: TopicId) -> Option<Timestamp> {
+        let millis = self.properties_of(topic).get(RESTORED_PROPERTY)?;
+        Timestamp::from_millis(millis.parse().ok()?)
+    }
+
+    /// Returns the last time at which the whole cluster started from copies of its data directories.
+    pub fn rolled_back_at(&self) -> Option<Timestamp> {
+        self.rolled_back.map(|it| it.at)
+    }
+
+    pub const fn rollback(&self) -> Option<Rollback> {
+        self.rolled_back
+    }
+
+    /// Returns true if this catalog has changes that the cluster lost in `rollback`.
+    pub fn is_ahead_of(&self, rollback: Rollback) -> bool {
+        let has_restarted = self
+            .node(rollback.node)
+            .is_some_and(|it| it.incarnation > rollback.incarnation);
+        has_restarted && self.rolled_back_at() < Some(rollback.at)
+    }
+
+    pub(crate) fn mark_rolled_back(&mut self, rollback: Rollback) -> Outcome {
+        if self.rolled_back_at() < Some(rollback.at) {
+            self.rolled_back = Some(rollback);
+            self.skip_producer_ids();
+            self.revision = self.revision.saturating_add(1);
+        }
+        Outcome::Done
+    }
+
+    pub(crate) fn skip_producer_ids(&mut self) {
+        let skipped = self.next_producer_id.saturating_add(PRODUCER_IDS_SKIPPED);
+        self.next_producer_id = skipped.min(i64::MAX.cast_unsigned());
+    }
+}

@@ -1,0 +1,42 @@
+//! The peers whose data directories this node takes for old copies.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use model::NodeId;
+use parking_lot::Mutex;
+use peer::{CallError, RejectionCode, Side};
+use tokio::time::Instant;
+
+/// A single old copy exits as soon as a voter refuses it. One that still runs after this time has the cluster's consent.
+const PERSISTENCE: Duration = Duration::from_secs(5);
+
+/// For each peer, the first and the last time in a row that this node has rejected it.
+#[derive(Debug, Default)]
+pub(super) struct OutdatedPeers(Mutex<BTreeMap<NodeId, (Instant, Instant)>>);
+
+impl OutdatedPeers {
+    /// Notes the outcome of a call or connection; `None` is a success.
+    pub(super) fn note(&self, peer: NodeId, error: Option<&CallError>) {
+        let mut peers = self.0.lock();
+        match error {
+            Some(CallError::Refused(it))
+                if it.code == RejectionCode::OldCopy && it.by == Side::Us =>
+            {
+                let now = Instant::now();
+                peers.entry(peer).or_insert((now, now)).1 = now;
+            }
+            // A call during the reconnect backoff times out, and shows nothing.
+            Some(CallError::TimedOut { .. }) => {}
+            _ => drop(peers.remove(&peer)),
+        }
+    }
+
+    pub(super) fn persistent(&self) -> BTreeSet<NodeId> {
+        let peers = self.0.lock();
+        let persistent = peers
+            .iter()
+            .filter(|(_, (first, last))| *last - *first >= PERSISTENCE);
+        persistent.map(|(id, _)| *id).collect()
+    }
+}
