@@ -12,7 +12,8 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use crate::credentials::Credentials;
-use crate::response::{decode, read_body};
+use crate::liveness::ProbeTimeout;
+use crate::response::decode;
 use crate::servers::{Server, Servers};
 use crate::url::{HIDDEN_SERVER, ServerUrl, UrlText};
 use crate::wait_limit::WaitLimit;
@@ -43,6 +44,7 @@ pub struct Client {
     /// Held by the one request that is being hedged. Otherwise a slow cluster would receive every request twice.
     pub(crate) hedging: Arc<tokio::sync::Mutex<()>>,
     pub(crate) wait_limit: Arc<Mutex<Option<WaitLimit>>>,
+    pub(crate) probe_timeout: Arc<ProbeTimeout>,
 }
 
 impl Client {
@@ -63,6 +65,7 @@ impl Client {
             servers: Arc::new(Mutex::new(Servers::new(servers))),
             hedging: Arc::default(),
             wait_limit: Arc::default(),
+            probe_timeout: Arc::default(),
         })
     }
 
@@ -127,7 +130,7 @@ impl Client {
             let values = response.headers().get_all(WARNING_HEADER).iter();
             let warnings = values.filter_map(|value| Some(value.to_str().ok()?.to_owned()));
             let warnings = warnings.collect();
-            Ok((read_body(response).await?, warnings))
+            Ok((self.read_body(response, request).await?, warnings))
         })
     }
 
@@ -173,9 +176,8 @@ impl Client {
         Box::pin(async {
             let response = self.open_at(request, servers).await?;
             let url = ServerUrl::from(response.url().clone());
-            let body = self.while_alive(&url, read_body(response)).await;
-            body.and_then(|body| body)
-                .inspect_err(|_| self.servers.lock().failed(&url))
+            let body = self.read_body(response, request).await;
+            body.inspect_err(|_| self.servers.lock().failed(&url))
         })
     }
 

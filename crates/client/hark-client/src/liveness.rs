@@ -1,18 +1,46 @@
-//! Detects a hung server, whose connections stay open but never respond.
+//! Tells a hung server, whose connections stay open but never respond, from a slow link.
 
 use std::future::Future;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{Backoff, CallError, Client};
+use super::{Backoff, CallError, Client, Request};
 use crate::request::url_of;
 use crate::url::ServerUrl;
 
 /// The time after which a pending response triggers the first health probe.
 const PROBE_AFTER: Duration = Duration::from_secs(1);
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(8);
-const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
+const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(1500);
+const PROBE_TIMEOUT_MAX: Duration = Duration::from_secs(24);
+/// The slowest link, of 64 kbit/s, moves this much in a second.
+const SLOW_LINK_BYTES: usize = 8_000;
+/// The number of requests that may share the link: as many as a producer sends at once.
+const UPLOADS_AT_ONCE: u32 = 16;
+
+/// How long a health probe may take. It doubles when one times out, and otherwise follows the time that they take.
+#[derive(Debug, Default)]
+pub(crate) struct ProbeTimeout(Mutex<Duration>);
+
+impl ProbeTimeout {
+    fn get(&self) -> Duration {
+        (*self.0.lock()).clamp(PROBE_TIMEOUT_MIN, PROBE_TIMEOUT_MAX)
+    }
+
+    /// Decreases by half at most, because the delay of a full link comes and goes.
+    fn answered(&self, after: Duration) {
+        let timeout = (self.get() / 2).max(after * 4);
+        *self.0.lock() = timeout;
+    }
+
+    fn missed(&self, timeout: Duration) {
+        let mut current = self.0.lock();
+        *current = (timeout * 2).max(*current);
+    }
+}
 
 impl Client {
     /// Awaits `answer`, but fails if the server stops responding to health probes. A client with only one server cannot
@@ -36,22 +64,52 @@ impl Client {
         let mut backoff = Backoff::exponential(PROBE_AFTER, PROBE_INTERVAL_MAX);
         Box::pin(async move {
             loop {
-                tokio::time::sleep(backoff.next_delay()).await;
-                if self.servers.lock().has_others() && !self.is_alive(server).await {
-                    return;
+                sleep(backoff.next_delay()).await;
+                if !self.servers.lock().has_others() {
+                    continue;
                 }
+                let (begun, timeout) = (Instant::now(), self.probe_timeout.get());
+                if !self.is_alive(server, timeout).await {
+                    return self.probe_timeout.missed(timeout);
+                }
+                self.probe_timeout.answered(begun.elapsed());
             }
         })
     }
 
+    /// Returns when the response to a request should have begun. Socket buffers hide the progress of an upload, so a large one
+    /// gets the time that it needs on the slowest link, as long as the server is alive. That one answers once it has the body.
+    pub(crate) fn until_overdue<'a>(
+        &'a self,
+        server: &'a ServerUrl,
+        request: &Request,
+    ) -> BoxFuture<'a, ()> {
+        let patience = request.timeout() / 2;
+        let upload =
+            Duration::from_secs((request.body_bytes() / SLOW_LINK_BYTES) as u64) * UPLOADS_AT_ONCE;
+        Box::pin(async move {
+            sleep(patience).await;
+            let first = Instant::now();
+            let mut probed = first;
+            while probed - first < upload {
+                if !self.is_alive(server, patience).await {
+                    return;
+                }
+                sleep_until(probed + patience).await;
+                probed = Instant::now();
+            }
+            sleep(patience).await;
+        })
+    }
+
     /// Probes `/healthz`. Only a timeout counts as a failure; an error response shows that the server is not hung.
-    async fn is_alive(&self, server: &ServerUrl) -> bool {
+    async fn is_alive(&self, server: &ServerUrl, timeout: Duration) -> bool {
         // `server` may be a full request URL. The probe needs the base URL, including a proxy's path prefix.
         let base = self.servers.lock().base_of(server);
         let base = base.as_ref().unwrap_or(server).without_login();
         let url = url_of(&base, &["healthz".to_owned()]);
         let asked = self.credentials.http().get(url);
-        let asked = asked.timeout(PROBE_TIMEOUT).send().await;
+        let asked = asked.timeout(timeout).send().await;
         !asked.is_err_and(|error| error.is_timeout())
     }
 }
@@ -61,14 +119,17 @@ mod tests {
     use std::future::pending;
     use std::net::TcpListener;
 
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
     use super::*;
+    use crate::testing::client_of;
 
     /// Measures how long the client waits for a listener that never accepts. The kernel still completes the handshake.
     async fn waits_for_silence(others: &str) -> Option<Duration> {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let server = format!("http://{}", silent.local_addr().unwrap());
         let client = Client::new(&format!("{server}{others}").into()).unwrap();
-        let begun = tokio::time::Instant::now();
+        let begun = Instant::now();
         let server = ServerUrl::from(reqwest::Url::parse(&server).unwrap());
         let answer = client.while_alive(&server, pending::<()>());
         let outcome = tokio::time::timeout(Duration::from_secs(3600), answer).await;
@@ -82,5 +143,76 @@ mod tests {
         let waited = waits_for_silence(",http://127.0.0.1:1").await;
         assert_eq!(waited.map(|time| time.as_millis() / 100), Some(25));
         assert_eq!(waits_for_silence("").await, None, "there is no other");
+    }
+
+    #[test]
+    fn the_timeout_of_probes_follows_the_link() {
+        let timeout = ProbeTimeout::default();
+        let first = timeout.get();
+        (0..16).for_each(|_| timeout.missed(first));
+        assert_eq!(timeout.get(), first * 2, "concurrent probes count once");
+        timeout.answered(Duration::from_secs(2));
+        assert_eq!(timeout.get(), Duration::from_secs(8));
+        (0..3).for_each(|_| timeout.answered(Duration::ZERO));
+        assert_eq!(timeout.get(), first);
+    }
+
+    const STEP: Duration = Duration::from_secs(20);
+
+    /// Calls a server that takes `steps` to begin its response, and one for each of its ten bytes. `stops_at` ends them early.
+    async fn call_slowly(upload: usize, steps: u32, stops_at: usize) -> Result<usize, CallError> {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = client_of(listener.local_addr().unwrap());
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                tokio::spawn(async move {
+                    let mut head = [0; 12];
+                    stream.read_exact(&mut head).await?;
+                    let (steps, step) = match &head == b"GET /healthz" {
+                        true => (0, Duration::ZERO),
+                        false => (steps, STEP),
+                    };
+                    sleep(step * steps).await;
+                    stream
+                        .write_all(
+                            b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 10\r\n\r\n",
+                        )
+                        .await?;
+                    for _ in 0..stops_at {
+                        sleep(step).await;
+                        stream.write_all(b"x").await?;
+                    }
+                    pending::<std::io::Result<()>>().await
+                });
+            }
+        });
+        // Paused time jumps to the next timer while bytes are under way, so keep one close.
+        tokio::spawn(async {
+            loop {
+                sleep(Duration::from_millis(10)).await;
+            }
+        });
+        let request = Request::post(&["publish"]).body("text/plain", vec![0; upload]);
+        Ok(client.call_bytes(&request).await?.len())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_transfer_times_out_only_without_progress() {
+        assert_eq!(call_slowly(100, 1, 10).await.unwrap(), 10);
+        assert_eq!(call_slowly(40_000, 5, 10).await.unwrap(), 10);
+        for (upload, steps, stops_at) in [(100, 2, 10), (40_000, 8, 10), (100, 1, 5)] {
+            let error = call_slowly(upload, steps, stops_at).await.unwrap_err();
+            assert!(matches!(error, CallError::Lost(_)), "{error}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_large_upload_gets_no_more_time_at_a_hung_server() {
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = client_of(silent.local_addr().unwrap());
+        let request = Request::post(&["publish"]).body("text/plain", vec![0; 1 << 20]);
+        let begun = Instant::now();
+        client.call_bytes(&request).await.unwrap_err();
+        assert_eq!(begun.elapsed().as_secs(), 30);
     }
 }

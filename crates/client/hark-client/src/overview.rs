@@ -3,7 +3,7 @@
 use http_api::{ClusterAnswer, StatusAnswer, WhoamiAnswer};
 
 use crate::client::{Call, DISCOVERY_TIMEOUT};
-use crate::response::{decode, read_body};
+use crate::response::decode;
 use crate::url::ServerUrl;
 use crate::{CallError, Client, Request};
 
@@ -34,7 +34,8 @@ impl Client {
     async fn fetch_overview(&self, server: &ServerUrl) -> Result<Overview, CallError> {
         let ask = async |path| {
             let request = Request::get(&[path]).with_timeout(DISCOVERY_TIMEOUT);
-            read_body(self.send(server, &request).await?).await
+            self.read_body(self.send(server, &request).await?, &request)
+                .await
         };
         // Tries `/status` first, because earlier releases lack `/whoami`. Not every user may read `/status`.
         let overview = match ask("status").await {

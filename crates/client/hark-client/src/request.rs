@@ -9,11 +9,14 @@ use reqwest::{Method, Url, header};
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::client::STREAM_TIMEOUT;
 use crate::url::ServerUrl;
 
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time added to a long poll's duration to get its timeout.
 const WAIT_MARGIN: Duration = Duration::from_secs(10);
+/// Ends a response that keeps arriving, or whose body the caller of `Client::open` reads without a timeout.
+const TRANSFER_TIME_MAX: Duration = Duration::from_secs(3600);
 /// The query parameters that become JSON numbers when the query is sent as a body.
 const NUMBERS: [&str; 4] = ["max", "prefer", "session_timeout_ms", "timeout_ms"];
 /// The query parameters that become JSON booleans.
@@ -140,7 +143,8 @@ impl Request {
         self
     }
 
-    /// Sets the timeout.
+    /// Sets how long to wait for the response to begin, and for each further part of it. A large request gets more time
+    /// while the server answers health probes.
     pub const fn with_timeout(mut self, time: Duration) -> Self {
         self.timeout = Some(time);
         self
@@ -165,8 +169,12 @@ impl Request {
         self
     }
 
-    pub(super) const fn is_stream(&self) -> bool {
-        self.timeout.is_none()
+    pub(super) fn timeout(&self) -> Duration {
+        self.timeout.unwrap_or(STREAM_TIMEOUT)
+    }
+
+    pub(super) const fn body_bytes(&self) -> usize {
+        self.body.len()
     }
 
     pub(super) fn is_change(&self) -> bool {
@@ -193,7 +201,7 @@ impl Request {
             builder = builder.header(*name, value);
         }
         match self.timeout {
-            Some(timeout) => builder.timeout(timeout),
+            Some(timeout) => builder.timeout(timeout.saturating_add(TRANSFER_TIME_MAX)),
             None => builder,
         }
     }

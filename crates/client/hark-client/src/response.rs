@@ -4,8 +4,10 @@ use bytes::{Bytes, BytesMut};
 use http_api::{GroupAnswer, PollAnswer, StatusAnswer, TakeAnswer, TopicAnswer};
 use reqwest::Response;
 use serde::de::DeserializeOwned;
+use tokio::time::timeout;
 
-use crate::CallError;
+use crate::url::ServerUrl;
+use crate::{CallError, Client, Request};
 
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
@@ -31,21 +33,33 @@ pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, CallError> {
     })
 }
 
-pub(crate) async fn read_body(mut response: Response) -> Result<Bytes, CallError> {
-    let announced = response.content_length().unwrap_or(0);
-    let announced = usize::try_from(announced).unwrap_or(RESPONSE_BYTES_MAX);
-    let mut body = BytesMut::with_capacity(announced.min(RESPONSE_BYTES_MAX));
-    while let Some(chunk) = response
-        .chunk()
-        .await
-        .map_err(|error| CallError::lost(&error))?
-    {
-        if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
-            return Err(CallError::InvalidResponse(format!(
-                "more than {RESPONSE_BYTES_MAX} bytes"
-            )));
+impl Client {
+    /// Reads a body for as long as it keeps arriving.
+    pub(crate) async fn read_body(
+        &self,
+        mut response: Response,
+        request: &Request,
+    ) -> Result<Bytes, CallError> {
+        let announced = response.content_length().unwrap_or(0);
+        let announced = usize::try_from(announced).unwrap_or(RESPONSE_BYTES_MAX);
+        let mut body = BytesMut::with_capacity(announced.min(RESPONSE_BYTES_MAX));
+        let server = ServerUrl::from(response.url().clone());
+        loop {
+            let next = timeout(
+                request.timeout(),
+                self.while_alive(&server, response.chunk()),
+            );
+            let stalled = |_| CallError::Lost(format!("{}: the response stalled", server.place()));
+            let next = next.await.map_err(stalled)??;
+            let Some(chunk) = next.map_err(|error| CallError::lost(&error))? else {
+                return Ok(body.freeze());
+            };
+            if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
+                return Err(CallError::InvalidResponse(format!(
+                    "more than {RESPONSE_BYTES_MAX} bytes"
+                )));
+            }
+            body.extend_from_slice(&chunk);
         }
-        body.extend_from_slice(&chunk);
     }
-    Ok(body.freeze())
 }

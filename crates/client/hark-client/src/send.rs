@@ -7,7 +7,6 @@ use tokio::time::{Instant, timeout};
 use crate::access::is_safe_for_secrets;
 use crate::client::STREAM_TIMEOUT;
 use crate::proxy::is_html;
-use crate::response::read_body;
 use crate::url::ServerUrl;
 use crate::{CallError, Client, Request};
 
@@ -30,8 +29,8 @@ impl Client {
             return Ok(response);
         }
         let headers = std::mem::take(response.headers_mut());
-        // A stream request has no timeout, and an error page may never end.
-        let body = timeout(STREAM_TIMEOUT, read_body(response)).await;
+        // An error page may never end.
+        let body = timeout(STREAM_TIMEOUT, self.read_body(response, request)).await;
         let body = body.ok().and_then(Result::ok).unwrap_or_default();
         let error = CallError::from_response(server, status, &headers, &body);
         if matches!(error, CallError::Proxy(_)) {
@@ -79,11 +78,12 @@ impl Client {
         built: reqwest::RequestBuilder,
         request: &Request,
     ) -> Result<Response, CallError> {
-        let sent = self.while_alive(server, built.send());
-        let late = |_| CallError::Lost(format!("{server}: no answer in time"));
-        let sent = match request.is_stream() {
-            true => timeout(STREAM_TIMEOUT, sent).await.map_err(late)??,
-            false => sent.await?,
+        let sent = tokio::select! {
+            biased;
+            sent = self.while_alive(server, built.send()) => sent?,
+            () = self.until_overdue(server, request) => {
+                return Err(CallError::Lost(format!("{server}: no answer in time")));
+            }
         };
         sent.map_err(|error| CallError::from_transport(server, &error))
     }
