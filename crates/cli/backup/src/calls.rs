@@ -55,16 +55,8 @@ fn to_http(request: &Request) -> hark_client::Request {
 async fn send(
     client: &Client,
     request: hark_client::Request,
-    mut backoff: Backoff,
+    backoff: Backoff,
 ) -> Result<Response, CallError> {
-    loop {
-        match client.call_bytes(&request).await {
-            Ok(body) => {
-                return archive::decode(&body)
-                    .map_err(|error| CallError::InvalidResponse(error.to_string()));
-            }
-            Err(error) if error.may_retry(&request) && backoff.pause(&error).await => {}
-            Err(error) => return Err(error),
-        }
-    }
+    let body = client.call_bytes_with(&request, backoff).await?;
+    archive::decode(&body).map_err(|error| CallError::InvalidResponse(error.to_string()))
 }

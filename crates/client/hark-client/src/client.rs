@@ -113,7 +113,8 @@ impl Client {
         Ok((decode(&body)?, warnings))
     }
 
-    pub(crate) fn call_bytes_with<'a>(
+    /// Sends a request, retrying with `backoff`, and returns the response body.
+    pub fn call_bytes_with<'a>(
         &'a self,
         request: &'a Request,
         backoff: Backoff,

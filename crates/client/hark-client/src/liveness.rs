@@ -21,7 +21,7 @@ const SLOW_LINK_BYTES: usize = 8_000;
 /// The number of requests that may share the link: as many as a producer sends at once.
 const UPLOADS_AT_ONCE: u32 = 16;
 
-/// How long a health probe may take. It doubles when one times out, and otherwise follows the time that they take.
+/// The adaptive timeout of health probes: four times their latency, with exponential backoff after a timeout.
 #[derive(Debug, Default)]
 pub(crate) struct ProbeTimeout(Mutex<Duration>);
 
@@ -30,7 +30,7 @@ impl ProbeTimeout {
         (*self.0.lock()).clamp(PROBE_TIMEOUT_MIN, PROBE_TIMEOUT_MAX)
     }
 
-    /// Decreases by half at most, because the delay of a full link comes and goes.
+    /// Decreases by half at most, because the queueing delay of a saturated link varies.
     fn answered(&self, after: Duration) {
         let timeout = (self.get() / 2).max(after * 4);
         *self.0.lock() = timeout;
@@ -77,28 +77,28 @@ impl Client {
         })
     }
 
-    /// Returns when the response to a request should have begun. Socket buffers hide the progress of an upload, so a large one
-    /// gets the time that it needs on the slowest link, as long as the server is alive. That one answers once it has the body.
+    /// Waits until the deadline for the response headers. Socket buffers hide the progress of an upload, so the deadline is
+    /// extended by the upload time on the slowest link, as long as the server answers health probes.
     pub(crate) fn until_overdue<'a>(
         &'a self,
         server: &'a ServerUrl,
         request: &Request,
     ) -> BoxFuture<'a, ()> {
-        let patience = request.timeout() / 2;
+        let interval = request.timeout() / 2;
         let upload =
             Duration::from_secs((request.body_bytes() / SLOW_LINK_BYTES) as u64) * UPLOADS_AT_ONCE;
         Box::pin(async move {
-            sleep(patience).await;
+            sleep(interval).await;
             let first = Instant::now();
             let mut probed = first;
             while probed - first < upload {
-                if !self.is_alive(server, patience).await {
+                if !self.is_alive(server, interval).await {
                     return;
                 }
-                sleep_until(probed + patience).await;
+                sleep_until(probed + interval).await;
                 probed = Instant::now();
             }
-            sleep(patience).await;
+            sleep(interval).await;
         })
     }
 

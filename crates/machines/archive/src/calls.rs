@@ -90,7 +90,7 @@ pub struct ClusterSummary {
     pub topics: Vec<TopicName>,
     /// The topics that are being restored, each with the identifier of its backup.
     pub restoring: Vec<(TopicName, String)>,
-    /// Those of `topics` that a restore has completed.
+    /// The subset of `topics` that was restored from a backup.
     pub restored: Vec<TopicName>,
 }
 

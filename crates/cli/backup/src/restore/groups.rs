@@ -96,7 +96,7 @@ impl Relocation {
                 topic: link.id,
                 index,
             };
-            // A group reads an origin log without a commit from its start, but a partition from where it is told to.
+            // Without a commit, an origin log is read from its start, but a partition from the start position (`from`).
             if link.mode == Mode::Gossip && seen.insert(link.id) {
                 let unread = |partition| {
                     (
