@@ -7,6 +7,7 @@
 //!   receives nothing, or the other side of a healed partition, therefore cannot mark healthy nodes down.
 //! - `local_health`: a process that stalled or receives nothing lengthens its suspicion timeouts and does not spread
 //!   its suspicions.
+//! - `latency`: the timeouts for a member grow with its round-trip time.
 //! - `exchange`: periodic anti-entropy with a random node repairs updates that gossip missed.
 //! - `tcp_fallback`: messages are sent as calls where UDP is blocked.
 //! - `superseded`: a later process of a node replaces an earlier one, but only once the catalog has registered it.
@@ -18,6 +19,7 @@ mod counters;
 mod effects;
 mod exchange;
 mod incoming;
+mod latency;
 mod local_health;
 mod superseded;
 mod table;
@@ -39,6 +41,7 @@ use super::random::EngineRng;
 use super::view::MemberRow;
 use super::{MemberId, SwimTimings};
 use effects::Effects;
+use latency::{Latency, SentProbes};
 use local_health::LocalHealth;
 use table::Row;
 use tcp_fallback::{Reply, TransportState};
@@ -115,6 +118,7 @@ pub struct Swim {
     rows: BTreeMap<NodeId, Row>,
     timers: Timers,
     health: LocalHealth,
+    sent_probes: SentProbes,
     /// The number of full state exchanges started since this process last joined or rejoined.
     exchanges: u32,
     outputs: VecDeque<Output>,
@@ -141,6 +145,7 @@ struct ListedNode {
     listed_at: Instant,
     link_suspected: bool,
     transport: TransportState,
+    latency: Latency,
 }
 
 impl Swim {
@@ -166,6 +171,7 @@ impl Swim {
             rows: BTreeMap::new(),
             timers,
             health: LocalHealth::default(),
+            sent_probes: SentProbes::default(),
             exchanges: 0,
             outputs: VecDeque::new(),
             changed: true,
@@ -240,8 +246,8 @@ impl Swim {
     }
 
     fn on_leave(&mut self, now: Instant) {
-        self.drive(now, |engine, effects| engine.leave_cluster(effects));
         self.ended = true;
+        self.drive(now, |engine, effects| engine.leave_cluster(effects));
     }
 
     fn on_link(&mut self, now: Instant, node: NodeId, is_suspected: bool) {

@@ -100,7 +100,7 @@ impl Swim {
             }
             Some((State::Suspect, _)) => {
                 let suspected_for = row.map(|row| now.since(row.since)).unwrap_or_default();
-                if suspected_for >= self.profile.suspicion / 2 {
+                if suspected_for >= self.suspicion_timeout(id.node) / 2 {
                     return Some(claim);
                 }
             }
@@ -145,7 +145,8 @@ impl Swim {
             .gossiped_at
             .unwrap_or(suspicion.since)
             .max(suspicion.since);
-        let timeout = self.health.stretch(self.profile.suspicion) + self.profile.failure_grace;
+        let timeout = self.suspicion_timeout(suspicion.id.node);
+        let timeout = self.health.stretch(timeout) + self.profile.failure_grace;
         let until = since.after(timeout);
         if now < until {
             self.timers

@@ -40,7 +40,13 @@ impl Swim {
             self.hurry_exchanges(now);
             self.changed = true;
         }
-        for (after, timer) in std::mem::take(&mut self.effects.timers) {
+        let timers = std::mem::take(&mut self.effects.timers);
+        let probed = timers.iter().find_map(|(_, timer)| match timer {
+            Timer::SendIndirectProbe { probed_id, .. } => Some(probed_id.node),
+            _ => None,
+        });
+        for (after, timer) in timers {
+            let after = probed.map_or(after, |target| self.probe_delay(&timer, after, target));
             let due = match timer {
                 Timer::ChangeSuspectToDown {
                     member_id,
@@ -69,11 +75,15 @@ impl Swim {
         }
         self.my_counter = header.src_incarnation;
         match header.message {
-            Message::Ping(number) => self.health.asked(now, to, number),
+            Message::Ping(number) => {
+                self.health.asked(now, to, number);
+                self.sent_probes.add(now, to.node, number);
+            }
             Message::Announce => {
                 message.resize(MESSAGE_BYTES_MAX, 0);
                 self.repeat_announce_by_call(to.node, &message);
             }
+            Message::Gossip if !self.ended && !self.may_gossip(now, to.node) => return,
             _ => {}
         }
         if let Some(message) = self.within_limit(&header, message) {

@@ -68,15 +68,16 @@ impl Swim {
         self.drive(now, |engine, effects| engine.handle_data(&message, effects));
         self.answer_limit = None;
         self.refresh(now, &touched);
-        self.remind(&from);
+        self.remind(now, &from);
     }
 
     /// Notifies a sender that is still suspected. It has not refuted, so it probably missed the earlier notices.
-    fn remind(&mut self, heard: &MemberId) {
+    fn remind(&mut self, now: Instant, heard: &MemberId) {
         let row = self.rows.get(&heard.node).filter(|row| row.id == *heard);
         if let Some(counter) = row
             .filter(|row| row.state == State::Suspect)
             .map(|row| row.counter)
+            && self.may_gossip(now, heard.node)
         {
             self.notify_suspect(*heard, counter);
         }
@@ -99,20 +100,22 @@ impl Swim {
         let from = header.src;
         self.on_link(now, from.node, false);
         self.record_transport(header);
-        let round_trip = match &header.message {
-            Message::Ack(number) => self.health.answered(now, &from, *number),
+        let took = match &header.message {
+            Message::Ack(number) => {
+                self.measure_latency(now, from, *number);
+                self.health.answered(now, &from, *number)
+            }
             Message::ForwardedAck {
                 origin,
                 probe_number,
-            } => {
-                self.health.answered(now, origin, *probe_number);
-                None
-            }
+            } => self.health.answered(now, origin, *probe_number),
             _ => None,
         };
         self.health.heard(now);
-        if let (Some(row), Some(_)) = (self.rows.get_mut(&from.node), round_trip) {
-            row.round_trip = round_trip;
+        let Some(took) = took else { return };
+        self.shorten_probe(now, took);
+        if let (Some(row), Message::Ack(_)) = (self.rows.get_mut(&from.node), &header.message) {
+            row.round_trip = Some(took);
         }
     }
 
@@ -139,6 +142,7 @@ impl Swim {
                     listed_at: known.map_or(now, |known| known.listed_at),
                     link_suspected: known.is_some_and(|known| known.link_suspected),
                     transport: known.map(|known| known.transport).unwrap_or_default(),
+                    latency: known.map(|known| known.latency).unwrap_or_default(),
                 },
             );
         }

@@ -133,18 +133,16 @@ impl Swim {
         self.refresh(now, &touched);
     }
 
-    /// Contacts two more members if nothing has arrived since the probe. Any reply shows that this node is not
+    /// Pings two more members if nothing has arrived since the probe. Any reply shows that this node is not
     /// isolated.
     fn check_isolation(&mut self, now: Instant, silent: &MemberId) {
-        if !self
-            .health
-            .unanswered()
-            .is_some_and(|(_, is_isolated)| is_isolated)
-        {
+        let (Some((_, true)), Some(number)) =
+            (self.health.unanswered(), self.health.unanswered_by(silent))
+        else {
             return;
-        }
+        };
         for chosen in self.choose(2, silent) {
-            self.announce(now, chosen);
+            self.ping(now, chosen, number);
         }
     }
 

@@ -51,6 +51,14 @@ impl Timers {
         (first.key().0 <= now).then(|| first.remove())
     }
 
+    /// Moves each timer for which `earlier` returns a time before its own. Equal times keep the order of insertion.
+    pub(super) fn advance(&mut self, earlier: impl Fn(&TimerKind) -> Option<Instant>) {
+        let due = std::mem::take(&mut self.due).into_iter();
+        self.due = due
+            .map(|((at, order), due)| ((earlier(&due).map_or(at, |it| it.min(at)), order), due))
+            .collect();
+    }
+
     pub(super) fn postpone(&mut self, by: Duration) {
         let due = std::mem::take(&mut self.due);
         self.due = due

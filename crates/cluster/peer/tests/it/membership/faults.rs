@@ -250,6 +250,38 @@ fn packet_loss_marks_no_node_down() {
 }
 
 #[test]
+fn a_distant_node_stays_alive_and_leaves_its_slow_link_free() {
+    for mut net in clusters_of_five() {
+        let since = net.now;
+        net.slow_down(4);
+        net.loss_permille = 50;
+        net.run(secs(20));
+        let before = net.traffic(4);
+        net.run(secs(200));
+        net.assert_no_false_downs(since, &[], &[]);
+        let after = net.traffic(4);
+        let sent = after.bytes + after.call_bytes - before.bytes - before.call_bytes;
+        assert!(sent / 200 < 1_200, "{} B/s", sent / 200);
+        net.kill(1);
+        net.run_until("a near node is down", secs(8), |it| it.see_down(2..4, 1..2));
+        net.kill(4);
+        net.until_down(4, secs(25));
+    }
+}
+
+#[test]
+fn a_pause_does_not_delay_the_detection_of_a_crash() {
+    for mut net in clusters_of_five() {
+        net.pause(1);
+        net.run(Duration::from_millis(1_800));
+        net.resume(1);
+        net.run(Duration::from_millis(50));
+        net.kill(1);
+        net.until_down(1, secs(8));
+    }
+}
+
+#[test]
 fn a_link_suspicion_is_local_and_expires() {
     let mut net = formed(3, 1);
     let suspected = |net: &Net, by| net.swim(by).rows()[1].is_link_suspected;

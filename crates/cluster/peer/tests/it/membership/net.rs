@@ -32,6 +32,14 @@ pub(crate) struct Traffic {
     pub(crate) call_bytes: u64,
 }
 
+/// The link of one process to all others: 64 kbit/s in each direction, with a round trip of 600 ms.
+#[derive(Debug, Clone, Copy)]
+struct SlowLink {
+    process: Process,
+    /// The times until which the outgoing and the incoming direction are busy.
+    busy_until: [Instant; 2],
+}
+
 pub(crate) struct Net {
     pub(crate) seed: u64,
     pub(crate) now: Instant,
@@ -45,6 +53,7 @@ pub(crate) struct Net {
     pub(crate) loss_permille: u64,
     cut: BTreeSet<(Process, Process)>,
     datagrams_lost: BTreeSet<Process>,
+    slow_link: Option<SlowLink>,
     calls: BTreeMap<u64, (Process, NodeId)>,
     /// Overrides the address that new processes advertise.
     pub(crate) own_address: Option<SocketAddr>,
@@ -88,6 +97,7 @@ impl Net {
             loss_permille: 0,
             cut: BTreeSet::new(),
             datagrams_lost: BTreeSet::new(),
+            slow_link: None,
             calls: BTreeMap::new(),
             own_address: None,
         };
@@ -178,6 +188,13 @@ impl Net {
     /// Drops all datagrams to and from `process`. Calls still work.
     pub(crate) fn lose_datagrams_of(&mut self, process: Process) {
         self.datagrams_lost.insert(process);
+    }
+
+    pub(crate) const fn slow_down(&mut self, process: Process) {
+        self.slow_link = Some(SlowLink {
+            process,
+            busy_until: [self.now; 2],
+        });
     }
 
     pub(crate) fn run(&mut self, time: Duration) {

@@ -11,6 +11,7 @@ use super::{Net, Observation, Process, State};
 
 /// Bytes that sealing adds to a message.
 const SEALED: u64 = 71;
+const IP_HEADERS: u64 = 28;
 /// The number of datagrams that the kernel buffers for a paused process.
 const SOCKET_QUEUE: usize = 256;
 /// 10.0.0.1.
@@ -97,7 +98,7 @@ impl Net {
             || self.datagrams_lost.contains(&from)
             || self.datagrams_lost.contains(&to);
         if !is_lost {
-            let at = self.now.after(self.one_way());
+            let at = self.arrival(from, to, message.len() as u64);
             self.push(at, Event::Deliver(to, Input::Message(message)));
         }
     }
@@ -120,7 +121,7 @@ impl Net {
                 self.processes[from].is_refused = true;
                 return;
             }
-            let at = self.now.after(self.one_way());
+            let at = self.arrival(from, to, body.len() as u64);
             self.push(at, Event::Deliver(to, Input::Asked { ticket: call, body }));
         }
     }
@@ -129,7 +130,7 @@ impl Net {
         if let Some((to, with)) = self.calls.remove(&call) {
             let length = body.as_ref().map_or(0, Bytes::len) as u64;
             self.processes[from].traffic.call_bytes += length;
-            let at = self.now.after(self.one_way());
+            let at = self.arrival(from, to, length);
             self.push(
                 at,
                 Event::Deliver(to, Input::Exchanged { with, answer: body }),
@@ -157,9 +158,17 @@ impl Net {
         self.queue.insert((at, self.queued), event);
     }
 
-    fn one_way(&mut self) -> Duration {
+    fn arrival(&mut self, from: Process, to: Process, bytes: u64) -> Instant {
         // 0.2 to 2 ms.
-        Duration::from_nanos(200_000 + self.draw() % 1_800_000)
+        let jitter = Duration::from_nanos(200_000 + self.draw() % 1_800_000);
+        let link = self.slow_link.as_mut();
+        let Some(link) = link.filter(|it| [from, to].contains(&it.process)) else {
+            return self.now.after(jitter);
+        };
+        let busy_until = &mut link.busy_until[usize::from(to == link.process)];
+        let on_the_wire = Duration::from_micros((bytes + SEALED + IP_HEADERS) * 125);
+        *busy_until = self.now.max(*busy_until).after(on_the_wire);
+        busy_until.after(Duration::from_millis(300) + jitter)
     }
 
     pub(super) fn draw(&mut self) -> u64 {

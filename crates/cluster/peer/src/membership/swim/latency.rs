@@ -1,0 +1,142 @@
+//! Lengthens the timeouts for distant members.
+//!
+//! The profile suits a data centre. On a longer link every ack would be late, and the indirect probes and refutations
+//! that follow would fill a slow link. So each member's timeouts grow with its round-trip time, which late acks reveal
+//! too. Other members keep their timeouts.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use foca::{Message, Timer};
+use model::{Instant, NodeId};
+
+use super::timers::TimerKind;
+use super::{ListedNode, Swim};
+use crate::membership::MemberId;
+
+/// The probes whose acks still count as samples.
+const PROBES_REMEMBERED: usize = 32;
+/// Acks that arrive this close together have waited for the same pause, and count as one sample.
+const BURST: Duration = Duration::from_millis(100);
+/// The round trips to wait for a direct ack.
+const ACK_ROUND_TRIPS: u32 = 2;
+/// The round trips to wait for any ack. An indirect probe crosses up to two long links, after the direct one.
+const PROBE_ROUND_TRIPS: u32 = 5;
+/// The round trips that a suspected member gets to refute, in which some messages may be lost.
+const SUSPICION_ROUND_TRIPS: u32 = 10;
+
+/// The last two round-trip times to one member. The shorter one counts, so that a pause does not look like distance.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Latency {
+    newest: Duration,
+    previous: Duration,
+    sampled_at: Instant,
+    gossiped_at: Instant,
+}
+
+impl Latency {
+    fn add(&mut self, now: Instant, sample: Duration) {
+        if now.since(self.sampled_at) > BURST {
+            (self.previous, self.sampled_at) = (self.newest, now);
+        }
+        self.newest = sample;
+    }
+
+    fn least(&self) -> Duration {
+        self.newest.min(self.previous)
+    }
+}
+
+/// The latest probes without a direct ack, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct SentProbes(VecDeque<(NodeId, u8, Instant)>);
+
+impl SentProbes {
+    pub(super) fn add(&mut self, now: Instant, to: NodeId, number: u8) {
+        if self.0.len() == PROBES_REMEMBERED {
+            self.0.pop_front();
+        }
+        self.0.push_back((to, number, now));
+    }
+
+    fn take(&mut self, to: NodeId, number: u8) -> Option<Instant> {
+        let place = self.0.iter().position(|it| (it.0, it.1) == (to, number))?;
+        self.0.remove(place).map(|(.., sent)| sent)
+    }
+}
+
+impl Swim {
+    /// Takes a sample from a direct ack, however late it is. A surprising one is checked at once.
+    pub(super) fn measure_latency(&mut self, now: Instant, from: MemberId, number: u8) {
+        let sent = self.sent_probes.take(from.node, number);
+        let (Some(sent), Some(known)) = (sent, self.member_list.get_mut(&from.node)) else {
+            return;
+        };
+        let sample = now.since(sent);
+        known.latency.add(now, sample);
+        if sample
+            > self
+                .profile
+                .probe_rtt
+                .max(known.latency.least() * ACK_ROUND_TRIPS)
+        {
+            self.ping(now, from, number);
+        }
+    }
+
+    /// Sends a ping that is no probe: a missing ack raises no suspicion.
+    pub(super) fn ping(&mut self, now: Instant, to: MemberId, number: u8) {
+        self.sent_probes.add(now, to.node, number);
+        self.send_message(to, Message::Ping(number), &[]);
+    }
+
+    /// Returns whether to send a message that only carries updates. A distant member gets one in each round trip,
+    /// because more would repeat what is still on its way.
+    pub(super) fn may_gossip(&mut self, now: Instant, to: NodeId) -> bool {
+        let Some(ListedNode { latency, .. }) = self.member_list.get_mut(&to) else {
+            return false;
+        };
+        let is_near = latency.newest <= self.profile.probe_rtt;
+        let is_due = is_near || now.since(latency.gossiped_at) >= latency.newest;
+        if is_due {
+            latency.gossiped_at = now;
+        }
+        is_due
+    }
+
+    /// Returns the delay of a timer that foca sets along with a probe of `target`.
+    pub(super) fn probe_delay(
+        &self,
+        timer: &Timer<MemberId>,
+        usual: Duration,
+        target: NodeId,
+    ) -> Duration {
+        let round_trips = match timer {
+            Timer::SendIndirectProbe { .. } => ACK_ROUND_TRIPS,
+            Timer::ProbeRandomMember(_) => PROBE_ROUND_TRIPS,
+            _ => 0,
+        };
+        usual.max(self.round_trip_to(target) * round_trips)
+    }
+
+    /// Gives an answered probe its usual timers back, so that a distant member hardly delays the next probe.
+    pub(super) fn shorten_probe(&mut self, now: Instant, took: Duration) {
+        let due = |usual: Duration| Some(now.after(usual.saturating_sub(took)));
+        let (ack, next) = (due(self.profile.probe_rtt), due(self.profile.probe_period));
+        self.timers.advance(|timer| match timer {
+            TimerKind::Engine(Timer::SendIndirectProbe { .. }) => ack,
+            TimerKind::Engine(Timer::ProbeRandomMember(_)) => next,
+            _ => None,
+        });
+    }
+
+    pub(super) fn suspicion_timeout(&self, suspect: NodeId) -> Duration {
+        let refutation = self.round_trip_to(suspect) * SUSPICION_ROUND_TRIPS;
+        self.profile.suspicion.max(refutation)
+    }
+
+    fn round_trip_to(&self, node: NodeId) -> Duration {
+        let known = self.member_list.get(&node);
+        known.map(|it| it.latency.least()).unwrap_or_default()
+    }
+}
