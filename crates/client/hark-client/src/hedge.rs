@@ -1,7 +1,8 @@
 //! Hedged requests (Dean and Barroso, "The Tail at Scale").
 //!
 //! A node that is partitioned from the cluster accepts requests and fails them only after ten seconds. So after one
-//! second an idempotent request is also sent to the next server, and the first response wins.
+//! second an idempotent request is also sent to the next server, and the first response wins. A large one is
+//! not, while it may still be crossing a slow link.
 
 use std::time::Duration;
 
@@ -70,8 +71,9 @@ impl Client {
                         .into_iter()
                         .filter(|server| !asked.contains(&Some(server.url.clone())))
                         .collect();
-                    if (has_failed_over || permit.is_some()) && !next.is_empty() {
-                        asked.push(first_of(&next));
+                    let Some(url) = first_of(&next) else { continue };
+                    if (has_failed_over || permit.is_some()) && self.has_room_for(request, &url).await {
+                        asked.push(Some(url));
                         answers.push(self.call_in_order(request, next));
                     }
                 }
@@ -120,5 +122,19 @@ mod tests {
         assert!(took >= HEDGE_DELAY && took < 5 * HEDGE_DELAY, "{took:?}");
         // The client keeps using the server that responded.
         assert_eq!(client.ask::<u8>(&request).await, Ok(7));
+    }
+
+    #[tokio::test]
+    async fn a_large_request_is_hedged_only_over_an_idle_link() {
+        let (silent, quick) = (serve(std::mem::forget), serve(|it| it.respond(200, "", "")));
+        let behind_a_queue = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = client_of(format!("{silent},{}", behind_a_queue.local_addr().unwrap()));
+        let [small, large] =
+            [100, 100_000].map(|bytes| Request::post(&["x"]).body("text/plain", vec![0; bytes]));
+        let next = client.named().remove(1);
+        assert!(client.has_room_for(&small, &next).await);
+        assert!(!client.has_room_for(&large, &next).await);
+        let client = client_of(format!("{silent},{quick}"));
+        assert!(client.call_bytes_hedged(&large).await.is_ok());
     }
 }

@@ -4,6 +4,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -16,6 +17,12 @@ const PROBE_AFTER: Duration = Duration::from_secs(1);
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(8);
 const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(1500);
 const PROBE_TIMEOUT_MAX: Duration = Duration::from_secs(24);
+/// The multiple of a probe's latency that the next one may take. It allows for lost packets.
+const LATENCIES: u32 = 4;
+/// The other servers that are probed to measure the link.
+const WITNESSES_MAX: usize = 8;
+/// A link that an upload fills delays a probe for longer than this.
+const IDLE_LINK_LATENCY: Duration = Duration::from_millis(80);
 /// The slowest link, of 64 kbit/s, moves this much in a second.
 const SLOW_LINK_BYTES: usize = 8_000;
 /// The number of requests that may share the link: as many as a producer sends at once.
@@ -32,7 +39,7 @@ impl ProbeTimeout {
 
     /// Decreases by half at most, because the queueing delay of a saturated link varies.
     fn answered(&self, after: Duration) {
-        let timeout = (self.get() / 2).max(after * 4);
+        let timeout = (self.get() / 2).max(after * LATENCIES);
         *self.0.lock() = timeout;
     }
 
@@ -59,7 +66,7 @@ impl Client {
         }
     }
 
-    /// Returns when a health probe times out and there is another server to try.
+    /// Returns when the server ignores health probes and there is another server to try.
     fn until_hung<'a>(&'a self, server: &'a ServerUrl) -> BoxFuture<'a, ()> {
         let mut backoff = Backoff::exponential(PROBE_AFTER, PROBE_INTERVAL_MAX);
         Box::pin(async move {
@@ -69,12 +76,40 @@ impl Client {
                     continue;
                 }
                 let (begun, timeout) = (Instant::now(), self.probe_timeout.get());
-                if !self.is_alive(server, timeout).await {
-                    return self.probe_timeout.missed(timeout);
+                tokio::select! {
+                    biased;
+                    () = self.until_alive(server) => self.probe_timeout.answered(begun.elapsed()),
+                    () = self.until_outpaced(server, timeout) => return self.probe_timeout.missed(timeout),
+                    () = sleep(PROBE_TIMEOUT_MAX) => return,
                 }
-                self.probe_timeout.answered(begun.elapsed());
             }
         })
+    }
+
+    /// Probes a server until it answers. A probe can time out early, while it connects.
+    async fn until_alive(&self, server: &ServerUrl) {
+        while !self.is_alive(server, PROBE_TIMEOUT_MAX).await {}
+    }
+
+    /// Waits for `timeout`, and then until other servers show that the link does not explain the silence of `server`.
+    async fn until_outpaced(&self, server: &ServerUrl, timeout: Duration) {
+        sleep(timeout).await;
+        let others = self.servers.lock().others(server);
+        let probes = others.iter().take(WITNESSES_MAX);
+        let mut probes = FuturesUnordered::from_iter(probes.map(|other| async {
+            while self.probe(other, PROBE_TIMEOUT_MAX).await.is_err() {
+                sleep(PROBE_AFTER).await;
+            }
+        }));
+        let begun = Instant::now();
+        probes.next().await;
+        let latency = begun.elapsed();
+        sleep((latency * LATENCIES).saturating_sub(timeout + latency)).await;
+    }
+
+    /// Returns whether the link is fast and idle enough to carry a request a second time, to `server`.
+    pub(crate) async fn has_room_for(&self, request: &Request, server: &ServerUrl) -> bool {
+        request.body_bytes() <= SLOW_LINK_BYTES || self.is_alive(server, IDLE_LINK_LATENCY).await
     }
 
     /// Waits until the deadline for the response headers. Socket buffers hide the progress of an upload, so the deadline is
@@ -104,13 +139,17 @@ impl Client {
 
     /// Probes `/healthz`. Only a timeout counts as a failure; an error response shows that the server is not hung.
     async fn is_alive(&self, server: &ServerUrl, timeout: Duration) -> bool {
+        let probed = self.probe(server, timeout).await;
+        !probed.is_err_and(|error| error.is_timeout())
+    }
+
+    async fn probe(&self, server: &ServerUrl, timeout: Duration) -> reqwest::Result<()> {
         // `server` may be a full request URL. The probe needs the base URL, including a proxy's path prefix.
         let base = self.servers.lock().base_of(server);
         let base = base.as_ref().unwrap_or(server).without_login();
         let url = url_of(&base, &["healthz".to_owned()]);
         let asked = self.credentials.http().get(url);
-        let asked = asked.timeout(timeout).send().await;
-        !asked.is_err_and(|error| error.is_timeout())
+        asked.timeout(timeout).send().await.map(drop)
     }
 }
 
@@ -139,10 +178,33 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_hung_server_is_abandoned_if_there_is_another() {
-        let waited = waits_for_silence(",http://127.0.0.1:1").await;
-        assert_eq!(waited.map(|time| time.as_millis() / 100), Some(25));
-        assert_eq!(waits_for_silence("").await, None, "there is no other");
+    async fn a_hung_server_is_abandoned_if_another_answers() {
+        keep_a_timer_close();
+        let other = serve_slowly(0, 10).await;
+        let waited = waits_for_silence(&format!(",{other}")).await;
+        assert_eq!(waited.map(|time| time.as_millis() / 500), Some(5));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hung_server_is_awaited_if_there_is_no_other() {
+        assert_eq!(waits_for_silence("").await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_server_is_not_blamed_for_a_link_that_delays_all_probes() {
+        let other = TcpListener::bind("127.0.0.1:0").unwrap();
+        let waited =
+            waits_for_silence(&format!(",{},127.0.0.1:1", other.local_addr().unwrap())).await;
+        assert_eq!(waited, Some(PROBE_AFTER + PROBE_TIMEOUT_MAX));
+    }
+
+    /// Paused time jumps to the next timer while bytes are under way.
+    fn keep_a_timer_close() {
+        tokio::spawn(async {
+            loop {
+                sleep(Duration::from_millis(10)).await;
+            }
+        });
     }
 
     #[test]
@@ -159,10 +221,11 @@ mod tests {
 
     const STEP: Duration = Duration::from_secs(20);
 
-    /// Calls a server that takes `steps` to begin its response, and one for each of its ten bytes. `stops_at` ends them early.
-    async fn call_slowly(upload: usize, steps: u32, stops_at: usize) -> Result<usize, CallError> {
+    /// Starts a server that takes `steps` to begin its response, and one for each of its ten bytes. `stops_at` ends them
+    /// early. It answers health probes at once.
+    async fn serve_slowly(steps: u32, stops_at: usize) -> std::net::SocketAddr {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let client = client_of(listener.local_addr().unwrap());
+        let address = listener.local_addr().unwrap();
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 tokio::spawn(async move {
@@ -186,12 +249,12 @@ mod tests {
                 });
             }
         });
-        // Paused time jumps to the next timer while bytes are under way, so keep one close.
-        tokio::spawn(async {
-            loop {
-                sleep(Duration::from_millis(10)).await;
-            }
-        });
+        address
+    }
+
+    async fn call_slowly(upload: usize, steps: u32, stops_at: usize) -> Result<usize, CallError> {
+        let client = client_of(serve_slowly(steps, stops_at).await);
+        keep_a_timer_close();
         let request = Request::post(&["publish"]).body("text/plain", vec![0; upload]);
         Ok(client.call_bytes(&request).await?.len())
     }

@@ -55,6 +55,13 @@ impl Servers {
         from.iter().chain(before).cloned().collect()
     }
 
+    /// Returns all servers but the one that a request URL belongs to.
+    pub(super) fn others(&self, url: &ServerUrl) -> Vec<ServerUrl> {
+        let own = self.base_of(url);
+        let urls = self.in_order().into_iter().map(|server| server.url);
+        urls.filter(|it| Some(it) != own.as_ref()).collect()
+    }
+
     pub(super) fn named(&self) -> Vec<ServerUrl> {
         let named = self.list.iter().filter(|server| server.is_configured);
         named.map(|server| server.url.clone()).collect()

@@ -137,7 +137,9 @@ impl Membership {
             consumer: Some(self.consumer.clone()),
             ..UnsubscribeRequest::default()
         });
-        send(client, request).await
+        // The session may have timed out, as during a long download.
+        let left = send(client, request).await;
+        left.or_else(|it| it.is_membership_lost().then_some(()).ok_or(it))
     }
 }
 

@@ -1,5 +1,7 @@
 //! Sends the batches of one producer id, and retries them until they are acknowledged. The server deduplicates retries.
 
+mod window;
+
 use std::collections::BTreeSet;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -11,6 +13,7 @@ use model::{PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use self::window::Window;
 use crate::batcher::{BatchSettings, ClosedBatch, publish_body};
 use crate::client::Call;
 use crate::response::decode;
@@ -92,6 +95,7 @@ pub struct BatchSender {
     pub(crate) may_hedge: AtomicBool,
     /// The batches in flight, by partition and first record number.
     in_flight: Mutex<BTreeSet<(PartitionIndex, u64)>>,
+    window: Window,
 }
 
 struct InFlightGuard<'a> {
@@ -146,6 +150,7 @@ impl BatchSender {
             notify,
             stopped: AtomicBool::new(false),
             in_flight: Mutex::default(),
+            window: Window::new(),
         })
     }
 
@@ -178,6 +183,7 @@ impl BatchSender {
         let mut backoff = None;
         let mut is_outcome_unknown = false;
         let in_flight = InFlightGuard::new(self, batch);
+        let mut permit = self.window.admit(batch.bytes.len()).await;
         loop {
             let tried = Instant::now();
             // A predecessor may complete between the rejection of this attempt and the arrival of that response.
@@ -197,6 +203,7 @@ impl BatchSender {
                     self.may_hedge.fetch_and(has_leader, Relaxed);
                     self.warned.store(false, Relaxed);
                     self.warned_of_certificate.store(false, Relaxed);
+                    permit.acknowledged();
                     return Ok(receipt);
                 }
                 Err(error) => error,
@@ -204,14 +211,22 @@ impl BatchSender {
             let is_early = error.code() == Some(ErrorCode::OutOfOrderSequence)
                 && (had_predecessor || in_flight.has_predecessor());
             if is_early && !self.stopped.load(Relaxed) {
+                // The predecessor may be waiting for this batch's share of the window.
+                drop(permit);
                 tokio::time::sleep(OUT_OF_ORDER_DELAY).await;
+                permit = self.window.admit(batch.bytes.len()).await;
                 continue;
+            }
+            if error.code().is_some() {
+                // The link has carried the batch, and other partitions may work.
+                self.window.open();
             }
             is_outcome_unknown |= error.may_have_executed();
             // The duration of the first failed attempt counts towards the retry period.
             let backoff =
                 backoff.get_or_insert_with(|| Backoff::lasting(self.retry.time).since(tried));
             if !self.try_again(&error, backoff).await {
+                self.window.open();
                 return Err(DeliveryError {
                     error,
                     is_outcome_unknown,
