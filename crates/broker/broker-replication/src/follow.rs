@@ -18,6 +18,7 @@ use broker_partitions::replica::ids::marker::is_marked;
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
 use broker_remote::PartitionEpoch;
+use model::limits::retransmission_time;
 use model::{LeaderEpoch, NodeId, Offset, PartitionId};
 use replica::LogEnd;
 use seglog::{Health, ReadError, StoreError};
@@ -294,7 +295,8 @@ impl Replication {
                 return answer;
             }
             let look = async {
-                sleep(self.node.round_trip(leader)).await;
+                let round_trip = self.node.round_trip(leader);
+                sleep(round_trip + retransmission_time(round_trip)).await;
                 self.watchdog.check_alive(leader).await;
             };
             tokio::select! {

@@ -148,9 +148,13 @@ async fn serve_connection(
     server: Arc<Server>,
     mut permit: ConnectionPermit,
 ) {
+    let limit = match server.shared.known_sources.has(Source::of(address.ip())) {
+        true => limits::PEER_HANDSHAKE_TIMEOUT_MAX,
+        false => server.shared.timings.handshake,
+    };
     let mut closing = server.closing.clone();
     let session = tokio::select! {
-        session = timeout(server.shared.timings.handshake, authenticate(stream, &server)) => session,
+        session = timeout(limit, authenticate(stream, &server)) => session,
         () = permit.slot.evicted() => {
             tracing::debug!(%address, "a connection was closed: too many without a handshake");
             return;

@@ -6,6 +6,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
+use model::limits::retransmission_time;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -29,6 +30,8 @@ const SLOW_BYTES_PER_SECOND: f64 = 8e6;
 const NARROW_BYTES_PER_SECOND: f64 = 2e6;
 /// The time for which a link counts as slow. It covers repeated retransmissions on a lossy link.
 const SLOW_FOR: Duration = Duration::from_secs(10);
+/// A very long link counts as slow for this many retransmission times more, because its transfers are far apart.
+const SLOW_FOR_RETRANSMISSIONS: u32 = 25;
 
 /// The current estimates for the link to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,12 +42,14 @@ pub struct LinkSpeed {
     pub receive_bytes: usize,
     /// The time since a transfer in either direction was last seen to advance slowly.
     pub since_slow_progress: Option<Duration>,
+    round_trip: Duration,
 }
 
 impl LinkSpeed {
     /// Returns whether the link has recently held up a transfer that was making progress.
     pub fn is_slow(&self) -> bool {
-        self.since_slow_progress.is_some_and(|it| it < SLOW_FOR)
+        let slow_for = SLOW_FOR + retransmission_time(self.round_trip) * SLOW_FOR_RETRANSMISSIONS;
+        self.since_slow_progress.is_some_and(|it| it < slow_for)
     }
 }
 
@@ -90,10 +95,12 @@ impl Default for LinkMeter {
 
 impl LinkMeter {
     pub(crate) fn speed(&self) -> LinkSpeed {
+        let times = self.times.lock();
         LinkSpeed {
             send_bytes: self.send_bytes.load(Relaxed),
             receive_bytes: self.receive_bytes.load(Relaxed),
-            since_slow_progress: self.times.lock().slow_progress.map(|it| it.elapsed()),
+            since_slow_progress: times.slow_progress.map(|it| it.elapsed()),
+            round_trip: times.round_trip.unwrap_or_default(),
         }
     }
 

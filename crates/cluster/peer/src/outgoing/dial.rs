@@ -1,5 +1,6 @@
 //! Opens one authenticated connection.
 
+use model::limits;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
@@ -15,7 +16,9 @@ pub(crate) async fn dial(
     lane: Lane,
 ) -> Result<(Session, Transport), CallError> {
     let (timings, address, started) = (&shared.timings, &to.address, Instant::now());
-    let stream = match timeout(timings.connect, names::connect(address)).await {
+    let known_round_trip = shared.link_meter(to.expect).round_trip();
+    let for_loss = limits::retransmission_time(known_round_trip.unwrap_or_default());
+    let stream = match timeout(timings.connect + for_loss, names::connect(address)).await {
         Ok(stream) => stream.map_err(|error| unreachable(address, &error))?,
         Err(_) => return Err(unreachable(address, &"no connection in time")),
     };
@@ -23,7 +26,9 @@ pub(crate) async fn dial(
     if let Ok(own) = stream.local_addr() {
         shared.record_local_ip(own.ip());
     }
-    match timeout(timings.handshake, authenticate(shared, stream, to, lane)).await {
+    let limit = timings.handshake + limits::retransmission_time(round_trip);
+    let limit = limit.min(limits::PEER_HANDSHAKE_TIMEOUT_MAX);
+    match timeout(limit, authenticate(shared, stream, to, lane)).await {
         Ok(Ok((session, transport))) => {
             shared.record_handshake(&session, transport.address.ip());
             shared.link_meter(session.they.id).on_round_trip(round_trip);

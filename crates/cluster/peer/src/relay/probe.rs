@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{join, select_ok};
 use model::NodeId;
+use model::limits::retransmission_time;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::path::Route;
@@ -51,6 +52,7 @@ impl Routes {
         }
         // A slow answer through the relay means a busy machine or network, which delays the direct answer too.
         let grace = GRACE + margin + started.elapsed().saturating_sub(HEAD_START) * 2;
+        let grace = grace + retransmission_time(direct.round_trip(to));
         let answers = wait_ignoring_stalls(grace, ping(direct, to, grace + limit)).await;
         // On a slow link the pong may be queued behind data, so any received data counts too.
         let is_active = direct.silence(to).is_some_and(|it| it < started.elapsed());
