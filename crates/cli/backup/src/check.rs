@@ -8,6 +8,7 @@ use archive::{Chunk, CopiedTopic};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Offset, Record, Timestamp};
 use terminal::exit::{Failure, Outcome};
+use terminal::output::note;
 use wire::Batch;
 
 use crate::directory::{Directory, name_of};
@@ -44,9 +45,13 @@ pub(crate) async fn check(
             Failure::new(it.exit, format!("topic '{name}': {it}; {repair}"))
         })
     });
-    meter
-        .during(checks.buffered(FILES_AT_ONCE).try_collect())
-        .await
+    let checks = checks.buffered(FILES_AT_ONCE).collect::<Vec<_>>();
+    let outcomes = meter.during(checks).await;
+    // The first failure is the command's error. The others tell the user which topics can still be restored.
+    for failure in outcomes.iter().filter_map(|it| it.as_ref().err()).skip(1) {
+        note(&format!("hark: {failure}"));
+    }
+    outcomes.into_iter().collect()
 }
 
 async fn check_topic(

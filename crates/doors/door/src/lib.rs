@@ -214,7 +214,7 @@ impl Door {
         Tls::mode(self.listener().tls())
     }
 
-    /// Returns warnings for the operator: an exposed or closed port, or problems with certificates.
+    /// Returns warnings for the operator: an exposed or closed port, problems with certificates, or an unfinished restore.
     pub fn warnings(&self) -> Vec<String> {
         let extra = self.shared.extra_ports.get().cloned().unwrap_or_default();
         let mut addresses = extra.addresses.iter().chain([&self.shared.address]);
@@ -240,7 +240,8 @@ impl Door {
         let certificates = self.certificates().flat_map(|it| it.warnings(now));
         let security = exposure.into_iter().chain(certificates);
         let security = security.chain(self.client.encryption_warning());
-        security.chain(extra.warnings).collect()
+        let restore = self.client.restore_warning();
+        security.chain(extra.warnings).chain(restore).collect()
     }
 
     /// Returns the earliest expiry among the node's client-facing and node-to-node certificates, including CAs.

@@ -3,9 +3,11 @@
 //! `hark restore` builds each topic under new ids, and marks it with two properties. A restore of copied data directories
 //! keeps all ids, so the catalog records its time, and leaders then skip the offsets that the lost history may have used.
 
+use alloc::sync::Arc;
+
 use model::{Incarnation, NodeId, Timestamp, TopicId};
 
-use crate::{Catalog, Outcome};
+use crate::{Catalog, Outcome, Topic};
 
 /// The prefix of the properties that clients neither see nor change.
 pub const OWN_PROPERTY_PREFIX: &str = "hark.";
@@ -31,6 +33,13 @@ impl Catalog {
     /// Returns the identifier of the backup from which a topic is being restored.
     pub fn restoring(&self, topic: TopicId) -> Option<&str> {
         Some(self.properties_of(topic).get(RESTORING_PROPERTY)?)
+    }
+
+    /// Returns the topics that are hidden until their restore completes.
+    pub fn topics_being_restored(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        let marked = self.properties.by_topic.iter();
+        let marked = marked.filter(|(_, properties)| properties.contains_key(RESTORING_PROPERTY));
+        marked.filter_map(|(id, _)| self.topic_by_id(*id))
     }
 
     /// Returns the time at which `hark restore` completed a topic.

@@ -386,6 +386,24 @@ impl Client {
         nodes.map(|nodes| nodes.to_string())
     }
 
+    /// Returns a warning about the hidden topics of a restore. Only callers who may see every topic get it.
+    pub fn restore_warning(&self) -> Option<String> {
+        let catalog = self.services.node.catalog();
+        let mut hidden = catalog.topics_being_restored();
+        let first = hidden
+            .next()
+            .filter(|_| self.has_all_rights() == Ok(true))?;
+        let others = match hidden.count() {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        Some(format!(
+            "a restore is running or was interrupted, and hides the topic '{}'{others}. Repeat `hark restore` to \
+             complete it, or give a topic up with `hark topic delete`",
+            first.name
+        ))
+    }
+
     pub fn default_mode(&self) -> Mode {
         self.services.node.options.default_mode
     }

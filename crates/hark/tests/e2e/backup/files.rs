@@ -155,6 +155,8 @@ async fn an_interrupted_restore_hides_its_topic_and_is_continued() {
     .await;
 
     assert!(has_no_topics(&target).await);
+    let warnings = async || target.get("/status").await.unwrap()["warnings"].to_string();
+    assert!(warnings().await.contains("hides the topic 'orders'."));
     for request in [
         target
             .post("/publish", Some(json!({"topic": "orders", "message": "x"})))
@@ -176,6 +178,7 @@ async fn an_interrupted_restore_hides_its_topic_and_is_continued() {
         records(&target, "orders", 10).await,
         records(&source, "orders", 10).await
     );
+    assert!(!warnings().await.contains("restore"));
 }
 
 #[tokio::test]
@@ -221,6 +224,9 @@ async fn damage_to_any_file_is_refused_before_anything_changes() {
     files_in(&dir.join("data"))
         .iter()
         .for_each(|it| fs::remove_file(it).unwrap());
+    for topic in ["topic 'a'", "topic 'z'"] {
+        run(&target.url(), &format!("{restore} --check")).fails(5, topic);
+    }
     summary(&source, "backup", &dir, "");
     summary(&target, "restore", &dir, "--check");
 }
