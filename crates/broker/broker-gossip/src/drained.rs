@@ -3,6 +3,7 @@
 //! A draining node forwards publishes to another node. Once active nodes store all of its logs, it writes a handoff
 //! marker to `__subscriptions`. Only then may it be removed.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
 const CONCURRENT_CHECKS_MAX: usize = 16;
 /// Maximum time that a node's removal waits for the node's handoff marker.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
+const FAILURE_MEMORY: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Gossip {
@@ -31,10 +33,30 @@ impl Gossip {
         let is_internal = [SUBSCRIPTIONS_ID, PROGRESS_ID].contains(&topic);
         // Other nodes do not know a provisional topic, and would refuse its messages.
         let steps_aside = self.node.steps_aside() && !self.topics.is_provisional(topic);
+        // A disk that has resumed is a better place than nodes that may be out of reach.
+        let steps_aside =
+            steps_aside && (self.node.is_disk_stalled() || self.unreliable_peers().is_empty());
         // The handoff marker promises no further appends, so keep forwarding until it is withdrawn.
         !is_internal
             && (steps_aside || self.is_leaving_cluster() || self.interests.is_handed_off())
             && !self.has_only_old_peers(self.node.now())
+    }
+
+    /// Returns the nodes to which publishes can be forwarded, the most promising first.
+    pub fn forwarding_targets(&self, topic: &GossipTopic) -> Vec<NodeId> {
+        let (mut nodes, failures) = (self.active_peers(topic), self.unreliable_peers());
+        nodes.sort_by_key(|node| failures.get(node));
+        nodes
+    }
+
+    pub fn note_failed_forward(&self, to: NodeId) {
+        self.failed_forwards.lock().insert(to, self.node.now());
+    }
+
+    fn unreliable_peers(&self) -> BTreeMap<NodeId, model::Instant> {
+        let (mut failures, now) = (self.failed_forwards.lock(), self.node.now());
+        failures.retain(|_, at| now.since(*at) < FAILURE_MEMORY);
+        failures.clone()
     }
 
     /// Returns whether this node is drained or removed while another node remains active.

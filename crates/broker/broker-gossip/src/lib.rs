@@ -14,9 +14,12 @@ mod acks;
 mod drained;
 mod edges;
 mod extents;
+mod fragments;
 pub mod interest;
 mod internal;
 mod logs;
+mod pulling;
+mod pushing;
 pub mod rpc;
 mod sending;
 mod serving;
@@ -48,7 +51,9 @@ use tokio::time::sleep;
 
 pub use self::acks::RequiredDisks;
 use self::edges::Edges;
+use self::fragments::Reassembly;
 use self::interest::Interests;
+use self::pushing::LargeBatch;
 use self::signing::Signing;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -75,10 +80,15 @@ pub struct Gossip {
     grown: Arc<GrownLogs>,
     /// Makes the pulls from a node on a slow link take turns, so that together they queue only one transfer.
     pull_turns: Mutex<BTreeMap<NodeId, Arc<tokio::sync::Mutex<()>>>>,
+    /// The large batches for each node, in the order in which they are sent.
+    large_batches: Mutex<BTreeMap<NodeId, Vec<LargeBatch>>>,
+    reassembly: Mutex<Reassembly>,
     membership_inputs: Mutex<Option<MembershipInputs>>,
     /// Until this time, in nanoseconds, this node accepts publishes although it is drained, because all other nodes run
     /// an older release that cannot accept them on its behalf.
     only_old_peers_until: AtomicU64,
+    /// The time at which each node last failed to accept a publish on this node's behalf.
+    failed_forwards: Mutex<BTreeMap<NodeId, Instant>>,
     /// True while this node may have scheduled messages that no other node has. A drain waits for their transfer.
     pub holds_scheduled: AtomicBool,
     pub interests: Interests,
@@ -111,8 +121,11 @@ impl Gossip {
             edges: Edges::default(),
             grown: Arc::clone(&topics.shared.grown),
             pull_turns: Mutex::default(),
+            large_batches: Mutex::default(),
+            reassembly: Mutex::default(),
             membership_inputs: Mutex::default(),
             only_old_peers_until: AtomicU64::new(0),
+            failed_forwards: Mutex::default(),
             holds_scheduled: AtomicBool::new(false),
             interests: Interests::default(),
             signing: Signing::new(data),

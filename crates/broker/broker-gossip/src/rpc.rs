@@ -21,6 +21,8 @@ use tokio::time::Instant;
 use wire::Batch;
 
 use crate::Gossip;
+use crate::fragments::Fragment;
+use crate::serving::cut_if_oversized;
 
 /// The timeout of calls that wait for the other node's disk.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,6 +73,34 @@ pub enum Request {
     ReportUnsent {
         messages: u64,
     },
+    /// Pushes a fragment of a log's next batch. `part` has no batches.
+    PushFragment {
+        part: PushedBatches,
+        fragment: Fragment,
+    },
+    /// Pulls like `Pull`, but gets the fragment at `position` if the next batch exceeds `max_bytes`.
+    PullFragment {
+        log: PartitionId,
+        from: Offset,
+        max_bytes: u32,
+        position: u32,
+    },
+}
+
+/// The answer to a pull.
+#[derive(Debug)]
+pub(crate) struct Pulled {
+    pub(crate) part: FetchedPartition,
+    pub(crate) fragment: Option<Fragment>,
+}
+
+/// The answer to a pushed fragment.
+#[derive(Debug)]
+pub(crate) enum FragmentReply {
+    /// The end offset of the log, or `None` if the receiver did not accept the batch.
+    End(Option<Offset>),
+    /// The position of the next fragment, or `None` if the batch must be sent whole.
+    Next(Option<u32>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,6 +122,10 @@ pub enum Response {
     Logs(Vec<LogExtent>),
     /// The receiver's profile after the change, or the limit that prevented it.
     Profile(Result<Profile, Limit>),
+    /// The position of the next fragment, or `None` if the batch must be sent whole.
+    NextFragment(Option<u32>),
+    /// The bounds of a log, without batches, and a fragment of its next batch.
+    Fragment(FetchedPartition, Fragment),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -115,6 +149,8 @@ wire::coded! { Rpc:
         41 => ChangeSubscriptions { node, topics, is_on },
         140 => Attach { topics },
         141 => ReportUnsent { messages },
+        142 => PushFragment { part, fragment },
+        143 => PullFragment { log, from, max_bytes, position },
     }
     enum Response {
         4 => Fetched(parts),
@@ -124,8 +160,11 @@ wire::coded! { Rpc:
         20 => NewerHeads(heads),
         21 => Logs(logs),
         41 => Profile(outcome),
+        142 => NextFragment(position),
+        143 => Fragment(part, fragment),
     }
     struct Attachment { topic, heads }
+    struct Fragment { from, batch_bytes, position, bytes }
     struct PushedBatches { log, scope, start, batches }
 }
 
@@ -146,6 +185,7 @@ impl RpcRequest for Request {
     fn size_hint(&self) -> usize {
         match self {
             Self::Push { parts } => parts.iter().map(|it| 64 + batches_size(&it.batches)).sum(),
+            Self::PushFragment { fragment, .. } => fragment.bytes.len(),
             _ => 0,
         }
     }
@@ -153,6 +193,7 @@ impl RpcRequest for Request {
     fn response_size_hint(response: &Response) -> usize {
         match response {
             Response::Fetched(parts) => fetched_size(parts),
+            Response::Fragment(_, fragment) => fragment.bytes.len(),
             _ => 0,
         }
     }
@@ -181,6 +222,18 @@ impl RpcHandler for Gossip {
                     from,
                     max_bytes,
                 } => Box::pin(self.handle_pull(caller, log, from, max_bytes, memory)).await,
+                Request::PushFragment { part, fragment } => {
+                    Box::pin(self.handle_fragment(caller, part, fragment)).await
+                }
+                Request::PullFragment {
+                    log,
+                    from,
+                    max_bytes,
+                    position,
+                } => {
+                    let pulled = Box::pin(self.handle_pull(caller, log, from, max_bytes, memory));
+                    cut_if_oversized(pulled.await, from, position, max_bytes as usize)
+                }
                 Request::AwaitOffset { log, end, wait } => {
                     let end = self.until_stored(log, end, deadline(wait)).await;
                     Response::EndOffsets(vec![end])
@@ -268,6 +321,21 @@ pub(crate) async fn push(
     }
 }
 
+pub(crate) async fn push_fragment(
+    remote: &Remote,
+    to: NodeId,
+    revision: u64,
+    part: PushedBatches,
+    fragment: Fragment,
+) -> Result<FragmentReply, String> {
+    let request = Request::PushFragment { part, fragment };
+    match remote.request(to, revision, request, PUSH_TIMEOUT).await {
+        Ok(Response::EndOffsets(mut ends)) => Ok(FragmentReply::End(ends.pop().flatten())),
+        Ok(Response::NextFragment(position)) => Ok(FragmentReply::Next(position)),
+        other => Err(unexpected(to, other).to_string()),
+    }
+}
+
 /// Returns the hub's end offset of this node's log in each topic, or `None` for a topic that the hub does not store.
 pub(crate) async fn attach(
     remote: &Remote,
@@ -298,25 +366,42 @@ pub(crate) async fn report_unsent(
     }
 }
 
+/// Pulls a log. With a `position`, a large batch comes as the fragment that starts there.
 pub(crate) async fn pull(
     remote: &Remote,
     to: NodeId,
     revision: u64,
     log: PartitionId,
-    from: Offset,
+    (from, position): (Offset, Option<u32>),
     max_bytes: usize,
-) -> Result<FetchedPartition, String> {
+) -> Result<Pulled, String> {
     let max_bytes = u32::try_from(max_bytes).unwrap_or(u32::MAX);
-    let request = Request::Pull {
-        log,
-        from,
-        max_bytes,
+    let request = match position {
+        Some(position) => Request::PullFragment {
+            log,
+            from,
+            max_bytes,
+            position,
+        },
+        None => Request::Pull {
+            log,
+            from,
+            max_bytes,
+        },
     };
     match remote.request(to, revision, request, PUSH_TIMEOUT).await {
         Ok(Response::Fetched(parts)) => {
             let part = parts.into_iter().next();
-            part.ok_or_else(|| unexpected_response(to).into_text())
+            let part = part.ok_or_else(|| unexpected_response(to).into_text())?;
+            Ok(Pulled {
+                part,
+                fragment: None,
+            })
         }
+        Ok(Response::Fragment(part, fragment)) => Ok(Pulled {
+            part,
+            fragment: Some(fragment),
+        }),
         Ok(Response::FetchFailed(error)) => Err(error.to_string()),
         other => Err(unexpected(to, other).to_string()),
     }

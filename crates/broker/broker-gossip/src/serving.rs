@@ -16,6 +16,7 @@ use overlay::spread::RecordSource;
 use wire::{Batch, BatchHeader};
 
 use super::Gossip;
+use crate::fragments::{Fragment, Reassembled};
 use crate::rpc::{PushedBatches, Response};
 
 /// Younger records are not paced, so that a substitute keeps up with a topic that is faster than the limit.
@@ -52,6 +53,28 @@ impl Gossip {
             ends.push(end);
         }
         Response::EndOffsets(ends)
+    }
+
+    pub(crate) async fn handle_fragment(
+        &self,
+        from: NodeId,
+        mut part: PushedBatches,
+        fragment: Fragment,
+    ) -> Response {
+        let end = self.topics.replica(part.log).map(|it| it.synced_end());
+        // Otherwise the sender only needs to learn this node's end offset.
+        if end.unwrap_or_default().max(part.start) == fragment.from.max(part.start) {
+            let added = self
+                .reassembly
+                .lock()
+                .add(self.node.now(), part.log, &fragment);
+            match added {
+                Reassembled::Whole(batch) => part.batches = vec![batch],
+                Reassembled::UpTo(position) => return Response::NextFragment(Some(position)),
+                Reassembled::SendWhole => return Response::NextFragment(None),
+            }
+        }
+        self.handle_push(from, vec![part]).await
     }
 
     async fn store_pushed_part(&self, part: PushedBatches) -> Result<Offset, String> {
@@ -227,4 +250,23 @@ impl Gossip {
             .lock()
             .admit_pull(self.node.now(), log, caller.into())
     }
+}
+
+/// Replaces the answer to a pull with a fragment, if its batch exceeds `bytes_max`.
+pub(crate) fn cut_if_oversized(
+    mut pulled: Response,
+    from: Offset,
+    position: u32,
+    bytes_max: usize,
+) -> Response {
+    if let Response::Fetched(parts) = &mut pulled
+        && let Some(part) = parts.first_mut()
+        && let Ok([batch, ..]) = part.batches.as_deref()
+        && batch.bytes().len() > bytes_max
+    {
+        let fragment = Fragment::of(batch, from, position, bytes_max);
+        part.batches = Ok(Vec::new());
+        return Response::Fragment(parts.swap_remove(0), fragment);
+    }
+    pulled
 }

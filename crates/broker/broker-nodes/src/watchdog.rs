@@ -95,6 +95,7 @@ impl Watchdog {
                 sampling.set(self.sample_disk());
             }
             self.on_disk_speed(detector.check(self.node.now(), self.node.write_progress()));
+            self.node.set_disk_stalled(detector.is_stalled());
             let mine = self.own_health();
             match events.next(mine.condition, self.node.now()) {
                 Some(DiskEvent::IsFull) => tracing::warn!(

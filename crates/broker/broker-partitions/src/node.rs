@@ -51,6 +51,7 @@ struct State {
     /// Milliseconds to add to the wall clock; 0 unless the clock is known to be wrong.
     clock_correction: AtomicI64,
     is_disk_slow: AtomicBool,
+    is_disk_stalled: AtomicBool,
     steps_aside: AtomicBool,
     leaving: AtomicBool,
     closed: AtomicBool,
@@ -180,6 +181,17 @@ impl Node {
     /// Returns true while this node leaves its work to nodes with better disks.
     pub fn steps_aside(&self) -> bool {
         self.state.steps_aside.load(Ordering::Relaxed)
+    }
+
+    /// Returns true while writes hang. The disk counts as slow for some time longer.
+    pub fn is_disk_stalled(&self) -> bool {
+        self.state.is_disk_stalled.load(Ordering::Relaxed)
+    }
+
+    pub fn set_disk_stalled(&self, is_stalled: bool) {
+        self.state
+            .is_disk_stalled
+            .store(is_stalled, Ordering::Relaxed);
     }
 
     pub fn set_disk_slow(&self, is_slow: bool, steps_aside: bool) {

@@ -141,14 +141,18 @@ impl PublishService {
         let until = Instant::now() + CALL_TIMEOUT;
         let mut why = Outage::Isolated;
         let mut is_older = Vec::new();
-        for node in self.gossip.active_peers(topic) {
+        for node in self.gossip.forwarding_targets(topic) {
             let budget = &self.node.budget;
             let _permit = budget.reserve_remote(node, batch.bytes().len()).await?;
             let limit = until.saturating_duration_since(Instant::now());
             let append = (batch.clone(), acks);
             let taken =
                 rpc::append_for_drained(&self.remote, node, revision, topic.id, append, limit);
-            match taken.await {
+            let taken = taken.await;
+            if taken.as_ref().is_err_and(|it| it.code().is_transient()) {
+                self.gossip.note_failed_forward(node);
+            }
+            match taken {
                 Ok(receipt) => return Ok(receipt),
                 // Without a producer id, a retry on another node could deliver the batch twice.
                 Err(error @ PublishError::OutcomeUnknown(_))
@@ -182,6 +186,8 @@ impl PublishService {
         if is_older.contains(&Some(true)) && !is_older.contains(&Some(false)) {
             self.gossip
                 .assume_only_old_peers(self.node.now().after(LOCAL_FALLBACK_PERIOD));
+        }
+        if !self.gossip.forwards_publishes(topic.id) {
             return Err(drained());
         }
         Err(PublishError::LeaderUnavailable(Outage::NoOtherOrigin(
@@ -202,7 +208,7 @@ impl PublishService {
         {
             return Ok(known);
         }
-        if self.gossip.forwards_publishes(topic.id) {
+        if self.gossip.forwards_publishes(topic.id) || self.node.is_disk_stalled() {
             return Err(drained());
         }
         let topic = topic.as_gossip().ok_or(PublishError::Superseded)?;

@@ -233,7 +233,7 @@ impl PublishService {
                 }
                 Route::OtherNode(topic) => {
                     match Box::pin(self.append_elsewhere(topic, batch.clone(), acks)).await {
-                        // All other nodes run an older release, so this node appends the batch itself.
+                        // No other node has accepted the batch, and this one no longer forwards.
                         Err(error) if is_drained(&error) => continue,
                         taken => taken.map(|receipt| (acks != Acks::None).then_some(receipt)),
                     }

@@ -39,6 +39,8 @@ pub const VERSION_OF_QUEUES: u8 = 14;
 pub const VERSION_OF_GOSSIP_RACKS: u8 = 16;
 /// Adds backups, and jumps of the offset in leader mode. The cluster version is raised only by a restore.
 pub const VERSION_OF_BACKUPS: u8 = 16;
+/// Adds sending large gossip batches in fragments. The cluster version is not raised for it.
+pub const VERSION_OF_FRAGMENTS: u8 = 16;
 pub const VERSION_OF_CLOCKS: u8 = 8;
 
 pub const VERSION_OF_AGES: u8 = 8;

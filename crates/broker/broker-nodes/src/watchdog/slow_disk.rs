@@ -46,7 +46,7 @@ impl SlowDiskDetector {
             false => Duration::ZERO,
         };
         (self.checked, self.progress) = (now, progress);
-        if self.stalled_for >= self.stall_max {
+        if self.is_stalled() {
             self.hold = match self.slow_until {
                 Some(until) if now < until => self.hold,
                 Some(until) if now.since(until) < HOLD_MAX => HOLD_MAX.min(self.hold * 2),
@@ -55,6 +55,10 @@ impl SlowDiskDetector {
             self.slow_until = Some(now.after(self.hold));
         }
         self.slow_until.is_some_and(|until| now < until)
+    }
+
+    pub(super) fn is_stalled(&self) -> bool {
+        self.stalled_for >= self.stall_max
     }
 }
 

@@ -82,29 +82,35 @@ async fn a_gossip_backlog_drains_at_the_rate_of_the_link() {
 
 #[tokio::test(start_paused = true)]
 async fn a_small_message_overtakes_a_gossip_backlog() {
-    for was_down in [false, true] {
+    for (messages, was_down) in [(100, false), (100, true), (2, false), (2, true)] {
         let it = Sites::new(2).await;
         it.hub.set_down(NodeId(0), was_down);
-        it.publish(&it.backlog, 100, BACKLOG_BYTES / 100).await;
+        it.publish(&it.backlog, messages, BACKLOG_BYTES / messages)
+            .await;
         it.hub.set_down(NodeId(0), false);
         for count in 1..=4 {
             sleep(Duration::from_millis(1300)).await;
             it.publish(&it.other, 1, 10).await;
             let took = it.time_to_receive(&it.other, count).await;
-            assert!(took < OVERTAKING_MAX, "{took:?}, {was_down}");
+            assert!(took < OVERTAKING_MAX, "{took:?}, {messages}, {was_down}");
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_gossip_backlog_crosses_a_shared_uplink_once() {
-    for (count, was_down) in [(3, false), (3, true), (5, false), (5, true)] {
+    let clusters = [(3, false), (3, true), (5, false), (5, true)];
+    for ((count, was_down), messages) in clusters.into_iter().flat_map(|it| [(it, 100), (it, 4)]) {
         let it = Sites::new(count).await;
         it.hub.set_down(NodeId(0), was_down);
-        it.publish(&it.backlog, 100, BACKLOG_BYTES / 100).await;
+        it.publish(&it.backlog, messages, BACKLOG_BYTES / messages)
+            .await;
         it.hub.set_down(NodeId(0), false);
-        let took = it.time_to_receive(&it.backlog, 100).await;
+        let took = it.time_to_receive(&it.backlog, messages).await;
         let share = BACKLOG_BYTES as f64 / took.as_secs_f64() / BYTES_PER_SECOND as f64;
-        assert!(share >= 0.8, "{share:.2} with {count} nodes, {was_down}");
+        assert!(
+            share >= 0.8,
+            "{share:.2} with {count} nodes, {messages}, {was_down}"
+        );
     }
 }

@@ -83,6 +83,19 @@ async fn publishes_bypass_a_hung_disk_until_it_has_recovered() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn gossip_publishes_avoid_a_second_hung_disk() {
+    for second in 1..3 {
+        let (_hub, nodes) = cluster(Mode::Gossip).await;
+        nodes[0].store.hold();
+        timeout(MOVED_WITHIN, until_sent(&nodes[0])).await.unwrap();
+        nodes[second].store.hold();
+        nodes[0].store.release();
+        let stored_on = timeout(MOVED_WITHIN, until_sent(&nodes[0])).await.unwrap();
+        assert!(!stored_on.contains(&nodes[second].id));
+    }
+}
+
 /// A node whose disk hangs can lose its part in Raft, and then cannot propose the transfer itself.
 #[tokio::test(start_paused = true)]
 async fn the_controller_replaces_a_hung_leader_that_cannot_step_aside() {

@@ -3,6 +3,7 @@
 
 mod clients;
 mod converge;
+mod reader;
 mod restart;
 
 use std::time::Duration;

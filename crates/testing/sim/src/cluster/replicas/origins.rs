@@ -1,6 +1,6 @@
 //! The reference contents of a gossip topic's origin logs. Replicas and readers are checked against them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use catalog::Catalog;
@@ -20,7 +20,11 @@ pub(super) struct Origins(Arc<Mutex<OriginLogs>>);
 struct OriginLogs {
     topic: Option<TopicId>,
     logs: BTreeMap<PartitionId, BTreeMap<Offset, StoredBatch>>,
-    places: BTreeMap<BatchNumber, (PartitionId, Offset)>,
+    places: BTreeMap<(BatchNumber, PartitionId), Offset>,
+    logs_with: BTreeMap<BatchNumber, usize>,
+    /// The batches with a producer sequence. A node whose disk hangs may forward such a batch to several others.
+    retried: BTreeSet<BatchNumber>,
+    has_disk_hung: bool,
     /// For each new batch since the last check, its log and the first machine that stored it.
     unchecked: Vec<(PartitionId, Machine)>,
 }
@@ -28,6 +32,14 @@ struct OriginLogs {
 impl Origins {
     pub(super) fn watch(&self, topic: TopicId) {
         self.0.lock().topic = Some(topic);
+    }
+
+    pub(super) fn note_sequence(&self, batch: BatchNumber) {
+        self.0.lock().retried.insert(batch);
+    }
+
+    pub(super) fn note_hung_disk(&self) {
+        self.0.lock().has_disk_hung = true;
     }
 
     /// Records and checks a newly durable batch. `held` is the machine's replica before the append.
@@ -43,11 +55,18 @@ impl Origins {
         if written.topic != Some(log.topic) {
             return Ok(());
         }
-        let place = (log, batch.base);
-        let first = *written.places.entry(batch.number).or_insert(place);
-        ensure(first == place, G7, || {
-            format!("batch {} stands at {first:?} and {place:?}", batch.number)
-        })?;
+        let number = batch.number;
+        let logs = written.logs_with.entry(number).or_default();
+        let first = *written.places.entry((number, log)).or_insert_with(|| {
+            *logs += 1;
+            batch.base
+        });
+        let may_be_copied = written.has_disk_hung && written.retried.contains(&number);
+        ensure(
+            first == batch.base && (*logs == 1 || may_be_copied),
+            G7,
+            || format!("batch {number} is stored again, at {} of {log}", batch.base),
+        )?;
         let batches = written.logs.entry(log).or_default();
         let known = batches.entry(batch.base).or_insert_with(|| {
             written.unchecked.push((log, machine));
@@ -78,9 +97,8 @@ impl Origins {
         Ok(())
     }
 
-    /// Returns a batch's log and base offset.
-    pub(super) fn place_of(&self, batch: BatchNumber) -> Option<(PartitionId, Offset)> {
-        self.0.lock().places.get(&batch).copied()
+    pub(super) fn base_in(&self, log: PartitionId, batch: BatchNumber) -> Option<Offset> {
+        self.0.lock().places.get(&(batch, log)).copied()
     }
 
     /// Returns the offset and batch of the first record at or after `from`.

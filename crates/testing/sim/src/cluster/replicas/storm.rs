@@ -100,12 +100,12 @@ impl World {
             }
             6..11 => self.start(machine),
             11..13 if storm.pauses => self.pause_a_while(machine, rng),
-            // Not in gossip mode, whose checks expect one copy of each batch: forwarding to a hung disk may store two.
-            13 if storm.slow_disks && rng.chance(40) && self.lock().mode == Mode::Leader => {
+            13 if storm.slow_disks && rng.chance(40) => {
                 let time = Duration::from_millis(2_000 + rng.below(10_000));
                 self.note(format_args!(
                     "the disk of node {machine} hangs for {time:?}"
                 ));
+                self.lock().witness.origins.note_hung_disk();
                 self.lock().machines[machine].disk_hangs_until = self.now().after(time);
             }
             13 if storm.slow_disks => {
@@ -126,6 +126,8 @@ impl World {
         let most = *rng.pick(&[500, 10_000]).unwrap_or(&500);
         let time = Duration::from_millis(100 + rng.below(most));
         self.note(format_args!("node {machine} is paused for {time:?}"));
+        // Its timers keep running while its writes are held back, so it sees a hung disk.
+        self.lock().witness.origins.note_hung_disk();
         process.life.pause(true);
         drop(tokio::spawn(async move {
             tokio::time::sleep(time).await;

@@ -1,20 +1,20 @@
 //! Clients of a gossip topic. Each publisher uses one node, and readers switch between nodes.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::{Receipt, Start};
-use model::{Instant, Mode, Offset, PartitionIndex, Sequence};
+use model::{Instant, Mode, PartitionIndex, Sequence};
 use tokio::time::timeout;
 use wire::Batch;
 use wire::batch::Producer;
 
 use super::super::super::links::Machine;
-use super::super::check::{G2, G5, G7};
+use super::super::check::{G2, G5};
 use super::super::contents::BatchNumber;
 use super::super::life::REQUEST_TIMEOUT;
-use super::super::publishers::{Topic, append, batch_of};
+use super::super::publishers::{Topic, append};
 use super::super::world::World;
+use super::reader::ReaderCheck;
 use crate::check::{Violation, ensure};
 
 /// A timeout so short that the client retries while its first attempt is still in flight.
@@ -37,6 +37,7 @@ impl World {
                 base_sequence: next,
             };
             let batch = self.batch(Some(producer), number, records);
+            self.lock().witness.origins.note_sequence(number);
             while !self
                 .publish_at(&topic, machine, (number, &batch), &mut refusing)
                 .await
@@ -88,6 +89,11 @@ impl World {
                 self.record_violation(self.g2_acked_batch_is_durable(topic, number, &receipt));
                 true
             }
+            // Without a disk, a node depends on the others.
+            Ok(Some(Err(_))) if self.now() < self.lock().machines[machine].disk_hangs_until => {
+                *refusing = None;
+                false
+            }
             Ok(Some(Err(error))) => {
                 let since = *refusing.get_or_insert_with(|| self.now());
                 let is_short = self.now().since(since) < REFUSING_MAX;
@@ -110,51 +116,25 @@ impl World {
         number: BatchNumber,
         receipt: &Receipt,
     ) -> Result<(), Violation> {
-        let place = self.lock().witness.origins.place_of(number);
-        let receipted = (topic.partition(receipt.partition), receipt.offset);
+        let log = topic.partition(receipt.partition);
+        let base = self.lock().witness.origins.base_in(log, number);
         ensure(
-            place == Some(receipted) && receipt.mode == Mode::Gossip,
+            base == Some(receipt.offset) && receipt.mode == Mode::Gossip,
             G2,
-            || format!("batch {number} is at {place:?}, and the receipt says {receipt:?}"),
+            || format!("batch {number} is at {base:?} of {log}, and the receipt says {receipt:?}"),
         )
     }
 
     /// Reads the topic from the beginning, forever.
     pub(super) async fn follow(self, topic: Topic) {
-        let (mut start, mut next) = (Start::Earliest, BTreeMap::new());
+        let mut check = ReaderCheck::during_faults(self.lock().witness.origins.clone());
+        let mut start = Start::Earliest;
         loop {
             if let Some(polled) = self.poll(&topic, &start).await {
-                self.record_violation(
-                    self.g7_each_record_once_and_in_order(&topic, &polled, &mut next),
-                );
+                self.record_violation(check.receive(&topic, &polled));
                 start = Start::Cursor(polled.cursor);
             }
             self.think(60).await;
         }
-    }
-
-    pub(super) fn g7_each_record_once_and_in_order(
-        &self,
-        topic: &Topic,
-        polled: &broker::Polled,
-        next: &mut BTreeMap<PartitionIndex, Offset>,
-    ) -> Result<(), Violation> {
-        let origins = self.lock().witness.origins.clone();
-        ensure(polled.gaps.is_empty(), G7, || {
-            format!("a reader got an unexpected gap: {:?}", polled.gaps)
-        })?;
-        for delivered in &polled.records {
-            let log = topic.partition(delivered.partition);
-            let from = next.entry(delivered.partition).or_default();
-            let expected = origins.next_in(log, *from);
-            let expected = expected.map(|(at, batch)| (at, batch.number, batch.base));
-            let given = batch_of(&delivered.record, delivered.offset)
-                .map(|(number, base)| (delivered.offset, number, base));
-            ensure(given == expected && given.is_some(), G7, || {
-                format!("{log}: a reader at {from} was given {given:?}, next is {expected:?}")
-            })?;
-            *from = delivered.offset.saturating_add(1);
-        }
-        Ok(())
     }
 }

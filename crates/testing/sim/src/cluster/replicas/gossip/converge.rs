@@ -1,6 +1,5 @@
 //! Checks that a gossip topic converges after faults stop.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::Start;
@@ -9,6 +8,7 @@ use super::super::check::{G6, G7, HARNESS};
 use super::super::publishers::Topic;
 use super::super::readers::poll_of;
 use super::super::world::{State, World};
+use super::reader::ReaderCheck;
 use crate::check::{Violation, ensure};
 
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -40,22 +40,22 @@ impl World {
             let Some((_, broker)) = serving else {
                 continue;
             };
-            let (mut start, mut next) = (Start::Earliest, BTreeMap::new());
+            let origins = self.lock().witness.origins.clone();
+            let mut check = ReaderCheck::after_convergence(origins.clone());
+            let mut start = Start::Earliest;
             loop {
                 let poll = poll_of(&topic.name, start, 1_000, Duration::ZERO);
                 let polled = broker.poll(poll).await.map_err(|error| {
                     Violation::new(G7, format!("a reader of node {machine}: {error}"))
                 })?;
-                self.g7_each_record_once_and_in_order(topic, &polled, &mut next)?;
+                check.receive(topic, &polled)?;
                 if polled.records.is_empty() {
                     break;
                 }
                 start = Start::Cursor(polled.cursor);
             }
-            let origins = self.lock().witness.origins.clone();
             for index in origins.counts().into_keys() {
-                let from = next.get(&index).copied().unwrap_or_default();
-                let more = origins.next_in(topic.partition(index), from);
+                let more = check.next_unread(topic.partition(index), None);
                 ensure(more.is_none(), G7, || {
                     format!("a reader of node {machine} was not given {more:?}")
                 })?;

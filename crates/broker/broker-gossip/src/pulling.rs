@@ -1,0 +1,159 @@
+//! Fetches the missing records of an origin log from another node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::FetchedPartition;
+use broker_partitions::replica::Replica;
+use broker_partitions::topic::GossipTopic;
+use broker_remote::version::VERSION_OF_FRAGMENTS;
+use futures_util::future::BoxFuture;
+use model::{NodeId, Offset, PartitionId, PartitionIndex};
+use overlay::spread::RecordSource;
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::sleep;
+
+use super::Gossip;
+use super::logs::WRITE_POLL_INTERVAL;
+use crate::fragments::Reassembled;
+use crate::rpc::{self, Pulled};
+
+const PUSH_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const WITHHELD_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const WITHHELD_ATTEMPTS_MAX: usize = 10;
+
+impl Gossip {
+    pub(crate) async fn pull_for_machine(&self, node: NodeId, id: PartitionId) {
+        let Some(topic) = self.topics.gossip_by_id(id.topic) else {
+            return;
+        };
+        let pulled = match self.open_log(&topic, id.index).await {
+            Ok(log) => self
+                .pull_or_detour(node, &topic, &log)
+                .await
+                .map(|()| log.synced_end()),
+            Err(error) => Err(error.to_string()),
+        };
+        match pulled {
+            Ok(end) => self.report_stored(id, end, RecordSource::Pulled),
+            Err(why) => tracing::debug!(%node, log = %id, why, "could not pull records"),
+        }
+    }
+
+    /// Pulls once. A node behind a slow uplink withholds records that it sends to another node, which then has them.
+    async fn pull_or_detour(
+        &self,
+        source: NodeId,
+        topic: &GossipTopic,
+        log: &Arc<Replica>,
+    ) -> Result<(), String> {
+        let before = log.synced_end();
+        for _ in 0..WITHHELD_ATTEMPTS_MAX {
+            if log.synced_end() > before
+                || self.pull(source, log).await? <= before
+                || log.synced_end() > before
+            {
+                break;
+            }
+            let others = self
+                .others_nearest_first(topic)
+                .into_iter()
+                .filter(|it| *it != source);
+            let mut responses = self.fetch_heads(topic, others).await.into_iter();
+            match responses.find(|(_, ahead)| ahead.iter().any(|(index, _)| *index == log.id.index))
+            {
+                Some((other, _)) => return self.pull(other, log).await.map(drop),
+                None => sleep(WITHHELD_RETRY_INTERVAL).await,
+            }
+        }
+        Ok(())
+    }
+
+    /// Pulls the next batches of a log, and returns its end offset on the other node.
+    pub(crate) async fn pull(&self, node: NodeId, log: &Arc<Replica>) -> Result<Offset, String> {
+        let part = self.fetch_next(node, log).await?;
+        let batches = part.batches.map_err(|error| error.to_string())?;
+        if !batches.is_empty() {
+            log.marks.lock().source_node = Some(node);
+        }
+        self.store_batches(log, part.start, batches).await?;
+        Ok(part.end)
+    }
+
+    /// Fetches the next batches. A large one comes in fragments, and the pulls of other logs take turns with them.
+    async fn fetch_next(&self, node: NodeId, log: &Replica) -> Result<FetchedPartition, String> {
+        let revision = self.revision_of([log.id.topic].into_iter());
+        let mut may_split = self.remote.has_announced(node, VERSION_OF_FRAGMENTS);
+        loop {
+            let _turn = self.wait_for_pull_turn(node).await;
+            let from = log.synced_end();
+            let position = may_split.then(|| self.reassembly.lock().position(log.id, from));
+            let link_bytes = self.node.cluster.link_speed(node).receive_bytes;
+            let bytes_max = self.message_bytes().min(link_bytes);
+            let pulled = rpc::pull(
+                &self.remote,
+                node,
+                revision,
+                log.id,
+                (from, position),
+                bytes_max,
+            );
+            let Pulled { mut part, fragment } = pulled.await?;
+            let Some(fragment) = fragment else {
+                return Ok(part);
+            };
+            match self
+                .reassembly
+                .lock()
+                .add(self.node.now(), log.id, &fragment)
+            {
+                Reassembled::Whole(batch) => {
+                    part.batches = Ok(vec![batch]);
+                    return Ok(part);
+                }
+                Reassembled::UpTo(_) => {}
+                Reassembled::SendWhole => may_split = false,
+            }
+        }
+    }
+
+    async fn wait_for_pull_turn(&self, node: NodeId) -> Option<OwnedMutexGuard<()>> {
+        let lock = || Arc::clone(self.pull_turns.lock().entry(node).or_default());
+        Some(self.is_slow(node).then(lock)?.lock_owned().await)
+    }
+
+    /// Pulls a log from another node up to `end`. Returns false if records are still missing. The caller must
+    /// limit the time.
+    pub fn pull_up_to<'a>(
+        &'a self,
+        topic: &'a GossipTopic,
+        index: PartitionIndex,
+        end: Offset,
+        from: NodeId,
+    ) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let Ok(log) = self.open_log(topic, index).await else {
+                return false;
+            };
+            while log.synced_end() < end {
+                let before = log.synced_end();
+                let pulled = self.pull(from, &log).await;
+                // A concurrent push or pull may have queued the same batches.
+                while log.synced_end() == before && !log.is_written() {
+                    sleep(WRITE_POLL_INTERVAL).await;
+                }
+                let may_withhold = self.is_slow(from) || self.node.is_edge_link(from);
+                if pulled.is_ok() && log.synced_end() == before && may_withhold {
+                    // The other node withholds records that it is pushing.
+                    sleep(PUSH_CHECK_INTERVAL).await;
+                    continue;
+                }
+                if pulled.is_err() || log.synced_end() == before {
+                    return log.synced_end() >= end;
+                }
+                self.report_stored(log.id, log.synced_end(), RecordSource::Found);
+            }
+            true
+        })
+    }
+}

@@ -1,0 +1,164 @@
+//! Sends one push of the broadcast tree or of a feed: the next batches of several logs, and one fragment of a large batch.
+
+mod builder;
+
+use broker_api::environment::LinkSpeed;
+use broker_remote::version::VERSION_OF_FRAGMENTS;
+use futures_util::future::{OptionFuture, join};
+use model::{NodeId, Offset, PartitionId};
+use overlay::spread::{PushReply, PushedRange};
+
+use self::builder::{PushBuilder, PushPart};
+use super::Gossip;
+use crate::fragments::Fragment;
+use crate::rpc::{self, FragmentReply, PushedBatches};
+
+/// A batch that goes to a node in fragments.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LargeBatch {
+    log: PartitionId,
+    from: Offset,
+    /// The position of the next fragment.
+    position: u32,
+}
+
+impl LargeBatch {
+    fn is_next_of(&self, part: &PushedRange) -> bool {
+        (self.log, self.from) == (part.log, part.from)
+    }
+}
+
+impl Gossip {
+    /// Returns a reply for each part, or `None` if the call failed. `unavailable` replies to a part that cannot be read.
+    pub(crate) async fn push(
+        &self,
+        node: NodeId,
+        parts: Vec<PushedRange>,
+        speed: LinkSpeed,
+        unavailable: impl Fn(&PushedRange) -> PushReply,
+    ) -> Option<Vec<PushReply>> {
+        // Large batches go one after another, and those that wait are not read.
+        let mut large = self.large_batches.lock().remove(&node).unwrap_or_default();
+        large.retain(|batch| parts.iter().any(|part| batch.is_next_of(part)));
+        let waits = |part: &PushedRange| large.iter().skip(1).any(|it| it.is_next_of(part));
+        let due = parts.iter().copied().enumerate();
+        let (places, due): (Vec<_>, Vec<_>) = due.filter(|(_, part)| !waits(part)).unzip();
+        let found = self.read_parts(node, &due, speed).await;
+
+        let mut replies = vec![PushReply::Unsent; parts.len()];
+        let (mut whole, mut split) = (Vec::new(), None);
+        for ((found, part), place) in found.into_iter().zip(&due).zip(places) {
+            match found {
+                PushPart::Batches(batches) => whole.push((place, batches)),
+                PushPart::Oversized(batches) => {
+                    if !large.iter().any(|it| it.is_next_of(part)) {
+                        large.push(LargeBatch {
+                            log: part.log,
+                            from: part.from,
+                            position: 0,
+                        });
+                    }
+                    if large.first().is_some_and(|it| it.is_next_of(part)) {
+                        split = Some((place, batches));
+                    }
+                }
+                PushPart::Deferred => {}
+                PushPart::Unavailable => {
+                    large.retain(|it| !it.is_next_of(part));
+                    *replies.get_mut(place)? = unavailable(part);
+                }
+            }
+        }
+
+        let (places, whole): (Vec<_>, Vec<_>) = whole.into_iter().unzip();
+        let (place, split) = split.unzip();
+        let fragment = split.zip(large.first_mut());
+        let fragment = fragment.map(|(part, batch)| self.push_fragment(node, part, batch, speed));
+        let (whole, fragment) =
+            join(self.push_whole(node, whole), OptionFuture::from(fragment)).await;
+        if !large.is_empty() {
+            self.large_batches.lock().insert(node, large);
+        }
+        let sent = whole.and_then(|whole| Ok((whole, fragment.transpose()?)));
+        let failed = |why: &String| tracing::debug!(%node, why, "could not push records");
+        let (whole, fragment) = sent.inspect_err(failed).ok()?;
+        for (place, reply) in places.into_iter().zip(whole).chain(place.zip(fragment)) {
+            *replies.get_mut(place)? = reply;
+        }
+        Some(replies)
+    }
+
+    async fn read_parts(
+        &self,
+        node: NodeId,
+        parts: &[PushedRange],
+        speed: LinkSpeed,
+    ) -> Vec<PushPart> {
+        let logs = parts.iter().map(|it| (*it, self.topics.replica(it.log)));
+        let batch_bytes_max = match self.remote.has_announced(node, VERSION_OF_FRAGMENTS) {
+            true => speed.send_bytes,
+            false => usize::MAX,
+        };
+        let bytes_max = self.message_bytes().min(speed.send_bytes);
+        let mut push = PushBuilder::new(logs.collect(), bytes_max, batch_bytes_max);
+        if push.fill(None) {
+            return push.found;
+        }
+        let found = self.node.on_disk(move |store| {
+            push.fill(Some(store));
+            push.found
+        });
+        let unreadable = |_| parts.iter().map(|_| PushPart::Unavailable).collect();
+        found.await.unwrap_or_else(unreadable)
+    }
+
+    async fn push_whole(
+        &self,
+        node: NodeId,
+        parts: Vec<PushedBatches>,
+    ) -> Result<Vec<PushReply>, String> {
+        if parts.is_empty() {
+            return Ok(Vec::new());
+        }
+        let logs = Vec::from_iter(parts.iter().map(|part| part.log));
+        let revision = self.revision_of(logs.iter().map(|log| log.topic));
+        let ends = rpc::push(&self.remote, node, revision, parts).await?;
+        let ends = logs.into_iter().zip(ends);
+        Ok(ends.map(|(log, end)| self.on_end(node, log, end)).collect())
+    }
+
+    async fn push_fragment(
+        &self,
+        node: NodeId,
+        mut part: PushedBatches,
+        large: &mut LargeBatch,
+        speed: LinkSpeed,
+    ) -> Result<PushReply, String> {
+        let batch = part.batches.pop().ok_or("there is no batch")?;
+        let fragment = Fragment::of(&batch, large.from, large.position, speed.send_bytes);
+        let revision = self.revision_of([part.log.topic].into_iter());
+        match rpc::push_fragment(&self.remote, node, revision, part.clone(), fragment).await? {
+            FragmentReply::End(end) => Ok(self.on_end(node, part.log, end)),
+            FragmentReply::Next(Some(position)) => {
+                large.position = position;
+                Ok(PushReply::Unsent)
+            }
+            FragmentReply::Next(None) => {
+                part.batches.push(batch);
+                let replies = self.push_whole(node, vec![part]).await?;
+                Ok(replies.first().copied().unwrap_or(PushReply::Refuses))
+            }
+        }
+    }
+
+    /// Records the end offset that a node has reported for a log.
+    fn on_end(&self, node: NodeId, log: PartitionId, end: Option<Offset>) -> PushReply {
+        let Some(end) = end else {
+            return PushReply::Refuses;
+        };
+        self.note_replicated(log, end);
+        let (last_known, now) = (&self.topics.last_known, self.node.time());
+        last_known.update(log.topic, node, |it| it.note_end(log.index, end, now));
+        PushReply::Has(end)
+    }
+}

@@ -1,0 +1,72 @@
+//! Checks G7 on the records that one reader of a gossip topic receives.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker::Polled;
+use model::{Offset, PartitionId};
+
+use super::super::check::G7;
+use super::super::contents::{BatchNumber, StoredBatch};
+use super::super::origins::Origins;
+use super::super::publishers::{Topic, batch_of};
+use crate::check::{Violation, ensure};
+
+pub(super) struct ReaderCheck {
+    origins: Origins,
+    /// True while nodes may lack records. One that has only the second copy of a batch cannot know of the first.
+    may_get_both_copies: bool,
+    next: BTreeMap<PartitionId, Offset>,
+    begun: BTreeSet<BatchNumber>,
+}
+
+impl ReaderCheck {
+    pub(super) const fn during_faults(origins: Origins) -> Self {
+        Self {
+            origins,
+            may_get_both_copies: true,
+            next: BTreeMap::new(),
+            begun: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn after_convergence(origins: Origins) -> Self {
+        Self {
+            may_get_both_copies: false,
+            ..Self::during_faults(origins)
+        }
+    }
+
+    pub(super) fn receive(&mut self, topic: &Topic, polled: &Polled) -> Result<(), Violation> {
+        ensure(polled.gaps.is_empty(), G7, || {
+            format!("a reader got an unexpected gap: {:?}", polled.gaps)
+        })?;
+        for delivered in &polled.records {
+            let (log, at) = (topic.partition(delivered.partition), delivered.offset);
+            let expected = self.next_unread(log, self.may_get_both_copies.then_some(at));
+            let expected = expected.map(|(at, batch)| (at, batch.number, batch.base));
+            let given = batch_of(&delivered.record, at).map(|(number, base)| (at, number, base));
+            ensure(given == expected && given.is_some(), G7, || {
+                format!("{log}: a reader was given {given:?}, next is {expected:?}")
+            })?;
+            self.begun.extend(given.map(|(_, number, _)| number));
+            self.next.insert(log, at.saturating_add(1));
+        }
+        Ok(())
+    }
+
+    /// Returns the next record of a log. Passes over batches that were read in another log, except one at `repeat`.
+    pub(super) fn next_unread(
+        &self,
+        log: PartitionId,
+        repeat: Option<Offset>,
+    ) -> Option<(Offset, StoredBatch)> {
+        let mut from = self.next.get(&log).copied().unwrap_or_default();
+        loop {
+            let (at, batch) = self.origins.next_in(log, from)?;
+            if at > batch.base || Some(at) == repeat || !self.begun.contains(&batch.number) {
+                return Some((at, batch));
+            }
+            from = batch.end;
+        }
+    }
+}
