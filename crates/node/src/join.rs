@@ -21,7 +21,7 @@ use serde::Serialize;
 use system::SystemClock;
 use tokio::time::Instant;
 
-use self::checks::{Duplicate, check_accepted, is_refusal, missed_recovery};
+use self::checks::{Duplicate, check_accepted, ignored_refusals, missed_recovery};
 use self::client::{JoinClient, ProbeError, probe};
 use self::formation::FormationRules;
 use self::id_offer::IdRequest;
@@ -244,7 +244,10 @@ impl Join {
         let voters = self.control.status().voters;
         let waits_for = me.and_then(|me| self.progress.waits_for(me, &voters));
         let waits_for = waits_for.unwrap_or_else(|| "the cluster".to_owned());
-        tracing::warn!(waits_for, why, "not registered yet");
+        // Being away is normal for an edge node.
+        if !self.links.is_edge() || reported.is_empty() {
+            tracing::warn!(waits_for, why, "not registered yet");
+        }
         if *reported != waits_for {
             (self.on_wait)(&waits_for);
             *reported = waits_for;
@@ -294,7 +297,7 @@ impl Join {
             .await;
         let mut readable_with = None;
         if let Some(member) = self.control.identity().member {
-            let ignored = self.ignored_refusals(&responses);
+            let ignored = ignored_refusals(&self.control, &self.links, &responses);
             let each = responses
                 .iter()
                 .filter(|(_, address)| !ignored.contains(&address.to_string()));
@@ -312,36 +315,6 @@ impl Join {
             self.admit_readers(members).await;
         }
         Ok(known)
-    }
-
-    /// Returns the addresses of the nodes that call this node's directory outdated, but may have missed a restore.
-    fn ignored_refusals(
-        &self,
-        responses: &[(Result<ProbeResponse, ProbeError>, PeerAddress)],
-    ) -> BTreeSet<String> {
-        let refusals = responses
-            .iter()
-            .filter(|(response, _)| is_refusal(response));
-        let mut refused_at = BTreeSet::from_iter(refusals.map(|(_, address)| address.to_string()));
-        let has_refused = |id: &NodeId| {
-            self.links
-                .addresses(*id)
-                .iter()
-                .any(|it| refused_at.contains(it))
-        };
-        let refusing = BTreeSet::from_iter(
-            self.control
-                .view()
-                .nodes()
-                .map(|it| it.id)
-                .filter(has_refused),
-        );
-        let ignored = refusing
-            .iter()
-            .filter(|it| !self.control.yields_to(**it, &refusing));
-        let ignored = BTreeSet::from_iter(ignored.flat_map(|it| self.links.addresses(*it)));
-        refused_at.retain(|it| ignored.contains(it));
-        refused_at
     }
 
     /// Lets clients read before this boot is registered, unless the local catalog may still accept revoked logins.

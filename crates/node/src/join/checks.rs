@@ -5,13 +5,17 @@
 //! both processes have the same Raft id, so the copy would send its registration to itself. A single voter consults no
 //! other node either. Therefore a starting node looks for duplicates itself.
 
+use std::collections::BTreeSet;
+
 use catalog::{Node, PeerIdentity};
+use control::Control;
 use model::{BootId, ClusterId, NodeId};
 use peer::{Rejection, RejectionCode, Side};
 
 use super::{ProbeError, ProbeResponse, Stage};
+use crate::PeerAddress;
 use crate::error::{Result, StartError};
-use crate::transport::is_final;
+use crate::transport::{Links, is_final};
 
 /// A process that reports this node's storage id.
 #[derive(Debug, PartialEq, Eq)]
@@ -77,8 +81,33 @@ pub(super) fn check_accepted<'a>(
     Ok(())
 }
 
+/// Returns the addresses of the nodes that call this node's directory outdated, but may have missed a restore.
+pub(super) fn ignored_refusals(
+    control: &Control,
+    links: &Links,
+    responses: &[(Result<ProbeResponse, ProbeError>, PeerAddress)],
+) -> BTreeSet<String> {
+    let refusals = responses
+        .iter()
+        .filter(|(response, _)| is_refusal(response));
+    let refused_at = BTreeSet::from_iter(refusals.map(|(_, address)| address.to_string()));
+    let has_refused = |id: &NodeId| {
+        links
+            .addresses(*id)
+            .iter()
+            .any(|it| refused_at.contains(it))
+    };
+    let catalog = control.view();
+    let refusing = BTreeSet::from_iter(catalog.nodes().map(|it| it.id).filter(has_refused));
+    let ignored = refusing
+        .iter()
+        .filter(|it| !control.yields_to(**it, &refusing));
+    let addresses = ignored.flat_map(|it| links.addresses(*it));
+    addresses.filter(|it| refused_at.contains(it)).collect()
+}
+
 /// Returns true if a peer has called this node's data directory outdated or removed.
-pub(super) fn is_refusal(response: &Result<ProbeResponse, ProbeError>) -> bool {
+fn is_refusal(response: &Result<ProbeResponse, ProbeError>) -> bool {
     response
         .as_ref()
         .is_err_and(|it| it.rejection.as_ref().is_some_and(is_final))
