@@ -102,6 +102,17 @@ impl Cluster for NodeCluster {
         self.links.peers().callback(hub).map_or(0, |it| it.count)
     }
 
+    fn retransmission_time(&self, node: NodeId) -> Duration {
+        peer::retransmission_time(self.links.round_trip(node).unwrap_or_default())
+    }
+
+    fn edge_silence(&self, edge: NodeId) -> Duration {
+        self.links
+            .peers()
+            .callback_silence(edge)
+            .unwrap_or_default()
+    }
+
     fn failure_grace(&self) -> Duration {
         self.failure_grace
     }

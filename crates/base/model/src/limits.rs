@@ -288,14 +288,6 @@ pub const FRAGMENTED_BYTES_MAX: usize = 16 << 20;
 pub const PEER_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The same for an address at which a node has authenticated before. It allows for a full, lossy link.
 pub const PEER_HANDSHAKE_TIMEOUT_MAX: Duration = Duration::from_secs(20);
-
-/// Returns the further silence that is normal on a very long link, such as a satellite's. Those lose packets, and TCP
-/// needs several round trips to repair each loss.
-pub const fn retransmission_time(round_trip: Duration) -> Duration {
-    let excess = round_trip.saturating_sub(Duration::from_millis(200));
-    excess.saturating_mul(12)
-}
-
 /// Maximum remembered addresses at which a node has authenticated.
 pub const PEER_ADDRESSES_KNOWN_MAX: usize = 1_024;
 /// Maximum bytes read from an unauthenticated connection, including TLS.

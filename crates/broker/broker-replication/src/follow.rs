@@ -18,7 +18,6 @@ use broker_partitions::replica::ids::marker::is_marked;
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
 use broker_remote::PartitionEpoch;
-use model::limits::retransmission_time;
 use model::{LeaderEpoch, NodeId, Offset, PartitionId};
 use replica::LogEnd;
 use seglog::{Health, ReadError, StoreError};
@@ -295,8 +294,8 @@ impl Replication {
                 return answer;
             }
             let look = async {
-                let round_trip = self.node.round_trip(leader);
-                sleep(round_trip + retransmission_time(round_trip)).await;
+                let for_losses = self.node.cluster.retransmission_time(leader);
+                sleep(self.node.round_trip(leader) + for_losses).await;
                 self.watchdog.check_alive(leader).await;
             };
             tokio::select! {

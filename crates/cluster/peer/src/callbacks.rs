@@ -62,7 +62,7 @@ impl Callbacks {
         }
     }
 
-    fn connection(&self, node: NodeId) -> Option<Arc<Connection>> {
+    pub(crate) fn connection(&self, node: NodeId) -> Option<Arc<Connection>> {
         self.0.lock().get(&node)?.connection.clone()
     }
 

@@ -163,6 +163,10 @@ async fn serve_connection(
     };
     let (session, transport) = match session {
         Ok(Ok(session)) => session,
+        // Other nodes and load balancers connect only to see that the port is open.
+        Ok(Err(HandshakeError::Io(error))) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
+            return tracing::debug!(%address, "a connection was closed before its handshake");
+        }
         Ok(Err(error)) => return server.log_rejection(address, &error),
         Err(_) => return server.log_rejection(address, &"no handshake in time"),
     };

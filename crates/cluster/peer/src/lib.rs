@@ -39,7 +39,7 @@ mod transport;
 pub use callbacks::CallbackState;
 pub use error::{CallError, DeliveryState, Rejection, RejectionCode, SentFlag, Side, StartError};
 pub use key::{ClusterKey, ClusterKeys, KeyError};
-pub use link_meter::LinkSpeed;
+pub use link_meter::{LinkSpeed, retransmission_time};
 pub use peers::{PeerOptions, PeerTimings, Peers, Target};
 pub use relay::{DirectLinks, ForwardedCall, RelayRequest, Routes, answer_passed};
 pub use release::Release;

@@ -6,7 +6,6 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use model::limits::retransmission_time;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -32,6 +31,15 @@ const NARROW_BYTES_PER_SECOND: f64 = 2e6;
 const SLOW_FOR: Duration = Duration::from_secs(10);
 /// A very long link counts as slow for this many retransmission times more, because its transfers are far apart.
 const SLOW_FOR_RETRANSMISSIONS: u32 = 25;
+const LOSSES_IN_A_ROW: u32 = 3;
+
+/// Returns the further silence that is normal on a very long link, such as a satellite's. Those lose packets, and TCP
+/// needs several round trips to repair each loss.
+pub fn retransmission_time(round_trip: Duration) -> Duration {
+    let excess = round_trip.saturating_sub(Duration::from_millis(200));
+    // Capped, because a round trip of seconds more likely comes from a stalled process.
+    excess.saturating_mul(12).min(Duration::from_secs(8))
+}
 
 /// The current estimates for the link to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -134,6 +142,11 @@ impl LinkMeter {
 
     pub(crate) fn round_trip(&self) -> Option<Duration> {
         self.times.lock().round_trip
+    }
+
+    /// Returns the time to add to a timeout for silence, so that it outlasts repeated losses of one packet.
+    pub(crate) fn time_for_losses(&self) -> Duration {
+        retransmission_time(self.round_trip().unwrap_or_default()) * LOSSES_IN_A_ROW
     }
 
     pub(crate) fn on_round_trip(&self, took: Duration) {

@@ -257,7 +257,7 @@ async fn step(
     }
     loop {
         let blocked_at = Instant::now();
-        match timeout(stall, &mut step).await {
+        match timeout(stall + activity.link.time_for_losses(), &mut step).await {
             Err(_) if activity.had_send_backlog(blocked_at) => {}
             done => return done?.inspect(|()| activity.touch()),
         }

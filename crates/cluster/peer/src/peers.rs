@@ -241,6 +241,11 @@ impl Peers {
         self.0.shared.callbacks.state(node)
     }
 
+    /// Returns the time since the last activity on an edge node's callback connection, if it is open.
+    pub fn callback_silence(&self, edge: NodeId) -> Option<Duration> {
+        Some(self.0.shared.callbacks.connection(edge)?.silence())
+    }
+
     /// Calls an edge node like [`Self::call`], over the connection that it has opened. Fails at once without one.
     pub async fn call_back(
         &self,

@@ -36,6 +36,18 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         0
     }
 
+    /// Returns the further silence that lost packets cause on a very long link to a node.
+    fn retransmission_time(&self, node: NodeId) -> Duration {
+        let _ = node;
+        Duration::ZERO
+    }
+
+    /// Returns the time since a connected edge node was last heard.
+    fn edge_silence(&self, edge: NodeId) -> Duration {
+        let _ = edge;
+        Duration::ZERO
+    }
+
     /// Returns the time by which the failure timeout exceeds its default. Timeouts that give up on a silent node add it.
     fn failure_grace(&self) -> Duration {
         Duration::ZERO

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use catalog::Command;
 use futures_util::future::{join, join_all};
-use model::limits::retransmission_time;
 use model::{Incarnation, NodeId, PartitionId};
 use tokio::time::{sleep, timeout};
 
@@ -161,8 +160,9 @@ impl Watchdog {
     }
 
     async fn is_silent(&self, node: NodeId, max_wait: Duration) -> bool {
-        let round_trip = self.node.round_trip(node);
-        let max_wait = max_wait + round_trip * ROUND_TRIPS + retransmission_time(round_trip);
+        let max_wait = max_wait
+            + self.node.round_trip(node) * ROUND_TRIPS
+            + self.node.cluster.retransmission_time(node);
         let answers = async {
             // A ping fails at once on a connection that just broke, so retry while it reconnects.
             while !self.node.cluster.answers(node, max_wait).await {

@@ -234,7 +234,7 @@ impl<'a> Connection<'a> {
     }
 
     fn on_tick(&self, activity: &Activity) -> LoopResult {
-        let silence = self.silence_max;
+        let silence = self.silence_max + activity.link.time_for_losses();
         if activity.silence() > silence {
             return Err(format!("nothing was heard for {silence:?}"));
         }

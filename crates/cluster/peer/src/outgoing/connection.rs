@@ -124,7 +124,7 @@ impl Connection {
         self.since.elapsed()
     }
 
-    pub(super) fn silence(&self) -> Duration {
+    pub(crate) fn silence(&self) -> Duration {
         self.activity.silence()
     }
 
@@ -206,7 +206,7 @@ impl Connection {
             return;
         }
         let margin = self.distance().unwrap_or_default() * ROUND_TRIPS;
-        sleep(margin.min(self.silence_max)).await;
+        sleep(margin.min(self.silence_max) + self.activity.link.time_for_losses()).await;
         if self.activity.had_backlog(started) && Box::pin(self.drain()).await {
             sleep(deadline - started).await;
             Box::pin(self.drain()).await;
@@ -225,7 +225,7 @@ impl Connection {
             let gap_max = match self.activity.link.speed().is_slow() {
                 true => self.silence_max,
                 false => FAST_LINK_GAP_MAX,
-            };
+            } + self.activity.link.time_for_losses();
             match timeout(gap_max, ping.answer()).await {
                 Err(_) if self.activity.had_backlog(waiting_since) && self.silence() < gap_max => {}
                 pong => return pong.is_ok(),
@@ -342,7 +342,7 @@ impl Driver {
     }
 
     fn on_tick(&mut self) -> LoopResult {
-        let silence = self.timings.silence;
+        let silence = self.timings.silence + self.activity.link.time_for_losses();
         let silent_for = match self.keep_alive {
             Some(_) => self.activity.unanswered_for(),
             None => self.activity.silence(),

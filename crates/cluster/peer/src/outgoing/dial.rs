@@ -7,6 +7,7 @@ use tokio::time::{Instant, timeout};
 use crate::error::CallError;
 use crate::handshake::{self, HandshakeError, LocalSide, Session};
 use crate::peers::PeerContext;
+use crate::retransmission_time;
 use crate::transport::{self, Transport};
 use crate::{Lane, Security, Target, names};
 
@@ -17,7 +18,7 @@ pub(crate) async fn dial(
 ) -> Result<(Session, Transport), CallError> {
     let (timings, address, started) = (&shared.timings, &to.address, Instant::now());
     let known_round_trip = shared.link_meter(to.expect).round_trip();
-    let for_loss = limits::retransmission_time(known_round_trip.unwrap_or_default());
+    let for_loss = retransmission_time(known_round_trip.unwrap_or_default());
     let stream = match timeout(timings.connect + for_loss, names::connect(address)).await {
         Ok(stream) => stream.map_err(|error| unreachable(address, &error))?,
         Err(_) => return Err(unreachable(address, &"no connection in time")),
@@ -26,7 +27,7 @@ pub(crate) async fn dial(
     if let Ok(own) = stream.local_addr() {
         shared.record_local_ip(own.ip());
     }
-    let limit = timings.handshake + limits::retransmission_time(round_trip);
+    let limit = timings.handshake + retransmission_time(round_trip);
     let limit = limit.min(limits::PEER_HANDSHAKE_TIMEOUT_MAX);
     match timeout(limit, authenticate(shared, stream, to, lane)).await {
         Ok(Ok((session, transport))) => {

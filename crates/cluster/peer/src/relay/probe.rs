@@ -10,11 +10,11 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{join, select_ok};
 use model::NodeId;
-use model::limits::retransmission_time;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::path::Route;
 use super::{Call, DirectLinks, Routes};
+use crate::retransmission_time;
 use crate::{CallError, Lane, SentFlag, Service};
 
 /// The delay between the direct ping and the indirect pings.
