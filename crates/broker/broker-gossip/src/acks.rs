@@ -1,6 +1,6 @@
 //! Waits until records of this node's origin log are stored on other nodes, for acknowledgements and at shutdown.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use broker_api::NodeSet;
@@ -11,13 +11,14 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use model::{NodeId, Offset, PartitionId};
 use overlay::Peer;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Gossip;
 use crate::rpc;
 
 /// Maximum wait at shutdown for other nodes to store this node's records.
 const HANDOFF_TIMEOUT: Duration = Duration::from_secs(1);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The number of disks that must store a publisher's records before they are acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +26,7 @@ pub enum RequiredDisks {
     /// No other node's disk.
     Own,
     AtLeast(u16),
-    /// The disks of all live hubs that store the topic, except substitutes.
+    /// The disks of all live hubs that store the topic, except substitutes and sick ones.
     All,
 }
 
@@ -59,36 +60,61 @@ impl Gossip {
         let Some(topic) = self.topics.gossip_by_id(log.topic) else {
             return Err(TopicError::Unknown(TopicRef::Id(log.topic)).into());
         };
-        let mut others = self.others_nearest_first(&topic);
-        if disks == RequiredDisks::All {
-            let substitutes = self.substitutes(&topic);
-            others.retain(|node| !substitutes.contains(node));
-        }
-        let wanted = match disks {
-            RequiredDisks::AtLeast(count) => usize::from(count).saturating_sub(1),
-            _ => others.len(),
-        };
-        let (mut confirmed, mut pending) = (Vec::new(), FuturesUnordered::new());
-        while confirmed.len() < wanted {
-            while pending.len() + confirmed.len() < wanted
-                && let Some(node) = others.pop_front()
+        let (mut confirmed, mut failed) = (BTreeSet::new(), BTreeSet::new());
+        let (mut asked, mut pending) = (BTreeSet::new(), FuturesUnordered::new());
+        loop {
+            // Chosen again in each round, because nodes go down or fall sick meanwhile.
+            let mut others = self.nodes_to_await(&topic, disks);
+            others.retain(|node| !confirmed.contains(node));
+            others.sort_by_key(|node| failed.contains(node));
+            let missing = match disks {
+                RequiredDisks::AtLeast(count) => {
+                    usize::from(count).saturating_sub(confirmed.len() + 1)
+                }
+                _ => others.len(),
+            };
+            if missing == 0 || others.len() < missing || Instant::now() >= until {
+                let nodes: NodeSet = confirmed.into_iter().chain([self.node.id()]).collect();
+                let (disks, wanted) = (nodes.copies(), nodes.len() + missing);
+                let not_spread = PublishError::OutcomeUnknown(Outage::NotSpread { disks, wanted });
+                return if missing == 0 {
+                    Ok(nodes)
+                } else {
+                    Err(not_spread)
+                };
+            }
+            for node in others
+                .into_iter()
+                .take(missing)
+                .filter(|it| asked.insert(*it))
             {
                 let has = rpc::await_offset(&self.remote, node, log, end, until);
-                pending.push(has.map(move |is_stored| is_stored.then_some(node)));
+                pending.push(has.map(move |is_stored| (node, is_stored)));
             }
-            match timeout_at(until, pending.next()).await {
-                Ok(Some(node)) => confirmed.extend(node),
-                Ok(None) | Err(_) => break,
+            tokio::select! {
+                biased;
+                Some((node, is_stored)) = pending.next() => {
+                    if is_stored { &mut confirmed } else { &mut failed }.insert(node);
+                }
+                () = sleep_until(until.min(Instant::now() + RECHECK_INTERVAL)) => {
+                    asked.retain(|node| !failed.remove(node));
+                }
             }
         }
-        let nodes: NodeSet = confirmed.into_iter().chain([self.node.id()]).collect();
-        if nodes.len() > wanted {
-            return Ok(nodes);
+    }
+
+    /// Returns the other nodes whose disks count, the best first. Like an in-sync set, `All` leaves out sick nodes, unless
+    /// there are no others.
+    fn nodes_to_await(&self, topic: &GossipTopic, disks: RequiredDisks) -> Vec<NodeId> {
+        let mut others = Vec::from(self.others_nearest_first(topic));
+        if disks == RequiredDisks::All {
+            let (substitutes, sick) = (self.substitutes(topic), self.node.sick_nodes());
+            others.retain(|node| !substitutes.contains(node));
+            if others.iter().any(|node| !sick.contains(node)) {
+                others.retain(|node| !sick.contains(node));
+            }
         }
-        Err(PublishError::OutcomeUnknown(Outage::NotSpread {
-            disks: nodes.copies(),
-            wanted: wanted + 1,
-        }))
+        others
     }
 
     /// Waits briefly at shutdown until this node's records are on another node too, in case it never restarts.
@@ -128,7 +154,7 @@ impl Gossip {
     }
 
     /// Returns the other live hubs that store a topic, beginning with this node's direct push targets.
-    /// Substitutes come last.
+    /// Substitutes and sick nodes come last.
     pub fn others_nearest_first(&self, topic: &GossipTopic) -> VecDeque<NodeId> {
         let (me, members) = (Peer::from(self.node.id()), self.members(topic));
         let levels = 1..=members.levels(me);
@@ -139,12 +165,10 @@ impl Gossip {
         };
         let rest: Vec<Peer> = members.iter().filter(|it| !others.contains(it)).collect();
         others.extend(rest.into_iter().filter(|peer| *peer != me));
-        let (others, substitutes) = (
-            others.into_iter().filter_map(Peer::node),
-            self.substitutes(topic),
-        );
-        let (last, first): (Vec<_>, Vec<_>) = others.partition(|node| substitutes.contains(node));
-        first.into_iter().chain(last).collect()
+        let mut others = Vec::from_iter(others.into_iter().filter_map(Peer::node));
+        let (substitutes, sick) = (self.substitutes(topic), self.node.sick_nodes());
+        others.sort_by_key(|node| (sick.contains(node), substitutes.contains(node)));
+        others.into()
     }
 
     /// Returns the end of the local replica of `log` once it reaches `end`, or `None` at the deadline.

@@ -80,6 +80,8 @@ pub struct Gossip {
     grown: Arc<GrownLogs>,
     /// Makes the pulls from a node on a slow link take turns, so that together they queue only one transfer.
     pull_turns: Mutex<BTreeMap<NodeId, Arc<tokio::sync::Mutex<()>>>>,
+    /// The number of the latest push of the broadcast tree to each node.
+    last_pushes: Mutex<BTreeMap<NodeId, u64>>,
     /// The large batches for each node, in the order in which they are sent.
     large_batches: Mutex<BTreeMap<NodeId, Vec<LargeBatch>>>,
     reassembly: Mutex<Reassembly>,
@@ -105,6 +107,7 @@ struct MembershipInputs {
     subscriptions: u64,
     up: Vec<NodeId>,
     lost: Arc<BTreeSet<NodeId>>,
+    sick: Arc<BTreeSet<NodeId>>,
 }
 
 impl Gossip {
@@ -121,6 +124,7 @@ impl Gossip {
             edges: Edges::default(),
             grown: Arc::clone(&topics.shared.grown),
             pull_turns: Mutex::default(),
+            last_pushes: Mutex::default(),
             large_batches: Mutex::default(),
             reassembly: Mutex::default(),
             membership_inputs: Mutex::default(),
@@ -248,6 +252,7 @@ impl Gossip {
             subscriptions: self.interests.version(),
             up: self.nodes_up(),
             lost: self.node.rebuild.lost_nodes(),
+            sick: self.node.sick_nodes(),
         };
         if self.membership_inputs.lock().as_ref() != Some(&membership_inputs) {
             gossiped.iter().for_each(|topic| self.register_topic(topic));

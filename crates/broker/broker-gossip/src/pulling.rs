@@ -22,6 +22,9 @@ const PUSH_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const WITHHELD_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const WITHHELD_ATTEMPTS_MAX: usize = 10;
 
+/// The right to pull over a slow link, where only one pull at a time runs.
+type PullTurn = Option<OwnedMutexGuard<()>>;
+
 impl Gossip {
     pub(crate) async fn pull_for_machine(&self, node: NodeId, id: PartitionId) {
         let Some(topic) = self.topics.gossip_by_id(id.topic) else {
@@ -71,7 +74,8 @@ impl Gossip {
 
     /// Pulls the next batches of a log, and returns its end offset on the other node.
     pub(crate) async fn pull(&self, node: NodeId, log: &Arc<Replica>) -> Result<Offset, String> {
-        let part = self.fetch_next(node, log).await?;
+        // The turn lasts until the batches are stored, or the next pull of this log would fetch them again.
+        let (part, _turn) = self.fetch_next(node, log).await?;
         let batches = part.batches.map_err(|error| error.to_string())?;
         if !batches.is_empty() {
             log.marks.lock().source_node = Some(node);
@@ -81,11 +85,15 @@ impl Gossip {
     }
 
     /// Fetches the next batches. A large one comes in fragments, and the pulls of other logs take turns with them.
-    async fn fetch_next(&self, node: NodeId, log: &Replica) -> Result<FetchedPartition, String> {
+    async fn fetch_next(
+        &self,
+        node: NodeId,
+        log: &Replica,
+    ) -> Result<(FetchedPartition, PullTurn), String> {
         let revision = self.revision_of([log.id.topic].into_iter());
         let mut may_split = self.remote.has_announced(node, VERSION_OF_FRAGMENTS);
         loop {
-            let _turn = self.wait_for_pull_turn(node).await;
+            let turn = self.wait_for_pull_turn(node).await;
             let from = log.synced_end();
             let position = may_split.then(|| self.reassembly.lock().position(log.id, from));
             let link_bytes = self.node.cluster.link_speed(node).receive_bytes;
@@ -100,7 +108,7 @@ impl Gossip {
             );
             let Pulled { mut part, fragment } = pulled.await?;
             let Some(fragment) = fragment else {
-                return Ok(part);
+                return Ok((part, turn));
             };
             match self
                 .reassembly
@@ -109,7 +117,7 @@ impl Gossip {
             {
                 Reassembled::Whole(batch) => {
                     part.batches = Ok(vec![batch]);
-                    return Ok(part);
+                    return Ok((part, turn));
                 }
                 Reassembled::UpTo(_) => {}
                 Reassembled::SendWhole => may_split = false,
@@ -117,7 +125,7 @@ impl Gossip {
         }
     }
 
-    async fn wait_for_pull_turn(&self, node: NodeId) -> Option<OwnedMutexGuard<()>> {
+    async fn wait_for_pull_turn(&self, node: NodeId) -> PullTurn {
         let lock = || Arc::clone(self.pull_turns.lock().entry(node).or_default());
         Some(self.is_slow(node).then(lock)?.lock_owned().await)
     }

@@ -23,7 +23,11 @@ impl Gossip {
         let input = match output {
             Output::Push { parts, .. } => {
                 let speed = self.report_link_speed(node);
+                let number = self.number_push(node);
                 match self.push(node, parts, speed, |_| PushReply::Refuses).await {
+                    // The machine has given this push up. It would take the result for that of the next one, and from
+                    // then on keep two in flight.
+                    _ if self.last_pushes.lock().get(&node) != Some(&number) => return,
                     Some(answers) => Input::Acknowledged { by: peer, answers },
                     None => Input::Silent(peer),
                 }
@@ -47,6 +51,13 @@ impl Gossip {
             }
         };
         self.feed_machine(input);
+    }
+
+    fn number_push(&self, node: NodeId) -> u64 {
+        let mut pushes = self.last_pushes.lock();
+        let number = pushes.entry(node).or_default();
+        *number += 1;
+        *number
     }
 
     pub(crate) fn message_bytes(&self) -> usize {
@@ -73,6 +84,8 @@ impl Gossip {
                 topic,
                 heads,
             },
+            // A slow link delays announcements, and the machine would repeat the push in flight.
+            Err(_) if self.is_slow(node) => Input::Tick,
             Err(_) => Input::Silent(peer),
         }
     }

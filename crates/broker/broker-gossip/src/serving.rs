@@ -1,7 +1,6 @@
 //! Handles gossip requests from other nodes: pushes, pulls and head announcements.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use broker_api::FetchedPartition;
 use broker_api::error::{FetchError, TopicRef};
@@ -18,9 +17,6 @@ use wire::{Batch, BatchHeader};
 use super::Gossip;
 use crate::fragments::{Fragment, Reassembled};
 use crate::rpc::{PushedBatches, Response};
-
-/// Younger records are not paced, so that a substitute keeps up with a topic that is faster than the limit.
-const RECENT: Duration = Duration::from_secs(60);
 
 impl Gossip {
     pub(crate) async fn handle_push(&self, from: NodeId, parts: Vec<PushedBatches>) -> Response {
@@ -146,10 +142,11 @@ impl Gossip {
         if self.node.rebuild.room() != Room::Ample {
             return Err("the disk has no room for the replica of a lost node".to_owned());
         }
-        let recent = self.node.time().before(RECENT);
+        // Later records are not paced, so that a substitute catches up with a topic that is faster than the limit.
+        let began = self.node.time().before(self.node.rebuild.running_for());
         let old = batches
             .iter()
-            .filter(|it| it.header().max_timestamp < recent);
+            .filter(|it| it.header().max_timestamp < began);
         self.node
             .rebuild
             .pacer

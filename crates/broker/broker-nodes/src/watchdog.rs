@@ -36,7 +36,7 @@ const HAND_OVER_DELAY: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Added to the report interval for each node, to limit the total traffic in a large cluster.
 const REPORT_INTERVAL_PER_NODE: Duration = Duration::from_millis(50);
-/// The report interval of an edge node. Hubs only respond to its reports.
+/// The report interval of an edge node. Hubs report to it only when their condition changes.
 const EDGE_REPORT_INTERVAL: Duration = Duration::from_secs(300);
 /// A health report expires after this many intervals.
 const INTERVALS_VALID: u32 = 4;
@@ -97,6 +97,7 @@ impl Watchdog {
             self.on_disk_speed(detector.check(self.node.now(), self.node.write_progress()));
             self.node.set_disk_stalled(detector.is_stalled());
             let mine = self.own_health();
+            self.list_sick_nodes(mine.condition);
             match events.next(mine.condition, self.node.now()) {
                 Some(DiskEvent::IsFull) => tracing::warn!(
                     "the disk is full{}: this node refuses messages until there is room, but still serves readers",
@@ -137,6 +138,17 @@ impl Watchdog {
         }
         let steps_aside = is_slow && self.can_be_relieved(self.node.id());
         self.node.set_disk_slow(is_slow, steps_aside);
+    }
+
+    fn list_sick_nodes(&self, own: Condition) {
+        let (before, others) = (self.node.sick_nodes(), self.unhealthy_nodes());
+        for (node, condition) in others.iter().filter(|(node, _)| !before.contains(node)) {
+            let condition = condition.as_str();
+            tracing::warn!(condition, "node {node} reports a problem with its disk");
+        }
+        let me = (own != Condition::Ok).then_some(self.node.id());
+        let sick = others.into_iter().map(|(node, _)| node).chain(me);
+        self.node.set_sick_nodes(sick.collect());
     }
 
     /// Returns whether more than half of the other live hubs can take the work of `slow`. Otherwise it would only move
@@ -229,7 +241,18 @@ impl Watchdog {
         let up = catalog
             .hubs()
             .filter(|node| node.id != self.node.id() && !self.node.cluster.is_down(node.id));
-        up.filter(is_due).map(|node| node.id).collect()
+        // An edge node needs only a hub's condition, to choose its parents.
+        let is_outdated = |edge: &&Arc<catalog::Node>| {
+            let reported = others.get(&edge.id).map(|it| it.reported.condition);
+            reported.unwrap_or(Condition::Ok) != mine.condition
+        };
+        let edges = catalog
+            .nodes()
+            .filter(|it| it.is_edge() && it.id != self.node.id());
+        let edges = edges
+            .filter(is_outdated)
+            .filter(|it| self.node.is_up(it.id));
+        up.filter(is_due).chain(edges).map(|node| node.id).collect()
     }
 
     fn note_health(&self, node: NodeId, health: Option<NodeHealth>, reported: NodeHealth) {

@@ -7,6 +7,8 @@ pub mod provisional;
 pub mod rebuild;
 pub mod registration;
 
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
@@ -53,6 +55,7 @@ struct State {
     is_disk_slow: AtomicBool,
     is_disk_stalled: AtomicBool,
     steps_aside: AtomicBool,
+    sick_nodes: Mutex<Arc<BTreeSet<NodeId>>>,
     leaving: AtomicBool,
     closed: AtomicBool,
 }
@@ -181,6 +184,15 @@ impl Node {
     /// Returns true while this node leaves its work to nodes with better disks.
     pub fn steps_aside(&self) -> bool {
         self.state.steps_aside.load(Ordering::Relaxed)
+    }
+
+    /// Returns the live nodes whose disks are slow, full or broken, including this one. Their replicas may fall behind.
+    pub fn sick_nodes(&self) -> Arc<BTreeSet<NodeId>> {
+        Arc::clone(&self.state.sick_nodes.lock())
+    }
+
+    pub fn set_sick_nodes(&self, nodes: BTreeSet<NodeId>) {
+        *self.state.sick_nodes.lock() = Arc::new(nodes);
     }
 
     /// Returns true while writes hang. The disk counts as slow for some time longer.

@@ -7,7 +7,7 @@ mod interim_leaders;
 mod sick_followers;
 mod slow_leaders;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use broker_topics::placement::CHANGES_PER_COMMAND_MAX;
 use catalog::{Catalog, Command, NodeState, PartitionChange, PartitionState};
 use model::{NodeId, PartitionId, TopicId};
 use seglog::Health;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
 use self::interim_leaders::InterimLeaders;
@@ -43,6 +44,7 @@ struct PendingActions {
 impl Replication {
     pub async fn watch_followers(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let (mut pause, mut slow_leaders) = (Duration::ZERO, SlowLeaders::default());
+        let (mut tasks, mut checks) = (JoinSet::new(), BTreeMap::<NodeId, AbortHandle>::new());
         while stopped.unless_changed(sleep(pause)).await.is_some() {
             pause = CHECK_INTERVAL;
             if self.node.is_leaving() {
@@ -50,9 +52,14 @@ impl Replication {
             }
             let due = self.pending_actions();
             pause = pause.max(CHECK_INTERVAL_PER_PARTITION * due.partitions);
+            // In tasks, because a check over a long link outlasts the time that a follower may lag.
+            checks.retain(|_, check| !check.is_finished());
             for node in due.silent {
-                self.watchdog.check_alive(node).await;
+                let watchdog = Arc::clone(&self.watchdog);
+                let check = || tasks.spawn(async move { watchdog.check_alive(node).await });
+                checks.entry(node).or_insert_with(check);
             }
+            while tasks.try_join_next().is_some() {}
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,

@@ -48,15 +48,17 @@ impl Replication {
             if repairs.contains_key(&(id, at)) {
                 return false;
             }
+            let topic = self.topics.any_by_id(id.topic);
+            let topic = topic.map(|it| it.name.to_string());
             match self.repair_from(&others, id, at).await {
                 Ok(None) => true,
                 Ok(Some(Range { start, end })) => {
-                    tracing::warn!(%id, %start, %end, "repaired damaged records from another replica");
+                    tracing::warn!(topic, %id, %start, %end, "repaired damaged records from another replica");
                     self.node.counts.repairs.add(1);
                     true
                 }
                 Err(why) => {
-                    tracing::error!(%id, %at, why, "damaged records cannot be put back");
+                    tracing::error!(topic, %id, %at, why, "damaged records cannot be put back");
                     self.node.counts.repairs_failed.add(1);
                     repairs.insert((id, at), Instant::now());
                     false

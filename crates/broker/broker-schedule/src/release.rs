@@ -118,7 +118,15 @@ impl Scheduler {
     ) -> Result<bool, ScheduleError> {
         let Some(topic) = self.current_topic(target).await? else {
             let discard = Entry::Discard { topic: target.id };
+            let messages = shard.with_index(|it| it.topic(target.id).map_or(0, |it| it.messages()));
             shard.change(|_| vec![discard]).await?;
+            if shard.log.is_local() && messages > 0 && !self.node.other_hubs().is_empty() {
+                self.node.counts.discarded.add(messages);
+                tracing::warn!(
+                    topic = %target.name, messages,
+                    "delayed messages that only this node had are lost: the topic was deleted"
+                );
+            }
             return Ok(false);
         };
         let bytes = shard.with_index(|index| {

@@ -21,6 +21,7 @@ pub struct Router<'a> {
     catalog: Arc<Catalog>,
     /// The nodes that the failure detector considers down. Only gossip topics need them.
     down: OnceCell<BTreeSet<NodeId>>,
+    sick: Arc<BTreeSet<NodeId>>,
 }
 
 impl Topics {
@@ -29,6 +30,7 @@ impl Topics {
             topics: self,
             catalog: self.node.catalog(),
             down: OnceCell::new(),
+            sick: self.node.sick_nodes(),
         }
     }
 }
@@ -80,7 +82,25 @@ impl Router<'_> {
         })
     }
 
-    /// Returns an in-sync replica of each of these partitions that has one in a rack: this node, else the leader.
+    /// Returns the route of a partition that this node should not serve: one that it does not lead, or any gossip
+    /// partition with a healthy replica while this node is sick.
+    pub fn elsewhere(&self, topic: &Topic, index: PartitionIndex) -> Option<PartitionRoute> {
+        if topic.needs_leaders() {
+            return (!topic.is_local(index)).then(|| self.led(topic, index))?;
+        }
+        let assigned = self
+            .sick
+            .contains(&self.me())
+            .then(|| self.topics.assigned_replicas(topic))?;
+        let route = self.origin_log(&assigned, index);
+        route
+            .leader
+            .is_some_and(|it| !self.sick.contains(&it))
+            .then_some(route)
+    }
+
+    /// Returns an in-sync replica of each of these partitions that has one in a rack: this node, else the leader. If this
+    /// node has stopped receiving a partition's records, returns the leader, so that its readers go there.
     pub fn in_rack(
         &self,
         topic: &Topic,
@@ -93,13 +113,21 @@ impl Router<'_> {
                 .catalog
                 .node(*node)
                 .filter(|it| it.rack.as_deref() == Some(rack));
-            known.is_some() && self.has_door(*node) && !self.is_fenced(*node)
+            known.is_some()
+                && self.has_door(*node)
+                && !self.is_fenced(*node)
+                && !self.sick.contains(node)
         };
         let nearest = |index: &PartitionIndex| {
             let route = match &assigned {
                 Some(assigned) => self.origin_log(assigned, *index),
                 None => self.led(topic, *index)?,
             };
+            let is_cut_off = assigned.is_none() && !self.topics.node.cluster.has_majority();
+            if (is_cut_off || self.sick.contains(&self.me())) && route.replicas.contains(&self.me())
+            {
+                return Some((*index, route.leader?));
+            }
             let near = route.isr.iter().copied().filter(is_near);
             Some((
                 *index,
@@ -109,16 +137,19 @@ impl Router<'_> {
         indexes.iter().filter_map(nearest).collect()
     }
 
-    /// Prefers the log's origin, then an assigned replica, then this node.
+    /// Prefers the log's origin, then an assigned replica, then this node. Sick nodes come after the other live ones.
     fn origin_log(&self, assigned: &[NodeId], index: PartitionIndex) -> PartitionRoute {
         let origin = origin_of(&self.catalog, index);
-        let mut candidates = origin.iter().chain(assigned).copied();
-        let leader = candidates.find(|node| self.has_door(*node) && self.is_up(*node));
+        let candidates = origin.iter().chain(assigned).copied();
+        let candidates = candidates.filter(|node| self.has_door(*node) && self.is_up(*node));
+        let leader = candidates.min_by_key(|node| self.sick.contains(node));
         let leader = leader.unwrap_or_else(|| self.me());
         let others = assigned.iter().copied().filter(|node| *node != leader);
         let others = others.take(assigned.len().saturating_sub(1));
         let replicas: Vec<NodeId> = [leader].into_iter().chain(others).collect();
-        let isr = replicas.iter().copied().filter(|node| self.is_up(*node));
+        let is_in_sync =
+            |node: &NodeId| *node == leader || self.is_up(*node) && !self.sick.contains(node);
+        let isr = replicas.iter().copied().filter(is_in_sync);
         PartitionRoute {
             leader: Some(leader),
             leader_epoch: LeaderEpoch(0),

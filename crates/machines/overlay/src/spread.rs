@@ -293,7 +293,7 @@ impl Disseminator {
         let is_new = |peer: Peer| peer != me && !before.contains(peer);
         topic
             .announcer
-            .members_changed(now, members.iter().any(is_new));
+            .members_changed(now, members.iter().any(|it| !before.contains(it)));
         for (peer, link) in &mut self.links {
             if is_new(*peer) && members.contains(*peer) {
                 // The peer has (re)joined the topic: clear its suspicion and probes, so that pushes go to it again.

@@ -93,16 +93,15 @@ impl Gossip {
             false => self.topics.replicas_and_substitutes(topic),
         };
         hubs.retain(|hub| *hub != self.node.id() && self.node.is_up(*hub));
+        let (catalog, sick) = (self.node.catalog(), self.node.sick_nodes());
         let substitutes = self.substitutes(topic);
-        if hubs.iter().any(|hub| !substitutes.contains(hub)) {
-            hubs.retain(|hub| !substitutes.contains(hub));
-        }
-        // A fenced hub is cut off from the others, so records would get no further.
-        let catalog = self.node.catalog();
-        let is_unfenced = |hub: &NodeId| catalog.node(*hub).is_some_and(|it| !it.fenced);
-        if hubs.iter().any(is_unfenced) {
-            hubs.retain(is_unfenced);
-        }
+        // Records do not get past a hub that cannot store them, or that is fenced and so cut off from the others.
+        let drawbacks = |hub: &NodeId| {
+            let is_fenced = catalog.node(*hub).is_none_or(|it| it.fenced);
+            (sick.contains(hub), is_fenced, substitutes.contains(hub))
+        };
+        let fewest = hubs.iter().map(drawbacks).min();
+        hubs.retain(|hub| Some(drawbacks(hub)) == fewest);
         let slot = self.node.own_slot().map_or(0, |slot| slot.0 as usize);
         let first = slot.checked_rem(hubs.len()).unwrap_or(0);
         hubs.rotate_left(first);

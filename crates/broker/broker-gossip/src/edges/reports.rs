@@ -124,11 +124,11 @@ impl Gossip {
         let (catalog, now) = (self.node.catalog(), self.node.time());
         let mut reports = self.edges.reports.lock();
         reports.retain(|edge, _| !catalog.is_removed(*edge));
-        for (_, report) in reports
+        for (edge, report) in reports
             .iter_mut()
             .filter(|(edge, _)| self.node.is_up(**edge))
         {
-            report.last_seen = now;
+            report.last_seen = now.before(self.node.cluster.edge_silence(*edge));
         }
         reports.iter().map(|(edge, it)| (*edge, *it)).collect()
     }

@@ -26,6 +26,8 @@ const EDGE_INTERVAL: Duration = Duration::from_secs(300);
 /// The comparison interval during the first [`STARTUP_PERIOD`] after startup, until all live nodes have responded.
 const STARTUP_INTERVAL: Duration = Duration::from_millis(500);
 const STARTUP_PERIOD: Duration = Duration::from_secs(60);
+/// The time after which an edge node that has started without its link trusts its own clock.
+const EDGE_STARTUP_PERIOD: Duration = Duration::from_secs(10);
 /// Maximum number of nodes queried. That is enough to outvote a wrong clock in a cluster of any size.
 const QUERIED_NODES_MAX: usize = 8;
 /// The minimum skew at which a clock counts as wrong.
@@ -124,8 +126,11 @@ impl Watchdog {
             time(earliest).zip(time(latest))
         };
         // A cluster can have a majority of its voters although most of its nodes are down.
-        let is_settled = now >= Instant::ZERO.after(STARTUP_PERIOD);
-        bounds(false).or_else(|| (is_settled && self.node.can_propose()).then(|| bounds(true))?)
+        let may_ignore_silent = match self.node.cluster.is_edge() {
+            true => now >= Instant::ZERO.after(EDGE_STARTUP_PERIOD),
+            false => now >= Instant::ZERO.after(STARTUP_PERIOD) && self.node.can_propose(),
+        };
+        bounds(false).or_else(|| may_ignore_silent.then(|| bounds(true))?)
     }
 
     /// Returns true if a live node has yet to report its time.

@@ -7,6 +7,8 @@ use model::Instant;
 
 /// The time for which writes may be pending without one finishing, in addition to the failure grace.
 const STALL_MAX: Duration = Duration::from_secs(2);
+/// Shorter stalls add up if they take more than twice as long as the progress between them.
+const RELIEF: u32 = 2;
 /// The most that one check adds to a stall. A longer gap means that the process did not run.
 const STEP_MAX: Duration = Duration::from_millis(500);
 /// The time for which a disk counts as slow after a stall has ended. It doubles with each relapse, because a node that
@@ -20,6 +22,8 @@ pub(super) struct SlowDiskDetector {
     checked: Instant,
     progress: WriteProgress,
     stalled_for: Duration,
+    /// The time without progress, less the time with progress at [`RELIEF`] times its length.
+    strain: Duration,
     hold: Duration,
     /// The end of the last hold, if there has been a stall.
     slow_until: Option<Instant>,
@@ -32,6 +36,7 @@ impl SlowDiskDetector {
             checked: Instant::ZERO,
             progress: WriteProgress::default(),
             stalled_for: Duration::ZERO,
+            strain: Duration::ZERO,
             hold: HOLD_MIN,
             slow_until: None,
         }
@@ -41,12 +46,16 @@ impl SlowDiskDetector {
     pub(super) fn check(&mut self, now: Instant, progress: WriteProgress) -> bool {
         let is_stuck = self.progress.started > progress.finished
             && self.progress.finished == progress.finished;
-        self.stalled_for = match is_stuck {
-            true => self.stalled_for + now.since(self.checked).min(STEP_MAX),
-            false => Duration::ZERO,
+        let step = now.since(self.checked).min(STEP_MAX);
+        (self.stalled_for, self.strain) = match is_stuck {
+            true => (
+                self.stalled_for + step,
+                self.stall_max.min(self.strain + step),
+            ),
+            false => (Duration::ZERO, self.strain.saturating_sub(step * RELIEF)),
         };
         (self.checked, self.progress) = (now, progress);
-        if self.is_stalled() {
+        if self.strain >= self.stall_max {
             self.hold = match self.slow_until {
                 Some(until) if now < until => self.hold,
                 Some(until) if now.since(until) < HOLD_MAX => HOLD_MAX.min(self.hold * 2),
@@ -92,6 +101,22 @@ mod tests {
     fn a_long_stall_counts_until_a_while_after_its_end() {
         assert_eq!(changes(&[10..11, 20..50], 0..0, 0), [21, 59]);
         assert_eq!(changes(&[10..19, 30..50], 0..0, 10), [41, 59]);
+    }
+
+    #[test]
+    fn short_stalls_count_if_little_else_happens() {
+        for (checks_per_write, is_slow) in [(2, false), (3, false), (4, true), (6, true)] {
+            let mut detector = SlowDiskDetector::new(Duration::ZERO);
+            let mut verdicts = (0..100).map(|tick| {
+                let (finished, now) = (tick / checks_per_write, Duration::from_millis(250 * tick));
+                let started = finished + 1;
+                detector.check(
+                    Instant::ZERO.after(now),
+                    WriteProgress { started, finished },
+                )
+            });
+            assert_eq!(verdicts.any(|it| it), is_slow, "{checks_per_write}");
+        }
     }
 
     #[test]

@@ -16,6 +16,8 @@ pub struct Rebuild {
     /// The time at which this node first saw each node down. A restart begins the wait again.
     down_since: Mutex<BTreeMap<NodeId, Instant>>,
     lost: Mutex<Arc<BTreeSet<NodeId>>>,
+    /// The time at which a node was last added to `lost`.
+    began: Mutex<Instant>,
     room: Mutex<Room>,
     pub pacer: Pacer,
 }
@@ -41,6 +43,7 @@ impl Rebuild {
         Self {
             down_since: Mutex::default(),
             lost: Mutex::default(),
+            began: Mutex::new(Instant::now()),
             room: Mutex::new(Room::Ample),
             pacer: Pacer::new(bytes_per_second),
         }
@@ -52,7 +55,15 @@ impl Rebuild {
         since.retain(|node, _| down.contains(node));
         let is_lost =
             |node: &NodeId| since.entry(*node).or_insert_with(Instant::now).elapsed() >= delay;
-        *self.lost.lock() = Arc::new(down.iter().copied().filter(is_lost).collect());
+        let lost: BTreeSet<NodeId> = down.iter().copied().filter(is_lost).collect();
+        if !lost.is_subset(&self.lost_nodes()) {
+            *self.began.lock() = Instant::now();
+        }
+        *self.lost.lock() = Arc::new(lost);
+    }
+
+    pub fn running_for(&self) -> Duration {
+        self.began.lock().elapsed()
     }
 
     pub fn lost_nodes(&self) -> Arc<BTreeSet<NodeId>> {

@@ -104,6 +104,17 @@ pub(crate) struct ClusterNode {
     pub(crate) dir: TempDir,
 }
 
+impl ClusterNode {
+    /// Gives the disk a size, with ample room. Only nodes that know their disk's size report their health.
+    pub(crate) fn report_health(&self) {
+        let (used_bytes, free_bytes) = (0, 1 << 40);
+        self.store.set_space(seglog::DiskSpace {
+            used_bytes,
+            free_bytes,
+        });
+    }
+}
+
 impl Deref for ClusterNode {
     type Target = Broker;
 

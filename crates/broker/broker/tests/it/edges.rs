@@ -6,11 +6,12 @@ use std::time::Duration;
 use broker::{Acks, BrokerOptions, NodeChange, Start, TopicHealth};
 use model::{Mode, NodeId, TopicName};
 use test_broker::{eventually, options};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::fixtures::{group_poll, publish_of, replicated_topic, texts, topic};
+use crate::scheduled::delay;
 
 const EDGE: NodeId = NodeId(3);
 const OTHER_EDGE: NodeId = NodeId(4);
@@ -146,6 +147,42 @@ async fn another_hub_takes_over_from_each_parent_that_fails() {
         it.until_read(EDGE, count + 3).await;
         it.hub.set_down(hub, false);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_hub_takes_over_from_each_parent_whose_disk_hangs() {
+    for sick in (0..3).map(NodeId) {
+        let (it, well) = (Sites::new().await, NodeId((sick.0 + 1) % 3));
+        it.nodes.iter().for_each(ClusterNode::report_health);
+        it.publish(well, 1).await;
+        it.until_read(EDGE, 1).await;
+        it.node(sick).store.hold();
+        it.publish(well, 1).await;
+        timeout(Duration::from_secs(5), it.until_read(EDGE, 2))
+            .await
+            .unwrap();
+        it.publish(EDGE, 1).await;
+        timeout(Duration::from_secs(1), it.until_read(well, 3))
+            .await
+            .unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn delayed_messages_are_delivered_after_a_start_without_the_link_or_counted_as_lost() {
+    let mut it = Sites::new().await;
+    it.set_away(EDGE, true);
+    for (text, seconds) in [("soon", 5), ("later", 3_600), ("last", 7_200)] {
+        delay(it.node(EDGE), &it.name, text, Duration::from_secs(seconds)).await;
+    }
+    let stopped = it.hub.crash(it.nodes.remove(3));
+    it.nodes.insert(3, it.hub.restart(stopped, options()).await);
+    timeout(SETTLE, it.until_read(EDGE, 1)).await.unwrap();
+
+    it.nodes[0].delete_topic(&it.name).await.unwrap();
+    it.set_away(EDGE, false);
+    let discarded = || it.node(EDGE).monitor().status().discarded_messages;
+    eventually("the loss is counted", || discarded() == 3).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -46,7 +46,12 @@ async fn schedule(
     Ok(receipts?.remove(0))
 }
 
-async fn delay(broker: &Broker, name: &TopicName, text: &str, delay: Duration) -> ScheduleReceipt {
+pub(crate) async fn delay(
+    broker: &Broker,
+    name: &TopicName,
+    text: &str,
+    delay: Duration,
+) -> ScheduleReceipt {
     let message = delayed(text, delay);
     schedule(broker, name, message).await.unwrap()
 }

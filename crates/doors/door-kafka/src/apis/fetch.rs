@@ -4,7 +4,8 @@
 //! - A response holds at most the door's share of 8 MiB, unless its first batch is larger.
 //! - Leader epochs of requests are ignored, and those of batches are -1.
 //! - A node that does not lead a partition says so once per connection and epoch, and then forwards.
-//! - A consumer with a rack is referred to an in-sync replica there, which serves it without the leader.
+//! - A consumer with a rack is referred to an in-sync replica there, which serves it without the leader. A replica
+//!   that stops receiving records refers it back, because some clients ignore an error there.
 //! - A node that is cut off from the majority responds with `NOT_LEADER_OR_FOLLOWER` every few seconds, and disconnects.
 //! - There are no transactions, so the last stable offset is the high watermark.
 //! - A request with a replica id is served like a consumer's.
@@ -74,7 +75,7 @@ pub(super) async fn handle(
     let (me, nearby) = (cx.client().node(), || {
         planned.iter().flatten().filter_map(|(_, node)| *node)
     });
-    read.reads_followers = nearby().any(|node| node == me);
+    read.reads_followers = nearby().next().is_some();
     if planned.iter().any(Result::is_err) || nearby().any(|node| node != me) {
         read.wait = Duration::ZERO;
     }

@@ -15,6 +15,8 @@ const ANNOUNCE_FANOUT: usize = 2;
 pub(super) struct Announcer {
     pub(super) next: Instant,
     interval: Duration,
+    /// The time at which a busy topic last began to list all its logs again.
+    refreshed: Instant,
     /// A counter that increases whenever any of the topic's logs grows.
     changes: u64,
     /// The value of `changes` in the previous round.
@@ -51,6 +53,7 @@ impl Announcer {
         Self {
             next: now,
             interval: Duration::ZERO,
+            refreshed: now,
             changes: 0,
             last: 0,
             announced: BTreeMap::new(),
@@ -66,11 +69,12 @@ impl Announcer {
         self.changes
     }
 
-    /// Schedules an immediate announcement if the topic has gained members.
+    /// Schedules an immediate announcement of all logs if the topic has gained members, which may include this node.
     pub(super) fn members_changed(&mut self, now: Instant, is_larger: bool) {
         if is_larger {
             self.interval = Duration::ZERO;
             self.next = now;
+            self.announced.clear();
         }
     }
 
@@ -83,6 +87,11 @@ impl Announcer {
     fn step(&mut self, now: Instant, (min, max): (Duration, Duration)) -> bool {
         let is_quiet = self.changes == self.last;
         let is_refresh = is_quiet && self.interval >= max;
+        // Otherwise a peer that has missed a log's last announcement would wait until all other logs are quiet too.
+        if !is_quiet && now.since(self.refreshed) >= max {
+            self.refreshed = now;
+            self.announced.clear();
+        }
         self.last = self.changes;
         self.interval = match is_quiet {
             true => (self.interval * 2).clamp(min, max),

@@ -66,21 +66,23 @@ impl Client {
     }
 
     /// Returns the chain id and the route of each of these partitions that a reader should fetch from another node.
-    /// Every node serves a gossip topic itself.
+    /// Every healthy node serves a gossip topic itself.
     pub fn routes_elsewhere(
         &self,
         key: &TopicKey,
         partitions: &[PartitionIndex],
     ) -> Vec<(TopicId, PartitionIndex, PartitionRoute)> {
-        let chain = self.local_chain(Read, key).ok();
-        let Some(chain) = chain.filter(|it| it.current().needs_leaders()) else {
+        let Ok(chain) = self.local_chain(Read, key) else {
             return Vec::new();
         };
         let (router, count) = (self.services.topics.router(), chain.partitions());
-        let others = partitions.iter();
-        let others = others.filter(|index| index.0 < count && !chain.current().is_local(**index));
+        let others = partitions.iter().filter(|index| index.0 < count);
         let route = |index: &PartitionIndex| {
-            Some((chain.id(), *index, router.led(chain.current(), *index)?))
+            Some((
+                chain.id(),
+                *index,
+                router.elsewhere(chain.current(), *index)?,
+            ))
         };
         others.filter_map(route).collect()
     }

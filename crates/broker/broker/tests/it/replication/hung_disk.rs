@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker::{Acks, Condition};
 use model::{Mode, NodeId, PartitionId, PartitionIndex};
-use seglog::{DiskSpace, Health};
+use seglog::Health;
 use test_broker::eventually;
 use tokio::time::{sleep, timeout};
 
@@ -21,13 +21,8 @@ async fn cluster(mode: Mode) -> (Arc<Hub>, Vec<ClusterNode>) {
         eventually("all are in sync", || state(&hub).isr.len() == 3).await;
         nodes.sort_by_key(|node| Some(node.id) != state(&hub).leader);
     }
-    // Only nodes that know their disk's size report their health.
     for node in &nodes {
-        let (used_bytes, free_bytes) = (0, 1 << 40);
-        node.store.set_space(DiskSpace {
-            used_bytes,
-            free_bytes,
-        });
+        node.report_health();
         send(node).await.unwrap();
     }
     until_applied(&nodes).await;
@@ -93,6 +88,29 @@ async fn gossip_publishes_avoid_a_second_hung_disk() {
         nodes[0].store.release();
         let stored_on = timeout(MOVED_WITHIN, until_sent(&nodes[0])).await.unwrap();
         assert!(!stored_on.contains(&nodes[second].id));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gossip_publish_waits_for_healthy_disks_only() {
+    for (acks, sick) in [(Acks::All, 1), (Acks::Copies(2), 1), (Acks::Copies(2), 2)] {
+        for is_killed in [false, true] {
+            let (hub, nodes) = cluster(Mode::Gossip).await;
+            match is_killed {
+                true => hub.cut(nodes[sick].id, true),
+                false => nodes[sick].store.hold(),
+            }
+            let published = timeout(
+                MOVED_WITHIN,
+                nodes[0].publish(publish_of(&topic("t"), &["x"]), acks),
+            );
+            let detected = async {
+                sleep(Duration::from_secs(3)).await;
+                hub.set_down(nodes[sick].id, is_killed);
+            };
+            let (receipts, ()) = tokio::join!(published, detected);
+            assert_eq!(receipts.unwrap().unwrap()[0].copies, 2);
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use broker::TopicHealth;
 use model::Mode;
+use seglog::DiskSpace;
 use tokio::time::{Instant, sleep};
 
 use super::*;
@@ -138,4 +139,34 @@ async fn a_gossip_topic_is_stored_on_a_substitute_until_the_lost_node_returns() 
         stored_bytes(substitute, created.id) == 0
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_substitute_gets_the_idle_logs_of_a_busy_topic() {
+    let (hub, nodes) = Hub::with_options(4, rebuilding()).await;
+    let created = nodes[0]
+        .create(topic_in_mode("news", Mode::Gossip, Some(3)))
+        .await;
+    until_applied(&nodes).await;
+    let homes = nodes[0].subscribers().remove(0).homes;
+    let [busy, idle, lost] = [0, 1, 2].map(|it| &nodes[usize::from(homes[it].0)]);
+    let substitute = nodes.iter().find(|it| !homes.contains(&it.id)).unwrap();
+    fill(idle, &created.name).await;
+    sleep(Duration::from_secs(5)).await;
+    hub.set_down(lost.id, true);
+    // The substitute cannot take the records when they are first announced.
+    substitute.store.set_space(DiskSpace {
+        used_bytes: 1 << 40,
+        free_bytes: 1 << 20,
+    });
+    for second in 0..DELAY.as_secs() + 45 {
+        if second == DELAY.as_secs() + 10 {
+            substitute.report_health();
+        }
+        for _ in 0..20 {
+            busy.send_texts(&created.name, &["x"]).await;
+            sleep(Duration::from_millis(50)).await;
+        }
+    }
+    assert!(stored_bytes(substitute, created.id) >= MESSAGES * MESSAGE_BYTES + 60_000);
 }
