@@ -73,7 +73,8 @@ impl Gossip {
                 }
                 _ => others.len(),
             };
-            if missing == 0 || others.len() < missing || Instant::now() >= until {
+            let is_over = Instant::now() >= until || self.node.is_closed() && !failed.is_empty();
+            if missing == 0 || others.len() < missing || is_over {
                 let nodes: NodeSet = confirmed.into_iter().chain([self.node.id()]).collect();
                 let (disks, wanted) = (nodes.copies(), nodes.len() + missing);
                 let not_spread = PublishError::OutcomeUnknown(Outage::NotSpread { disks, wanted });
@@ -94,7 +95,8 @@ impl Gossip {
             tokio::select! {
                 biased;
                 Some((node, is_stored)) = pending.next() => {
-                    if is_stored { &mut confirmed } else { &mut failed }.insert(node);
+                    let nodes = if is_stored { &mut confirmed } else { &mut failed };
+                    nodes.insert(node);
                 }
                 () = sleep_until(until.min(Instant::now() + RECHECK_INTERVAL)) => {
                     asked.retain(|node| !failed.remove(node));

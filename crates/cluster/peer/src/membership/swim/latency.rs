@@ -18,6 +18,8 @@ use crate::membership::MemberId;
 const PROBES_REMEMBERED: usize = 32;
 /// Acks that arrive this close together have waited for the same pause, and count as one sample.
 const BURST: Duration = Duration::from_millis(100);
+/// A longer round trip indicates a fault, not distance.
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(4);
 /// The round trips to wait for a direct ack.
 const ACK_ROUND_TRIPS: u32 = 2;
 /// The round trips to wait for any ack. An indirect probe crosses up to two long links, after the direct one.
@@ -43,7 +45,7 @@ impl Latency {
     }
 
     fn least(&self) -> Duration {
-        self.newest.min(self.previous)
+        self.newest.min(self.previous).min(ROUND_TRIP_MAX)
     }
 }
 
@@ -53,6 +55,8 @@ pub(super) struct SentProbes(VecDeque<(NodeId, u8, Instant)>);
 
 impl SentProbes {
     pub(super) fn add(&mut self, now: Instant, to: NodeId, number: u8) {
+        // Probe numbers wrap around.
+        self.take(to, number);
         if self.0.len() == PROBES_REMEMBERED {
             self.0.pop_front();
         }
@@ -74,12 +78,8 @@ impl Swim {
         };
         let sample = now.since(sent);
         known.latency.add(now, sample);
-        if sample
-            > self
-                .profile
-                .probe_rtt
-                .max(known.latency.least() * ACK_ROUND_TRIPS)
-        {
+        let expected = known.latency.least() * ACK_ROUND_TRIPS;
+        if sample.min(ROUND_TRIP_MAX) > expected.max(self.profile.probe_rtt) {
             self.ping(now, from, number);
         }
     }
@@ -97,7 +97,8 @@ impl Swim {
             return false;
         };
         let is_near = latency.newest <= self.profile.probe_rtt;
-        let is_due = is_near || now.since(latency.gossiped_at) >= latency.newest;
+        let is_due =
+            is_near || now.since(latency.gossiped_at) >= latency.newest.min(ROUND_TRIP_MAX);
         if is_due {
             latency.gossiped_at = now;
         }
