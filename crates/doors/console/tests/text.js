@@ -114,3 +114,19 @@ test("the hypercube has a corner for every id, and joins ids that differ in one 
 	}
 	assert.equal(layOut([0, 31]), null);
 });
+
+test("an edge node that is away advises no recovery of its hubs", async () => {
+	Object.assign(globalThis, { location: new URL("http://localhost/console/"), addEventListener() {} });
+	const { problemsOf } = await import("../web/views/overview/problems.js");
+	const nodes = [
+		{ id: 0, liveness: "down" },
+		{ id: 3, liveness: "alive", edge: {} },
+	];
+	/** @param {number} id */
+	const texts = (id) => {
+		const status = { id, nodes, has_majority: false, unsent_messages: 69 };
+		return problemsOf(/** @type {any} */ ({ status, samples: [] }), [], []).map((it) => it.text);
+	};
+	assert.deepEqual(texts(3), ["This edge node is away, with 69 unsent messages"]);
+	assert.equal(texts(0)[0], "This node reaches no majority of the voters");
+});

@@ -54,12 +54,18 @@ export function OverviewPage() {
 }
 
 /** @param {Api.Status} status */
-const allClear = ({ nodes }) =>
-	notice(
+function allClear({ nodes }) {
+	const away = nodes.filter((node) => node.liveness === "away").length;
+	const up =
+		away > 0
+			? `All hubs are up, ${counted(away, "edge node")} ${away === 1 ? "is" : "are"} away`
+			: `All ${nodes.length} nodes are up`;
+	return notice(
 		"good",
 		"No problems found.",
-		nodes.length === 1 ? "The node is up." : `All ${nodes.length} nodes are up, and no partition is under-replicated.`,
+		nodes.length === 1 ? "The node is up." : `${up}, and no partition is under-replicated.`,
 	);
+}
 
 /** @param {Api.Status} status @param {import("../../app/context.js").Shared} shared */
 function traffic(status, { stats, samples }) {

@@ -22,7 +22,7 @@ export function problemsOf({ status, stats, samples }, groups, queues) {
 	const failures = recent.reduce((sum, { rates }) => sum + (rates.publishes_failed ?? 0), 0) / recent.length;
 	/** @type {(Problem | false)[]} */
 	const all = [
-		...(status ? [...ofQuorum(status), ...ofNodes(status, stats), ...ofStorage(status), ...ofPartitions(status)] : []),
+		...(status ? ofCluster(status, stats) : []),
 		failures > 0 && {
 			tone: "warn",
 			text: `Publishes are being rejected, about ${count(Math.max(1, 60 * failures))} a minute`,
@@ -34,6 +34,19 @@ export function problemsOf({ status, stats, samples }, groups, queues) {
 	];
 	const order = ["bad", "warn", "info"];
 	return all.filter((it) => it !== false).sort((a, b) => order.indexOf(a.tone) - order.indexOf(b.tone));
+}
+
+/** @param {Api.Status} status @param {Api.Stats | undefined} stats @returns {(Problem | false)[]} */
+function ofCluster(status, stats) {
+	const isEdge = status.nodes.some((node) => node.id === status.id && node.edge);
+	if (!isEdge || status.has_majority !== false)
+		return [...ofQuorum(status), ...ofNodes(status, stats), ...ofStorage(status), ...ofPartitions(status)];
+	// The hubs are probably well, so advice to repair or recover them would do harm.
+	const text = `This edge node is away, with ${counted(status.unsent_messages ?? 0, "unsent message")}`;
+	return [
+		{ tone: "warn", text, advice: "Gossip topics keep working, and catch up once the link is back" },
+		...ofStorage(status),
+	];
 }
 
 /** Writes "Node a is" or "Nodes a and b are". @param {{id: number, name?: string}[]} nodes */
