@@ -33,7 +33,7 @@ fn gossip_topics_survive_fixed_seeds() {
 
 #[test]
 fn topics_created_without_a_majority_survive_fixed_seeds() {
-    let reports = run(Scenario::NewTopics, 100..110);
+    let reports = run(Scenario::NewTopics, 100..114);
     let messages = sum(&reports, |it| it.acknowledged);
     let merged = sum(&reports, |it| it.merged);
     assert!(messages > 1_000 && merged > 3, "{messages} {merged}");
