@@ -18,6 +18,7 @@ use crate::rpc;
 
 /// Maximum wait at shutdown for other nodes to store this node's records.
 const HANDOFF_TIMEOUT: Duration = Duration::from_secs(1);
+const PUSH_WAIT: Duration = Duration::from_millis(50);
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The number of disks that must store a publisher's records before they are acknowledged.
@@ -171,6 +172,25 @@ impl Gossip {
         let (substitutes, sick) = (self.substitutes(topic), self.node.sick_nodes());
         others.sort_by_key(|node| (sick.contains(node), substitutes.contains(node)));
         others.into()
+    }
+
+    /// Waits like [`Self::until_stored`], for a publisher on `caller`. Pulls the records if they are late, because their
+    /// way through the tree may pass a node that is behind or sick.
+    pub(crate) async fn handle_await(
+        &self,
+        caller: NodeId,
+        log: PartitionId,
+        end: Offset,
+        until: Instant,
+    ) -> Option<Offset> {
+        let soon = until.min(Instant::now() + PUSH_WAIT);
+        if let Some(stored) = self.until_stored(log, end, soon).await {
+            return Some(stored);
+        }
+        if let Some(topic) = self.topics.gossip_by_id(log.topic) {
+            self.compare_heads(caller, &topic, &[(log.index, end)], false);
+        }
+        self.until_stored(log, end, until).await
     }
 
     /// Returns the end of the local replica of `log` once it reaches `end`, or `None` at the deadline.

@@ -82,6 +82,8 @@ pub struct Gossip {
     pull_turns: Mutex<BTreeMap<NodeId, Arc<tokio::sync::Mutex<()>>>>,
     /// The number of the latest push of the broadcast tree to each node.
     last_pushes: Mutex<BTreeMap<NodeId, u64>>,
+    /// The logs that are being pushed to this node over a slow link, each with the time by which its next push is due.
+    slow_pushes: Mutex<BTreeMap<PartitionId, Instant>>,
     /// The large batches for each node, in the order in which they are sent.
     large_batches: Mutex<BTreeMap<NodeId, Vec<LargeBatch>>>,
     reassembly: Mutex<Reassembly>,
@@ -125,6 +127,7 @@ impl Gossip {
             grown: Arc::clone(&topics.shared.grown),
             pull_turns: Mutex::default(),
             last_pushes: Mutex::default(),
+            slow_pushes: Mutex::default(),
             large_batches: Mutex::default(),
             reassembly: Mutex::default(),
             membership_inputs: Mutex::default(),

@@ -19,6 +19,8 @@ use crate::fragments::Reassembled;
 use crate::rpc::{self, Pulled};
 
 const PUSH_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The longest pause between the pushes of a backlog.
+const PUSH_GAP_MAX: Duration = Duration::from_secs(3);
 const WITHHELD_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const WITHHELD_ATTEMPTS_MAX: usize = 10;
 
@@ -75,7 +77,9 @@ impl Gossip {
     /// Pulls the next batches of a log, and returns its end offset on the other node.
     pub(crate) async fn pull(&self, node: NodeId, log: &Arc<Replica>) -> Result<Offset, String> {
         // The turn lasts until the batches are stored, or the next pull of this log would fetch them again.
-        let (part, _turn) = self.fetch_next(node, log).await?;
+        let Some((part, _turn)) = self.fetch_next(node, log).await? else {
+            return Ok(log.synced_end());
+        };
         let batches = part.batches.map_err(|error| error.to_string())?;
         if !batches.is_empty() {
             log.marks.lock().source_node = Some(node);
@@ -85,14 +89,18 @@ impl Gossip {
     }
 
     /// Fetches the next batches. A large one comes in fragments, and the pulls of other logs take turns with them.
+    /// Returns `None` if a push has brought them instead.
     async fn fetch_next(
         &self,
         node: NodeId,
         log: &Replica,
-    ) -> Result<(FetchedPartition, PullTurn), String> {
+    ) -> Result<Option<(FetchedPartition, PullTurn)>, String> {
         let revision = self.revision_of([log.id.topic].into_iter());
         let mut may_split = self.remote.has_announced(node, VERSION_OF_FRAGMENTS);
         loop {
+            if self.arrives_by_push(log).await {
+                return Ok(None);
+            }
             let turn = self.wait_for_pull_turn(node).await;
             let from = log.synced_end();
             let position = may_split.then(|| self.reassembly.lock().position(log.id, from));
@@ -108,7 +116,7 @@ impl Gossip {
             );
             let Pulled { mut part, fragment } = pulled.await?;
             let Some(fragment) = fragment else {
-                return Ok((part, turn));
+                return Ok(Some((part, turn)));
             };
             match self
                 .reassembly
@@ -117,12 +125,34 @@ impl Gossip {
             {
                 Reassembled::Whole(batch) => {
                     part.batches = Ok(vec![batch]);
-                    return Ok((part, turn));
+                    return Ok(Some((part, turn)));
                 }
                 Reassembled::UpTo(_) => {}
                 Reassembled::SendWhole => may_split = false,
             }
         }
+    }
+
+    /// Notes a push that has crossed a slow link, which a pull from another node would probably cross too.
+    pub(crate) fn note_push(&self, from: NodeId, log: PartitionId) {
+        if self.is_slow(from) {
+            let now = self.node.now();
+            let next_by = now.after(PUSH_GAP_MAX + self.node.cluster.retransmission_time(from));
+            let mut pushes = self.slow_pushes.lock();
+            if pushes.insert(log, next_by).is_none() {
+                pushes.retain(|_, next_by| now < *next_by);
+            }
+        }
+    }
+
+    /// Waits while a log is being pushed over a slow link. Returns true if it has grown meanwhile.
+    async fn arrives_by_push(&self, log: &Replica) -> bool {
+        let before = log.synced_end();
+        let is_pushed = || self.slow_pushes.lock().get(&log.id) > Some(&self.node.now());
+        while log.synced_end() == before && is_pushed() {
+            sleep(PUSH_CHECK_INTERVAL).await;
+        }
+        log.synced_end() > before
     }
 
     async fn wait_for_pull_turn(&self, node: NodeId) -> PullTurn {

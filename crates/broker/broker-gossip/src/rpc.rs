@@ -235,7 +235,7 @@ impl RpcHandler for Gossip {
                     cut_if_oversized(pulled.await, from, position, max_bytes as usize)
                 }
                 Request::AwaitOffset { log, end, wait } => {
-                    let end = self.until_stored(log, end, deadline(wait)).await;
+                    let end = self.handle_await(caller, log, end, deadline(wait)).await;
                     Response::EndOffsets(vec![end])
                 }
                 Request::Subscribe { topic, is_on } => {

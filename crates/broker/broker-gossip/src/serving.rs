@@ -28,6 +28,7 @@ impl Gossip {
                 ends.push(None);
                 continue;
             }
+            self.note_push(from, id);
             let end = match self.store_pushed_part(part).await {
                 Ok(end) if is_edge_link => {
                     let (from, log) = (from.into(), id);
@@ -57,6 +58,7 @@ impl Gossip {
         mut part: PushedBatches,
         fragment: Fragment,
     ) -> Response {
+        self.note_push(from, part.log);
         let end = self.topics.replica(part.log).map(|it| it.synced_end());
         // Otherwise the sender only needs to learn this node's end offset.
         if end.unwrap_or_default().max(part.start) == fragment.from.max(part.start) {

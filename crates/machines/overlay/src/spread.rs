@@ -176,6 +176,8 @@ struct Log {
     /// The forwarding state of each subcube, starting at level 1.
     levels: Vec<SubcubeProgress>,
     wanted: Option<PendingPull>,
+    /// True if the latest records came by a pull.
+    is_pulled: bool,
     /// The last peer that pulled this log over a slow link, and the time of that pull.
     slow_pull: Option<(Peer, Instant)>,
 }

@@ -114,3 +114,25 @@ async fn a_gossip_backlog_crosses_a_shared_uplink_once() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_gossip_backlog_crosses_a_shared_downlink_once() {
+    for (writer, messages) in [(1, 100), (2, 100), (3, 100), (1, 4), (2, 4), (3, 4)] {
+        let it = Sites::new(4).await;
+        it.hub.take_traffic(NodeId(0));
+        for _ in 0..messages {
+            let publish = publish_of(&it.backlog, &["x".repeat(BACKLOG_BYTES / messages)]);
+            it.nodes[writer]
+                .publish(publish, Acks::Leader)
+                .await
+                .unwrap();
+        }
+        sleep(Duration::from_secs(30)).await;
+        let (_, received) = it.hub.take_traffic(NodeId(0));
+        let share = received as f64 / BACKLOG_BYTES as f64;
+        assert!(
+            (1.0..1.2).contains(&share),
+            "{share:.2} from {writer}, {messages} messages"
+        );
+    }
+}

@@ -122,6 +122,7 @@ impl Disseminator {
                 Scope::up_to(place.map_or(0, |place| place.scope))
             }
         };
+        log.is_pulled = matches!(arrival, RecordSource::Pulled);
         let before = core::mem::replace(&mut log.end, end);
         // Track progress only for the levels to which this node has ever had to forward.
         let count = (scope.level as usize).max(log.levels.len());
@@ -265,7 +266,10 @@ impl Disseminator {
         };
         let must_probe = level.must_probe;
         let choice = match self.choose(now, task, must_probe) {
-            Choice::To { peer, .. } if self.is_served_elsewhere(now, task.log, peer) => {
+            Choice::To { peer, .. }
+                if self.is_served_elsewhere(now, task.log, peer)
+                    || self.may_be_overtaking(task.log, peer) =>
+            {
                 Choice::LeftToPulls
             }
             choice => choice,

@@ -50,6 +50,13 @@ impl Disseminator {
         neighbours.all(|it| self.is_slow(it)) && receivers.any(|it| it != peer)
     }
 
+    /// Returns whether this node has pulled records that may still be on their way to `peer`, over its slow link.
+    pub(super) fn may_be_overtaking(&self, id: PartitionId, peer: Peer) -> bool {
+        let topic = self.topics.get(&id.topic);
+        let log = topic.and_then(|topic| topic.logs.get(&id.index));
+        self.is_slow(peer) && log.is_some_and(|log| log.is_pulled)
+    }
+
     fn push_targets(&self, id: PartitionId) -> impl Iterator<Item = Peer> {
         let topic = self.topics.get(&id.topic);
         let log = topic.and_then(|topic| topic.logs.get(&id.index));

@@ -114,6 +114,26 @@ async fn a_gossip_publish_waits_for_healthy_disks_only() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_gossip_publish_does_not_wait_for_a_hung_node_on_its_way() {
+    for sick in 1..4 {
+        let (_hub, nodes, name) = Hub::with_gossip_topic(4, 4).await;
+        nodes.iter().for_each(ClusterNode::report_health);
+        nodes[sick].store.hold();
+        for round in 0..20 {
+            let published = nodes[0].publish(publish_of(&name, &["x"]), Acks::All);
+            let limit = if round == 0 {
+                MOVED_WITHIN
+            } else {
+                Duration::from_millis(500)
+            };
+            let receipts = timeout(limit, published).await.unwrap().unwrap();
+            assert_eq!(receipts[0].copies, 3);
+            sleep(Duration::from_millis(700)).await;
+        }
+    }
+}
+
 /// A node whose disk hangs can lose its part in Raft, and then cannot propose the transfer itself.
 #[tokio::test(start_paused = true)]
 async fn the_controller_replaces_a_hung_leader_that_cannot_step_aside() {
