@@ -28,7 +28,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         file: HISTORY,
         find: "if follower.end <= end && leader.epoch_before(follower.end)? == epoch {",
         replace: "if follower.end <= end && leader.epoch_before(follower.end)? >= epoch {",
-        caught_by: &["L1", "L2", "L3"],
+        caught_by: &["L1", "L2", "L3", "V5"],
         why: "KIP-279: after two quick failovers, each log has records that the other lacks",
     },
     Mutant {
@@ -36,7 +36,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         file: HISTORY,
         find: "if follower.end <= end && leader.epoch_before(follower.end)? == epoch {",
         replace: "if follower.end <= end {",
-        caught_by: &["L1", "L2", "L3"],
+        caught_by: &["L1", "L2", "L3", "V5"],
         why: "KIP-320: the log was truncated and has grown since, so the offset exists again",
     },
     Mutant {
