@@ -17,7 +17,7 @@
 //! | G4 | a replica of an origin log has no holes | `origins` |
 //! | G5 | a running node accepts batches, even if isolated | `gossip::clients` |
 //! | G6 | all nodes converge after faults stop | `gossip::converge` |
-//! | G7 | a reader gets each record once and in log order, even when it switches nodes | `origins`, `gossip` |
+//! | G7 | a reader gets each record once and in log order, even when it switches nodes; until nodes converge, it may get both copies of a batch that a stalled node forwarded twice | `origins`, `gossip` |
 //! | G8 | a running node accepts the first message of a new gossip topic, even if isolated | `new_topics` |
 //! | G9 | after faults stop, each name maps to one topic with every acked message once | `new_topics` |
 //! | A1 | a command takes effect only if the catalog that it changes authorizes the user | `access` |
