@@ -59,5 +59,9 @@ pub use text::{list_text_or_null, owned_text_or_null};
 pub use topic_list::*;
 pub use unavailable::*;
 
+/// The request header with which a batch for a changed topic fails with `topic_changed`, instead of going to the topic's new
+/// partitions. It is no query parameter, because earlier releases refuse those that they do not know.
+pub const NO_REDIRECT_HEADER: &str = "hark-no-redirect";
+
 #[cfg(test)]
 mod tests;

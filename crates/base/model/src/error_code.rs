@@ -117,6 +117,7 @@ error_codes! {
     TooManyLogins = "too_many_logins": Denied,
     TooManyPartitions = "too_many_partitions": Transient,
     TooManyTopics = "too_many_topics": Transient,
+    TopicChanged = "topic_changed": Conflict,
     TopicExists = "topic_exists": Conflict,
     TopicReplaced = "topic_replaced": Conflict,
     Undecodable = "undecodable": Invalid,

@@ -1,7 +1,7 @@
 //! Reads by partition number and offset, for clients that know nothing of successors.
 //!
 //! To such a client, partition *n* of a topic is one log: the partitions *n* of all links of the topic's chain, oldest
-//! first. Its offsets increase, but are not contiguous.
+//! first. Its offsets increase, and have a gap only where they had to jump.
 
 use std::time::Duration;
 
@@ -11,6 +11,33 @@ use wire::Batch;
 use super::ReadAllowance;
 
 /// A topic's name, or the id of its chain.
+/// The topic for which a publisher has built a batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ExpectedTopic {
+    /// Whichever has the name. A missing one may be created.
+    Any,
+    /// This topic, or after a change of mode or partitions its successor. Never a recreated topic of the same name.
+    OrSuccessor(TopicId),
+    /// Only this topic. After a change, a batch that it has not stored fails with `Superseded`, so that the publisher can
+    /// assign its records to the new partitions.
+    Exactly(TopicId),
+}
+
+impl ExpectedTopic {
+    pub const fn id(self) -> Option<TopicId> {
+        match self {
+            Self::Any => None,
+            Self::OrSuccessor(id) | Self::Exactly(id) => Some(id),
+        }
+    }
+}
+
+impl From<Option<TopicId>> for ExpectedTopic {
+    fn from(id: Option<TopicId>) -> Self {
+        id.map_or(Self::Any, Self::OrSuccessor)
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicKey {
     Name(TopicName),

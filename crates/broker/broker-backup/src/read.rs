@@ -157,7 +157,10 @@ impl Backups {
                 } else {
                     log.start.min(extent.start)
                 };
-                log.end = log.end.max(extent.end).min(self.limit_of(topic, index));
+                log.end = log
+                    .end
+                    .max(extent.end)
+                    .min(self.topics.read_limit(topic, index));
                 log.start = log.start.min(log.end);
                 log.holders.push(node);
             }
@@ -171,17 +174,6 @@ impl Backups {
         };
         unreachable.retain(|node| !is_closed(node));
         unreachable
-    }
-
-    /// Returns the offset at which readers leave an origin log of a superseded topic. Later records move to the successor.
-    fn limit_of(&self, topic: &GossipTopic, index: PartitionIndex) -> Offset {
-        let closed = self
-            .topics
-            .succession(topic)
-            .and_then(|it| it.end_of(index));
-        closed
-            .or_else(|| self.topics.late_limit(topic))
-            .unwrap_or(Offset::MAX)
     }
 
     /// Reads an origin log from the first holder that has the offset intact, or else from the one that skips the least.
@@ -226,9 +218,7 @@ impl Backups {
             .by_id(read.log.topic)
             .ok_or_else(|| crate::unknown_topic(read.log))?;
         let replica = led_locally(&topic, index)?;
-        let limit = topic
-            .as_gossip()
-            .map_or(Offset::MAX, |it| self.limit_of(&it, index));
+        let limit = self.topics.read_limit(&topic, index);
         memory.take(&self.node.budget, PAGE_BYTES).await;
         loop {
             let (start, end) = (replica.start(), replica.end().min(limit));

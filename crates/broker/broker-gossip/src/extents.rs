@@ -3,7 +3,8 @@
 use broker_api::sort_by;
 use broker_partitions::topic::GossipTopic;
 use broker_topics::log_extent::LogExtent;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
+use model::NodeId;
 
 use super::Gossip;
 use crate::rpc;
@@ -11,6 +12,23 @@ use crate::rpc;
 impl Gossip {
     pub fn local_logs(&self, topic: &GossipTopic) -> Vec<LogExtent> {
         topic.replicas().map(|log| LogExtent::of(&log)).collect()
+    }
+
+    /// Returns the replicas of the topic's logs on all hubs that answer.
+    pub async fn logs_everywhere(&self, topic: &GossipTopic) -> Vec<LogExtent> {
+        let hubs = self
+            .node
+            .other_hubs()
+            .into_iter()
+            .filter(|id| self.node.is_up(*id));
+        let others = join_all(hubs.map(|node| self.logs_on(node, topic))).await;
+        let others = others.into_iter().flatten().flatten();
+        others.chain(self.local_logs(topic)).collect()
+    }
+
+    /// Returns the replicas of the topic's logs on another node, or `None` if it does not answer.
+    pub async fn logs_on(&self, node: NodeId, topic: &GossipTopic) -> Option<Vec<LogExtent>> {
+        rpc::logs(&self.remote, node, topic.id).await
     }
 
     /// Returns the offset ranges of all the topic's logs, sorted by index.
@@ -21,7 +39,7 @@ impl Gossip {
                 return local;
             }
             for node in self.others_nearest_first(topic) {
-                if let Some(mut logs) = rpc::logs(&self.remote, node, topic.id).await {
+                if let Some(mut logs) = self.logs_on(node, topic).await {
                     // This node may be ahead in its own origin log.
                     for own in local {
                         match logs.iter_mut().find(|log| log.index == own.index) {

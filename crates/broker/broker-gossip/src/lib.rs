@@ -18,6 +18,7 @@ mod fragments;
 pub mod interest;
 mod internal;
 mod logs;
+mod own_log;
 mod pulling;
 mod pushing;
 pub mod rpc;

@@ -94,13 +94,9 @@ impl Gossip {
     ) -> Result<(), String> {
         self.pace_rebuild(log, &batches).await?;
         let mut batches = self.verified(log.id, batches).await?;
-        if self.node.own_slot() != Some(log.id.index)
-            && let Some(topic) = self.topics.gossip_by_id(log.id.topic)
-            && let Some(limit) = self.topics.late_limit(&topic)
-        {
-            // Drop records from after a mode change: their origin node republishes them to the successor topic.
-            batches.retain(|batch| batch.header().base_offset < limit);
-        }
+        let limit = self.accept_limit(log.id);
+        batches.retain(|batch| batch.header().base_offset < limit);
+        let start = start.min(limit);
         if let Some(batch) = batches.iter().find(|it| it.header().producer.is_some()) {
             // Record that this log has producers, so that their state is restored after a restart.
             let noted = self.topics.note_producer(log, batch).await;
@@ -131,6 +127,22 @@ impl Gossip {
         // Check again: another origin log may have stored the same batches concurrently.
         self.note_duplicates(log.id, &produced).await;
         Ok(())
+    }
+
+    /// Returns the offset from which received records are dropped, because their origin republishes them to the topic's
+    /// successor. The origin itself recovers them until its log is closed.
+    fn accept_limit(&self, log: PartitionId) -> Offset {
+        let Some(topic) = self.topics.any_by_id(log.topic) else {
+            return Offset::MAX;
+        };
+        let is_open = self
+            .topics
+            .succession(&topic)
+            .is_none_or(|it| it.end_of(log.index).is_none());
+        match is_open && self.node.own_slot() == Some(log.index) {
+            true => Offset::MAX,
+            false => self.topics.read_limit(&topic, log.index),
+        }
     }
 
     /// Limits the rate at which a substitute takes old records. Fails if its disk has no room to spare.

@@ -1,5 +1,6 @@
 //! Lists, describes, resets and deletes the groups that this node coordinates.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_api::error::GroupError;
@@ -9,13 +10,15 @@ use groups::consumer_protocol::decode_assignment;
 use groups::{
     Assignment, GroupName, GroupReply, MemberDescription, MemberSubscription, Request, StateName,
 };
-use model::{Mode, Offset, PartitionId, PartitionIndex, TopicName};
+use model::{Offset, PartitionId, PartitionIndex, TopicName};
 
 use super::Groups;
 use super::coordinator::Coordinator;
 use super::error::{refused, stopping};
 use super::initial_offsets::with_empty_logs;
 use super::member::{name, new_name};
+use crate::classic::links::ChainCommits;
+use crate::commit::commit_at;
 
 impl Coordinator {
     pub(super) fn names(&self) -> Vec<GroupName> {
@@ -103,20 +106,7 @@ impl Groups {
             Some(Err(error)) => return Err(refused(&error, group.as_str(), "")),
             Some(Ok(_)) | None => return Err(stopping()),
         };
-        // Offsets start above 0 in gossip topics and in topics with a predecessor. There a commit of 0 means that
-        // nothing was read, so hide it.
-        let catalog = self.node.catalog();
-        let is_any = |(id, offset): &(PartitionId, Offset)| {
-            let topic = catalog.topic_by_id(id.topic);
-            let is_gossip = topic.is_some_and(|topic| topic.mode == Mode::Gossip);
-            *offset > Offset::ZERO || !is_gossip && catalog.before(id.topic).is_empty()
-        };
-        let commits = coordinator.commits(&group, None).into_iter().filter(is_any);
-        let commits = commits.filter_map(|(id, offset)| {
-            let topic = self.topics.by_id(id.topic)?;
-            Some(GroupCommit::new(topic.name.clone(), id.index, offset))
-        });
-        let mut commits: Vec<GroupCommit> = commits.collect();
+        let mut commits = self.positions_of(coordinator.commits(&group, None));
         sort_by(&mut commits, |a, b| {
             (&a.topic, a.partition).cmp(&(&b.topic, b.partition))
         });
@@ -134,6 +124,40 @@ impl Groups {
             committed: None,
             queue: None,
         })
+    }
+
+    /// Returns one position for each partition, however many of a topic's predecessors the commits lie in.
+    pub(crate) fn positions_of(
+        &self,
+        commits: impl IntoIterator<Item = (PartitionId, Offset)>,
+    ) -> Vec<GroupCommit> {
+        let commits = map_of(
+            commits
+                .into_iter()
+                .map(|(id, offset)| (id, commit_at(offset))),
+        );
+        let mut by_name = BTreeMap::<TopicName, (Arc<Topic>, BTreeSet<PartitionIndex>)>::new();
+        for id in commits.keys() {
+            if let Some(link) = self.topics.by_id(id.topic) {
+                let entry = by_name.entry(link.name.clone());
+                entry.or_insert((link, BTreeSet::new())).1.insert(id.index);
+            }
+        }
+        let mut positions = Vec::new();
+        for (name, (link, indexes)) in by_name {
+            let chain = self
+                .topics
+                .chain(&self.topics.by_name(&name).unwrap_or(link));
+            let commits = ChainCommits::new(&chain, &commits);
+            // A group commits 0 for every origin log that does not exist yet.
+            let hides_zero = matches!(chain.links(), [only] if only.gains_partitions());
+            for index in indexes {
+                let offset = commits.commit(index).map(|it| it.offset);
+                let offset = offset.filter(|it| *it > Offset::ZERO || !hides_zero);
+                positions.extend(offset.map(|it| GroupCommit::new(name.clone(), index, it)));
+            }
+        }
+        positions
     }
 
     pub(crate) async fn reset_group(

@@ -59,10 +59,9 @@ impl Groups {
     /// Returns the topic, or the predecessor, that holds the unread records of a position with lag.
     pub(super) fn topic_of_next_record(&self, commit: &GroupCommit) -> Option<Arc<Topic>> {
         let current = self.topics.by_name(&commit.topic)?;
-        // The position's offset does not identify the log, because every origin log starts at 0.
-        let end = commit.end?;
+        let end = commit.offset.saturating_add(1);
         let mut predecessors = self.topics.predecessors_of(&current).into_iter().rev();
-        let found = predecessors.find(|topic| self.is_in(topic, commit.partition, end));
+        let found = predecessors.find(|topic| self.reaches(topic, commit.partition, end));
         Some(found.unwrap_or(current))
     }
 

@@ -3,7 +3,7 @@
 //! Their requests reach the state machine almost unchanged. They get no fallback coordinator: without the regular one
 //! they can neither join nor commit.
 
-mod links;
+pub(crate) mod links;
 mod offsets;
 
 use std::collections::BTreeSet;

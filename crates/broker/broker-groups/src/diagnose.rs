@@ -6,7 +6,7 @@ mod tests;
 
 use std::collections::{BTreeMap, HashMap};
 
-use broker_api::GroupReport;
+use broker_api::{GroupCommit, GroupReport};
 use futures_util::future::join_all;
 use model::Mode;
 
@@ -34,6 +34,7 @@ impl Groups {
                     position,
                     oldest,
                     is_predecessor: topic.is_superseded(),
+                    has_newer: self.has_records_since_change(position),
                     is_gossip: topic.mode() == Mode::Gossip,
                 });
             }
@@ -46,6 +47,14 @@ impl Groups {
             };
             report.diagnosis = evidence.findings();
         }
+    }
+
+    fn has_records_since_change(&self, position: &GroupCommit) -> bool {
+        let current = self.topics.by_name(&position.topic);
+        let partition = current
+            .as_ref()
+            .and_then(|it| it.partition(position.partition));
+        partition.is_some_and(|it| position.end > Some(it.first_offset()))
     }
 
     /// Returns the stalled partitions by group, longest stall first.

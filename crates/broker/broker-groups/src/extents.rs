@@ -44,12 +44,12 @@ impl Groups {
         measured.buffered(CONCURRENT_TOPICS_MAX).collect().await
     }
 
-    /// Returns the partitions that this node leads, or the origin logs that it stores.
+    /// Returns the partitions that this node serves, or the origin logs that it stores.
     pub(super) fn local_extents(&self, topic: &Arc<Topic>) -> Vec<LogExtent> {
         if let Some(topic) = topic.as_gossip() {
             return self.gossip.local_logs(&topic);
         }
-        let led = |index| Some(LogExtent::of(&*topic.led(index)?));
+        let led = |index| Some(LogExtent::of(&*topic.complete_replica(index)?));
         topic.indexes().filter_map(led).collect()
     }
 

@@ -52,15 +52,13 @@ impl Groups {
             GroupRequest::Poll(poll)
             | GroupRequest::PollAfter(poll, _)
             | GroupRequest::PollWith(poll, _) => is_found(&poll.topic),
-            GroupRequest::Commit(commit) => {
-                self.topics.gossip_by_id(commit.cursor.topic()).is_some()
-            }
+            GroupRequest::Commit(commit) => self.topics.is_or_became_gossip(commit.cursor.topic()),
             GroupRequest::PollTopics(poll) => {
                 !poll.names.is_empty() && poll.names.iter().all(is_found)
             }
             GroupRequest::CommitTopics(commit) => {
                 let mut ids = commit.cursors.iter().map(|it| it.topic());
-                !commit.cursors.is_empty() && ids.all(|id| self.topics.gossip_by_id(id).is_some())
+                !commit.cursors.is_empty() && ids.all(|id| self.topics.is_or_became_gossip(id))
             }
             GroupRequest::Subscribe(asked) => asked.topics.iter().all(is_found),
             GroupRequest::Unsubscribe { .. } => {

@@ -1,10 +1,9 @@
 //! Computes the end offsets and lags of a group's partitions. Without a commit, the lag counts from the log start.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use broker_api::{GroupCommit, GroupDescription};
 use broker_partitions::topic::Topic;
-use broker_topics::log_extent::LogExtent;
 use model::{Offset, PartitionIndex, TopicName};
 
 use super::Groups;
@@ -39,10 +38,9 @@ impl Groups {
         for group in groups {
             for name in topics_of(group) {
                 let of_name = by_name.get(&name).map(Vec::as_slice).unwrap_or_default();
-                let (finished, uncommitted) = self.measure_topic_lags(group, &name, of_name);
-                match only_lags {
-                    true => group.commits.extend(finished),
-                    false => group.uncommitted.extend(uncommitted),
+                let uncommitted = self.measure_topic_lags(group, &name, of_name);
+                if !only_lags {
+                    group.uncommitted.extend(uncommitted);
                 }
             }
         }
@@ -59,76 +57,112 @@ impl Groups {
         self.groups_of(&self.coordinators.all(), None, usize::MAX).0
     }
 
-    /// Adds the lags for one topic name; `topics` are its predecessors and the current topic. Returns the commits in
-    /// fully read predecessors, which it removes from `group`, and the partitions without a commit.
+    /// Measures a group's commits in one topic, and returns the partitions without a commit. `links` are the topic's
+    /// predecessors and the topic itself, and each partition spans all of them.
     fn measure_topic_lags(
         &self,
         group: &mut GroupDescription,
         name: &TopicName,
-        topics: &[&TopicExtents],
-    ) -> (Vec<GroupCommit>, Vec<GroupCommit>) {
-        let (mut finished, mut committed) = (Vec::new(), HashSet::new());
-        let commits = std::mem::take(&mut group.commits);
-        for mut commit in commits {
-            let place = topics
+        links: &[&TopicExtents],
+    ) -> Vec<GroupCommit> {
+        let final_end =
+            |link: &TopicExtents, index| self.topics.succession(&link.topic)?.end_of(index);
+        let (mut positions, mut first) = (BTreeMap::<_, GroupCommit>::new(), None);
+        for commit in group
+            .commits
+            .extract_if(.., |it| it.topic == *name && !links.is_empty())
+        {
+            let index = commit.partition;
+            let place = links
                 .iter()
-                .position(|it| self.is_in(&it.topic, commit.partition, commit.offset));
-            let topic = place.and_then(|place| topics.get(place));
-            let Some(topic) = topic.filter(|_| commit.topic == *name) else {
-                group.commits.push(commit);
-                continue;
+                .position(|it| self.reaches(&it.topic, index, commit.offset));
+            first = place.into_iter().chain(first).min();
+            // An earlier release reports a commit for each link. The oldest unfinished one counts.
+            let is_finished = |it: &GroupCommit| {
+                links
+                    .iter()
+                    .any(|link| final_end(link, index) == Some(it.offset))
             };
-            match topic.partitions.get(&commit.partition) {
-                Some(Ok(log)) => {
-                    commit.end = Some(log.extent.end);
-                    commit.lag = Some(log.records(commit.offset..log.extent.end));
+            if positions.get(&index).is_none_or(is_finished) {
+                positions.insert(index, commit);
+            }
+        }
+        // A group does not read the predecessors before the first one in which it has a commit.
+        let begun = links.get(first.unwrap_or(0)..).unwrap_or_default();
+        let mut uncommitted = BTreeMap::new();
+        for link in begun {
+            for (index, log) in link
+                .partitions
+                .iter()
+                .filter(|(index, _)| !positions.contains_key(index))
+            {
+                let start = log
+                    .as_ref()
+                    .map_or_else(|_| link.topic.first_offset(*index), |it| it.extent.start);
+                let known = uncommitted.entry(*index).or_insert(start);
+                // Retention may have emptied the earlier link.
+                if links
+                    .iter()
+                    .any(|it| it.topic.id != link.topic.id && final_end(it, *index) == Some(*known))
+                {
+                    *known = start;
                 }
-                Some(Err(why)) => commit.reason = Some(why.clone()),
+            }
+        }
+        let measured = positions
+            .into_values()
+            .filter_map(|it| self.measured(it, links));
+        group.commits.extend(measured);
+        let uncommitted = uncommitted
+            .into_iter()
+            .map(|(index, start)| GroupCommit::new(name.clone(), index, start));
+        let uncommitted = uncommitted.filter_map(|it| self.measured(it, begun));
+        uncommitted.filter(|it| it.lag != Some(0)).collect()
+    }
+
+    /// Adds the end and the lag to a position. Returns `None` for an origin log that does not exist.
+    fn measured(&self, mut position: GroupCommit, links: &[&TopicExtents]) -> Option<GroupCommit> {
+        let (index, from) = (position.partition, position.offset);
+        let (mut end, mut lag) = (None, 0);
+        for link in links {
+            let final_end = self
+                .topics
+                .succession(&link.topic)
+                .and_then(|it| it.end_of(index));
+            end = end.max(final_end.filter(|it| *it > Offset::ZERO));
+            match link.partitions.get(&index) {
+                _ if final_end.is_some_and(|end| end <= from) => {}
+                Some(Ok(log)) => {
+                    let until = log
+                        .extent
+                        .end
+                        .min(self.topics.read_limit(&link.topic, index));
+                    (end, lag) = (end.max(Some(until)), lag + log.records(from..until));
+                }
+                Some(Err(why)) => {
+                    position.reason = Some(why.clone());
+                    return Some(position);
+                }
                 None => {}
             }
-            committed.extend(place.map(|place| (place, commit.partition)));
-            match topic.topic.is_superseded() && commit.lag == Some(0) {
-                true => finished.push(commit),
-                false => group.commits.push(commit),
-            }
         }
-        // Skip the predecessors before the first one in which the group has a commit.
-        let first = committed.iter().min().map_or(0, |(place, _)| *place);
-        let mut uncommitted = Vec::new();
-        for (place, topic) in topics.iter().enumerate().skip(first) {
-            let others = topic.partitions.iter();
-            let others = others.filter(|(index, _)| !committed.contains(&(place, **index)));
-            let others = others.map(|(index, log)| never_committed(name, *index, log));
-            uncommitted.extend(others.filter(|it| it.lag != Some(0)));
+        let is_unread = links.iter().any(|it| it.topic.first_offset(index) >= from);
+        let is_led = links
+            .iter()
+            .any(|it| it.topic.needs_leaders() && it.partitions.contains_key(&index));
+        if end.is_none() && is_unread && !is_led {
+            return None;
         }
-        (finished, uncommitted)
+        position.end = end.or_else(|| is_led.then_some(from));
+        position.lag = position.end.map(|_| lag);
+        Some(position)
     }
 
-    /// Returns whether a commit belongs to this topic rather than to its successor, whose offsets are higher. A commit
-    /// at the topic's final offset belongs to this topic.
-    pub(super) fn is_in(&self, topic: &Topic, partition: PartitionIndex, commit: Offset) -> bool {
-        let Some(after) = self.topics.succession(topic) else {
-            return true;
-        };
-        let end = after.end_of(partition);
-        end.map_or_else(|| !after.is_complete(), |end| commit <= end)
-    }
-}
-
-fn never_committed(
-    topic: &TopicName,
-    partition: PartitionIndex,
-    log: &Result<LogExtent, String>,
-) -> GroupCommit {
-    let known = log.as_ref().ok();
-    let extent = known.map(|log| log.extent);
-    GroupCommit {
-        topic: topic.clone(),
-        partition,
-        offset: extent.map_or(Offset::ZERO, |extent| extent.start),
-        end: extent.map(|extent| extent.end),
-        lag: known.map(|log| log.records(log.extent.start..log.extent.end)),
-        reason: log.as_ref().err().cloned(),
+    /// Returns true if a partition of this link has, or may still get, the offsets before `end`.
+    pub(super) fn reaches(&self, link: &Topic, partition: PartitionIndex, end: Offset) -> bool {
+        self.topics.succession(link).is_none_or(|after| {
+            partition.0 < after.partitions && after.end_of(partition).is_none_or(|it| end <= it)
+        })
     }
 }
 

@@ -208,7 +208,7 @@ impl Groups {
 
     pub(super) fn in_gossip_topics(&self, positions: &Positions) -> Positions {
         let mut positions = positions.clone();
-        positions.retain(|(id, _)| self.topics.gossip_by_id(id.topic).is_some());
+        positions.retain(|(id, _)| self.topics.is_or_became_gossip(id.topic));
         positions
     }
 }

@@ -7,7 +7,6 @@ pub mod provisional;
 pub mod rebuild;
 pub mod registration;
 
-use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -18,6 +17,7 @@ use broker_api::error::{FetchError, StoreFailure, TopicError};
 use broker_api::{BrokerOptions, Condition, Counters};
 use catalog::{Catalog, Command};
 use model::{Instant, LeaderEpoch, NodeId, PartitionId, PartitionIndex, Timestamp};
+use parking_lot::Mutex;
 use seglog::{Health, Store, StoreError};
 use tokio::time::timeout;
 

@@ -4,8 +4,8 @@ pub(crate) mod list;
 pub mod senders;
 mod sequencer;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use broker_api::{Extent, PartitionDescription};
 use catalog::PartitionState;
@@ -28,6 +28,10 @@ pub struct Partition {
     is_led: AtomicBool,
     /// The highest end offset of this origin log that another node has reported.
     end_elsewhere: AtomicU64,
+    /// The lowest offset that the partition can assign. Lower ones belong to the topic's predecessors.
+    first: OnceLock<Offset>,
+    /// The end offset, once the topic is superseded and the partition is closed.
+    final_end: OnceLock<Offset>,
 }
 
 impl Partition {
@@ -41,6 +45,8 @@ impl Partition {
             replica: RwLock::new(None),
             is_led: AtomicBool::new(false),
             end_elsewhere: AtomicU64::new(0),
+            first: OnceLock::new(),
+            final_end: OnceLock::new(),
         }
     }
 
@@ -59,9 +65,17 @@ impl Partition {
         self.replica().filter(|replica| replica.serves())
     }
 
-    /// Returns the local replica if it is a serving leader or is in the ISR.
-    pub fn in_sync_replica(&self) -> Option<Arc<Replica>> {
+    /// Returns the local replica if it has all committed records. A closed partition needs no leader for that.
+    pub fn complete_replica(&self) -> Option<Arc<Replica>> {
         self.led().or_else(|| {
+            let end = *self.final_end.get()?;
+            self.replica().filter(|replica| replica.end() >= end)
+        })
+    }
+
+    /// Returns the local replica if it is complete or in the ISR.
+    pub fn in_sync_replica(&self) -> Option<Arc<Replica>> {
+        self.complete_replica().or_else(|| {
             let replica = self.replica()?;
             replica.is_one_of(&self.agreed().isr).then_some(replica)
         })
@@ -69,6 +83,24 @@ impl Partition {
 
     pub fn replica(&self) -> Option<Arc<Replica>> {
         self.replica.read().clone()
+    }
+
+    /// Returns the lowest offset that the partition can assign, or 0 while that is unknown.
+    pub fn first_offset(&self) -> Offset {
+        self.first.get().copied().unwrap_or_default()
+    }
+
+    pub fn set_first_offset(&self, first: Offset) {
+        self.first.get_or_init(|| first);
+    }
+
+    /// Records the final end offset. An in-sync replica has every record before it, so it need not hear that from a leader.
+    pub fn close_at(&self, end: Offset) {
+        self.final_end.get_or_init(|| end);
+        let agreed = self.agreed();
+        if let Some(replica) = self.replica().filter(|it| it.is_one_of(&agreed.isr)) {
+            replica.heard_committed(agreed.leader_epoch, end);
+        }
     }
 
     pub fn observe_end(&self, end: Offset) {
@@ -120,7 +152,7 @@ impl Partition {
     }
 
     pub fn describe(&self) -> PartitionDescription {
-        let (agreed, led) = (self.agreed(), self.led());
+        let (agreed, led) = (self.agreed(), self.complete_replica());
         let skipped = |it: &Arc<Replica>| it.origin.skipped.within(&(it.start()..it.end()));
         PartitionDescription {
             index: self.index,

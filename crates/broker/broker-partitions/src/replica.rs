@@ -224,6 +224,11 @@ impl Replica {
         nodes.contains(&self.context.me)
     }
 
+    /// Returns true once the topic is superseded.
+    pub fn is_closed(&self) -> bool {
+        self.context.closed.load(Ordering::SeqCst)
+    }
+
     pub const fn is_origin_log(&self) -> bool {
         matches!(self.context.mode, Mode::Gossip)
     }
@@ -352,7 +357,7 @@ impl Replica {
                 None => check_producer(&log, &batch, self.is_origin_log()),
             };
             // A closed replica still answers retries of batches that it accepted.
-            if self.context.closed.load(Ordering::SeqCst) && !matches!(judged, Ok(Some(_))) {
+            if self.is_closed() && !matches!(judged, Ok(Some(_))) {
                 return Err(PublishError::Superseded);
             }
             if let Some(original) = judged? {

@@ -6,6 +6,7 @@ use std::path::Path;
 use broker_api::error::OpenError;
 use broker_api::{Delivered, sort_by};
 use model::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, TopicName};
+use replica::continuity::FIRST_ORIGIN_EPOCH;
 use seglog::{ReadError, Store};
 use wire::{Batch, EpochStart};
 
@@ -111,7 +112,8 @@ impl PartitionScan<'_> {
         take: &mut impl FnMut(Delivered) -> Result<(), E>,
     ) -> Result<(), E> {
         let header = batch.header();
-        self.is_origin_log |= EpochStart::read(batch).is_some();
+        self.is_origin_log |=
+            header.leader_epoch >= FIRST_ORIGIN_EPOCH || EpochStart::read(batch).is_some();
         if !Visibility::Published.includes(&header) {
             return Ok(());
         }

@@ -13,7 +13,7 @@ use broker_api::error::{FetchError, Outage};
 use broker_api::settings::effective;
 use broker_api::{EffectiveSettings, TopicDescription, TopicSettings, Unavailable};
 use catalog::ReplicationSettings;
-use model::{Instant, NodeId, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
+use model::{Instant, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
 use parking_lot::RwLock;
 use wire::RoundRobinPartitioner;
 
@@ -110,6 +110,16 @@ impl Topic {
 
     pub fn led(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
         self.partition(index)?.led()
+    }
+
+    pub fn complete_replica(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
+        self.partition(index)?.complete_replica()
+    }
+
+    /// Returns the lowest offset that a partition can assign, or 0 while that is unknown.
+    pub fn first_offset(&self, index: PartitionIndex) -> Offset {
+        self.partition(index)
+            .map_or(Offset::ZERO, Partition::first_offset)
     }
 
     pub fn in_sync_replica(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
@@ -280,6 +290,14 @@ pub fn partition_in(topic: &Topic, index: PartitionIndex) -> Result<&Partition, 
 pub fn led_locally(topic: &Topic, index: PartitionIndex) -> Result<Arc<Replica>, FetchError> {
     let partition = partition_in(topic, index)?;
     partition.led().ok_or_else(|| led_elsewhere(topic, index))
+}
+
+/// Returns a partition's local replica, or an error if only its leader can serve reads.
+pub fn complete_locally(topic: &Topic, index: PartitionIndex) -> Result<Arc<Replica>, FetchError> {
+    let partition = partition_in(topic, index)?;
+    partition
+        .complete_replica()
+        .ok_or_else(|| led_elsewhere(topic, index))
 }
 
 pub(crate) fn led_elsewhere(topic: &Topic, index: PartitionIndex) -> FetchError {

@@ -75,7 +75,8 @@ impl PublishService {
     ) -> Result<Option<Receipt>, PublishError> {
         let (index, mut batch) = place(topic, append.partition, &append.batch);
         if append.acks != Acks::None && self.may_be_in_predecessor(topic, index, &batch) {
-            let found = self.find_in_predecessors(topic, append.partition, &append.batch);
+            let place = |link: &Topic| Some(place(link, append.partition, &append.batch));
+            let found = self.find_in_predecessors(topic, &place);
             if let Some(original) = Box::pin(found).await? {
                 return Ok(Some(original));
             }
@@ -94,11 +95,7 @@ impl PublishService {
 /// Returns the partition of `link` that takes a batch for a partition of the chain, and the batch as it is stored there.
 ///
 /// Sequence numbers count per partition of the chain. Where several share a log, each gets a producer id of its own.
-pub(super) fn place(
-    link: &Topic,
-    partition: PartitionIndex,
-    batch: &Batch,
-) -> (PartitionIndex, Batch) {
+fn place(link: &Topic, partition: PartitionIndex, batch: &Batch) -> (PartitionIndex, Batch) {
     let index = match link.needs_leaders() {
         true if partition.0 < link.partition_count() => return (partition, batch.clone()),
         true => PartitionIndex(partition.0 % link.partition_count().max(1)),

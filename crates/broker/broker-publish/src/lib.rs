@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use broker_access::Permit;
 use broker_api::error::{PublishError, StoreFailure, TopicError, TopicRef};
-use broker_api::{Acks, Publish, Published, Receipt, check_id};
+use broker_api::{Acks, ExpectedTopic, Publish, Published, Receipt, check_id};
 use broker_gossip::Gossip;
 use broker_partitions::node::Node;
 use broker_partitions::partition::Partition;
@@ -37,7 +37,7 @@ use broker_partitions::topic::Topic;
 use broker_remote::Remote;
 use broker_topics::Topics;
 use futures_util::future::BoxFuture;
-use model::{PartitionId, PartitionIndex, TopicId, TopicName};
+use model::{PartitionId, PartitionIndex, TopicName};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
 use wire::Batch;
@@ -183,7 +183,7 @@ impl PublishService {
     pub async fn append(
         &self,
         name: &TopicName,
-        id: Option<TopicId>,
+        expected: ExpectedTopic,
         index: PartitionIndex,
         batch: Batch,
         acks: Acks,
@@ -191,7 +191,7 @@ impl PublishService {
     ) -> Result<Option<Receipt>, PublishError> {
         check_flags(&batch)?;
         let batch = unmark(batch)?;
-        let topic = match id {
+        let topic = match expected.id() {
             Some(id) if self.topics.any_by_id(id).is_none() && self.topics.is_merged(id).await => {
                 let meant = PartitionId { topic: id, index };
                 return Box::pin(self.append_to_merged(name, meant, batch, acks, permit)).await;
@@ -200,13 +200,20 @@ impl PublishService {
             None => self.topics.topic_to_publish(name, permit).await?,
         };
         // Clone only if a retry is possible: a shared buffer must be copied to write the batch's offset.
-        let is_held = topic.is_superseded() || topic.has_copies();
-        let again = is_held.then(|| batch.clone());
-        let appended = self.append_in(&topic, index, batch, acks, None).await;
+        let is_superseded = topic.is_superseded();
+        let again = (is_superseded || topic.has_copies()).then(|| batch.clone());
+        let appended = match is_superseded {
+            // Its leaders may be gone, and the successor does not depend on them.
+            true => Err(PublishError::Superseded),
+            false => self.append_in(&topic, index, batch, acks, None).await,
+        };
         match (appended, again) {
-            (Err(PublishError::Superseded), Some(again)) => {
-                Box::pin(self.append_to_successors(topic, index, again, acks)).await
-            }
+            (Err(PublishError::Superseded), Some(again)) => match expected {
+                ExpectedTopic::Exactly(_) => Box::pin(self.find_original(&topic, index, &again))
+                    .await
+                    .map(Some),
+                _ => Box::pin(self.append_to_successors(&topic, index, again, acks)).await,
+            },
             (appended, _) => appended,
         }
     }
@@ -313,7 +320,7 @@ impl PublishService {
         let AppendOptions { acks, until } = options;
         loop {
             if partition.led().is_none() {
-                self.until_serving(partition, until).await;
+                self.until_serving(topic, partition, until).await;
             }
             if partition.led().is_none() {
                 break;
@@ -376,10 +383,16 @@ impl PublishService {
     }
 
     /// Waits while this node is a new leader that has not yet opened its replica, or committed the log it inherited.
-    async fn until_serving(&self, partition: &Partition, until: Instant) {
+    async fn until_serving(&self, topic: &Topic, partition: &Partition, until: Instant) {
         let begins = || {
             let is_mine = partition.agreed().leader == Some(self.node.id());
-            let is_opening = || self.topics.applied.revision() < self.node.catalog().revision();
+            let is_opening = || {
+                let catalog = self.node.catalog();
+                self.topics.applied.revision() < catalog.revision()
+                    || catalog
+                        .first_offset(topic.partition_id(partition.index))
+                        .is_none()
+            };
             is_mine
                 && partition
                     .replica()

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use broker_api::error::{Outage, PublishError};
 use broker_api::{Acks, Receipt};
+use broker_partitions::partition::Partition;
 use broker_partitions::replica::AppendOutcome;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::{GossipTopic, Topic};
@@ -18,7 +19,6 @@ use tokio::time::Instant;
 use wire::Batch;
 
 use super::PublishService;
-use super::chain::place;
 use super::check::AppendOptions;
 use super::gossiped::is_drained;
 use crate::rpc;
@@ -31,9 +31,10 @@ const LOOKUP_PERIOD: Duration = Duration::from_secs(24 * 3600);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Lookup = Result<Option<Receipt>, PublishError>;
+pub(super) type Placement<'a> = dyn Fn(&Topic) -> Option<(PartitionIndex, Batch)> + Sync + 'a;
 
 impl PublishService {
-    /// `index` and `batch` are as [`place`] returns them for `topic`.
+    /// `index` and `batch` are the partition and the form in which `topic` would store the batch.
     pub(super) fn may_be_in_predecessor(
         &self,
         topic: &Arc<Topic>,
@@ -43,22 +44,18 @@ impl PublishService {
         let Some(producer) = batch.header().producer else {
             return false;
         };
-        let log = match topic.as_gossip() {
-            Some(topic) => topic.gossip.own(),
-            None => Some(index),
-        };
-        let is_next = log.and_then(|it| topic.partition(it)).is_some_and(|it| {
+        let is_next = written_partition(topic, index).is_some_and(|it| {
             it.sequencer.is_next(producer) || it.replica().is_some_and(|it| it.is_next(producer))
         });
         !is_next && !self.node.catalog().before(topic.id).is_empty()
     }
 
-    /// Returns the original receipt, if a predecessor has this batch for a partition of the chain.
+    /// Returns the original receipt, if a predecessor has a batch. `place` returns the partition and the form in which
+    /// a predecessor would have stored it, or `None` if neither that one nor an older one can have it.
     pub(super) async fn find_in_predecessors(
         &self,
         topic: &Topic,
-        partition: PartitionIndex,
-        batch: &Batch,
+        place: &Placement<'_>,
     ) -> Lookup {
         self.topics.until_open(topic).await;
         let (catalog, now) = (self.node.catalog(), self.node.time());
@@ -78,7 +75,9 @@ impl PublishService {
                 }
                 None => continue,
             };
-            let (index, batch) = place(&link, partition, batch);
+            let Some((index, batch)) = place(&link) else {
+                break;
+            };
             let found = match link.as_gossip() {
                 Some(link) => match self.receipt_in_logs(&link, &batch) {
                     None if is_recent => {
@@ -160,6 +159,14 @@ impl PublishService {
             }
         }
         Ok(None)
+    }
+}
+
+/// Returns the partition that takes this node's batches for `index`. In a gossip topic that is the node's own log.
+pub(super) fn written_partition(topic: &Arc<Topic>, index: PartitionIndex) -> Option<&Partition> {
+    match topic.as_gossip() {
+        Some(gossip) => topic.partition(gossip.gossip.own()?),
+        None => topic.partition(index),
     }
 }
 

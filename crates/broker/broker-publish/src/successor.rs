@@ -1,10 +1,11 @@
 //! Redirects publishes from a superseded topic to its successor.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use broker_access::Permit;
 use broker_api::error::{PublishError, TopicError};
-use broker_api::{Acks, Publish, Receipt};
+use broker_api::{Acks, ExpectedTopic, Publish, Receipt};
 use broker_partitions::topic::Topic;
 use model::{PartitionId, PartitionIndex, ProducerId, TopicId, TopicName};
 use wire::Batch;
@@ -13,6 +14,7 @@ use wire::batch::Producer;
 use super::PublishService;
 use super::check::AppendOptions;
 use super::gossiped::is_drained;
+use super::retries::written_partition;
 
 impl PublishService {
     /// Returns the topic with this name and id. Refreshes the catalog if this node knows the name under another id.
@@ -55,30 +57,66 @@ impl PublishService {
         rest.refusal.map_or(Ok(()), Err)
     }
 
-    /// Appends a batch that was addressed to a superseded topic. Tries each successor in turn, because any of them may
-    /// already have the batch.
-    pub(crate) async fn append_to_successors(
+    /// Returns the receipt of a batch that a superseded topic has stored, and fails with `Superseded` if it has not.
+    pub(super) async fn find_original(
         &self,
-        mut topic: Arc<Topic>,
+        topic: &Arc<Topic>,
+        index: PartitionIndex,
+        batch: &Batch,
+    ) -> Result<Receipt, PublishError> {
+        let successor = self.topics.successor_of(topic).await?;
+        let place = |link: &Topic| {
+            (link.id == topic.id && batch.header().producer.is_some())
+                .then(|| (index, batch.clone()))
+        };
+        let found = self.find_in_predecessors(&successor, &place).await?;
+        found.ok_or(PublishError::Superseded)
+    }
+
+    /// Appends a batch that was addressed to a superseded topic to the current one, unless it is stored already.
+    pub(super) async fn append_to_successors(
+        &self,
+        first: &Arc<Topic>,
         from: PartitionIndex,
         batch: Batch,
         acks: Acks,
     ) -> Result<Option<Receipt>, PublishError> {
-        let (first, header) = (Arc::clone(&topic), batch.header());
-        let batch = with_derived_producer(first.partition_id(from), batch);
+        let derived = with_derived_producer(first.partition_id(from), batch.clone());
+        let keyed = first.places_keys().then_some(from);
+        let place = |link: &Topic| match link.created.cmp(&first.created) {
+            Ordering::Less => None,
+            Ordering::Equal => Some((from, batch.clone())),
+            Ordering::Greater => Some((index_in(link, keyed, &derived), derived.clone())),
+        };
+        let (header, sequencer) = (
+            batch.header(),
+            written_partition(first, from).map(|it| &it.sequencer),
+        );
+        let mut topic = Arc::clone(first);
         loop {
-            topic = self.topics.successor_of(&topic).await?;
-            let index = index_in(&topic, first.places_keys().then_some(from), &batch);
-            match Box::pin(self.append_in(&topic, index, batch.clone(), acks, None)).await {
-                Err(PublishError::Superseded) => {}
-                appended => {
-                    // Releases the producer's next batch, which has waited so as not to overtake this one.
-                    first
-                        .partition(from)
-                        .inspect(|it| it.sequencer.pass(&header));
-                    return appended;
-                }
+            while topic.id == first.id || topic.is_superseded() {
+                topic = self.topics.successor_of(&topic).await?;
             }
+            let index = index_in(&topic, keyed, &derived);
+            let is_ordered = written_partition(&topic, index)
+                .is_some_and(|it| it.sequencer.knows(&derived.header()));
+            // The successor accepts any sequence number from a new producer, so the first batches must arrive in order.
+            if let Some(sequencer) = sequencer.filter(|_| !is_ordered) {
+                sequencer.wait(&header).await;
+            }
+            let mut appended = Ok(None);
+            if acks != Acks::None && self.may_be_in_predecessor(&topic, index, &derived) {
+                appended = self.find_in_predecessors(&topic, &place).await;
+            }
+            if appended == Ok(None) {
+                appended =
+                    Box::pin(self.append_in(&topic, index, derived.clone(), acks, None)).await;
+            }
+            if appended != Err(PublishError::Superseded) {
+                sequencer.inspect(|it| it.pass(&header));
+                return appended;
+            }
+            topic = self.topics.successor_of(&topic).await?;
         }
     }
 
@@ -94,8 +132,15 @@ impl PublishService {
         let topic = self.topics.topic_to_publish(name, permit).await?;
         let batch = with_derived_producer(meant, batch);
         let index = index_in(&topic, None, &batch);
-        self.append(name, Some(topic.id), index, batch, acks, permit)
-            .await
+        self.append(
+            name,
+            ExpectedTopic::OrSuccessor(topic.id),
+            index,
+            batch,
+            acks,
+            permit,
+        )
+        .await
     }
 
     /// Appends a republished batch to a successor topic. Does not wait for the successor to open, which may depend on

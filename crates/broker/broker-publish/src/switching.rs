@@ -1,24 +1,28 @@
 //! Closes a topic whose mode or partition count was changed.
 //!
 //! A successor topic takes over the name. The predecessor rejects new records, and its leaders commit the remaining
-//! ones and record each partition's final offset in the catalog. Publishers switch to the successor at once; consumers
-//! switch automatically when they reach the predecessor's end.
+//! ones and record each partition's final offset in the catalog. The successor's partitions start there. Publishers switch
+//! to the successor at once; consumers switch automatically when they reach the predecessor's end.
+//!
+//! The controller acts for nodes that are `absent`, and the messages that those accept meanwhile are `late`.
 
+mod absent;
 mod late;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_gossip::Gossip;
 use broker_partitions::node::Node;
-use broker_partitions::replica::Replica;
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::{GossipTopic, Topic};
 use broker_topics::Topics;
-use catalog::Command;
-use model::{LeaderEpoch, Offset, PartitionIndex};
-use tokio::time::sleep;
+use catalog::{Command, FINAL_OFFSETS_MAX, FinalOffset, SuccessorLink};
+use model::{LeaderEpoch, PartitionIndex, TopicId};
+use tokio::time::{Instant, sleep};
 
+use self::late::end_before_late;
 use crate::PublishService;
 
 const LOCAL_RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -46,9 +50,11 @@ impl Switching {
     /// Closes the partitions of predecessor topics that this node leads, until shutdown.
     pub async fn close_predecessors(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut watcher = self.topics.applied.watcher();
+        let mut closing_since = BTreeMap::new();
         loop {
             watcher.mark_seen();
-            let delay = match self.close_superseded().await {
+            let closing = self.close_superseded(&mut closing_since).await;
+            let delay = match closing.max(self.settle_late_messages().await) {
                 WaitingFor::Nothing => Duration::MAX,
                 WaitingFor::Others => REMOTE_RETRY_INTERVAL,
                 WaitingFor::ThisNode => LOCAL_RETRY_INTERVAL,
@@ -62,109 +68,122 @@ impl Switching {
         }
     }
 
-    async fn close_superseded(&self) -> WaitingFor {
+    async fn close_superseded(&self, since: &mut BTreeMap<TopicId, Instant>) -> WaitingFor {
         let catalog = self.node.catalog();
-        let mut awaited = WaitingFor::Nothing;
+        let (mut awaited, before) = (WaitingFor::Nothing, std::mem::take(since));
         let closing = catalog.successions().filter(|(_, it)| !it.is_complete());
-        // A restore still appends to its predecessors.
+        // A restore closes its predecessors itself.
         for (id, after) in closing.filter(|(id, _)| catalog.restoring(*id).is_none()) {
             let Some(topic) = self.topics.any_by_id(id).filter(|it| it.is_superseded()) else {
                 awaited = WaitingFor::ThisNode;
                 continue;
             };
-            let open = (0..after.partitions).map(PartitionIndex);
-            for index in open.filter(|index| after.end_of(*index).is_none()) {
-                awaited = awaited.max(self.close_partition(&topic, index).await);
+            awaited = awaited.max(self.close_own(&topic, after).await);
+            if self.node.cluster.overview().controller == Some(self.node.id()) {
+                let began = before.get(&id).copied().unwrap_or_else(Instant::now);
+                since.insert(id, began);
+                self.act_for_absent(&topic, began.elapsed()).await;
             }
         }
-        self.truncate_late_replicas().await;
         awaited
     }
 
-    /// Proposes a partition's final offset, if this node is responsible for it and the offset is known.
-    async fn close_partition(&self, topic: &Arc<Topic>, index: PartitionIndex) -> WaitingFor {
-        let found = match topic.as_gossip() {
-            Some(topic) => self.end_of_log(&topic, index).await,
-            None => match topic.led(index) {
-                Some(led) if led.is_drained() => Ok((led.leader_epoch(), led.end())),
-                Some(_) => Err(WaitingFor::ThisNode),
-                None => Err(WaitingFor::Others),
-            },
-        };
-        let (leader_epoch, end) = match found {
-            Ok(found) => found,
-            Err(awaited) => return awaited,
-        };
-        let command = Command::ClosePartition {
-            partition: topic.partition_id(index),
-            leader_epoch,
-            end,
-        };
-        match self.node.propose_within(PROPOSE_TIMEOUT, command).await {
-            Ok(()) => WaitingFor::Nothing,
-            Err(error) => {
-                tracing::debug!(topic = %topic.name, %index, %error, "could not record a partition's final offset; retrying");
-                WaitingFor::ThisNode
+    /// Proposes the final offsets of the partitions that this node writes, as far as they are known.
+    async fn close_own(&self, topic: &Arc<Topic>, after: &SuccessorLink) -> WaitingFor {
+        let (mut ends, mut awaited) = (Vec::new(), WaitingFor::Nothing);
+        for index in after.open_partitions() {
+            let end = match topic.as_gossip() {
+                Some(topic) => self.end_of_own_log(&topic, index).await,
+                None => end_of_led(topic, index),
+            };
+            match end {
+                Ok(end) => ends.push(end),
+                Err(node) => awaited = awaited.max(node),
             }
         }
+        awaited.max(self.record_ends(topic, ends).await)
     }
 
-    /// Determines the final offset of an origin log. Each node does this for its own log. For a removed node, the
-    /// controller uses the surviving replicas.
-    async fn end_of_log(
+    async fn end_of_own_log(
         &self,
         topic: &GossipTopic,
         index: PartitionIndex,
-    ) -> Result<(LeaderEpoch, Offset), WaitingFor> {
-        let epoch = LeaderEpoch(0);
-        if self.node.own_slot() == Some(index) {
-            if self.node.registration.check().is_err() {
-                return Err(WaitingFor::ThisNode);
-            }
-            let log = self.gossip.open_log(topic, index).await;
-            let log = log.map_err(|_| WaitingFor::ThisNode)?;
-            let mut elsewhere = Offset::ZERO;
-            if topic.gossip.own().is_none() {
-                // The log has not been opened for writing since startup, so other nodes may have more of it.
-                elsewhere = self.gossip.recover_own_log(topic, &log).await;
-            }
-            if !log.is_drained() {
-                return Err(WaitingFor::ThisNode);
-            }
-            self.move_late_messages(topic, &log).await?;
-            // Ignore a remote end offset from after the change: those records have been republished.
-            if self
-                .topics
-                .late_limit(topic)
-                .is_some_and(|it| elsewhere > it)
-            {
-                elsewhere = Offset::ZERO;
-            }
-            return Ok((epoch, elsewhere.max(log.end())));
-        }
-        let catalog = self.node.catalog();
-        let is_there = catalog.nodes().any(|node| node.slot.0 == index.0);
-        if is_there || self.node.cluster.overview().controller != Some(self.node.id()) {
+    ) -> Result<FinalOffset, WaitingFor> {
+        if self.node.own_slot() != Some(index) {
             return Err(WaitingFor::Others);
         }
-        if let Some(local) = topic.replica(index) {
-            // The origin node was removed, so the controller republishes its late messages.
-            self.move_late_messages(topic, &local).await?;
+        self.node
+            .registration
+            .check()
+            .map_err(|_| WaitingFor::ThisNode)?;
+        let log = self.gossip.open_log(topic, index).await;
+        let log = log.map_err(|_| WaitingFor::ThisNode)?;
+        // If the log was not opened for writing since startup, other nodes may have more of it.
+        let recovery = match topic.gossip.own() {
+            None => Some(self.gossip.recover_own_log(topic, &log).await),
+            Some(_) => None,
+        };
+        if !log.is_drained() {
+            return Err(WaitingFor::ThisNode);
         }
-        let logs = self.gossip.logs_anywhere(topic).await;
-        let log = logs.into_iter().find(|log| log.index == index);
-        Ok((epoch, log.map_or(Offset::ZERO, |log| log.extent.end)))
+        self.move_late_before_close(topic, &log).await?;
+        let limit = self.topics.read_limit(topic, index);
+        let elsewhere = recovery.map(|it| it.end).filter(|end| *end <= limit);
+        let end = end_before_late(log.end(), &log.origin.skipped.ranges(), limit);
+        Ok(FinalOffset {
+            partition: index,
+            leader_epoch: LeaderEpoch(0),
+            end: end.max(elsewhere.unwrap_or_default()),
+            is_proven: recovery.is_none_or(|it| it.jump.is_none()),
+        })
     }
 
-    async fn move_late_messages(
-        &self,
-        topic: &GossipTopic,
-        log: &Arc<Replica>,
-    ) -> Result<(), WaitingFor> {
-        let moved = Box::pin(self.move_late(topic, log)).await;
-        moved.map_err(|error| {
-            tracing::debug!(topic = %topic.name, %error, "could not republish late messages; retrying");
-            WaitingFor::Others
-        })
+    async fn record_ends(&self, topic: &Topic, ends: Vec<FinalOffset>) -> WaitingFor {
+        if ends.is_empty() {
+            return WaitingFor::Nothing;
+        }
+        let one_by_one = |end: &FinalOffset| Command::ClosePartition {
+            partition: topic.partition_id(end.partition),
+            leader_epoch: end.leader_epoch,
+            end: end.end,
+        };
+        let is_continued = self.node.catalog().is_continued(topic.id);
+        let unproven = ends.iter().filter(|it| is_continued && !it.is_proven);
+        let unproven = Vec::from_iter(unproven.map(|it| it.partition.0));
+        let together = |ends: &[FinalOffset]| Command::ClosePartitions {
+            topic: topic.id,
+            ends: ends.to_vec(),
+        };
+        let commands: Vec<_> = match is_continued {
+            true => ends.chunks(FINAL_OFFSETS_MAX).map(together).collect(),
+            false => ends.iter().map(one_by_one).collect(),
+        };
+        for command in commands {
+            if let Err(error) = self.node.propose_within(PROPOSE_TIMEOUT, command).await {
+                tracing::debug!(topic = %topic.name, %error, "could not record final offsets; retrying");
+                return WaitingFor::ThisNode;
+            }
+        }
+        if !unproven.is_empty() {
+            tracing::warn!(
+                topic = %topic.name, partitions = ?unproven,
+                "offsets jump at the change of mode or partitions, because a node that is absent, or has lost records, may have used later ones"
+            );
+        }
+        // The catalog skips the report of a leader that was replaced, and may elect this node again.
+        WaitingFor::Others
+    }
+}
+
+fn end_of_led(topic: &Topic, partition: PartitionIndex) -> Result<FinalOffset, WaitingFor> {
+    match topic.led(partition) {
+        Some(led) if led.is_drained() => Ok(FinalOffset {
+            partition,
+            leader_epoch: led.leader_epoch(),
+            end: led.end(),
+            is_proven: !led.is_rolled_back(),
+        }),
+        Some(_) => Err(WaitingFor::ThisNode),
+        None => Err(WaitingFor::Others),
     }
 }

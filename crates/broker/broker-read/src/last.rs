@@ -51,7 +51,7 @@ impl ReadService {
         Ok(found.inspect(|it| self.count_delivery((1, it.record.size()))))
     }
 
-    /// Returns the newest record among partitions that this node leads.
+    /// Returns the newest record among partitions that this node serves.
     pub(crate) async fn last_local(
         &self,
         topic: &Arc<Topic>,
@@ -63,7 +63,10 @@ impl ReadService {
         self.read_repaired(topic, move |store, topic| {
             let mut found = None;
             // Keep only the newest record so far, because each record pins its batch in memory.
-            for partition in partitions.iter().filter_map(|index| topic.led(*index)) {
+            for partition in partitions
+                .iter()
+                .filter_map(|index| topic.complete_replica(*index))
+            {
                 found = newest(found.into_iter().chain(last_of(store, topic, &partition)?));
             }
             Ok(found)
@@ -124,9 +127,11 @@ impl ReadService {
         before: Offset,
     ) -> Result<SearchResult, FetchError> {
         let key = key.clone();
-        self.read_repaired(topic, move |store, topic| match topic.led(index) {
-            Some(partition) => look_back(store, topic, &partition, Some(&key), before),
-            None => Ok(SearchResult::default()),
+        self.read_repaired(topic, move |store, topic| {
+            match topic.complete_replica(index) {
+                Some(partition) => look_back(store, topic, &partition, Some(&key), before),
+                None => Ok(SearchResult::default()),
+            }
         })
         .await
     }

@@ -186,7 +186,7 @@ impl<O: Output> Scan<O> {
     pub(super) fn local(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
         match self.reads_followers {
             true => self.topic.in_sync_replica(index),
-            false => self.topic.led(index),
+            false => self.topic.complete_replica(index),
         }
     }
 
@@ -258,7 +258,8 @@ impl<O: Output> Scan<O> {
         let mut span = Span {
             slot,
             partition,
-            next: resolved(next, start, end),
+            // A position before the partition's first offset means that nothing of it was read.
+            next: resolved(next, start, end).max(start.min(self.topic.first_offset(partition))),
             end,
             purpose: self.purpose,
             topic: &self.topic,

@@ -10,7 +10,7 @@ use broker_api::{
 };
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::lookup::find_time;
-use broker_partitions::topic::{Topic, led_locally, partition_in};
+use broker_partitions::topic::{Topic, complete_locally, partition_in};
 use futures_util::future::{BoxFuture, join};
 use model::{Offset, PartitionIndex, TopicName};
 use tokio::time::{Instant, sleep_until};
@@ -35,7 +35,8 @@ impl ReadService {
                 let topic = match topic {
                     Some(topic) => topic,
                     None => {
-                        self.topic_to_read_from(&request.topic, start, request.mode)
+                        let (name, partitions) = (&request.topic, partitions.as_deref());
+                        self.link_to_read(name, start, partitions, request.mode)
                             .await?
                     }
                 };
@@ -143,14 +144,26 @@ impl ReadService {
         start: &Start,
         mode: ReadMode,
     ) -> Result<Arc<Topic>, FetchError> {
+        self.link_to_read(name, start, None, mode).await
+    }
+
+    async fn link_to_read(
+        &self,
+        name: &TopicName,
+        start: &Start,
+        partitions: Option<&[PartitionIndex]>,
+        mode: ReadMode,
+    ) -> Result<Arc<Topic>, FetchError> {
         if let Start::Cursor(cursor) = start {
             self.topics.refresh_for(cursor).await?;
         }
         let topic = self.topic_to_read(name, mode).await?;
-        Ok(match self.topics.predecessor_at(&topic, start) {
-            Some(before) => self.with_subscription(before, mode).await,
-            None => topic,
-        })
+        Ok(
+            match self.topics.predecessor_at(&topic, start, partitions) {
+                Some(before) => self.with_subscription(before, mode).await,
+                None => topic,
+            },
+        )
     }
 
     /// Subscribes this node to a gossip topic that is about to be read, unless the read is passive.
@@ -185,7 +198,7 @@ impl ReadService {
         let position = |index: &PartitionIndex| {
             let position = match (
                 origin_log_end(topic, *index, start),
-                partition_in(topic, *index)?.led(),
+                partition_in(topic, *index)?.complete_replica(),
             ) {
                 // This origin log has no records yet.
                 (Some(Offset::ZERO), _) => UNRESOLVED_START,
@@ -241,7 +254,7 @@ impl ReadService {
             let mut found = BTreeMap::new();
             let (mut local, mut remote) = (Vec::new(), Vec::new());
             for index in partitions {
-                match (partition_in(topic, *index)?.led(), start) {
+                match (partition_in(topic, *index)?.complete_replica(), start) {
                     (Some(_), _) => local.push(*index),
                     (None, Start::Cursor(cursor)) if let Some(at) = cursor.position(*index) => {
                         found.insert(*index, Ok(at));
@@ -286,7 +299,8 @@ impl ReadService {
         let (topic, partitions) = (Arc::clone(topic), partitions.to_vec());
         self.node
             .on_disk(move |store| {
-                let find = |index| find_time(store, &topic, &*led_locally(&topic, index)?, time);
+                let find =
+                    |index| find_time(store, &topic, &*complete_locally(&topic, index)?, time);
                 let find = |index: PartitionIndex| (index, find(index));
                 partitions.into_iter().map(find).collect()
             })
@@ -367,7 +381,7 @@ pub fn check_cursor(topic: &Arc<Topic>, cursor: &Cursor) -> Result<(), FetchErro
 fn local_position(topic: &Topic, index: PartitionIndex, start: &Start) -> Position {
     match origin_log_end(topic, index, start) {
         Some(end) => Ok(end),
-        None => position_in(&*led_locally(topic, index)?, start),
+        None => position_in(&*complete_locally(topic, index)?, start),
     }
 }
 
@@ -382,6 +396,8 @@ fn position_in(local: &Replica, from: &Start) -> Position {
     match *from {
         // The origin logs of one topic have unrelated offset ranges.
         Start::Offset(wanted) if local.is_origin_log() => Ok(wanted.clamp(start, end)),
+        // The offset lies in a successor, but another partition has it here.
+        Start::Offset(wanted) if wanted > end && local.is_closed() => Ok(end),
         Start::Offset(wanted) if !(start..=end).contains(&wanted) => Err(FetchError::OutOfRange {
             partition,
             wanted,

@@ -1,14 +1,14 @@
 //! A topic together with its predecessors, for clients that address records by partition and offset only.
 //!
-//! Partition *n* of a chain is partition *n* of each link, oldest first. A successor's offsets begin above those of its
-//! predecessors, so an offset identifies its link.
+//! Partition *n* of a chain is partition *n* of each link, oldest first. A successor continues the offsets of its
+//! predecessors, so a partition and an offset identify a link.
 
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, Outage};
 use broker_partitions::topic::Topic;
 use catalog::{Catalog, SuccessorLink};
-use model::{Mode, Offset, OriginEpoch, PartitionId, PartitionIndex, TopicId};
+use model::{Mode, Offset, PartitionId, PartitionIndex, TopicId};
 
 use super::Topics;
 
@@ -31,7 +31,7 @@ pub struct ChainLog {
     pub first: Offset,
     /// The final end offset, once the partition is closed. At least `first`.
     pub end: Option<Offset>,
-    /// The lowest offset of the next link.
+    /// An offset that the link does not reach.
     limit: Offset,
 }
 
@@ -86,17 +86,23 @@ impl Chain {
         self.links.iter().find(continues).unwrap_or(&self.current)
     }
 
-    /// Returns a partition's logs, oldest first. There is at least one.
+    /// Returns a partition's logs, oldest first. There is at least one. Omits those that have not started.
     pub fn logs(&self, index: PartitionIndex) -> Result<Vec<ChainLog>, FetchError> {
         if !self.is_whole {
             return Err(FetchError::Unavailable(Outage::TopicNotOpen));
         }
-        let later = self.links.iter().skip(1);
-        let limits =
-            later.map(|link| OriginEpoch::after(Offset::ZERO, link.created).first_offset());
-        let (mut logs, mut first) = (Vec::new(), Offset::ZERO);
-        for (link, limit) in self.links.iter().zip(limits.chain([Offset::MAX])) {
-            if index.0 < self.partitions_in(link) {
+        let limits = self
+            .links
+            .iter()
+            .skip(1)
+            .map(|link| link.agreed().jump_offset());
+        let limits = limits.chain([Offset::MAX]);
+        let mut logs = Vec::new();
+        for ((link, first), limit) in self.links.iter().zip(self.first_offsets(index)).zip(limits) {
+            // An origin log that is written before its start is known has jumped.
+            let is_written = || link.known_end(index) > Some(Offset::ZERO);
+            let first = first.or_else(|| is_written().then(|| link.agreed().jump_offset()));
+            if let Some(first) = first.filter(|_| index.0 < self.partitions_in(link)) {
                 let end = self.succession(link).and_then(|it| it.end_of(index));
                 logs.push(ChainLog {
                     topic: Arc::clone(link),
@@ -106,7 +112,6 @@ impl Chain {
                     limit,
                 });
             }
-            first = limit;
         }
         if logs.is_empty() {
             return Err(FetchError::Partition {
@@ -115,6 +120,12 @@ impl Chain {
             });
         }
         Ok(logs)
+    }
+
+    /// Returns the offset at which a partition starts in each link, where that is known.
+    pub fn first_offsets(&self, index: PartitionIndex) -> Vec<Option<Offset>> {
+        let ids = Vec::from_iter(self.links.iter().map(|link| link.id));
+        self.catalog.first_offsets(&ids, index)
     }
 
     pub fn partitions_in(&self, link: &Topic) -> u32 {

@@ -138,6 +138,13 @@ impl Topics {
         self.by_name(name)?.as_gossip()
     }
 
+    /// Returns true for a gossip topic, and for every predecessor of a topic that is now in gossip mode.
+    pub fn is_or_became_gossip(&self, id: TopicId) -> bool {
+        self.any_by_id(id).is_some_and(|it| {
+            !it.needs_leaders() || it.is_superseded() && self.gossip_by_name(&it.name).is_some()
+        })
+    }
+
     /// Returns all gossip topics, including internal and superseded ones.
     pub fn gossip_topics(&self) -> Vec<GossipTopic> {
         let topics = self.with_internal();

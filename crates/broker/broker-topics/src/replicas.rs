@@ -136,16 +136,14 @@ impl Topics {
             (id, producers, inventory.id_windows.get(&id).copied())
         });
         let now = self.node.time();
-        let mut lost_at = restart_offset(topic.created, now);
-        if self.may_have_jumped(topic) {
-            lost_at =
-                lost_at.max(OriginEpoch::after(Offset::ZERO, now.after(SECOND)).first_offset());
-        }
-        let after_others = self.begins_after_others(topic);
-        let restarted = new.iter().filter_map(|index| {
-            let lost_at = self.leads_after_loss(topic, *index).then_some(lost_at);
-            Some((topic.partition_id(*index), lost_at.max(after_others)?))
+        let restarted = new.iter().filter(|_| topic.needs_leaders());
+        let restarted = restarted.map(|index| {
+            (
+                topic.partition_id(*index),
+                self.start_of_new(topic, *index, now),
+            )
         });
+        let restarted = restarted.filter(|(_, start)| *start > Offset::ZERO);
         let led = new.iter().filter_map(|index| {
             let agreed = topic.partition(*index)?.agreed();
             let id = topic.partition_id(*index);
@@ -175,12 +173,21 @@ impl Topics {
         })
     }
 
-    /// Returns the start offset of a successor topic's partitions. It lies above every offset of the predecessors, so
-    /// that a partition and an offset always identify the same record.
-    fn begins_after_others(&self, topic: &Topic) -> Option<Offset> {
-        let has_others = || !self.node.catalog().before(topic.id).is_empty();
-        let first = OriginEpoch::after(Offset::ZERO, topic.created).first_offset();
-        (topic.needs_leaders() && has_others()).then_some(first)
+    /// Returns the offset at which a new, empty replica of a partition in leader mode starts.
+    fn start_of_new(&self, topic: &Topic, index: PartitionIndex, now: Timestamp) -> Offset {
+        let first = self.node.catalog().first_offset(topic.partition_id(index));
+        let first = first.unwrap_or_default();
+        if !self.leads_after_loss(topic, index) {
+            return first;
+        }
+        let by_age = first.saturating_add(restart_offset(topic.created, now).get());
+        let by_clock = OriginEpoch::after(Offset::ZERO, now.after(SECOND)).first_offset();
+        match self.may_have_jumped(topic) {
+            true => by_age.max(by_clock),
+            // A later successor may jump to the clock's offset, so the log must not pass that.
+            false if first > Offset::ZERO => by_age.min(by_clock).max(first),
+            false => by_age,
+        }
     }
 
     /// Returns true if a restore may have given the topic higher offsets than its age allows for.
@@ -220,7 +227,8 @@ impl Topics {
             replication: Arc::clone(&shared.replication),
             grown: is_own.then(|| Arc::clone(&shared.grown)),
             closed: Arc::clone(&topic.state.superseded),
-            follows_others: self.begins_after_others(topic).is_some(),
+            follows_others: topic.needs_leaders()
+                && !self.node.catalog().before(topic.id).is_empty(),
             rollback: (topic.needs_leaders() && !topic.name.is_internal())
                 .then(|| (Arc::clone(&shared.rollback), self.existing_since(topic))),
         };
@@ -287,8 +295,8 @@ impl OpenPlan {
     }
 }
 
-/// Returns the start offset of a partition that lost all its records. It lies above every offset that the partition can
-/// have assigned, so a returning reader sees a gap and misses no new record. This allows for four million records a
+/// Returns a bound on the number of offsets that a partition can have assigned. One that lost all its records restarts after
+/// them, so a returning reader sees a gap and misses no new record. This allows for four million records a
 /// second, and stays exact in a JSON number for sixty years.
 fn restart_offset(created: Timestamp, now: Timestamp) -> Offset {
     let age = now.as_millis().saturating_sub(created.as_millis());

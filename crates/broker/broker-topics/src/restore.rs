@@ -11,12 +11,15 @@ use archive::contents::{Link, SavedTopic};
 use broker_access::Permit;
 use broker_api::error::{Outage, TopicError};
 use broker_partitions::topic::Topic;
-use broker_remote::version::VERSION_OF_BACKUPS;
 use catalog::{
-    Catalog, Command, OWN_PROPERTY_PREFIX, Properties, RESTORED_PROPERTY, RESTORING_PROPERTY,
-    ReplicationChanges, ReplicationSettings, TopicChanges, TopicDefinition, TopicUpdate,
+    Catalog, Command, FINAL_OFFSETS_MAX, FinalOffset, OWN_PROPERTY_PREFIX, Properties,
+    RESTORED_PROPERTY, RESTORING_PROPERTY, ReplicationChanges, ReplicationSettings, TopicChanges,
+    TopicDefinition, TopicUpdate, VERSION_OF_DENSE_OFFSETS,
 };
-use model::{Mode, NodeId, OFFSETS_PER_EPOCH, Offset, OriginEpoch, Timestamp, TopicId, TopicName};
+use model::{
+    Mode, NodeId, OFFSETS_PER_EPOCH, Offset, OriginEpoch, PartitionIndex, Timestamp, TopicId,
+    TopicName,
+};
 
 use super::Topics;
 use super::change::refused;
@@ -63,7 +66,9 @@ impl Topics {
         if name.is_internal() {
             return Err(TopicError::Reserved);
         }
-        self.remote.require_version(VERSION_OF_BACKUPS).await?;
+        self.remote
+            .require_version(VERSION_OF_DENSE_OFFSETS)
+            .await?;
         self.refresh().await?;
         let replication = self.fitted(saved.replication);
         if saved.links.last().is_some_and(|it| it.mode == Mode::Gossip) {
@@ -159,6 +164,9 @@ impl Topics {
                 properties,
             }))));
         };
+        if let Some(command) = close_predecessor(catalog, saved, links) {
+            return Ok(Some(command));
+        }
         let Some(link) = saved.links.get(links.len() - 1) else {
             return Ok(None);
         };
@@ -225,6 +233,32 @@ impl Topics {
             in_sync_min: saved.in_sync_min.map(|it| it.min(most)),
         }
     }
+}
+
+/// Returns a command that closes partitions of the newest link's predecessor at their saved ends, so that the link knows
+/// its start offsets before it is filled.
+fn close_predecessor(catalog: &Catalog, saved: &SavedTopic, links: &[TopicId]) -> Option<Command> {
+    let position = links.len().checked_sub(2)?;
+    let topic = catalog.topic_by_id(*links.get(position)?)?;
+    let succession = catalog.succession(topic.id)?;
+    let jump_offset = catalog.topic_by_id(succession.next)?.jump_offset();
+    let (link, later) = saved.links.get(position..)?.split_first()?;
+    let logs = (0..).map(PartitionIndex).zip(&link.logs);
+    let open = logs.filter(|(index, _)| succession.end_of(*index).is_none());
+    let ends = open.filter_map(|(index, log)| {
+        let next = later.iter().find_map(|it| it.logs.get(index.0 as usize));
+        Some(FinalOffset {
+            partition: index,
+            leader_epoch: topic.partition(index)?.leader_epoch,
+            end: log.end,
+            is_proven: next.is_none_or(|next| next.start < jump_offset),
+        })
+    });
+    let ends = Vec::from_iter(ends.take(FINAL_OFFSETS_MAX));
+    (!ends.is_empty()).then_some(Command::ClosePartitions {
+        topic: topic.id,
+        ends,
+    })
 }
 
 /// Returns a topic's properties without the marks of a restore.

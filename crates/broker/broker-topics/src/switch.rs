@@ -10,7 +10,7 @@ use broker_api::{Start, TopicDescription, is_unresolved};
 use broker_partitions::node::until_catalog_change;
 use broker_partitions::topic::{GossipTopic, Topic};
 use broker_remote::version::{VERSION_OF_REPARTITIONING, VERSION_OF_SWITCHING};
-use catalog::{Command, SuccessorLink};
+use catalog::{Command, SuccessorLink, VERSION_OF_DENSE_OFFSETS};
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{Mode, Offset, OriginEpoch, PartitionIndex, Timestamp, TopicId, TopicName};
 use tokio::time::{Instant, sleep};
@@ -25,7 +25,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Topics {
-    /// Replaces a topic by a successor with this mode and partition count, unless it already has them.
+    /// Replaces a topic by a successor with this mode and partition count, unless it already has them. By default, a topic
+    /// in leader mode gets as many partitions as Kafka clients have seen.
     pub async fn switch_mode(
         &self,
         name: &TopicName,
@@ -40,6 +41,9 @@ impl Topics {
             return Ok(self.described(&topic));
         }
         let version = match is_same {
+            _ if self.node.catalog().all_understand(VERSION_OF_DENSE_OFFSETS) => {
+                VERSION_OF_DENSE_OFFSETS
+            }
             true => VERSION_OF_REPARTITIONING,
             false => VERSION_OF_SWITCHING,
         };
@@ -54,7 +58,7 @@ impl Topics {
                 Vec::new()
             }
             Mode::Leader => {
-                let partitions = partitions.unwrap_or_else(|| self.partitions_before(topic.id));
+                let partitions = partitions.unwrap_or_else(|| self.chain(&topic).partitions());
                 if !(1..=PARTITIONS_PER_TOPIC_MAX).contains(&partitions) {
                     return Err(TopicError::Partitions(partitions));
                 }
@@ -103,13 +107,6 @@ impl Topics {
         Ok(())
     }
 
-    /// Returns the partition count of the topic's latest leader-mode predecessor, or the node's default.
-    fn partitions_before(&self, topic: TopicId) -> u32 {
-        let default = self.node.options.default_partitions;
-        let before = self.led_predecessor(topic);
-        before.map_or(default, |it| it.partitions.len() as u32)
-    }
-
     fn led_predecessor(&self, topic: TopicId) -> Option<Arc<catalog::Topic>> {
         let catalog = self.node.catalog();
         let before = catalog.before(topic).into_iter().rev();
@@ -128,6 +125,36 @@ impl Topics {
     pub fn late_limit(&self, topic: &GossipTopic) -> Option<Offset> {
         let after = self.succession(topic)?;
         Some(OriginEpoch::after(Offset::ZERO, after.since).first_offset())
+    }
+
+    /// Returns the offset at which readers leave a log. Later records of an origin log move to the successor.
+    pub fn read_limit(&self, topic: &Arc<Topic>, index: PartitionIndex) -> Offset {
+        let limit = topic.as_gossip().and_then(|topic| {
+            let end = self.succession(&topic)?.end_of(index);
+            end.or_else(|| self.late_limit(&topic))
+        });
+        limit.unwrap_or(Offset::MAX)
+    }
+
+    /// Tells a topic's partitions where they start and, once they are closed, where they end.
+    pub fn apply_offsets(&self, topic: &Topic) {
+        let catalog = self.node.catalog();
+        if !catalog.before(topic.id).is_empty() {
+            for partition in topic.partitions.iter() {
+                let first = catalog.first_offset(topic.partition_id(partition.index));
+                first.inspect(|first| partition.set_first_offset(*first));
+            }
+        }
+        // A restore closes its predecessors before it fills them.
+        let is_final = topic.needs_leaders() && catalog.restoring(topic.id).is_none();
+        for (index, end) in catalog
+            .succession(topic.id)
+            .iter()
+            .filter(|_| is_final)
+            .flat_map(|it| &it.ends)
+        {
+            topic.partition(*index).inspect(|it| it.close_at(*end));
+        }
     }
 
     /// Waits until the topic's predecessor is closed on all nodes, and this node has merged its provisional topic of
@@ -173,8 +200,14 @@ impl Topics {
         }
     }
 
-    /// Returns the predecessor in which `start` lies, if it does not lie in `topic` itself.
-    pub fn predecessor_at(&self, topic: &Topic, start: &Start) -> Option<Arc<Topic>> {
+    /// Returns the predecessor in which `start` lies, if it does not lie in `topic` itself. An offset lies in the first
+    /// predecessor that has it in one of `partitions`, or in any partition.
+    pub fn predecessor_at(
+        &self,
+        topic: &Topic,
+        start: &Start,
+        partitions: Option<&[PartitionIndex]>,
+    ) -> Option<Arc<Topic>> {
         let catalog = self.node.catalog();
         catalog.successions().next()?;
         let mut before = catalog.before(topic.id).into_iter();
@@ -185,10 +218,12 @@ impl Topics {
                 let after = catalog.succession(*id);
                 after.is_some_and(|after| after.since > *time)
             }),
-            // A successor's offsets are higher than its predecessor's.
             Start::Offset(at) => before.find(|id| {
                 let after = catalog.succession(*id);
-                after.is_some_and(|after| after.ends.iter().any(|(_, end)| at < end))
+                let has_it = |(index, end): &(_, Offset)| {
+                    at < end && partitions.is_none_or(|it| it.contains(index))
+                };
+                after.is_some_and(|after| after.ends.iter().any(has_it))
             }),
             Start::Latest => None,
         };
@@ -217,8 +252,8 @@ impl Topics {
     }
 }
 
-/// Returns the creation time of a successor. Its start offsets derive from that second, and must exceed those of any
-/// origin epoch that starts now.
+/// Returns the creation time of a successor. Its offsets after a jump derive from that second, and must exceed those of an
+/// origin log that jumps now.
 pub(crate) fn later_than_all(before: Timestamp, now: Timestamp) -> Timestamp {
     let second = Duration::from_secs(1);
     now.after(second).max(before.after(2 * second))

@@ -122,7 +122,8 @@ impl Broker {
             topics.save_producers().await;
             retention.save_all_ages().await;
             gossip.account_for_deletions().await;
-            if let Err(error) = node.metadata.run(Metadata::close).await {
+            let close = |db: &Metadata| db.record_clean_stop().and(db.close());
+            if let Err(error) = node.metadata.run(close).await {
                 tracing::warn!(%error, "could not close hark.db cleanly");
             }
         })

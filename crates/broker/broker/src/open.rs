@@ -11,12 +11,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use broker_api::BrokerOptions;
-use broker_api::environment::Cluster;
+use broker_api::environment::{Clock, Cluster};
 use broker_api::error::{Corruption, ForeignData, OpenError};
 use broker_api::settings::{check_settings, effective};
 use broker_backup::DataDirectory;
 use broker_groups::legacy_log;
 use broker_partitions::blocking::unblock;
+use broker_partitions::metadata::continuity::Boot;
 use broker_partitions::metadata::rows::SavedAges;
 use broker_partitions::metadata::{DatabaseOwner, Metadata, TopicRow, provisional};
 use broker_partitions::node::Environment;
@@ -45,6 +46,7 @@ pub(crate) async fn restore(
     let opening = Restorer {
         store: Arc::clone(&environment.store),
         cluster: Arc::clone(&environment.cluster),
+        clock: Arc::clone(&environment.clock),
         options: options.clone(),
     };
     let data = data.to_owned();
@@ -55,6 +57,7 @@ pub(crate) async fn restore(
 struct Restorer {
     store: Arc<dyn Store>,
     cluster: Arc<dyn Cluster>,
+    clock: Arc<dyn Clock>,
     options: BrokerOptions,
 }
 
@@ -84,8 +87,11 @@ impl Restorer {
         self.check_partitions(&rows)?;
         self.apply_settings(&rows, &metadata)?;
         let saved = saved.into_iter().map(|saved| (saved.partition, saved));
-        let registration = Registration::new(Arc::clone(&self.cluster), owner.storage, boot);
         let (directory, is_copy) = DataDirectory::open(data);
+        let continuity = metadata.record_boot(&self.boot(&owner, is_copy));
+        let continuity = continuity.map_err(read("noting the start"))?;
+        let registration =
+            Registration::new(Arc::clone(&self.cluster), owner.storage, boot, continuity);
         registration
             .is_copy_unchecked
             .store(is_copy, Ordering::SeqCst);
@@ -104,6 +110,19 @@ impl Restorer {
                 slots: 0,
             },
         })
+    }
+
+    fn boot(&self, owner: &DatabaseOwner, is_copy: bool) -> Boot {
+        let catalog = self.cluster.catalog();
+        Boot {
+            at: self.clock.wall(),
+            machine: self.clock.uptime().map(|it| it.boot),
+            is_first: !owner.is_opened,
+            is_copy,
+            has_lost_disk: catalog
+                .node(self.cluster.me())
+                .is_some_and(|me| me.disk > 0),
+        }
     }
 
     /// Checks that the boot which [`bind`](crate::bind) recorded in `hark.db` is the registered one, and returns its

@@ -284,13 +284,14 @@ impl Reconciler {
         let gossip_topic = topic.as_gossip();
         let mine = match &gossip_topic {
             Some(topic) => self.unopened_logs(topic, inventory),
-            None => missing_replicas(&topic, me),
+            None => missing_replicas(&self.node.catalog(), &topic, me),
         };
         let prefill = (topic.id == GROUPS_ID).then_some(migrate_legacy_groups as Prefill);
         let opened = self
             .topics
             .open_replicas(&topic, agreed, &mine, inventory, prefill)
             .await;
+        self.topics.apply_offsets(&topic);
         if known.is_none() {
             self.topics.insert(&topic, is_hidden);
             self.topics.index_replicas(&topic);
@@ -366,6 +367,7 @@ impl Reconciler {
         }
         for topic in self.topics.gossip_topics() {
             topic.grow(slots);
+            self.topics.apply_offsets(&topic);
             if !topic.name.is_internal() {
                 self.groups.partitions_changed(&topic, slots);
             }
@@ -395,10 +397,14 @@ async fn drain(topic: &Topic) {
     }
 }
 
-fn missing_replicas(topic: &Topic, me: NodeId) -> Vec<PartitionIndex> {
+/// Returns the replicas to create. A partition of a successor gets none until its start offset is known.
+fn missing_replicas(catalog: &Catalog, topic: &Topic, me: NodeId) -> Vec<PartitionIndex> {
     let partitions = topic.partitions.iter();
     let missing = partitions.filter(|partition| {
         partition.replica().is_none() && partition.agreed().replicas.contains(&me)
     });
-    missing.map(|partition| partition.index).collect()
+    let missing = missing.map(|partition| partition.index);
+    missing
+        .filter(|index| catalog.first_offset(topic.partition_id(*index)).is_some())
+        .collect()
 }

@@ -4,6 +4,7 @@
 //! lone record is sent at once. Only full batches are pipelined: the server appends them in sequence order and
 //! deduplicates retries.
 
+mod repartition;
 mod with_id;
 
 use std::collections::{BTreeMap, VecDeque};

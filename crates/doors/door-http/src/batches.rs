@@ -4,8 +4,8 @@
 //! gets a response. The node detects duplicates, even after a crash, and responds with the offset of the original.
 
 use axum::extract::Request;
-use broker::{FailedCopies, PublishError, check_records};
-use http_api::ProducerAnswer;
+use broker::{ExpectedTopic, FailedCopies, PublishError, check_records};
+use http_api::{NO_REDIRECT_HEADER, ProducerAnswer};
 use listener_http::BodyReader;
 use model::limits::BATCH_BYTES_MAX;
 use model::{ErrorCode, PartitionIndex, TopicId};
@@ -74,6 +74,7 @@ pub(crate) async fn append(
         let message = "a batch is bytes: send 'content-type: application/octet-stream'";
         return Err(HttpError::new(ErrorCode::UnsupportedMediaType, message));
     }
+    let may_redirect = !parts.headers.contains_key(NO_REDIRECT_HEADER);
     drop(parts);
     let id = query.topic_id.as_deref().map(topic_id).transpose()?;
     let limit = door.limits().body_bytes_max.min(BATCH_BYTES_MAX);
@@ -84,8 +85,24 @@ pub(crate) async fn append(
     let records = batch.header().record_count;
     let partition = PartitionIndex(query.partition);
     let acks = query.acks.into();
-    let appended = door.client().append(&topic, id, partition, batch, acks);
-    match appended.await? {
+    let expected = match id {
+        Some(id) if !may_redirect => ExpectedTopic::Exactly(id),
+        id => id.into(),
+    };
+    let appended = door
+        .client()
+        .append(&topic, expected, partition, batch, acks)
+        .await;
+    if matches!(
+        (&appended, expected),
+        (Err(PublishError::Superseded), ExpectedTopic::Exactly(_))
+    ) {
+        let message = format!(
+            "topic '{topic}' has changed its mode or partitions; get its new id and partitions from POST /producers"
+        );
+        return Err(HttpError::new(ErrorCode::TopicChanged, message));
+    }
+    match appended? {
         Some(receipt) => reply::ok(&batch_receipt(&topic, &receipt, records)),
         None => Ok(accepted(&topic, records.into())),
     }

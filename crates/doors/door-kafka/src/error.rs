@@ -121,7 +121,9 @@ const fn response_error(code: ErrorCode) -> ResponseError {
     match code {
         NotAuthenticated | NotAuthorized => Kafka::TopicAuthorizationFailed,
         TooManyLogins => Kafka::SaslAuthenticationFailed,
-        UnknownTopic | UnknownPartition | TopicReplaced => Kafka::UnknownTopicOrPartition,
+        UnknownTopic | UnknownPartition | TopicChanged | TopicReplaced => {
+            Kafka::UnknownTopicOrPartition
+        }
         InvalidTopicName | ReservedName => Kafka::InvalidTopicException,
         TopicExists => Kafka::TopicAlreadyExists,
         InvalidPartitions => Kafka::InvalidPartitions,

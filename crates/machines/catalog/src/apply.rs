@@ -111,6 +111,8 @@ impl Catalog {
                 leader_epoch,
                 end,
             } => self.close_partition(*partition, *leader_epoch, *end),
+            Command::ClosePartitions { topic, ends } => self.close_partitions(*topic, ends),
+            Command::JumpOffsets { topic, partitions } => self.jump_offsets(*topic, partitions),
             Command::RaiseVersion { version } => Ok(self.raise_version(*version)),
             Command::DeleteTopic { id } => self.delete(*id),
             Command::DiscardTopic { id } => Ok(self.discard(*id)),

@@ -22,6 +22,8 @@
 //! - 06: as 05, then the ids of signed topics, and a list of (slot, 32-byte key), both ascending.
 //! - 07: as 06, then a list of (topic id, properties) and a list of (topic id, initial partition count), both by id.
 //! - 08: as 07, then the last rollback: time, node id, incarnation.
+//! - 09: as 07, then the last rollback as an option, and the superseded topics whose offsets continue: list of (topic id,
+//!   list of the partitions that jump, ascending), by id.
 
 mod snapshot;
 mod tables;
@@ -41,6 +43,7 @@ const FORMAT_COMPACTION: u8 = 5;
 const FORMAT_SIGNING: u8 = 6;
 const FORMAT_PROPERTIES: u8 = 7;
 const FORMAT_ROLLBACK: u8 = 8;
+const FORMAT_DENSE_OFFSETS: u8 = 9;
 
 #[derive(Debug)]
 pub(crate) struct Compact;
@@ -86,7 +89,7 @@ impl Catalog {
 
     /// Decodes a snapshot of at most [`CATALOG_BYTES_MAX`], and checks its invariants.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let later = FORMAT_REPLICATION..=FORMAT_ROLLBACK;
+        let later = FORMAT_REPLICATION..=FORMAT_DENSE_OFFSETS;
         let Some(format) = bytes.first().copied().filter(|it| later.contains(it)) else {
             return decode(bytes, CATALOG_BYTES_MAX);
         };

@@ -6,12 +6,12 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use model::{
-    BootId, ClusterId, Incarnation, LeaderEpoch, Mode, NodeId, Offset, PartitionId, Site, Slot,
-    StorageId, Timestamp, TopicId, TopicName,
+    BootId, ClusterId, Incarnation, LeaderEpoch, Mode, NodeId, Offset, PartitionId, PartitionIndex,
+    Site, Slot, StorageId, Timestamp, TopicId, TopicName,
 };
 
 use crate::{
-    AclEntry, Addresses, GuardedCommand, NodeState, Properties, PublicKey, RaftId,
+    AclEntry, Addresses, FinalOffset, GuardedCommand, NodeState, Properties, PublicKey, RaftId,
     ReplicationChanges, ReplicationSettings, Rollback, Topic, TopicChanges, TopicSettings, User,
 };
 
@@ -178,6 +178,17 @@ pub enum Command {
     },
     /// Records that the whole cluster has started from copies of its data directories, which may lack later changes.
     MarkRolledBack(Rollback),
+    /// Closes several partitions of a superseded topic. Skips those whose leader epoch has changed.
+    ClosePartitions {
+        topic: TopicId,
+        ends: Vec<FinalOffset>,
+    },
+    /// Lets partitions of a successor start before its predecessors have closed them, with a jump of the offset. Skips
+    /// those whose start is known.
+    JumpOffsets {
+        topic: TopicId,
+        partitions: Vec<PartitionIndex>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -19,6 +19,7 @@ mod encryption;
 mod guard;
 mod load;
 mod node;
+mod offsets;
 mod properties;
 mod provisional;
 mod reads;
@@ -35,7 +36,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 
 use load::Loads;
-use model::{ClusterId, NodeId, Slot, TopicId};
+use model::{ClusterId, NodeId, PartitionIndex, Slot, TopicId};
 use properties::PropertyTable;
 use touched::RecentChanges;
 
@@ -48,6 +49,7 @@ pub use encryption::{Encryption, EncryptionRequired, UnencryptedNodes};
 pub use guard::{AuthorizationBasis, GuardedCommand};
 pub use load::ReplicaLoad;
 pub use node::{Addresses, Node, NodeState, RaftId};
+pub use offsets::{FINAL_OFFSETS_MAX, FinalOffset, VERSION_OF_DENSE_OFFSETS};
 pub use properties::Properties;
 pub use provisional::ProvisionalTopic;
 pub use refusal::{ExceededLimit, Refusal};
@@ -89,6 +91,8 @@ pub struct Catalog {
     successions: Map<TopicId, Arc<SuccessorLink>>,
     /// The inverse of `successions`: each topic's predecessor.
     preceded: Map<TopicId, TopicId>,
+    /// The superseded topics whose successors continue their offsets, each with the partitions that jump instead.
+    jumps: Map<TopicId, Arc<BTreeSet<PartitionIndex>>>,
     /// Topics that keep only the newest record of each key.
     compacted: Set<TopicId>,
     /// Gossip topics whose batches are signed. An id is added before its topic is created.

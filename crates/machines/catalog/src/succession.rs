@@ -33,6 +33,11 @@ impl SuccessorLink {
         self.ends.get(at.ok()?).map(|(_, end)| *end)
     }
 
+    pub fn open_partitions(&self) -> impl Iterator<Item = PartitionIndex> {
+        let all = (0..self.partitions).map(PartitionIndex);
+        all.filter(|index| self.end_of(*index).is_none())
+    }
+
     pub fn is_complete(&self) -> bool {
         u32::try_from(self.ends.len()).is_ok_and(|known| known >= self.partitions)
     }

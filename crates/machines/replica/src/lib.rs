@@ -19,6 +19,7 @@
 
 extern crate alloc;
 
+pub mod continuity;
 mod history;
 mod progress;
 

@@ -7,14 +7,14 @@ use broker_api::CommittedOffset;
 use broker_partitions::topic::Topic;
 use broker_topics::chain::Chain;
 use groups::Commit;
-use model::{Offset, OriginEpoch, PartitionId, PartitionIndex};
+use model::{Offset, PartitionId, PartitionIndex};
 
 use crate::commit::commit_at;
 
-pub(super) type Commits = BTreeMap<PartitionId, Commit>;
+pub(crate) type Commits = BTreeMap<PartitionId, Commit>;
 
 /// A group's commits, seen through one chain.
-pub(super) struct ChainCommits<'a> {
+pub(crate) struct ChainCommits<'a> {
     chain: &'a Chain,
     commits: &'a Commits,
     /// The position of the oldest link in which the group has a commit.
@@ -22,7 +22,7 @@ pub(super) struct ChainCommits<'a> {
 }
 
 impl<'a> ChainCommits<'a> {
-    pub(super) fn new(chain: &'a Chain, commits: &'a Commits) -> Self {
+    pub(crate) fn new(chain: &'a Chain, commits: &'a Commits) -> Self {
         let has_commit = |link: &Arc<Topic>| {
             let mut later = commits.range(link.partition_id(PartitionIndex(0))..);
             later.next().is_some_and(|(id, _)| id.topic == link.id)
@@ -34,14 +34,19 @@ impl<'a> ChainCommits<'a> {
         }
     }
 
-    /// Returns the offset at which the group continues: its commit in the oldest link that it has not finished.
+    /// Returns the offset at which the group continues.
     pub(super) fn offset(&self, index: PartitionIndex) -> Option<CommittedOffset> {
+        self.commit(index).or_else(|| self.start_of_added(index))
+    }
+
+    /// Returns the group's commit in the oldest link that it has not finished.
+    pub(crate) fn commit(&self, index: PartitionIndex) -> Option<CommittedOffset> {
         let (mut found, mut previous_end) = (None, Offset::ZERO);
-        for (position, link) in links_with(self.chain, index) {
+        for (_, link) in links_with(self.chain, index) {
             let end = end_of(self.chain, link, index);
             if let Some(commit) = self.commits.get(&link.partition_id(index)) {
                 // Other members commit 0 for "nothing read", which would send this one back to the first link.
-                let start = previous_end.max(first_offset(position, link));
+                let start = previous_end.max(link.first_offset(index));
                 found = Some(CommittedOffset {
                     offset: commit.offset.max(start),
                     leader_epoch: commit.leader_epoch,
@@ -53,7 +58,7 @@ impl<'a> ChainCommits<'a> {
             }
             previous_end = previous_end.max(end.unwrap_or_default());
         }
-        found.or_else(|| self.start_of_added(index))
+        found
     }
 
     /// Returns the changes that make the other links agree with new commits in the partitions `committed`: later links
@@ -89,7 +94,7 @@ impl<'a> ChainCommits<'a> {
     fn start_of_added(&self, index: PartitionIndex) -> Option<CommittedOffset> {
         let (position, link) = links_with(self.chain, index).next()?;
         (self.first_link? < position).then(|| CommittedOffset {
-            offset: first_offset(position, link),
+            offset: link.first_offset(index),
             leader_epoch: None,
             metadata: Arc::default(),
         })
@@ -120,12 +125,4 @@ pub(super) fn links_with(
 
 fn end_of(chain: &Chain, link: &Topic, index: PartitionIndex) -> Option<Offset> {
     chain.succession(link)?.end_of(index)
-}
-
-/// Returns the offset at which a link's logs begin. Origin logs begin at 0 in every link.
-fn first_offset(position: usize, link: &Topic) -> Offset {
-    match position > 0 && link.needs_leaders() {
-        true => OriginEpoch::after(Offset::ZERO, link.created).first_offset(),
-        false => Offset::ZERO,
-    }
 }

@@ -23,7 +23,10 @@ pub(super) struct LaggingPartition<'a> {
     pub(super) position: &'a GroupCommit,
     /// The timestamp of the first uncommitted record.
     pub(super) oldest: Option<Timestamp>,
+    /// True if that record is from before a change of mode or partitions.
     pub(super) is_predecessor: bool,
+    /// True if the partition has records from after the latest change.
+    pub(super) has_newer: bool,
     pub(super) is_gossip: bool,
 }
 
@@ -210,10 +213,13 @@ impl<'a> Evidence<'a> {
     }
 
     fn waiting_for_predecessor(&self) -> Option<Finding> {
-        let (earlier, current): (Vec<_>, Vec<_>) =
-            self.lagging.iter().partition(|it| it.is_predecessor);
-        let waiting = HashSet::<_>::from_iter(current.iter().map(|it| &it.position.topic));
-        let earlier = earlier.iter().map(|it| it.position);
+        let current = self.lagging.iter().filter(|it| it.has_newer);
+        let waiting = HashSet::<_>::from_iter(current.map(|it| &it.position.topic));
+        let earlier = self
+            .lagging
+            .iter()
+            .filter(|it| it.is_predecessor)
+            .map(|it| it.position);
         let mut blocking = earlier.filter(|it| waiting.contains(&it.topic));
         let (place, more) = (place(blocking.next()?), blocking.count());
         Some(Finding {

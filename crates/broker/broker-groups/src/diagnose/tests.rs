@@ -80,6 +80,7 @@ fn findings(change: fn(&mut Case)) -> Vec<Finding> {
         position,
         oldest: Some(ago(case.backlog_seconds)),
         is_predecessor: case.predecessor == Some(position.partition.0),
+        has_newer: case.predecessor != Some(position.partition.0),
         is_gossip: false,
     });
     let evidence = Evidence {

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use broker_api::error::{FetchError, GroupError, Outage, QueueError};
 use broker_api::{
     BlockingMessage, GroupCommit, GroupDescription, NewQueue, QueueDescription, ReadMode, Start,
-    Take, is_unresolved,
+    Take, is_unresolved, map_of,
 };
 use broker_remote::version::VERSION_OF_QUEUES;
 use groups::GroupName;
-use model::TopicName;
 use model::limits::QUEUES_PER_COORDINATOR_MAX;
+use model::{Offset, PartitionIndex, TopicName};
 use queue::{Queue, Request, Settings, SettingsChange};
 use wire::Cursor;
 
@@ -229,13 +229,39 @@ impl QueueHost {
         Ok(())
     }
 
+    /// Returns a cursor's positions as offsets. A queue that has entered a successor is past all its predecessors, even in
+    /// the partitions that it has not read yet.
+    fn resolved_positions(&self, cursor: &Cursor) -> BTreeMap<PartitionIndex, Offset> {
+        let known = cursor
+            .positions()
+            .iter()
+            .filter(|(_, at)| !is_unresolved(*at));
+        let mut positions = map_of(known.copied());
+        let topics = &self.services.topics;
+        if let Some(topic) = topics.by_id(cursor.topic()) {
+            let chain = topics.chain(&topic);
+            for index in (0..chain.partitions())
+                .map(PartitionIndex)
+                .filter(|_| chain.links().len() > 1)
+            {
+                let first = chain
+                    .first_offsets(index)
+                    .pop()
+                    .flatten()
+                    .unwrap_or_default();
+                let position = positions.entry(index).or_default();
+                *position = first.max(*position);
+            }
+        }
+        positions
+    }
+
     /// Describes the queue as a group without members, whose commits are the queue's cursor.
     pub(crate) fn describe(&self) -> GroupDescription {
         let state = self.state.lock();
         let summary = state.queue.summary();
-        let positions = state.queue.cursor().positions().iter();
-        let positions = positions.filter(|(_, at)| !is_unresolved(*at));
-        let commits = positions.filter_map(|&(partition, offset)| {
+        let positions = self.resolved_positions(state.queue.cursor()).into_iter();
+        let commits = positions.filter_map(|(partition, offset)| {
             Some(GroupCommit::new(summary.topic.clone()?, partition, offset))
         });
         let has_workers = summary.waiting_takes + summary.open.leased > 0;

@@ -79,9 +79,10 @@ impl QueueHost {
             false => state.queue.attempted_before(&state.marks),
         });
         marks.retain(|(id, at)| {
-            let is_own = topics
-                .gossip_by_id(id.topic)
-                .is_some_and(|it| Some(&it.name) == state.queue.topic());
+            let is_own = topics.is_or_became_gossip(id.topic)
+                && topics
+                    .by_id(id.topic)
+                    .is_some_and(|it| Some(&it.name) == state.queue.topic());
             is_own && !is_unresolved(*at) && state.marks.get(id) < Some(at)
         });
         progress.advance(&self.name, &marks);

@@ -10,12 +10,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use broker_api::environment::Cluster;
 use broker_api::error::NotRegistered;
 use model::{BootId, StorageId};
+use replica::continuity::Continuity;
 
 #[derive(Debug)]
 pub struct Registration {
     cluster: Arc<dyn Cluster>,
     /// The identity of this boot, as recorded in `hark.db`.
     pub start: (StorageId, BootId),
+    pub continuity: Continuity,
     /// Stays true once set: if another process registers as this node, this one exits.
     is_registered: AtomicBool,
     /// True while a node that runs on a copied directory does not know whether the whole cluster does.
@@ -23,10 +25,16 @@ pub struct Registration {
 }
 
 impl Registration {
-    pub fn new(cluster: Arc<dyn Cluster>, storage: StorageId, boot: BootId) -> Self {
+    pub fn new(
+        cluster: Arc<dyn Cluster>,
+        storage: StorageId,
+        boot: BootId,
+        continuity: Continuity,
+    ) -> Self {
         Self {
             cluster,
             start: (storage, boot),
+            continuity,
             is_registered: AtomicBool::new(false),
             is_copy_unchecked: AtomicBool::new(false),
         }

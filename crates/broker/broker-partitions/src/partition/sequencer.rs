@@ -56,6 +56,13 @@ impl Sequencer {
         self.passed.notify_waiters();
     }
 
+    /// Returns true if a batch of the same producer was accepted.
+    pub fn knows(&self, header: &BatchHeader) -> bool {
+        header
+            .producer
+            .is_some_and(|it| self.next.lock().contains_key(&it.id))
+    }
+
     /// Returns true if a batch directly follows the last accepted batch of its producer.
     pub fn is_next(&self, producer: Producer) -> bool {
         self.next.lock().get(&producer.id) == Some(&(producer.epoch, producer.base_sequence))

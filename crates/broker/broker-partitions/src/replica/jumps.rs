@@ -67,17 +67,25 @@ impl Replica {
         log: &mut Log,
         store: &dyn Store,
     ) -> Result<(), PublishError> {
-        let rollback = self.context.rollback.as_ref();
-        let Some(at) = rollback.and_then(|(rollback, created)| rollback.since(*created)) else {
-            return Ok(());
-        };
-        let first = OriginEpoch::after(Offset::ZERO, at).first_offset();
-        if log.next < first {
+        if let Some((at, first)) = self.due_jump(log.next) {
             tracing::info!(partition = %self.id, from = %log.next, to = %first, "offsets jump, because the cluster was restored");
             let marker = epoch_start(log.next, at)?.placed_at(first, self.leader_epoch());
             self.store_jump(log, store, (marker, Acks::Leader))?;
         }
         Ok(())
+    }
+
+    /// Returns true if the log may have assigned offsets after its end before the cluster was rolled back.
+    pub fn is_rolled_back(&self) -> bool {
+        self.due_jump(self.end()).is_some()
+    }
+
+    /// Returns the time of the rollback and the first safe offset, if a log that ends at `end` has not reached that.
+    fn due_jump(&self, end: Offset) -> Option<(Timestamp, Offset)> {
+        let (rollback, created) = self.context.rollback.as_ref()?;
+        let at = rollback.since(*created)?;
+        let first = OriginEpoch::after(Offset::ZERO, at).first_offset();
+        (end < first).then_some((at, first))
     }
 
     /// Stores a marker that has its offset, and continues the log there.

@@ -33,9 +33,14 @@ pub struct GrownLogs {
 }
 
 impl Replica {
-    /// Starts a new epoch in this node's own log, after every offset that an earlier boot may have used. `elsewhere` is
-    /// the highest end offset known on other nodes.
-    pub fn begin_epoch(
+    /// Sets the epoch of the batches that this node appends to its own log.
+    pub fn write_in_epoch(&self, epoch: LeaderEpoch) {
+        self.role.leader_epoch.store(epoch.0, Ordering::Release);
+    }
+
+    /// Continues this node's own log after every offset that an earlier boot may have used. `elsewhere` is the highest end
+    /// offset known on other nodes.
+    pub fn jump(
         self: &Arc<Self>,
         store: &dyn Store,
         elsewhere: Offset,
@@ -43,15 +48,10 @@ impl Replica {
     ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
         let mut log = self.log.lock();
         self.apply_losses(&mut log);
-        // Batches recovered from other nodes may still be in flight to the disk, and precede the new epoch.
+        // Batches recovered from other nodes may still be in flight to the disk, and precede the jump.
         let previous_end = log.next;
-        let epoch = OriginEpoch::after(previous_end.max(elsewhere), now);
-        let start = epoch_start(previous_end, now)?;
-        let leader_epoch = LeaderEpoch(epoch.get());
-        self.role
-            .leader_epoch
-            .store(leader_epoch.0, Ordering::Release);
-        let marker = start.placed_at(epoch.first_offset(), leader_epoch);
+        let first = OriginEpoch::after(previous_end.max(elsewhere), now).first_offset();
+        let marker = epoch_start(previous_end, now)?.placed_at(first, self.leader_epoch());
         self.store_jump(&mut log, store, (marker, Acks::Leader))
     }
 

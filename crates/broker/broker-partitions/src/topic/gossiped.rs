@@ -30,7 +30,7 @@ pub struct GossipTopic {
 #[derive(Debug, Default)]
 pub struct GossipState {
     pub(super) is_signed: bool,
-    /// The index of this node's origin log, once its first epoch has started.
+    /// The index of this node's origin log, once it is open for writing.
     own: OnceLock<PartitionIndex>,
     pub duplicates: Arc<Duplicates>,
     pub demand: ImplicitSubscription,

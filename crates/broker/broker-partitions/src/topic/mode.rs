@@ -65,7 +65,7 @@ impl Topic {
     /// Returns true if this node reads the partition without a remote call. An origin log that has not arrived yet
     /// counts as empty.
     pub fn is_local(&self, index: PartitionIndex) -> bool {
-        !self.needs_leaders() || self.led(index).is_some()
+        !self.needs_leaders() || self.complete_replica(index).is_some()
     }
 
     /// Returns an origin log's highest end offset known on any node; `None` in leader mode.

@@ -1,81 +1,127 @@
-//! Republishes late messages: those that a node accepted for a gossip topic before learning of its change to leader
-//! mode.
+//! Republishes late messages: those that a node accepted for a gossip topic, but that lie after the final offset of its log.
 //!
-//! Late messages lie in epochs that started after the change, at offsets above the successor's start. To keep offsets
-//! increasing, the node republishes them to the successor and truncates the old log. Producer ids and sequence numbers
-//! derive from the log, so a repeat after a crash is deduplicated.
+//! A message is late if the log was closed without its node, or if the log jumped after the change, to offsets that the
+//! successor may use. The node republishes such messages to the successor and truncates the old log. Producer ids and
+//! sequence numbers derive from the log, so a repeat after a crash is deduplicated.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use broker_api::error::PublishError;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::GossipTopic;
+use broker_partitions::topic::gossiped::origin_of;
+use broker_topics::log_extent::LogExtent;
 use model::Offset;
 use overlay::spread::Input;
 
-use super::Switching;
+use super::{Switching, WaitingFor};
 
-/// The boundary between an origin log's regular and late messages.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct LateBoundary {
-    /// The end offset of the log before the change.
-    pub(super) end: Offset,
-    first: Offset,
+/// Returns the end of a log without its jumps past `limit`. `skipped` has the offsets that each jump has left out.
+pub(super) fn end_before_late(end: Offset, skipped: &[(Offset, Offset)], limit: Offset) -> Offset {
+    first_late_jump(skipped, limit).map_or(end, |jump| jump.start)
 }
 
-impl LateBoundary {
-    /// Finds the boundary among the offset ranges skipped between epochs.
-    pub(super) fn find(skipped: &[(Offset, Offset)], limit: Offset) -> Option<Self> {
-        let late = skipped.iter().filter(|(_, first)| *first > limit);
-        late.min().map(|&(end, first)| Self { end, first })
-    }
+fn first_late_jump(skipped: &[(Offset, Offset)], limit: Offset) -> Option<Range<Offset>> {
+    let late = skipped.iter().filter(|(_, to)| *to > limit);
+    late.min().map(|&(from, to)| from..to)
 }
 
 impl Switching {
-    /// Republishes a log's late messages, if any, and truncates them from the log.
-    pub(super) async fn move_late(
+    /// Republishes a log's late messages where earlier releases expect that to happen before it is closed. A successor that
+    /// continues the log's offsets cannot take them yet.
+    pub(super) async fn move_late_before_close(
         &self,
         topic: &GossipTopic,
         log: &Arc<Replica>,
-    ) -> Result<(), PublishError> {
-        let limit = self.topics.late_limit(topic);
-        let Some(late) =
-            limit.and_then(|limit| LateBoundary::find(&log.origin.skipped.ranges(), limit))
-        else {
-            return Ok(());
-        };
-        // Without a successor the topic was deleted, so the messages are dropped.
-        if let Some(next) = self.topics.by_name(&topic.name) {
-            let (offsets, seed) = (late.first..log.synced_end(), late.first.get());
-            let count = self.publish.republish(log.id, offsets, seed, &next).await?;
-            tracing::info!(
-                topic = %topic.name, messages = count,
-                "republished messages that were accepted after the topic's mode changed"
-            );
+    ) -> Result<(), WaitingFor> {
+        let jump = first_late_jump(
+            &log.origin.skipped.ranges(),
+            self.topics.read_limit(topic, log.id.index),
+        );
+        match jump.filter(|_| !self.node.catalog().is_continued(topic.id)) {
+            Some(jump) => retry_later(
+                topic,
+                self.move_after(topic, log, jump.start, jump.end.get())
+                    .await,
+            ),
+            None => Ok(()),
         }
-        self.take_back(topic, log, late.end).await
     }
 
-    /// Truncates late messages from replicas of other nodes' logs, once their origin has republished them.
-    pub(super) async fn truncate_late_replicas(&self) {
-        let mut topics = self.topics.gossip_topics();
-        topics.retain(|topic| topic.is_superseded());
-        for topic in topics {
-            let (Some(after), Some(limit)) = (
-                self.topics.succession(&topic),
-                self.topics.late_limit(&topic),
-            ) else {
+    /// Removes the records after the final offset from all local logs.
+    pub(super) async fn settle_late_messages(&self) -> WaitingFor {
+        let mut awaited = WaitingFor::Nothing;
+        for topic in self.topics.gossip_topics() {
+            let Some(after) = self.topics.succession(&topic) else {
                 continue;
             };
-            for log in topic.replicas() {
-                let late = LateBoundary::find(&log.origin.skipped.ranges(), limit);
-                if let Some(late) = late.filter(|_| after.end_of(log.id.index).is_some())
-                    && let Err(error) = self.take_back(&topic, &log, late.end).await
+            for log in Vec::from_iter(topic.replicas()) {
+                if let Some(end) = after
+                    .end_of(log.id.index)
+                    .filter(|end| *end < log.next_offset())
+                    && let Err(node) = self.settle(&topic, &log, end).await
                 {
-                    tracing::debug!(topic = %topic.name, %error, "could not truncate late messages; retrying");
+                    awaited = awaited.max(node);
                 }
             }
         }
+        awaited
+    }
+
+    /// Republishes a closed log's records after `end`, or drops them once their origin has done that.
+    async fn settle(
+        &self,
+        topic: &GossipTopic,
+        log: &Arc<Replica>,
+        end: Offset,
+    ) -> Result<(), WaitingFor> {
+        if !log.is_written() {
+            return Err(WaitingFor::ThisNode);
+        }
+        let catalog = self.node.catalog();
+        let must_republish = match origin_of(&catalog, log.id.index) {
+            _ if !catalog.is_continued(topic.id) => false,
+            Some(origin) if origin != self.node.id() => {
+                let logs = self.gossip.logs_on(origin, topic).await;
+                let is_pending = |it: &Vec<LogExtent>| {
+                    it.iter()
+                        .any(|it| it.index == log.id.index && it.extent.end > end)
+                };
+                logs.filter(|it| !is_pending(it))
+                    .ok_or(WaitingFor::Others)?;
+                false
+            }
+            _ => true,
+        };
+        // Replicas of a removed node may differ in length, and then in their last batch. They must not share a producer id.
+        let seed = log.synced_end().get();
+        retry_later(
+            topic,
+            match must_republish {
+                true => self.move_after(topic, log, end, seed).await,
+                false => self.take_back(topic, log, end).await,
+            },
+        )
+    }
+
+    async fn move_after(
+        &self,
+        topic: &GossipTopic,
+        log: &Arc<Replica>,
+        end: Offset,
+        seed: u64,
+    ) -> Result<(), PublishError> {
+        // Without a successor the topic was deleted, so the messages are dropped.
+        if let Some(next) = self.topics.by_name(&topic.name) {
+            let offsets = end.max(log.start())..log.synced_end();
+            let count = Box::pin(self.publish.republish(log.id, offsets, seed, &next)).await?;
+            tracing::info!(
+                topic = %topic.name, messages = count,
+                "republished messages that were accepted without knowing of the change of mode"
+            );
+        }
+        self.take_back(topic, log, end).await
     }
 
     async fn take_back(
@@ -95,12 +141,19 @@ impl Switching {
     }
 }
 
+fn retry_later(topic: &GossipTopic, result: Result<(), PublishError>) -> Result<(), WaitingFor> {
+    result.map_err(|error| {
+        tracing::debug!(topic = %topic.name, %error, "could not move late messages; retrying");
+        WaitingFor::Others
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn epochs_that_began_after_the_change_are_late() {
+    fn jumps_after_the_change_are_late() {
         let offset = |at| Offset::new(at).unwrap();
         let range = |(end, first)| (offset(end), offset(first));
         // Newest first, the order in which they are found at startup.
@@ -111,8 +164,8 @@ mod tests {
             (201, Some((205, 301))),
             (301, None),
         ] {
-            let late = LateBoundary::find(&epochs, offset(limit));
-            let found = late.map(|late| (late.end.get(), late.first.get()));
+            let late = first_late_jump(&epochs, offset(limit));
+            let found = late.map(|late| (late.start.get(), late.end.get()));
             assert_eq!(found, expected, "{limit}");
         }
     }

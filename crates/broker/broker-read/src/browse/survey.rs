@@ -41,13 +41,11 @@ impl ReadService {
 
     pub(super) async fn survey(&self, request: &Browse, topic: &Arc<Topic>) -> Survey {
         let mut survey = Survey::default();
-        // Records above this limit are republished to the successor, and would appear twice.
-        let limit = topic.as_gossip().and_then(|it| self.topics.late_limit(&it));
         let mut remote = BTreeSet::new();
         for index in selected(request, topic) {
-            if let Some(replica) = topic.led(index) {
+            if let Some(replica) = topic.complete_replica(index) {
                 let (start, end) = (replica.start(), replica.end());
-                let end = end.min(limit.unwrap_or(Offset::MAX));
+                let end = end.min(self.topics.read_limit(topic, index));
                 let holes = replica.origin.skipped.ranges().into_iter();
                 let mut holes: Vec<_> = holes.map(|(from, to)| from..to).collect();
                 sort_by(&mut holes, |a, b| a.start.cmp(&b.start));

@@ -132,8 +132,8 @@ impl ReadService {
 /// Returns the retained offsets of a log that this node reads without a remote call.
 fn local_offsets(log: &ChainLog) -> Option<Range<Offset>> {
     if log.topic.needs_leaders() {
-        let led = log.topic.led(log.index)?;
-        return Some(led.start()..led.end());
+        let replica = log.topic.complete_replica(log.index)?;
+        return Some(replica.start()..replica.end());
     }
     let known = log.topic.known_end(log.index).unwrap_or_default();
     let end = log.end.unwrap_or_else(|| known.min(log.stop()));
@@ -141,7 +141,7 @@ fn local_offsets(log: &ChainLog) -> Option<Range<Offset>> {
     let Some(replica) = log.topic.replica(log.index) else {
         return Some(log.first..end);
     };
-    // Begin at the first record, so that the distance between start and end counts the records of one epoch.
+    // Begin at the first record, so that the distance between start and end counts the records.
     let mut start = replica.start().max(log.first);
     let mut skipped = replica.origin.skipped.ranges();
     skipped.sort_unstable();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker_api::error::FetchError;
+use broker_api::error::{FetchError, Outage};
 use broker_api::{ChainPart, ChainPosition, is_unresolved};
 use broker_topics::chain::{Chain, ChainLog};
 use model::Offset;
@@ -65,6 +65,10 @@ impl PartitionReader {
         let Some(log) = found.map_or_else(|| self.logs.last(), |at| self.logs.get(at)) else {
             return Ok(None);
         };
+        if found.is_none() && log.end.is_none() && !is_unresolved(self.position) {
+            // The position lies in a successor whose start this node does not know yet.
+            return Err(FetchError::Unavailable(Outage::CatalogBehind));
+        }
         self.position = over_unused(log, self.position.max(log.first));
         let is_beyond = final_end(log).is_some_and(|end| self.position > end);
         if is_beyond || is_unresolved(self.position) {

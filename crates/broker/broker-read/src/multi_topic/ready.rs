@@ -228,7 +228,7 @@ fn has_updates(
     let may_lag = reads_followers || !topic.needs_leaders();
     let replica = match may_lag {
         true => topic.in_sync_replica(index),
-        false => topic.led(index),
+        false => topic.complete_replica(index),
     };
     match (replica.map(|it| it.end()), next) {
         (None, _) => topic.needs_leaders(),

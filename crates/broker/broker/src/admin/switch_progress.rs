@@ -9,27 +9,20 @@ use broker_api::{
 use broker_nodes::watchdog::rpc::time;
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::gossiped::origin_of;
+use broker_topics::chain::Chain;
 use catalog::{Catalog, SuccessorLink};
 use futures_util::future::join_all;
-use model::{Mode, NodeId, Offset, OriginEpoch, PartitionIndex, TopicName};
+use model::{Mode, NodeId, TopicName};
 use tokio::time::timeout;
 
 use super::Admin;
 
 const LISTED_GROUPS_MAX: usize = 50;
 
-/// The records of a topic from before its latest change.
-struct EarlierRecords<'a> {
-    topic: &'a TopicName,
-    /// The first offset that the current topic may use. The offsets of all predecessors are lower.
-    limit: Offset,
-    successions: Vec<&'a Arc<SuccessorLink>>,
-}
-
 impl Admin {
     pub(super) async fn switch_progress(
         &self,
-        topic: &Topic,
+        topic: &Arc<Topic>,
         is_visible: impl Fn(&str) -> bool,
     ) -> Option<SwitchProgress> {
         let catalog = self.node.catalog();
@@ -45,17 +38,10 @@ impl Admin {
             Box::pin(self.groups_reading(&topic.name)),
         );
         let (nodes, list) = tokio::join!(join_all(states), list);
-        let earlier = EarlierRecords {
-            topic: &topic.name,
-            limit: OriginEpoch::after(Offset::ZERO, topic.created).first_offset(),
-            successions: before
-                .iter()
-                .filter_map(|id| catalog.succession(*id))
-                .collect(),
-        };
+        let chain = self.topics.chain(topic);
         let groups = list.iter().flat_map(|list| &list.groups);
         let groups = groups.filter(|group| is_visible(&group.name));
-        let groups = groups.map(|group| (group.name.clone(), earlier.remaining_for(group)));
+        let groups = groups.map(|group| (group.name.clone(), earlier_records(&chain, group)));
         let mut groups: Vec<_> = groups.filter(|(_, left)| *left != Some(0)).collect();
         let groups_total = groups.len();
         groups.truncate(LISTED_GROUPS_MAX);
@@ -110,9 +96,8 @@ fn closing_nodes(
     predecessor: &catalog::Topic,
     succession: &SuccessorLink,
 ) -> BTreeSet<NodeId> {
-    let partitions = (0..succession.partitions).map(PartitionIndex);
     let mut nodes = BTreeSet::new();
-    for index in partitions.filter(|index| succession.end_of(*index).is_none()) {
+    for index in succession.open_partitions() {
         match (predecessor.mode, predecessor.partition(index)) {
             (Mode::Gossip, _) => nodes.extend(origin_of(catalog, index)),
             (Mode::Leader, Some(state)) if state.leader.is_none() => nodes.extend(&state.isr),
@@ -122,23 +107,21 @@ fn closing_nodes(
     nodes
 }
 
-impl EarlierRecords<'_> {
-    /// Returns how many of these records a group has not committed, or `None` if a leader did not respond.
-    fn remaining_for(&self, group: &GroupDescription) -> Option<u64> {
-        let of_topic = |it: &&GroupCommit| it.topic == *self.topic;
-        let commits = || group.commits.iter().filter(of_topic);
-        // A group receives new records only after it has committed all earlier ones.
-        let has_moved_on = commits().any(|it| it.offset > self.limit);
-        let uncommitted = group.uncommitted.iter().filter(of_topic);
-        let uncommitted = uncommitted.filter(|it| it.lag.is_some() || !has_moved_on);
-        let unfinished = commits().filter(|it| !self.is_final(it)).chain(uncommitted);
-        let earlier = unfinished.filter(|it| it.end.unwrap_or(it.offset) < self.limit);
-        earlier.map(|it| it.lag).sum()
-    }
-
-    /// Returns true if a commit is at the final offset of a closed partition, which is known without its leader.
-    fn is_final(&self, commit: &GroupCommit) -> bool {
-        let mut successions = self.successions.iter();
-        successions.any(|it| it.end_of(commit.partition) == Some(commit.offset))
-    }
+/// Returns how many records from before a topic's latest change a group has not committed, or `None` if a leader did not
+/// respond.
+fn earlier_records(chain: &Chain, group: &GroupDescription) -> Option<u64> {
+    let of_topic = group
+        .positions()
+        .filter(|it| it.topic == chain.current().name);
+    let remaining = |position: &GroupCommit| {
+        let logs = chain.logs(position.partition).ok()?;
+        let earlier = logs.iter().filter(|log| log.topic.is_superseded());
+        let unread = earlier.map(|log| log.stop().since(position.offset.max(log.first)));
+        match unread.sum() {
+            0 => Some(0),
+            // The offsets include those of jumps and of deleted records.
+            offsets => position.lag.map(|lag| lag.min(offsets)),
+        }
+    };
+    of_topic.map(remaining).sum()
 }

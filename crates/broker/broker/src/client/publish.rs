@@ -3,10 +3,10 @@
 use broker_access::{Permit, Right};
 use broker_api::error::PublishError;
 use broker_api::{
-    Acks, FailedCopies, ProducerGrant, Publish, Published, Receipt, TopicDescription,
+    Acks, ExpectedTopic, FailedCopies, ProducerGrant, Publish, Published, Receipt, TopicDescription,
 };
 use broker_publish::sources::PublishSource;
-use model::{Mode, PartitionIndex, ProducerId, TopicId, TopicName};
+use model::{Mode, PartitionIndex, ProducerId, TopicName};
 use wire::Batch;
 
 use super::Operation::{IdempotentWrite, Write};
@@ -61,24 +61,22 @@ impl<'a> Client {
 
     /// Appends one batch; there is no receipt with [`Acks::None`]. Once the topic exists, batches keep the order in
     /// which the calls were first polled.
-    ///
-    /// With `id`, the call neither creates the topic nor accepts a recreated topic of the same name. This protects
-    /// publishers that may retry much later.
     pub fn append(
         &'a self,
         topic: &'a TopicName,
-        id: Option<TopicId>,
+        expected: impl Into<ExpectedTopic>,
         partition: PartitionIndex,
         batch: Batch,
         acks: Acks,
     ) -> Call<'a, Option<Receipt>, PublishError> {
+        let expected = expected.into();
         let (count, producer) = (batch.header().record_count, batch.header().producer);
         call(self.authorize(Write, Topic(topic)), |services| async move {
             let receipt = services
                 .publish
                 .append(
                     topic,
-                    id,
+                    expected,
                     partition,
                     batch,
                     acks,

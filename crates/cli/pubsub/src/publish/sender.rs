@@ -136,9 +136,11 @@ async fn send_all(
         _ = &mut interrupt => return Err(Failure::interrupted()),
         parts = options.connect_parts() => parts.map_err(|it| super::failure(topic, it))?,
     };
+    let producer = producer.reporting_changes();
     let mut sender = Sender {
         topic,
         producer: &producer,
+        refused: Vec::new(),
         batcher,
         sealing,
         fields: args.fields(),
@@ -169,6 +171,8 @@ struct Sender<'a> {
     sealing: Option<SealingKeys>,
     fields: FieldNames,
     in_flight: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
+    /// The batches that wait for the others in flight, because the topic has changed.
+    refused: Vec<ClosedBatch>,
     lines: &'a mut Receiver<Outcome<Chunk>>,
     read: u64,
     ended: bool,
@@ -180,6 +184,12 @@ struct Sender<'a> {
 impl Sender<'_> {
     async fn run(&mut self) -> Outcome {
         loop {
+            if !self.refused.is_empty() && self.in_flight.is_empty() {
+                let refused = std::mem::take(&mut self.refused);
+                self.producer
+                    .follow_change(&mut self.batcher, refused)
+                    .await?;
+            }
             self.send();
             if self.ended && self.in_flight.is_empty() {
                 return self.failure.take().map_or(Ok(()), Err);
@@ -197,6 +207,7 @@ impl Sender<'_> {
     fn send(&mut self) {
         let all = self.ended || self.lines.is_empty() || !self.has_capacity();
         while self.in_flight.len() < SENDS_MAX
+            && self.refused.is_empty()
             && let Some(batch) = self.batcher.next(all)
         {
             self.progress.send(&batch);
@@ -266,6 +277,11 @@ impl Sender<'_> {
                     self.progress.recognised += batch.lines.count();
                 }
                 self.progress.acknowledge(&batch)
+            }
+            Err(undelivered) if undelivered.is_topic_change() => {
+                self.progress.withdraw(&batch);
+                self.refused.push(batch);
+                Ok(())
             }
             Err(undelivered) => {
                 if !undelivered.is_outcome_unknown {

@@ -26,25 +26,32 @@ impl Batcher {
         let max = self.settings.max_bytes;
         let mut builder = BatchBuilder::with_capacity(Default::default(), 0, max);
         builder.push(record).map_err(|error| unfit(error, max))?;
-        // The server chooses the partition in the same way, but with the current partition count.
-        let key = record.key.as_deref().unwrap_or(id.as_bytes());
-        let by_key = wire::partition_for_key(key, self.settings.partitions);
-        let partition = self.fixed.unwrap_or(by_key);
         let mut lines = Ranges::default();
         lines.insert(line);
-        let closed = ClosedBatch {
-            partition,
+        self.enqueue_alone(ClosedBatch {
+            partition: self.partition_of_id(record.key.as_deref(), id),
             bytes: json_of(record, id, self.fixed).into(),
             lines: Arc::new(lines),
             message_bytes: record.value.as_ref().map_or(0, |value| value.len()),
             has_id: true,
-        };
+        });
+        Ok(())
+    }
+
+    /// The server chooses the partition in the same way, but with the current partition count.
+    pub(super) fn partition_of_id(&self, key: Option<&[u8]>, id: &str) -> PartitionIndex {
+        let by_key =
+            wire::partition_for_key(key.unwrap_or(id.as_bytes()), self.settings.partitions);
+        self.fixed.unwrap_or(by_key)
+    }
+
+    pub(super) fn enqueue_alone(&mut self, closed: ClosedBatch) {
+        let partition = closed.partition;
         self.bytes += closed.bytes.len();
         let queue = self.queues.entry(partition);
         let queue = queue.or_insert_with(PartitionQueue::new);
         queue.close(partition);
         queue.full.push_back(closed);
-        Ok(())
     }
 }
 

@@ -8,13 +8,15 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use http_api::{BatchReceipt, ModeName, ProducerAnswer, ProducerTopic, Receipt};
+use http_api::{
+    BatchReceipt, ModeName, NO_REDIRECT_HEADER, ProducerAnswer, ProducerTopic, Receipt,
+};
 use model::{PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::window::Window;
-use crate::batcher::{BatchSettings, ClosedBatch, publish_body};
+use crate::batcher::{BatchSettings, Batcher, ClosedBatch, publish_body};
 use crate::client::Call;
 use crate::response::decode;
 use crate::{Backoff, CallError, Client, ErrorCode, Request};
@@ -83,7 +85,10 @@ pub enum Notice<'a> {
 #[derive(Debug)]
 pub struct BatchSender {
     client: Client,
-    topic: ProducerTopic,
+    topic: TopicName,
+    /// The id under which the topic was last described.
+    topic_id: Mutex<String>,
+    may_redirect: bool,
     terms: BatchSettings,
     acks: Option<Acks>,
     retry: Retry,
@@ -113,6 +118,14 @@ pub struct DeliveryError {
     pub is_outcome_unknown: bool,
 }
 
+impl DeliveryError {
+    /// Returns true if the batch was not stored because the topic has changed its mode or partitions. Only a sender that
+    /// [reports changes](BatchSender::reporting_changes) fails that way.
+    pub fn is_topic_change(&self) -> bool {
+        self.error.code() == Some(ErrorCode::TopicChanged)
+    }
+}
+
 impl BatchSender {
     /// Obtains a producer id and the topic's limits. The server creates a missing topic.
     pub async fn new(
@@ -122,26 +135,14 @@ impl BatchSender {
         retry: Retry,
         notify: fn(Notice<'_>),
     ) -> Result<Self, CallError> {
-        let request = Request::post(&["producers"])
-            .query("topic", topic)
-            .with_timeout(retry.time.clamp(REGISTER_TIMEOUT_MIN, RESPONSE_TIMEOUT));
-        let answer = register(client, &request, retry, notify).await?;
+        let (described, terms) = register_for(client, topic, retry, notify).await?;
         client.discover_servers().await;
-        let strange = || CallError::InvalidResponse("it does not describe the topic".to_owned());
-        let topic = answer.topic.ok_or_else(strange)?;
-        if topic.is_new {
-            notify(Notice::Created(&topic));
-        }
-        let terms = BatchSettings {
-            producer: ProducerId(answer.producer_id),
-            epoch: ProducerEpoch(answer.epoch),
-            partitions: topic.partitions,
-            max_bytes: usize::try_from(topic.max_message_bytes).unwrap_or(usize::MAX),
-        };
         Ok(Self {
             client: client.clone(),
-            may_hedge: AtomicBool::new(topic.mode == Some(ModeName::Leader)),
-            topic,
+            may_hedge: AtomicBool::new(described.mode == Some(ModeName::Leader)),
+            topic: topic.clone(),
+            topic_id: Mutex::new(described.id),
+            may_redirect: true,
             terms,
             acks,
             retry,
@@ -160,7 +161,40 @@ impl BatchSender {
         self
     }
 
-    /// Returns the settings that batches must be built with.
+    /// Makes deliveries fail once the topic has [changed](DeliveryError::is_topic_change) its mode or partitions, so that
+    /// the caller can [follow](Self::follow_change). Otherwise the server moves each batch whole to one new partition,
+    /// which need not be that of its keys.
+    #[must_use]
+    pub const fn reporting_changes(mut self) -> Self {
+        self.may_redirect = false;
+        self
+    }
+
+    /// Obtains a new producer id for the changed topic, and queues the records of the `refused` batches again. Call it when
+    /// no batch is in flight.
+    pub async fn follow_change(
+        &self,
+        batcher: &mut Batcher,
+        refused: Vec<ClosedBatch>,
+    ) -> Result<(), CallError> {
+        let retry = Retry {
+            is_explicit: true,
+            ..self.retry
+        };
+        let (described, terms) =
+            register_for(&self.client, &self.topic, retry, self.notify).await?;
+        self.may_hedge
+            .store(described.mode == Some(ModeName::Leader), Relaxed);
+        *self.topic_id.lock() = described.id;
+        let queued = batcher.repartition(terms, refused);
+        queued.map_err(|error| {
+            CallError::InvalidResponse(format!(
+                "its limits do not fit the queued messages: {error}"
+            ))
+        })
+    }
+
+    /// Returns the settings that the first batches must be built with.
     pub const fn terms(&self) -> BatchSettings {
         self.terms
     }
@@ -241,15 +275,19 @@ impl BatchSender {
     }
 
     fn request(&self, batch: &ClosedBatch) -> Request {
-        let topic = &self.topic;
-        let request = match batch.has_id {
-            true => Request::post(&["publish"])
-                .body("application/json", publish_body(&topic.name, batch)),
-            false => Request::post(&["topics", &topic.name, "batches"])
+        let topic = self.topic.as_str();
+        let mut request = match batch.has_id {
+            true => {
+                Request::post(&["publish"]).body("application/json", publish_body(topic, batch))
+            }
+            false => Request::post(&["topics", topic, "batches"])
                 .query("partition", batch.partition)
-                .query("topic_id", &topic.id)
+                .query("topic_id", &*self.topic_id.lock())
                 .body("application/octet-stream", batch.bytes.clone()),
         };
+        if !self.may_redirect {
+            request = request.header(NO_REDIRECT_HEADER, "true");
+        }
         request
             .query_opt("acks", self.acks.as_ref().map(|Acks(acks)| acks))
             .with_timeout(RESPONSE_TIMEOUT)
@@ -294,6 +332,30 @@ const fn of_one_record(receipt: Receipt) -> BatchReceipt {
         last_offset: receipt.offset,
         receipt,
     }
+}
+
+async fn register_for(
+    client: &Client,
+    topic: &TopicName,
+    retry: Retry,
+    notify: fn(Notice<'_>),
+) -> Result<(ProducerTopic, BatchSettings), CallError> {
+    let request = Request::post(&["producers"])
+        .query("topic", topic)
+        .with_timeout(retry.time.clamp(REGISTER_TIMEOUT_MIN, RESPONSE_TIMEOUT));
+    let answer = register(client, &request, retry, notify).await?;
+    let strange = || CallError::InvalidResponse("it does not describe the topic".to_owned());
+    let topic = answer.topic.ok_or_else(strange)?;
+    if topic.is_new {
+        notify(Notice::Created(&topic));
+    }
+    let terms = BatchSettings {
+        producer: ProducerId(answer.producer_id),
+        epoch: ProducerEpoch(answer.epoch),
+        partitions: topic.partitions,
+        max_bytes: usize::try_from(topic.max_message_bytes).unwrap_or(usize::MAX),
+    };
+    Ok((topic, terms))
 }
 
 /// Requests a producer id, with retries. If no server was ever reachable and the user set no retry period, it fails

@@ -36,6 +36,8 @@ struct Session {
     batcher: Batcher,
     replies: BTreeMap<u64, Reply>,
     last_number: u64,
+    /// The batches that wait for the others in flight, because the topic has changed.
+    refused: Vec<ClosedBatch>,
     /// The messages of failed batches. No batch is sent after the first failure.
     failed: Vec<(Reply, Error)>,
 }
@@ -59,10 +61,11 @@ pub(super) async fn run(
                     batcher,
                     replies: BTreeMap::new(),
                     last_number: 0,
+                    refused: Vec::new(),
                     failed: Vec::new(),
                 };
                 session.push(first);
-                session.run(&sender, &mut queue).await;
+                session.run(&sender.reporting_changes(), &mut queue).await;
                 (
                     session.failed,
                     Vec::from_iter(session.replies.into_values()),
@@ -107,7 +110,11 @@ impl Session {
         let (mut in_flight, mut is_open) = (FuturesUnordered::new(), true);
         let mut received = Vec::new();
         loop {
+            if self.failed.is_empty() && !self.refused.is_empty() && in_flight.is_empty() {
+                self.follow_change(sender).await;
+            }
             while self.failed.is_empty()
+                && self.refused.is_empty()
                 && in_flight.len() < IN_FLIGHT_MAX
                 && let Some(batch) = self.batcher.next(true)
             {
@@ -115,7 +122,10 @@ impl Session {
             }
             tokio::select! {
                 biased;
-                Some((result, batch)) = in_flight.next() => self.complete(&batch, result),
+                Some((result, batch)) = in_flight.next() => match result {
+                    Err(failure) if failure.is_topic_change() => self.refused.push(batch),
+                    result => self.complete(&batch, result),
+                },
                 count = queue.recv_many(&mut received, 4096), if is_open && self.failed.is_empty() => {
                     is_open = count > 0;
                     received.drain(..).for_each(|queued| self.push(queued));
@@ -125,6 +135,15 @@ impl Session {
             if !self.failed.is_empty() {
                 sender.stop();
             }
+        }
+    }
+
+    async fn follow_change(&mut self, sender: &BatchSender) {
+        let refused = std::mem::take(&mut self.refused);
+        if let Err(error) = sender.follow_change(&mut self.batcher, refused).await {
+            let (error, replies) = (not_sent(&error.into()), std::mem::take(&mut self.replies));
+            self.failed
+                .extend(replies.into_values().map(|reply| (reply, error.clone())));
         }
     }
 

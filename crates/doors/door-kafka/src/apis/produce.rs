@@ -10,7 +10,7 @@
 //!   then forwards. With `acks=0` it forwards at once. The response never names the leader (KIP-951).
 //! - A batch that was sent behind a refused one gets `NOT_LEADER_OR_FOLLOWER`, so that it cannot overtake the retry.
 //! - In a gossip topic, and for a partition that only a predecessor had, the batch may be stored in another partition than
-//!   the requested one, and has a derived producer id.
+//!   the requested one. It then has a derived producer id, and the response has the offset -1, which means unknown.
 //! - Transactional batches are refused. A batch without timestamps gets the time of its arrival.
 //! - If a request names a partition twice, both batches are appended. Kafka drops the first.
 
@@ -205,9 +205,15 @@ impl Appends<'_> {
         match self.append(writer, partition, (batch, acks), &turn).await {
             Ok(Some(receipt)) => {
                 let append_time = has_append_time.then(|| receipt.timestamp.as_millis());
-                row.with_base_offset(receipt.offset.to_wire())
-                    .with_log_append_time_ms(append_time.unwrap_or(-1))
-                    .with_log_start_offset(writer.log_start(partition).map_or(-1, Offset::to_wire))
+                // The response cannot name another partition, and the offset would name another record in this one.
+                let is_elsewhere = receipt.partition != partition;
+                row.with_base_offset(if is_elsewhere {
+                    -1
+                } else {
+                    receipt.offset.to_wire()
+                })
+                .with_log_append_time_ms(append_time.unwrap_or(-1))
+                .with_log_start_offset(writer.log_start(partition).map_or(-1, Offset::to_wire))
             }
             Ok(None) => row,
             Err(error) => self.refused(row, error.into()),

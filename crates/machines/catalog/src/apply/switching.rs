@@ -3,12 +3,15 @@
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::iter::once;
 
-use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionId, Timestamp, TopicId};
+use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
 
 use super::topics::{NewTopic, Placement};
 use crate::succession::predecessor_name;
-use crate::{Catalog, Outcome, Refusal, SuccessorLink, Topic};
+use crate::{
+    Catalog, FinalOffset, Outcome, Refusal, SuccessorLink, Topic, VERSION_OF_DENSE_OFFSETS,
+};
 
 const VERSION_OF_SWITCHING: u8 = 4;
 
@@ -90,6 +93,9 @@ impl Catalog {
         };
         self.successions.insert_mut(topic.id, Arc::new(succession));
         self.preceded.insert_mut(next, topic.id);
+        if self.version >= VERSION_OF_DENSE_OFFSETS {
+            self.jumps.insert_mut(topic.id, Arc::default());
+        }
         self.put_topic(Topic {
             name,
             // The revision that the caller is about to reach by creating the successor.
@@ -99,37 +105,92 @@ impl Catalog {
         Ok(())
     }
 
-    /// Records the final end offset of a partition of a superseded topic, as reported by the leader of `epoch`.
+    /// Records the final end offset of a partition of a superseded topic, as reported by the leader of `leader_epoch`.
     pub(super) fn close_partition(
         &mut self,
-        partition: PartitionId,
-        epoch: LeaderEpoch,
+        PartitionId { topic, index }: PartitionId,
+        leader_epoch: LeaderEpoch,
         end: Offset,
     ) -> Result<Outcome, Refusal> {
-        let topic = self.topic_by_id(partition.topic).cloned();
-        let topic = topic.ok_or(Refusal::UnknownTopic)?;
-        let after = self.succession(partition.topic).ok_or(Refusal::Stale)?;
-        if partition.index.0 >= after.partitions {
+        let end = FinalOffset {
+            partition: index,
+            leader_epoch,
+            end,
+            is_proven: true,
+        };
+        self.close_partitions(topic, &[end])?;
+        let closed = self.succession(topic).and_then(|it| it.end_of(index));
+        closed.map(|_| Outcome::Done).ok_or(Refusal::Stale)
+    }
+
+    pub(super) fn close_partitions(
+        &mut self,
+        id: TopicId,
+        ends: &[FinalOffset],
+    ) -> Result<Outcome, Refusal> {
+        let topic = self.topic_by_id(id).cloned().ok_or(Refusal::UnknownTopic)?;
+        let mut after = SuccessorLink::clone(self.succession(id).ok_or(Refusal::Stale)?);
+        if ends.iter().any(|it| it.partition.0 >= after.partitions) {
             return Err(Refusal::UnknownTopic);
         }
-        let known = after
-            .ends
-            .binary_search_by_key(&partition.index, |(index, _)| *index);
-        let Err(at) = known else {
-            return Ok(Outcome::Done);
-        };
-        let state = topic.partition(partition.index);
-        if state.is_some_and(|state| state.leader_epoch != epoch) {
-            return Err(Refusal::Stale);
+        let (closed, mut unproven) = (after.ends.len(), Vec::new());
+        for end in ends {
+            let state = topic.partition(end.partition);
+            let known = after
+                .ends
+                .binary_search_by_key(&end.partition, |(index, _)| *index);
+            if let Err(at) = known
+                && state.is_none_or(|state| state.leader_epoch == end.leader_epoch)
+            {
+                after.ends.insert(at, (end.partition, end.end));
+                unproven.extend((!end.is_proven).then_some(end.partition));
+            }
         }
-        let mut after = SuccessorLink::clone(after);
-        after.ends.insert(at, (partition.index, end));
-        self.successions.insert_mut(topic.id, Arc::new(after));
-        let changed = self.changed();
-        self.put_topic(Topic {
-            changed,
-            ..Topic::clone(&topic)
-        });
+        if after.ends.len() > closed {
+            self.successions.insert_mut(id, Arc::new(after));
+            self.add_jumps(id, unproven);
+            self.touch_links_from(id);
+        }
         Ok(Outcome::Done)
+    }
+
+    pub(super) fn jump_offsets(
+        &mut self,
+        topic: TopicId,
+        partitions: &[PartitionIndex],
+    ) -> Result<Outcome, Refusal> {
+        let predecessor = *self.preceded.get(&topic).ok_or(Refusal::UnknownTopic)?;
+        let mut waiting = partitions.to_vec();
+        waiting.retain(|&index| self.first_offset(PartitionId { topic, index }).is_none());
+        if !waiting.is_empty() {
+            self.add_jumps(predecessor, waiting);
+            self.touch_links_from(predecessor);
+        }
+        Ok(Outcome::Done)
+    }
+
+    fn add_jumps(&mut self, predecessor: TopicId, partitions: Vec<PartitionIndex>) {
+        if let Some(jumps) = self.jumps.get_mut(&predecessor) {
+            Arc::make_mut(jumps).extend(partitions);
+        }
+    }
+
+    /// Marks a superseded topic as changed in a new revision, together with the successors whose starts depend on it.
+    fn touch_links_from(&mut self, id: TopicId) {
+        let changed = self.changed();
+        let dependent = self.after(id).filter(|it| {
+            self.preceded
+                .get(it)
+                .is_some_and(|it| self.is_continued(*it))
+        });
+        let links = once(id)
+            .chain(dependent)
+            .filter_map(|it| self.topic_by_id(it).cloned());
+        for link in Vec::from_iter(links) {
+            self.put_topic(Topic {
+                changed,
+                ..Topic::clone(&link)
+            });
+        }
     }
 }

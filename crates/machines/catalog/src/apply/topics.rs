@@ -156,6 +156,7 @@ impl Catalog {
         if let Some(after) = self.succession(id).cloned() {
             self.successions.remove_mut(&id);
             self.preceded.remove_mut(&after.next);
+            self.jumps.remove_mut(&id);
         }
         set_membership(&mut self.compacted, id, false);
         set_membership(&mut self.signed, id, false);

@@ -10,8 +10,9 @@ use model::limits::REPLICAS_MAX;
 use wire::codec::{Coded, DecodeError};
 
 use super::{
-    Compact, FORMAT_COMPACTION, FORMAT_MIN_ISR, FORMAT_PROPERTIES, FORMAT_REPLICATION,
-    FORMAT_ROLLBACK, FORMAT_SIGNING, FORMAT_SUCCESSIONS, Reader, VERSION, Writer,
+    Compact, FORMAT_COMPACTION, FORMAT_DENSE_OFFSETS, FORMAT_MIN_ISR, FORMAT_PROPERTIES,
+    FORMAT_REPLICATION, FORMAT_ROLLBACK, FORMAT_SIGNING, FORMAT_SUCCESSIONS, Reader, VERSION,
+    Writer,
 };
 use crate::load::Loads;
 use crate::properties::PropertyTable;
@@ -67,6 +68,7 @@ impl Coded<Compact> for Catalog {
             copies: Map::default(),
             successions: Map::default(),
             preceded: Map::default(),
+            jumps: Map::default(),
             compacted: Set::default(),
             signed: Set::default(),
             keys: Arc::default(),
@@ -98,7 +100,9 @@ impl Catalog {
     /// Returns the oldest format that can represent this catalog, so that older releases can read it as long as
     /// possible.
     pub(super) fn format(&self) -> u8 {
-        if self.rolled_back.is_some() {
+        if !self.jumps.is_empty() {
+            FORMAT_DENSE_OFFSETS
+        } else if self.rolled_back.is_some() {
             FORMAT_ROLLBACK
         } else if !self.properties.by_topic.is_empty() || !self.initial_partitions.is_empty() {
             FORMAT_PROPERTIES
@@ -143,7 +147,10 @@ impl Catalog {
             write_by_topic(&self.properties.by_topic, to);
             write_by_topic(&self.initial_partitions, to);
         }
-        if let Some(rollback) = &self.rolled_back {
+        if format >= FORMAT_DENSE_OFFSETS {
+            self.rolled_back.write(to);
+            write_by_topic(&self.jumps, to);
+        } else if let Some(rollback) = &self.rolled_back {
             rollback.write(to);
         }
     }
@@ -180,7 +187,10 @@ impl Catalog {
             self.read_properties(from)?;
             self.read_initial_partitions(from)?;
         }
-        if format >= FORMAT_ROLLBACK {
+        if format >= FORMAT_DENSE_OFFSETS {
+            self.rolled_back = from.get()?;
+            self.jumps = read_map(from)?.collect();
+        } else if format == FORMAT_ROLLBACK {
             self.rolled_back = Some(from.get()?);
         }
         let is_explicit = |(id, settings): (&TopicId, &ReplicationSettings)| {
@@ -196,6 +206,10 @@ impl Catalog {
                 .compacted
                 .iter()
                 .all(|id| self.topics_by_id.contains_key(id))
+            && self
+                .jumps
+                .keys()
+                .all(|id| self.successions.contains_key(id))
             && self.signed.iter().all(|id| !self.deleted.contains(id))
             && self.keys.iter().all(|(slot, _)| slot.0 < self.next_slot);
         from.check(is_valid, "catalog")

@@ -10,10 +10,10 @@ use wire::coded;
 
 use super::{Compact, Reader, Writer};
 use crate::{
-    AclEntry, Addresses, AuthorizationBasis, Command, Effect, ExceededLimit, GuardedCommand, Node,
-    NodeState, Operation, Outcome, PartitionChange, PartitionState, RaftId, Refusal, Registration,
-    ReplicationChanges, ReplicationSettings, Resource, Rollback, SuccessorLink, Topic,
-    TopicChanges, TopicDefinition, TopicSettings, TopicUpdate, User,
+    AclEntry, Addresses, AuthorizationBasis, Command, Effect, ExceededLimit, FinalOffset,
+    GuardedCommand, Node, NodeState, Operation, Outcome, PartitionChange, PartitionState, RaftId,
+    Refusal, Registration, ReplicationChanges, ReplicationSettings, Resource, Rollback,
+    SuccessorLink, Topic, TopicChanges, TopicDefinition, TopicSettings, TopicUpdate, User,
 };
 
 coded! { Compact:
@@ -50,7 +50,10 @@ coded! { Compact:
         30 => UpdateTopic(update),
         31 => AddPartitions { id, first, places },
         32 => MarkRolledBack(rollback),
+        33 => ClosePartitions { topic, ends },
+        34 => JumpOffsets { topic, partitions },
     }
+    struct FinalOffset { partition, leader_epoch, end, is_proven }
     struct Rollback { at, node, incarnation }
     struct TopicDefinition { id, name, places, mode, created, settings, replication, is_compacted, properties }
     struct TopicUpdate { id, settings, replication, is_compacted, properties }

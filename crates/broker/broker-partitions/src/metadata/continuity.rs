@@ -1,0 +1,93 @@
+//! The table `continuity`: how the last boot ended, and when the node last doubted its directory. The first boot of a release
+//! that knows the table creates it.
+
+use model::{LeaderEpoch, Timestamp};
+use replica::continuity::{Continuity, Directory, Doubt};
+use rusqlite::{Row, params};
+
+use super::Metadata;
+
+/// `machine` identifies the boot of the operating system on which the node runs. It is empty if that is unknown, and NULL
+/// after a clean stop.
+const TABLE: &str = "
+CREATE TABLE IF NOT EXISTS continuity (
+    one INTEGER PRIMARY KEY CHECK (one = 1),
+    machine BLOB,
+    outdated_ms INTEGER,
+    outdated_epoch INTEGER,
+    unconfirmed_ms INTEGER,
+    unconfirmed_epoch INTEGER
+) STRICT;
+";
+
+/// The facts about a boot that decide whether it trusts its directory.
+#[derive(Debug, Clone, Copy)]
+pub struct Boot {
+    pub at: Timestamp,
+    /// The boot id of the operating system.
+    pub machine: Option<[u8; 16]>,
+    pub is_first: bool,
+    pub is_copy: bool,
+    /// True if the node has had another data directory.
+    pub has_lost_disk: bool,
+}
+
+impl Metadata {
+    /// Records that the node runs, and returns the continuity of its origin logs.
+    pub fn record_boot(&self, boot: &Boot) -> rusqlite::Result<Continuity> {
+        let saved = self.saved_continuity()?;
+        let machine = boot.machine.map(Vec::from);
+        let directory = match &saved {
+            _ if boot.is_copy => Directory::Outdated,
+            None if boot.has_lost_disk => Directory::Outdated,
+            None if boot.is_first => Directory::Current,
+            Some((_, previous)) if previous.is_none() || *previous == machine => Directory::Current,
+            _ => Directory::Unconfirmed,
+        };
+        let continuity = saved.unwrap_or_default().0.after_boot(directory, boot.at);
+        let [outdated, unconfirmed] = [continuity.outdated, continuity.unconfirmed];
+        let values = params![
+            machine.unwrap_or_default(),
+            outdated.map(|it| it.at.as_millis()),
+            outdated.map(|it| it.epoch.0),
+            unconfirmed.map(|it| it.at.as_millis()),
+            unconfirmed.map(|it| it.epoch.0),
+        ];
+        self.change(|change| {
+            change.execute_batch(TABLE)?;
+            let insert = "INSERT OR REPLACE INTO continuity VALUES (1, ?1, ?2, ?3, ?4, ?5)";
+            change.execute(insert, values).map(drop)
+        })?;
+        Ok(continuity)
+    }
+
+    pub fn record_clean_stop(&self) -> rusqlite::Result<()> {
+        self.execute("UPDATE continuity SET machine = NULL", [])
+    }
+
+    fn saved_continuity(&self) -> rusqlite::Result<Option<(Continuity, Option<Vec<u8>>)>> {
+        if !self.has_table("continuity")? {
+            return Ok(None);
+        }
+        let query = "SELECT outdated_ms, outdated_epoch, unconfirmed_ms, unconfirmed_epoch, machine FROM continuity";
+        let mut rows: Vec<_> = self.select(query, [], |row| {
+            let (outdated, unconfirmed) = (doubt(row, 0)?, doubt(row, 2)?);
+            Ok((
+                Continuity {
+                    outdated,
+                    unconfirmed,
+                },
+                row.get(4)?,
+            ))
+        })?;
+        Ok(rows.pop())
+    }
+}
+
+fn doubt(row: &Row<'_>, column: usize) -> rusqlite::Result<Option<Doubt>> {
+    let at = row
+        .get::<_, Option<i64>>(column)?
+        .and_then(Timestamp::from_millis);
+    let epoch = row.get::<_, Option<u32>>(column + 1)?.map(LeaderEpoch);
+    Ok(at.zip(epoch).map(|(at, epoch)| Doubt { at, epoch }))
+}

@@ -1,0 +1,124 @@
+//! Completes a change of mode or partitions without the nodes that should close the predecessor's partitions. Runs on the
+//! controller.
+//!
+//! An absent node may have assigned offsets that nobody else knows, so the successor jumps over them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_partitions::topic::gossiped::origin_of;
+use broker_partitions::topic::{GossipTopic, Topic};
+use catalog::{Command, FinalOffset};
+use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex};
+
+use super::late::end_before_late;
+use super::{PROPOSE_TIMEOUT, Switching};
+
+/// The time that a node which is down has to return. Shorter than the time for which the successor holds back publishes.
+const DOWN_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time that a node which seems to be up has to close its partition. Long enough for a failover.
+const SILENT_TIMEOUT: Duration = Duration::from_secs(30);
+
+impl Switching {
+    /// `waited` is the time for which this node has waited for the superseded `topic` to close.
+    pub(super) async fn act_for_absent(&self, topic: &Arc<Topic>, waited: Duration) {
+        let Some(after) = self.topics.succession(topic) else {
+            return;
+        };
+        let open = after.open_partitions().collect();
+        match topic.as_gossip() {
+            Some(topic) => self.close_absent_logs(&topic, open, waited).await,
+            None => self.start_without_leaders(topic, open, waited).await,
+        }
+    }
+
+    /// Closes origin logs where their longest reachable replica ends, so that readers can continue in the successor.
+    async fn close_absent_logs(
+        &self,
+        topic: &GossipTopic,
+        mut open: Vec<PartitionIndex>,
+        waited: Duration,
+    ) {
+        let catalog = self.node.catalog();
+        open.retain(|index| match origin_of(&catalog, *index) {
+            // An earlier release would not republish its records after that end.
+            Some(origin) => {
+                catalog.is_continued(topic.id) && is_overdue(self.node.is_up(origin), waited)
+            }
+            None => true,
+        });
+        if open.is_empty() {
+            return;
+        }
+        let (logs, mut ends) = (self.gossip.logs_everywhere(topic).await, Vec::new());
+        for index in open {
+            if let Some(local) = topic.replica(index)
+                && self.move_late_before_close(topic, &local).await.is_err()
+            {
+                continue;
+            }
+            let limit = self.topics.read_limit(topic, index);
+            let replicas = logs.iter().filter(|log| log.index == index);
+            let end = replicas.map(|log| end_before_late(log.extent.end, &log.skipped, limit));
+            let end = end.max().unwrap_or_default();
+            ends.push(FinalOffset {
+                partition: index,
+                leader_epoch: LeaderEpoch(0),
+                end,
+                // Most removed nodes never wrote to the topic, and their partitions must not jump at every change.
+                is_proven: end == Offset::ZERO && origin_of(&catalog, index).is_none(),
+            });
+        }
+        self.record_ends(topic, ends).await;
+    }
+
+    /// Starts the partitions of successors in leader mode that wait for a partition without a leader. That partition stays
+    /// open, because it may have acknowledged records. An origin log decides about its start itself.
+    async fn start_without_leaders(
+        &self,
+        topic: &Topic,
+        mut open: Vec<PartitionIndex>,
+        waited: Duration,
+    ) {
+        open.retain(|index| {
+            is_overdue(
+                topic.partition(*index).is_some_and(|it| it.has_leader()),
+                waited,
+            )
+        });
+        for id in self.node.catalog().after(topic.id) {
+            let catalog = self.node.catalog();
+            let is_waiting = |index: &PartitionIndex| {
+                let partition = PartitionId {
+                    topic: id,
+                    index: *index,
+                };
+                catalog.partition(partition).is_some() && catalog.first_offset(partition).is_none()
+            };
+            let partitions = Vec::from_iter(open.iter().copied().filter(is_waiting));
+            if partitions.is_empty() {
+                continue;
+            }
+            let numbers = Vec::from_iter(partitions.iter().map(|it| it.0));
+            let command = Command::JumpOffsets {
+                topic: id,
+                partitions,
+            };
+            if self
+                .node
+                .propose_within(PROPOSE_TIMEOUT, command)
+                .await
+                .is_ok()
+            {
+                tracing::warn!(
+                    topic = %topic.name, partitions = ?numbers,
+                    "offsets jump at the change of mode or partitions, because no leader has reported where the earlier messages end"
+                );
+            }
+        }
+    }
+}
+
+fn is_overdue(is_up: bool, waited: Duration) -> bool {
+    waited >= if is_up { SILENT_TIMEOUT } else { DOWN_TIMEOUT }
+}

@@ -1,0 +1,110 @@
+//! Decides whether a node may continue its origin log at the end that its disk has.
+//!
+//! A record leaves its origin only after the local sync. So the directory that the last boot wrote holds every offset that
+//! anyone has seen, even after a crash. Offsets must jump only if the directory may be an older one.
+//!
+//! A boot that doubts its directory starts a new *epoch*, which the node writes into all later batches. A log whose last
+//! batch has that epoch was checked since, however many restarts ago.
+
+use core::fmt;
+
+use model::{LeaderEpoch, Offset, OriginEpoch, Timestamp};
+
+/// The lowest epoch in the batches of an origin log. No partition in leader mode has that many leaders.
+pub const FIRST_ORIGIN_EPOCH: LeaderEpoch = LeaderEpoch(1 << 24);
+
+/// The relation of a data directory to the node's previous boot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Directory {
+    /// The node stopped cleanly, or only its process died, or it never ran.
+    Current,
+    /// The machine went down under the running node. A restored snapshot of a running machine looks the same.
+    Unconfirmed,
+    /// The directory is a copy, or replaces a lost one.
+    Outdated,
+}
+
+/// The latest boots at which a node doubted its directory. It is stored in that directory.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Continuity {
+    pub outdated: Option<Doubt>,
+    pub unconfirmed: Option<Doubt>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Doubt {
+    pub at: Timestamp,
+    pub epoch: LeaderEpoch,
+}
+
+/// The state of an origin log before its first append in a boot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct OwnLog {
+    /// A time before which no node can have written to the topic.
+    pub created: Timestamp,
+    pub last_epoch: Option<LeaderEpoch>,
+    pub replicas: Replicas,
+}
+
+/// The result of asking the other replicas for their end of the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Replicas {
+    NoneAhead,
+    SomeSilent,
+    SomeAhead,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JumpCause {
+    ReplicaAhead,
+    OutdatedDirectory,
+    UnconfirmedDirectory,
+    /// The start of the log depends on a predecessor of the topic.
+    OpenPredecessor,
+}
+
+impl Continuity {
+    /// Returns the state for a boot at `now`.
+    #[must_use]
+    pub fn after_boot(mut self, directory: Directory, now: Timestamp) -> Self {
+        // The lost history has epochs too. Only the clock can exceed those.
+        let by_clock = OriginEpoch::after(Offset::ZERO, now).get();
+        let epoch = LeaderEpoch(self.epoch().0.max(by_clock).saturating_add(1));
+        match directory {
+            Directory::Current => {}
+            Directory::Unconfirmed => self.unconfirmed = Some(Doubt { at: now, epoch }),
+            Directory::Outdated => self.outdated = Some(Doubt { at: now, epoch }),
+        }
+        self
+    }
+
+    /// Returns the epoch for new batches.
+    pub fn epoch(&self) -> LeaderEpoch {
+        let doubts = self.outdated.iter().chain(&self.unconfirmed);
+        doubts.map(|it| it.epoch).fold(FIRST_ORIGIN_EPOCH, Ord::max)
+    }
+
+    /// Checks that no offset after the local end of a log was ever used.
+    pub fn check(&self, log: &OwnLog) -> Result<(), JumpCause> {
+        let applies = |doubt: Doubt| log.created <= doubt.at && log.last_epoch < Some(doubt.epoch);
+        match log.replicas {
+            Replicas::SomeAhead => Err(JumpCause::ReplicaAhead),
+            _ if self.outdated.is_some_and(applies) => Err(JumpCause::OutdatedDirectory),
+            Replicas::SomeSilent if self.unconfirmed.is_some_and(applies) => {
+                Err(JumpCause::UnconfirmedDirectory)
+            }
+            Replicas::SomeSilent | Replicas::NoneAhead => Ok(()),
+        }
+    }
+}
+
+impl fmt::Display for JumpCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::ReplicaAhead => "another node has records of this node's log that its disk lacked",
+            Self::OutdatedDirectory => "the data directory is a copy, or replaces a lost one",
+            Self::UnconfirmedDirectory => "the machine went down while the node ran, and not all replicas can confirm the end of its log",
+            Self::OpenPredecessor => "the partition's final offset before the change of mode is not known yet",
+        })
+    }
+}
