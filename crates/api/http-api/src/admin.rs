@@ -190,8 +190,8 @@ pub struct ConfigRequest {
 pub struct ModeRequest {
     /// The new mode.
     pub mode: ModeName,
-    /// For `leader` mode: the number of partitions. Defaults to the number that the topic last had in that mode, or
-    /// else to the node's default.
+    /// For `leader` mode: the number of partitions. Defaults to the number that Kafka clients see: the most that
+    /// the topic has had, with one for each node in gossip mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(transform = crate::schema::partitions))]
     pub partitions: Option<u32>,

@@ -42,6 +42,23 @@ pub fn records_nonblocking(batch: &Batch) -> Option<Result<Records, DecompressEr
     Some(payload.map(|payload| batch.records_in(payload)))
 }
 
+/// Refuses a new batch that Hark could decompress, but Kafka's Java consumer could not: LZ4 with linked blocks.
+pub fn check_portable(batch: &Batch) -> Result<(), DecompressError> {
+    /// The position of an LZ4 frame's flags, and the flag for independent blocks.
+    const INDEPENDENT_BLOCKS: (usize, u8) = (4, 1 << 5);
+    let (codec, (position, flag)) = (batch.header().compression, INDEPENDENT_BLOCKS);
+    if codec == Compression::Lz4
+        && batch
+            .payload()
+            .get(position)
+            .is_some_and(|it| it & flag == 0)
+    {
+        let reason = "Kafka's consumers need a frame of independent blocks".to_owned();
+        return Err(DecompressError::Corrupt { codec, reason });
+    }
+    Ok(())
+}
+
 /// Builds a compressed batch, or returns `None` if there are no records. The batch stays uncompressed if compression
 /// does not shrink it.
 pub fn build(builder: BatchBuilder, compression: Compression) -> Option<Batch> {

@@ -188,10 +188,6 @@ pub const HTTP2_STREAMING_CALLS_MAX: usize = 128;
 pub const HTTP_CONNECTIONS_MAX: usize = 16_000;
 /// Extra connections, beyond the maximum, that serve only health checks.
 pub const HTTP_CONNECTIONS_RESERVED: usize = 16;
-/// Returns how many of `connections` may wait for records. The rest is reserved for short requests.
-pub const fn http_readers_among(connections: usize) -> usize {
-    connections - connections / 16
-}
 /// Maximum bytes of request bodies being read or handled. Further requests wait.
 pub const HTTP_BYTES_IN_FLIGHT_MAX: usize = 256 * MIB;
 /// Maximum bytes of buffered responses that clients have not read yet. Evicted data is read from the log again.

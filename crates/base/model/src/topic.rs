@@ -58,15 +58,19 @@ pub struct TopicName(String);
 
 /// The name prefix given to a topic when a successor topic takes over its name.
 pub const PREDECESSOR_PREFIX: &str = "__was.";
+#[rustfmt::skip]
+const INTERNAL: [&str; 8] = [
+    "__groups", "__progress", "__scheduled", "__subscriptions", "__cluster_metadata", "__consumer_offsets", "__share_group_state", "__transaction_state",
+];
 
 impl TopicName {
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Returns true for names reserved for Hark, which begin with two underscores.
+    /// Returns true for the names of Hark's own topics, present and future, and of Kafka's.
     pub fn is_internal(&self) -> bool {
-        self.0.starts_with("__")
+        self.is_predecessor() || self.0.starts_with("__hark") || INTERNAL.contains(&&*self.0)
     }
 
     /// Returns true for user topics and their predecessors.

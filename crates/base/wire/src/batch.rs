@@ -151,6 +151,18 @@ impl Batch {
         self
     }
 
+    /// Gives all records the time of the append instead of their own timestamps.
+    #[must_use]
+    pub fn appended_at(mut self, now: Timestamp) -> Self {
+        (self.header.timestamp_type, self.header.max_timestamp) =
+            (TimestampType::LogAppendTime, now);
+        self.bytes = with_checksum(rewritten(self.bytes, |fields| {
+            fields.attributes |= APPEND_TIME_BIT;
+            fields.max_timestamp = now.as_millis();
+        }));
+        self
+    }
+
     /// Removes the producer, or the marker of a message id, so that no later batch counts as a retry of this one.
     #[must_use]
     pub fn without_producer(mut self) -> Self {

@@ -20,6 +20,15 @@ pub const COMPACTION_LAG: &str = "min.compaction.lag.ms";
 /// The property with the minimum retention of tombstones, in milliseconds.
 pub const TOMBSTONE_RETENTION: &str = "delete.retention.ms";
 
+/// The property with the age in milliseconds at which a record is compacted, however little else is new.
+pub const COMPACTION_DEADLINE: &str = "max.compaction.lag.ms";
+/// The property with the share of a log that must be new before it is compacted.
+pub const DIRTY_RATIO: &str = "min.cleanable.dirty.ratio";
+/// The property with the age in milliseconds at which a segment is closed, however small it is.
+pub const SEGMENT_AGE: &str = "segment.ms";
+/// The property that keeps a requested minimum ISR size which exceeds the topic's replicas.
+pub const REQUESTED_MIN_ISR: &str = "min.insync.replicas";
+
 /// Whether a change is made, or only checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChangeMode {

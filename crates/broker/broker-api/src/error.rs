@@ -74,7 +74,7 @@ pub enum TopicError {
     /// The topic of this name has another id than the request expected.
     #[error("topic '{0}' was deleted and made again")]
     Replaced(TopicRef),
-    #[error("topic names that begin with '__' are reserved")]
+    #[error("this topic name is reserved for internal use")]
     Reserved,
     #[error("a topic has 1 to {max} partitions, not {0} (the limit is fixed)", max = model::limits::PARTITIONS_PER_TOPIC_MAX)]
     Partitions(u32),

@@ -25,6 +25,7 @@ mod search;
 pub mod settings;
 mod share;
 mod stats;
+mod timestamps;
 mod totals;
 
 use std::time::Duration;
@@ -63,6 +64,7 @@ pub use self::search::{Search, SearchFields};
 pub use self::settings::check_settings;
 pub use self::share::ReadAllowance;
 pub use self::stats::{ClusterStats, Link, NodeStats};
+pub use self::timestamps::*;
 pub use self::totals::{Predecessor, Totals};
 use crate::error::{InvalidSetting, PublishError, TopicError};
 

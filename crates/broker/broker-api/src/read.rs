@@ -66,6 +66,8 @@ pub enum Order {
     Partition,
     /// By timestamp. The newest records are held back briefly, in case earlier ones are still in transit.
     Time,
+    /// By timestamp, without holding records back. Waits for all leaders that are available instead.
+    StoredTime,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

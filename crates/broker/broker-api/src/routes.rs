@@ -1,6 +1,6 @@
 //! The view of a cluster for clients that connect to each partition's leader themselves.
 
-use model::{ClusterId, LeaderEpoch, Mode, NodeId, TopicId, TopicName};
+use model::{ClusterId, LeaderEpoch, Mode, NodeId, PartitionIndex, TopicId, TopicName};
 
 /// The nodes that such clients may use.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,4 +39,14 @@ pub struct PartitionRoute {
     pub leader_epoch: LeaderEpoch,
     pub replicas: Vec<NodeId>,
     pub isr: Vec<NodeId>,
+}
+
+/// A partition whose replicas are moving to other nodes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReplicaMove {
+    pub partition: PartitionIndex,
+    pub replicas: Vec<NodeId>,
+    /// The replicas that will stay, and are not in sync yet.
+    pub adding: Vec<NodeId>,
+    pub removing: Vec<NodeId>,
 }

@@ -120,7 +120,10 @@ mod tests {
             (|t| t.partitions = Some(10_000), Ok(10_000)),
             (|t| t.partitions = Some(0), Err("invalid_partitions")),
             (|t| t.partitions = Some(10_001), Err("invalid_partitions")),
-            (|t| t.name = "__mine".parse().unwrap(), Err("reserved_name")),
+            (
+                |t| t.name = "__groups".parse().unwrap(),
+                Err("reserved_name"),
+            ),
             (|t| t.replication_factor = Some(1), Ok(4)),
             (|t| t.replication_factor = Some(3), Ok(4)),
             (|t| t.replication_factor = Some(0), factor),

@@ -259,6 +259,8 @@ impl Gossip {
             sick: self.node.sick_nodes(),
         };
         if self.membership_inputs.lock().as_ref() != Some(&membership_inputs) {
+            let sick = membership_inputs.sick.iter().copied().map(Peer::from);
+            self.feed_machine(Input::Sick(sick.collect()));
             gossiped.iter().for_each(|topic| self.register_topic(topic));
             self.prune_feeds();
             *self.membership_inputs.lock() = Some(membership_inputs);

@@ -180,6 +180,9 @@ impl Gossip {
         let candidates = batches.iter().filter(is_new);
         let candidates = candidates.filter_map(|it| Some((duplicates.note(id.index, it)?, *it)));
         let candidates: Vec<(PartitionIndex, BatchHeader)> = candidates.collect();
+        batches
+            .iter()
+            .for_each(|it| duplicates.pair_recent(id.index, it));
         if candidates.is_empty() {
             return;
         }

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use broker_api::error::{FetchError, Outage};
 use broker_api::settings::effective;
-use broker_api::{EffectiveSettings, TopicDescription, TopicSettings, Unavailable};
+use broker_api::{EffectiveSettings, TimestampRules, TopicDescription, TopicSettings, Unavailable};
 use catalog::ReplicationSettings;
 use model::{Instant, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
 use parking_lot::RwLock;
@@ -56,6 +56,7 @@ pub struct State {
 struct Config {
     agreed: RwLock<Arc<catalog::Topic>>,
     copies: RwLock<ReplicationSettings>,
+    timestamps: RwLock<TimestampRules>,
     /// The node's defaults for unset settings.
     defaults: TopicSettings,
 }
@@ -88,6 +89,7 @@ impl Topic {
             config: Config {
                 agreed: RwLock::new(agreed),
                 copies: RwLock::default(),
+                timestamps: RwLock::default(),
                 defaults,
             },
             state: State {
@@ -183,6 +185,14 @@ impl Topic {
 
     pub fn copies(&self) -> ReplicationSettings {
         *self.config.copies.read()
+    }
+
+    pub fn timestamp_rules(&self) -> TimestampRules {
+        *self.config.timestamps.read()
+    }
+
+    pub fn set_timestamp_rules(&self, rules: TimestampRules) {
+        *self.config.timestamps.write() = rules;
     }
 
     pub fn effective(&self) -> EffectiveSettings {

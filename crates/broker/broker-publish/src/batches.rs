@@ -21,11 +21,15 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    pub(super) fn receipt(&self, outcomes: &[AppendOutcome]) -> Option<Receipt> {
+    pub(super) fn receipt(
+        &self,
+        outcomes: &[AppendOutcome],
+        uses_append_time: bool,
+    ) -> Option<Receipt> {
         let of_batch = outcomes.get(self.batch)?.as_ref().ok()?.clone();
         Some(Receipt {
             offset: of_batch.offset.saturating_add(self.index.into()),
-            timestamp: match of_batch.duplicate {
+            timestamp: match of_batch.duplicate || uses_append_time {
                 true => of_batch.timestamp,
                 false => self.timestamp,
             },

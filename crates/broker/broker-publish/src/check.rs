@@ -186,10 +186,20 @@ pub(super) fn check_size(topic: &Topic, batch: &Batch) -> Result<(), PublishErro
 /// door calls this once before appending a client's batch. Costs as much as decompressing the batch.
 pub fn check_records(batch: &Batch) -> Result<FailedCopies, PublishError> {
     let undecodable = |why: String| PublishError::Undecodable { why };
+    compress::check_portable(batch).map_err(|error| undecodable(error.to_string()))?;
     let records = compress::records(batch).map_err(|error| undecodable(error.to_string()))?;
     let copies = FailedCopies::in_batch(&records);
     let fault = records.without_contents().find_map(Result::err);
     fault.map_or(Ok(copies), |error| Err(undecodable(error.to_string())))
+}
+
+/// Returns the oldest and the newest timestamp of a batch. Costs as much as decompressing it.
+pub fn extreme_timestamps(batch: &Batch) -> Option<[Timestamp; 2]> {
+    let records = compress::records(batch).ok()?.without_contents();
+    let times = records
+        .filter_map(|it| it.ok()?.1.timestamp)
+        .map(|it| [it, it]);
+    times.reduce(|[oldest, newest], [time, _]| [oldest.min(time), newest.max(time)])
 }
 
 /// Rejects attribute bits that clients may not set. Transactions are not supported, but Kafka's transaction markers are

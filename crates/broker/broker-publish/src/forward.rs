@@ -136,7 +136,7 @@ impl PublishService {
         let mut accepted = Vec::with_capacity(batches.len());
         for batch in batches {
             accepted.push(match check_size(topic, &batch) {
-                Ok(()) => self.accept_forwarded(partition, batch, acks).await,
+                Ok(()) => self.accept_forwarded(topic, partition, batch, acks).await,
                 Err(error) => Err(error),
             });
         }
@@ -154,6 +154,7 @@ impl PublishService {
     /// Accepts a forwarded batch, which is never forwarded again.
     async fn accept_forwarded(
         &self,
+        topic: &Topic,
         partition: &Partition,
         batch: Batch,
         acks: Acks,
@@ -162,7 +163,7 @@ impl PublishService {
         let Some(partition) = partition.led() else {
             return Err(deposed());
         };
-        match self.append_local(&partition, batch, acks).await {
+        match self.append_local(topic, &partition, batch, acks).await {
             // This node is shutting down, so the sender should retry with the next leader.
             Err(PublishError::Stopped(_)) if self.node.is_closed() => Err(deposed()),
             taken => taken.map(AcceptedBatch::Local),

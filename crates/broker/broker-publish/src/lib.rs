@@ -157,7 +157,11 @@ impl PublishService {
             let (receipts, refusal) = (Vec::new(), refusal.cloned());
             return Ok(Published { receipts, refusal });
         }
-        let mut receipts: Vec<_> = entries.iter().map(|it| it.receipt(&outcomes)).collect();
+        let uses_append_time = topic.timestamp_rules().uses_append_time;
+        let mut receipts: Vec<_> = entries
+            .iter()
+            .map(|it| it.receipt(&outcomes, uses_append_time))
+            .collect();
         // The last record may be a repeat of an earlier one.
         if let Some(last) = receipts.iter().flatten().max_by_key(|it| it.offset) {
             let nodes = self.until_spread(checked, last, 1).await?;
@@ -331,7 +335,7 @@ impl PublishService {
             };
             // Clone only if a retry is possible: a shared buffer must be copied to write the batch's offset.
             let again = replica.is_replicated().then(|| batch.clone());
-            match (self.append_local(&replica, batch, acks).await, again) {
+            match (self.append_local(topic, &replica, batch, acks).await, again) {
                 // Leadership is moving, so retry with the next leader.
                 (Err(error), Some(again)) if is_deposed(&error) && Instant::now() < until => {
                     batch = again;
@@ -346,8 +350,9 @@ impl PublishService {
 
     async fn append_local(
         &self,
+        topic: &Topic,
         replica: &Arc<Replica>,
-        batch: Batch,
+        mut batch: Batch,
         acks: Acks,
     ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
         let is_origin = replica.is_origin_log();
@@ -370,6 +375,9 @@ impl PublishService {
         // Checked under the append lock, so a drain that takes the lock next sees every accepted batch.
         if is_origin && self.gossip.forwards_publishes(replica.id.topic) {
             return Err(drained());
+        }
+        if topic.timestamp_rules().uses_append_time {
+            batch = batch.appended_at(self.node.time());
         }
         match replica.append(&*self.node.store, batch, acks, memory) {
             Ok(answer) => Ok(answer),

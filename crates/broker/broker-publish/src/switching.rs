@@ -149,7 +149,7 @@ impl Switching {
         };
         let is_continued = self.node.catalog().is_continued(topic.id);
         let unproven = ends.iter().filter(|it| is_continued && !it.is_proven);
-        let unproven = Vec::from_iter(unproven.map(|it| it.partition.0));
+        let unproven = Vec::from_iter(unproven.map(|it| it.partition.to_string()));
         let together = |ends: &[FinalOffset]| Command::ClosePartitions {
             topic: topic.id,
             ends: ends.to_vec(),
@@ -166,7 +166,7 @@ impl Switching {
         }
         if !unproven.is_empty() {
             tracing::warn!(
-                topic = %topic.name, partitions = ?unproven,
+                topic = %topic.name, partitions = %unproven.join(","),
                 "offsets jump at the change of mode or partitions, because a node that is absent, or has lost records, may have used later ones"
             );
         }

@@ -13,7 +13,7 @@ use model::{Offset, PartitionIndex, Timestamp};
 use super::decode::DecodedRecords;
 
 /// The replication delay up to which records are still delivered in order.
-const HOLD: Duration = Duration::from_millis(250);
+pub(super) const HOLD: Duration = Duration::from_millis(250);
 /// A timestamp further in the future than this is treated as wrong, and does not delay delivery.
 const AHEAD_MAX: Duration = Duration::from_secs(1);
 
@@ -35,14 +35,20 @@ pub(super) fn sort(
     found: &mut DecodedRecords,
     positions: &mut [Position],
     records_max: usize,
-    now: Timestamp,
+    (now, hold): (Timestamp, Duration),
 ) -> Option<Duration> {
     let mut queues = Queues::new();
     for record in found.records.drain(..) {
         let queue = queues.entry(record.partition).or_default();
         queue.push_back(record);
     }
-    let held = release(&mut queues, positions, now, &mut found.records, records_max);
+    let held = release(
+        &mut queues,
+        positions,
+        (now, hold),
+        &mut found.records,
+        records_max,
+    );
     for position in &mut *positions {
         let next = queues.get(&position.partition).and_then(VecDeque::front);
         position.next = next.map_or(position.next, |next| next.offset);
@@ -58,7 +64,7 @@ pub(super) fn sort(
 fn release(
     queues: &mut Queues,
     positions: &[Position],
-    now: Timestamp,
+    (now, hold): (Timestamp, Duration),
     released: &mut Vec<Delivered>,
     records_max: usize,
 ) -> Option<Duration> {
@@ -81,8 +87,8 @@ fn release(
         && released.len() < records_max
         && let Some(Reverse((due, partition))) = heads.pop()
     {
-        let until = due.after(HOLD);
-        if has_ended && until > now {
+        let until = due.after(hold);
+        if has_ended && !hold.is_zero() && until > now {
             let millis = until.as_millis().saturating_sub(now.as_millis());
             return u64::try_from(millis).ok().map(Duration::from_millis);
         }
@@ -148,7 +154,7 @@ mod tests {
                     has_more: to < log.len(),
                 });
             }
-            let held = sort(&mut found, &mut positions, records_max, time(NOW));
+            let held = sort(&mut found, &mut positions, records_max, (time(NOW), HOLD));
             assert!(found.records.len() <= records_max);
             let of = |record: &Delivered| (record.partition.0, record.offset.get());
             delivered.extend(found.records.iter().map(of));
@@ -210,7 +216,7 @@ mod tests {
             next: Offset::new(1).unwrap(),
             has_more: logs[log as usize].len() > 1,
         });
-        let held = sort(&mut found, &mut positions, 9, time(NOW));
+        let held = sort(&mut found, &mut positions, 9, (time(NOW), HOLD));
         assert_eq!(found.records, [record(0, 0, NOW - 100)]);
         assert_eq!(held, None);
         assert_eq!(positions.map(|it| it.next.get()), [1, 0]);

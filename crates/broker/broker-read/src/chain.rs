@@ -218,13 +218,21 @@ impl ReadService {
     }
 }
 
-/// Groups the readers that have a log to read by its link, in the order of the request.
+/// Groups the readers that have a log to read by its link.
+///
+/// Clients take turns between partitions by reordering their requests (KIP-74). So the partitions that have records on this
+/// node keep their order, and share a group only with their neighbours.
 fn by_link(readers: &mut [PartitionReader]) -> Vec<Vec<&mut PartitionReader>> {
-    let mut groups: BTreeMap<TopicId, (usize, Vec<_>)> = BTreeMap::new();
+    let mut groups: BTreeMap<(TopicId, Option<usize>), (usize, Vec<_>)> = BTreeMap::new();
+    let mut run = None;
     for (at, reader) in readers.iter_mut().enumerate() {
         if let Some(link) = reader.log().map(|log| log.topic.id) {
+            let first_of_run = reader.has_local_records().then(|| {
+                run.take_if(|(previous, _)| *previous != link);
+                run.get_or_insert((link, at)).1
+            });
             groups
-                .entry(link)
+                .entry((link, first_of_run))
                 .or_insert((at, Vec::new()))
                 .1
                 .push(reader);

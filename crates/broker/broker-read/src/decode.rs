@@ -69,7 +69,7 @@ impl Output for Decoder {
         // Sorting by time needs a record of each partition.
         self.records_left = records
             .div_ceil(left)
-            .max(usize::from(self.order == Order::Time));
+            .max(usize::from(self.order != Order::Partition));
         self.bytes_left = max_bytes.saturating_sub(self.found.bytes).div_ceil(left);
     }
 
@@ -133,9 +133,11 @@ impl Output for Decoder {
 
     fn complete(scan: &mut Scan<Self>, now: &dyn Fn() -> Timestamp) {
         scan.output.is_full = false;
-        if scan.output.order != Order::Time {
-            return;
-        }
+        let hold = match scan.output.order {
+            Order::Partition => return,
+            Order::Time => by_time::HOLD,
+            Order::StoredTime => Duration::ZERO,
+        };
         let position = |&(partition, next): &_| by_time::Position {
             partition,
             next,
@@ -143,7 +145,12 @@ impl Output for Decoder {
         };
         let mut positions: Vec<_> = scan.positions.iter().map(position).collect();
         let output = &mut scan.output;
-        output.held = by_time::sort(&mut output.found, &mut positions, output.max_records, now());
+        output.held = by_time::sort(
+            &mut output.found,
+            &mut positions,
+            output.max_records,
+            (now(), hold),
+        );
         scan.positions = positions.iter().map(|it| (it.partition, it.next)).collect();
     }
 
@@ -153,6 +160,10 @@ impl Output for Decoder {
                 .clamp(READ_BYTES_MIN, FETCH_BYTES_MAX),
             max_records: Some(self.max_records),
         }
+    }
+
+    fn needs_all_leaders(&self) -> bool {
+        self.order == Order::StoredTime
     }
 
     fn held(&self) -> Option<Duration> {

@@ -1,9 +1,11 @@
 //! Finds the newest record of a topic, or of one key.
 
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{Delivered, ReadMode};
+use broker_api::{Delivered, ReadMode, Start};
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::lookup::{SearchResult, last_of, look_back};
 use bytes::Bytes;
@@ -82,38 +84,73 @@ impl ReadService {
         let mut partitions: Vec<PartitionIndex> = topic.indexes().collect();
         if self.topics.keeps_keys_together(topic) {
             let keyed = partition_for_key(key, topic.partition_count());
-            let newest = self.seek(topic, keyed, key).await?;
-            if newest.is_some() {
-                return Ok(newest);
-            }
-            // Search the other partitions too: the publisher may have placed the key with its own partitioner.
+            // The other partitions count too: a publisher may place the key with its own partitioner.
             partitions.retain(|index| *index != keyed);
+            if let Some(found) = self.seek(topic, keyed, key, Offset::ZERO).await? {
+                return Ok(Some(self.seek_newer(topic, &partitions, key, found).await));
+            }
         }
         let searches = partitions.into_iter();
-        let searches = stream::iter(searches.map(|index| self.seek(topic, index, key)));
+        let searches =
+            stream::iter(searches.map(|index| self.seek(topic, index, key, Offset::ZERO)));
         let found = searches.buffer_unordered(SEARCHED_AT_ONCE);
         let found: Vec<Option<Delivered>> = found.try_collect().await?;
         Ok(newest(found.into_iter().flatten()))
     }
 
-    /// Searches one partition backwards for a key, in bounded rounds.
+    /// Returns `known`, unless one of these partitions has a later record of its key. Reads only their records since then, and
+    /// skips those that are unavailable.
+    async fn seek_newer(
+        &self,
+        topic: &Arc<Topic>,
+        partitions: &[PartitionIndex],
+        key: &Bytes,
+        known: Delivered,
+    ) -> Delivered {
+        let after = known
+            .record
+            .timestamp
+            .unwrap_or_default()
+            .after(Duration::from_millis(1));
+        let mut partitions = partitions.to_vec();
+        let away = self.away(topic, partitions.iter().copied());
+        partitions.retain(|index| away.iter().all(|it| it.partition != *index));
+        let starts = self
+            .positions_anywhere(topic, &partitions, &Start::Time(after))
+            .await;
+        let starts = starts
+            .into_iter()
+            .flatten()
+            .filter_map(|(index, at)| Some((index, at.ok()?)));
+        let searches =
+            Vec::from_iter(starts.map(|(index, from)| self.seek(topic, index, key, from)));
+        let found: Vec<_> = stream::iter(searches)
+            .buffer_unordered(SEARCHED_AT_ONCE)
+            .collect()
+            .await;
+        let newer = found.into_iter().flatten().flatten();
+        newest(newer.filter(|it| it.record.timestamp >= Some(after))).unwrap_or(known)
+    }
+
+    /// Searches one partition backwards for a key, in bounded rounds, at least as far as `from`.
     async fn seek(
         &self,
         topic: &Arc<Topic>,
         index: PartitionIndex,
         key: &Bytes,
+        from: Offset,
     ) -> Result<Option<Delivered>, FetchError> {
         let mut before = Offset::MAX;
         loop {
             let sought = match topic.is_local(index) {
-                true => self.seek_local(topic, index, key, before).await?,
+                true => self.seek_local(topic, index, key, from..before).await?,
                 false => {
                     let partition = topic.partition_id(index);
                     rpc::search_key(&self.remote, partition, key, before).await?
                 }
             };
             match sought.before {
-                Some(next) if sought.found.is_none() => before = next,
+                Some(next) if sought.found.is_none() && next > from => before = next,
                 _ => return Ok(sought.found),
             }
         }
@@ -124,12 +161,12 @@ impl ReadService {
         topic: &Arc<Topic>,
         index: PartitionIndex,
         key: &Bytes,
-        before: Offset,
+        offsets: Range<Offset>,
     ) -> Result<SearchResult, FetchError> {
         let key = key.clone();
         self.read_repaired(topic, move |store, topic| {
             match topic.complete_replica(index) {
-                Some(partition) => look_back(store, topic, &partition, Some(&key), before),
+                Some(partition) => look_back(store, topic, &partition, Some(&key), offsets.clone()),
                 None => Ok(SearchResult::default()),
             }
         })

@@ -77,6 +77,11 @@ pub trait Output: Sized + Send + 'static {
         None
     }
 
+    /// Returns true if a response must not leave out a slow leader's records.
+    fn needs_all_leaders(&self) -> bool {
+        false
+    }
+
     fn is_empty(&self) -> bool;
     fn is_enough(&self) -> bool;
 }

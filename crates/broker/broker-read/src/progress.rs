@@ -41,10 +41,12 @@ pub struct Read<O> {
 
 impl<O: Output> Read<O> {
     pub fn new(scan: Scan<O>, deadline: Instant) -> Box<Self> {
+        let can_receive_later =
+            deadline > Instant::now() + FIRST_RESPONSE_WAIT && !scan.output.needs_all_leaders();
         Box::new(Self {
             partitions: scan.topic.partition_count(),
             scan,
-            first_response_wait: match deadline > Instant::now() + FIRST_RESPONSE_WAIT {
+            first_response_wait: match can_receive_later {
                 true => FIRST_RESPONSE_WAIT,
                 false => FIRST_RESPONSE_WAIT_MAX,
             },
@@ -97,7 +99,11 @@ impl<O: Output> Read<O> {
         let mut limit = Instant::now() + self.first_response_wait;
         let mut until = limit;
         while fetches.is_in_flight() {
-            if !O::POLICY.reports_positions && until == limit && self.scan.has_updates() {
+            if !O::POLICY.reports_positions
+                && !self.scan.output.needs_all_leaders()
+                && until == limit
+                && self.scan.has_updates()
+            {
                 until = limit.min(Instant::now() + SLOW_LEADER_WAIT);
             }
             match timeout_at(until, fetches.next()).await {

@@ -269,7 +269,9 @@ impl ReadService {
         before: Offset,
     ) -> Result<Response, Rejection> {
         let topic = self.topics.led_topic(topic, &[led])?;
-        let result = self.seek_local(&topic, led.index, &key, before).await;
+        let result = self
+            .seek_local(&topic, led.index, &key, Offset::ZERO..before)
+            .await;
         Ok(match result.map(|it| (it.found, it.before)) {
             Ok((None, Some(before))) => Response::SearchBefore(before),
             Ok((found, _)) => Response::Last(found),

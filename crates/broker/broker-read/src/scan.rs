@@ -170,17 +170,21 @@ impl<O: Output> Scan<O> {
                 is_unresolved(next) || next < replica.end()
             }
             (Some(replica), _) => next != replica.end(),
-            (None, part) => part.is_some_and(|part| next != part.end || part.batches.is_err()),
+            (None, part) => part.is_some_and(|part| {
+                next < part.end || is_unresolved(next) || part.batches.is_err()
+            }),
         }
     }
 
-    /// Returns whether a replica may lag behind a position that the reader has reached on another node.
+    /// Returns whether a replica may lag behind a position that the reader has reached on another node, or has from a receipt
+    /// that did not wait for the followers.
     fn may_lag(&self, replica: &Replica, position: Offset) -> bool {
+        if position <= replica.synced_end() {
+            return true;
+        }
         // Readers of chains must learn that a position is out of range. An in-sync follower has all valid ones on disk.
         let is_exact = self.purpose == ReadPurpose::Chain && self.topic.needs_leaders();
-        self.reads_followers
-            && (!is_exact
-                || !self.topic.is_local(replica.id.index) && position <= replica.synced_end())
+        self.reads_followers && !is_exact
     }
 
     pub(super) fn local(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
@@ -265,7 +269,11 @@ impl<O: Output> Scan<O> {
             topic: &self.topic,
             positions: &self.positions,
         };
-        let may_lag = local.as_ref().is_some_and(|it| self.may_lag(it, span.next));
+        // A remote leader reports an error if the position is beyond its log.
+        let may_lag = local.as_ref().map_or_else(
+            || fetched.is_some_and(|it| it.batches.is_ok()),
+            |it| self.may_lag(it, span.next),
+        );
         let (output, wanted) = (&mut self.output, span.next);
         if output.wanted(&span).is_none() || may_lag && wanted > end {
             return Ok(());

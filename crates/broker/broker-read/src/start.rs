@@ -398,12 +398,14 @@ fn position_in(local: &Replica, from: &Start) -> Position {
         Start::Offset(wanted) if local.is_origin_log() => Ok(wanted.clamp(start, end)),
         // The offset lies in a successor, but another partition has it here.
         Start::Offset(wanted) if wanted > end && local.is_closed() => Ok(end),
-        Start::Offset(wanted) if !(start..=end).contains(&wanted) => Err(FetchError::OutOfRange {
-            partition,
-            wanted,
-            start,
-            end,
-        }),
+        Start::Offset(wanted) if !(start..=end.max(local.synced_end())).contains(&wanted) => {
+            Err(FetchError::OutOfRange {
+                partition,
+                wanted,
+                start,
+                end,
+            })
+        }
         _ => Ok(resolved(unresolved(partition, from), start, end)),
     }
 }

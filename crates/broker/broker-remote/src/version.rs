@@ -41,6 +41,10 @@ pub const VERSION_OF_GOSSIP_RACKS: u8 = 16;
 pub const VERSION_OF_BACKUPS: u8 = 16;
 /// Adds sending large gossip batches in fragments. The cluster version is not raised for it.
 pub const VERSION_OF_FRAGMENTS: u8 = 16;
+/// Lets users name topics that begin with two underscores. An older node would hide them.
+pub const VERSION_OF_UNDERSCORES: u8 = 17;
+/// Adds electing preferred leaders on request. The cluster version is not raised for it.
+pub const VERSION_OF_ELECTIONS: u8 = 17;
 pub const VERSION_OF_CLOCKS: u8 = 8;
 
 pub const VERSION_OF_AGES: u8 = 8;

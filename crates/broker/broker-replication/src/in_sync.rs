@@ -165,7 +165,11 @@ impl Replication {
         (replica.steady_for(self.node.now()) >= delay).then_some(next)
     }
 
-    async fn propose_transfers(&self, leaving: Vec<(Arc<Replica>, PartitionChange)>, must: bool) {
+    pub(crate) async fn propose_transfers(
+        &self,
+        leaving: Vec<(Arc<Replica>, PartitionChange)>,
+        must: bool,
+    ) {
         let leaving = leaving.into_iter().take(CHANGES_PER_COMMAND_MAX);
         let (partitions, changes): (Vec<_>, Vec<_>) = leaving.unzip();
         if !partitions.is_empty() {
@@ -196,7 +200,7 @@ impl Replication {
     }
 }
 
-fn change(
+pub(crate) fn change(
     replica: &Replica,
     agreed: &PartitionState,
     isr: Vec<NodeId>,

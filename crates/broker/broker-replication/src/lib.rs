@@ -2,8 +2,9 @@
 //! and maintains the ISR ([`in_sync`]). Redundancy returns through [`rebuild`] after the loss of a node, and through
 //! [`scrub`] and [`repair`] after damage.
 
+pub(crate) mod elections;
 mod follow;
-pub(crate) mod in_sync;
+mod in_sync;
 pub mod message;
 mod rebuild;
 pub(crate) mod repair;

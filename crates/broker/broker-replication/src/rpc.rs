@@ -49,6 +49,11 @@ pub enum Request {
         topic: TopicId,
         partition: PartitionEpoch,
     },
+    /// Transfers these partitions to their preferred leaders.
+    HandOver {
+        topic: TopicId,
+        partitions: Vec<PartitionIndex>,
+    },
 }
 
 #[derive(Debug)]
@@ -66,6 +71,7 @@ pub enum Response {
     },
     /// The offset before which all message ids have expired.
     IdWindow(Offset),
+    HandedOver,
 }
 
 wire::coded! { Rpc:
@@ -74,6 +80,7 @@ wire::coded! { Rpc:
         15 => Repair { topic, partition, from, to },
         23 => Producers { topic, partition },
         135 => IdWindow { topic, partition },
+        144 => HandOver { topic, partitions },
     }
     enum Response {
         4 => Fetched(parts),
@@ -82,6 +89,7 @@ wire::coded! { Rpc:
         16 => UnknownSession,
         23 => Producers { table, up_to },
         135 => IdWindow(start),
+        144 => HandedOver,
     }
 }
 
@@ -153,6 +161,10 @@ impl RpcHandler for Replication {
                     let (table, up_to) = led(topic, partition)?.producers_for_follower();
                     let table = table.into();
                     Response::Producers { table, up_to }
+                }
+                Request::HandOver { topic, partitions } => {
+                    self.hand_over(topic, &partitions).await;
+                    Response::HandedOver
                 }
                 Request::IdWindow { topic, partition } => {
                     Response::IdWindow(led(topic, partition)?.id_window_start())

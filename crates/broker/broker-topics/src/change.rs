@@ -12,7 +12,7 @@ use broker_api::{NewTopic, Properties, TopicChanges, TopicDescription, TopicKind
 use broker_partitions::topic::Topic;
 use broker_remote::version::{
     VERSION_OF_COMPACTION, VERSION_OF_GOSSIP, VERSION_OF_KAFKA, VERSION_OF_REPLICA_SETTINGS,
-    VERSION_OF_SIGNING,
+    VERSION_OF_SIGNING, VERSION_OF_UNDERSCORES,
 };
 use catalog::{
     Command, Outcome, Refusal, ReplicationChanges, ReplicationSettings, TopicDefinition,
@@ -55,6 +55,9 @@ impl Topics {
         permit: Permit<'a>,
     ) -> BoxFuture<'a, Result<(Arc<Topic>, bool), TopicError>> {
         Box::pin(async move {
+            if name.as_str().starts_with("__") && self.would_create(name) {
+                self.remote.require_version(VERSION_OF_UNDERSCORES).await?;
+            }
             if self.would_create_gossip(name) {
                 return self.find_or_create_gossip(name, permit).await;
             }
@@ -91,6 +94,9 @@ impl Topics {
             self.remote.require_version(VERSION_OF_KAFKA).await?;
         }
         let name = new.name.clone();
+        if name.as_str().starts_with("__") {
+            self.remote.require_version(VERSION_OF_UNDERSCORES).await?;
+        }
         let copies = new.replication_factor;
         let in_sync_min = new.in_sync_min;
         if let Some(min) = in_sync_min {

@@ -9,8 +9,9 @@ use broker_access::Permit;
 use broker_api::environment::ProposeError;
 use broker_api::error::{InvalidGrowth, InvalidSetting, TopicError};
 use broker_api::{
-    ChangeMode, ConfigurationEdit, ConfiguredTopic, NewTopic, Properties, ReplicationChanges,
-    TopicChanges, TopicConfiguration, TopicDefinition, TopicKind, check_settings, settings,
+    ChangeMode, ConfigurationEdit, ConfiguredTopic, NewTopic, Properties, REQUESTED_MIN_ISR,
+    ReplicationChanges, TopicChanges, TopicConfiguration, TopicDefinition, TopicKind,
+    check_settings, settings,
 };
 use broker_partitions::topic::Topic;
 use broker_remote::version::{VERSION_OF_KAFKA, VERSION_OF_REPLICA_SETTINGS};
@@ -88,7 +89,8 @@ impl Topics {
         id: TopicId,
         definition: TopicDefinition,
     ) -> Result<(NewTopic, ConfiguredTopic), TopicError> {
-        let (options, configuration) = (&self.node.options, definition.configuration);
+        let (options, mut configuration) = (&self.node.options, definition.configuration);
+        self.fit_in_sync_min(&mut configuration, definition.replication_factor);
         let logs = (configuration.mode == Mode::Gossip).then(|| self.node.catalog().slots());
         if let Some(logs) = logs.filter(|logs| definition.partitions > Some(*logs)) {
             return Err(invalid_growth(InvalidGrowth::Gossip { logs }));
@@ -105,9 +107,6 @@ impl Topics {
         let partitions = settings::check_new(&new, options.default_partitions)?;
         let copies = new.replication_factor;
         copies.map_or(Ok(()), |copies| self.check_replication_factor(copies))?;
-        if let Some(min) = new.in_sync_min {
-            self.check_in_sync_min(min, copies)?;
-        }
         self.check_properties(id, &new.name, &configuration.properties)?;
         let expected = ConfiguredTopic {
             id: None,
@@ -117,6 +116,16 @@ impl Topics {
             defaults: options.topic_defaults.clone(),
         };
         Ok((new, expected))
+    }
+
+    /// Lowers a minimum ISR size to the number of replicas, as Kafka does, and keeps the requested one for display.
+    fn fit_in_sync_min(&self, configuration: &mut TopicConfiguration, copies: Option<u16>) {
+        let most = self.in_sync_max(copies);
+        if let Some(min) = configuration.in_sync_min.filter(|min| *min > most) {
+            let requested = configuration.properties.entry(REQUESTED_MIN_ISR.to_owned());
+            requested.or_insert_with(|| min.to_string());
+            configuration.in_sync_min = Some(most);
+        }
     }
 
     /// Applies `edit` to the topic's latest configuration, and validates the result.
@@ -129,16 +138,16 @@ impl Topics {
         let topic = self.topic(name)?;
         let current = self.configured(&topic)?;
         let invalid = |why: String| TopicError::Setting(InvalidSetting::Reported(why.into()));
-        let (after, before) = (edit(&current).map_err(invalid)?, current.configuration);
+        let (mut after, before) = (edit(&current).map_err(invalid)?, current.configuration);
+        if after.in_sync_min != before.in_sync_min {
+            self.fit_in_sync_min(&mut after, topic.copies().copies);
+        }
         let update = difference(topic.id, &before, &after);
         check_settings(&after.settings)?;
         TopicKind::of(after.is_compacted, self.node.catalog().is_signed(topic.id))?;
         self.check_properties(topic.id, name, &after.properties)?;
-        if let Some(Some(min)) = update.replication.in_sync_min {
-            if after.mode == Mode::Gossip {
-                return Err(TopicError::Setting(InvalidSetting::MinIsrWithGossip));
-            }
-            self.check_in_sync_min(min, topic.copies().copies)?;
+        if after.mode == Mode::Gossip && matches!(update.replication.in_sync_min, Some(Some(_))) {
+            return Err(TopicError::Setting(InvalidSetting::MinIsrWithGossip));
         }
         let new_mode = changed(before.mode, after.mode);
         Ok(UpdatePlan { new_mode, update })

@@ -134,16 +134,22 @@ impl Topics {
         min: u16,
         copies: Option<u16>,
     ) -> Result<(), TopicError> {
-        let copies = copies.unwrap_or(self.node.options.default_copies);
-        let nodes = self.node.catalog().hubs().count().max(1);
-        let most = usize::from(copies).min(nodes);
-        match usize::from(min) > most {
+        let most = self.in_sync_max(copies);
+        match min > most {
             true => Err(TopicError::Setting(InvalidSetting::MinIsrAboveReplicas {
                 min_isr: min,
-                replicas: most,
+                replicas: most.into(),
             })),
             false => Ok(()),
         }
+    }
+
+    /// Returns the largest ISR that a topic with `copies` replicas (or the node's default) can have.
+    pub(crate) fn in_sync_max(&self, copies: Option<u16>) -> u16 {
+        let hubs = u16::try_from(self.node.catalog().hubs().count()).unwrap_or(u16::MAX);
+        copies
+            .unwrap_or(self.node.options.default_copies)
+            .min(hubs.max(1))
     }
 
     /// Returns the assigned replicas of a gossip topic: the nodes that store it even without a subscription.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::environment::Uptime;
+use broker_api::{COMPACTION_DEADLINE, SEGMENT_AGE, duration_property};
 use broker_nodes::watchdog::Watchdog;
 use broker_partitions::ages::RunTimePoint;
 use broker_partitions::ages::lifetime::ClockReading;
@@ -17,13 +18,19 @@ use broker_partitions::node::Node;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::Topic;
 use broker_remote::Remote;
-use model::{Instant, NodeId, Offset, PartitionId};
+use catalog::Catalog;
+use model::{Instant, NodeId, Offset, PartitionId, TopicId};
 use seglog::RetentionCutoff;
+use tokio::time::sleep_until;
 
 use crate::Topics;
 
 /// A segment is rolled after the retention time divided by this.
 const SEGMENT_AGE_DIVISOR: u32 = 4;
+/// The age at which a compacted topic's segment is rolled by default, so that a quiet topic is compacted too.
+const COMPACTED_SEGMENT_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
+/// The shortest interval between passes that a compacted topic's deadline can ask for.
+const DEADLINE_INTERVAL_MIN: Duration = Duration::from_secs(5);
 const LOGS_PER_REQUEST_MAX: usize = 1_000;
 /// Interval between saves of the node's lifetime while no marks change.
 const SAVE_INTERVAL_MS: i64 = 3_600_000;
@@ -46,8 +53,10 @@ struct AgeScan {
 
 struct AgeLimits {
     spacing: MarkSpacing,
-    /// Two cutoffs: records stored before the first have expired; those before the second roll their segment.
-    oldest: Option<(RunTimePoint, RunTimePoint)>,
+    /// Records stored before this moment have expired.
+    expiry: Option<RunTimePoint>,
+    /// A record stored before this moment rolls its segment.
+    roll: Option<RunTimePoint>,
 }
 
 impl Retention {
@@ -121,11 +130,11 @@ impl Retention {
                 }
                 let unsaved = marks.unsaved(now, limits.spacing);
                 scan.unsaved.extend(unsaved.map(|it| (log.id, it)));
-                if let Some((oldest, ending)) = limits.oldest {
-                    let too_old = match is_leader {
-                        true => marks.before(oldest).min(log.end()),
+                if let Some(ending) = limits.roll {
+                    let too_old = match limits.expiry.filter(|_| is_leader) {
+                        Some(expiry) => marks.before(expiry).min(log.end()),
                         // A follower does not expire by age; it only frees the records that its leader has deleted.
-                        false => log.start(),
+                        None => log.start(),
                     };
                     let ending = marks.before(ending);
                     scan.ages
@@ -183,11 +192,31 @@ impl Retention {
 
     fn limits_of(&self, topic: &Topic, now: RunTimePoint) -> AgeLimits {
         let retention = topic.effective().retention;
+        let segment_age = segment_age(&self.node.catalog(), topic.id);
+        let shortest = |time: Option<Duration>| time.into_iter().chain(segment_age).min();
         let lifetime = self.topics.ages.lifetime.lock();
         let before = |time| lifetime.before(millis_of(time), now);
         AgeLimits {
-            spacing: MarkSpacing::of(retention),
-            oldest: retention.map(|time| (before(time), before(time / SEGMENT_AGE_DIVISOR))),
+            spacing: MarkSpacing::of(retention).resolving(segment_age),
+            expiry: retention.map(before),
+            roll: shortest(retention.map(|time| time / SEGMENT_AGE_DIVISOR)).map(before),
+        }
+    }
+
+    /// Waits until the pass after one that `began` is due. A short deadline of a compacted topic shortens the interval.
+    pub async fn until_next_pass(&self, began: tokio::time::Instant) {
+        let interval = self.node.options.retention_interval;
+        let mut next = began;
+        loop {
+            next = (next + DEADLINE_INTERVAL_MIN).min(began + interval);
+            sleep_until(next).await;
+            let catalog = self.node.catalog();
+            let deadlines = catalog
+                .compacted_topics()
+                .filter_map(|id| segment_age(&catalog, id));
+            if deadlines.fold(interval, Ord::min) <= next - began {
+                return;
+            }
         }
     }
 
@@ -263,4 +292,14 @@ impl Retention {
             log.marks.lock().merge(marks);
         }
     }
+}
+
+/// Returns the age at which a topic's settings close a segment, apart from its retention.
+fn segment_age(catalog: &Catalog, topic: TopicId) -> Option<Duration> {
+    let property = |name| duration_property(catalog.properties_of(topic), name);
+    if !catalog.is_compacted(topic) {
+        return property(SEGMENT_AGE);
+    }
+    let age = property(SEGMENT_AGE).unwrap_or(COMPACTED_SEGMENT_AGE);
+    Some(property(COMPACTION_DEADLINE).map_or(age, |deadline| deadline.min(age)))
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_api::environment::Liveness;
-use broker_api::{NodeRoute, NodeRoutes, PartitionRoute, TopicRoute};
+use broker_api::{NodeRoute, NodeRoutes, PartitionRoute, ReplicaMove, TopicRoute};
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_remote::version::VERSION_OF_KAFKA;
@@ -67,6 +67,23 @@ impl Router<'_> {
             mode: topic.mode(),
             partitions,
         }
+    }
+
+    /// Returns the partitions that have more replicas than they will keep.
+    pub fn moves(&self, topic: &Topic) -> Vec<ReplicaMove> {
+        let agreed = topic.agreed();
+        let wanted = self.topics.target_replicas_in(&self.catalog, &agreed);
+        let moves = (0..).zip(&agreed.partitions).filter_map(|(index, state)| {
+            let (staying, removing) = state.replicas.split_at_checked(wanted)?;
+            let adding = staying.iter().filter(|it| !state.isr.contains(it));
+            (!removing.is_empty()).then(|| ReplicaMove {
+                partition: PartitionIndex(index),
+                replicas: state.replicas.clone(),
+                adding: adding.copied().collect(),
+                removing: removing.to_vec(),
+            })
+        });
+        moves.collect()
     }
 
     /// Routes a partition that only a predecessor had like the partition that takes its records.

@@ -55,7 +55,6 @@ pub(crate) struct Admin {
 impl Admin {
     pub(crate) fn status(&self) -> NodeStatus {
         let topics = self.topics.all();
-        let partitions = || topics.iter().flat_map(|topic| topic.known_partitions());
         let catalog = self.node.catalog();
         let (me, health) = (self.node.id(), self.health_check());
         let storage_id = catalog.node(me).map(|node| node.storage);
@@ -75,7 +74,7 @@ impl Admin {
             uptime: self.node.now().since(since),
             topics: topics.len(),
             partitions: PartitionCounts {
-                all: partitions().count(),
+                all: topics.iter().map(|topic| health.partitions_of(topic)).sum(),
                 led: topics.iter().map(|topic| topic.led_count()).sum(),
                 lacking: health.under_replicated_partitions(),
                 unavailable: health.unavailable_partitions(),

@@ -122,7 +122,10 @@ impl Broker {
             topics.save_producers().await;
             retention.save_all_ages().await;
             gossip.account_for_deletions().await;
-            let close = |db: &Metadata| db.record_clean_stop().and(db.close());
+            let close = |db: &Metadata| {
+                let recorded = db.record_clean_stop();
+                db.close().and(recorded)
+            };
             if let Err(error) = node.metadata.run(close).await {
                 tracing::warn!(%error, "could not close hark.db cleanly");
             }

@@ -16,6 +16,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker_access::Access;
+use broker_api::TimestampRules;
 use broker_api::error::{Corruption, OpenError, TopicError};
 use broker_gossip::Gossip;
 use broker_groups::{Groups, legacy_log, migrate_legacy_groups};
@@ -277,6 +278,9 @@ impl Reconciler {
         let (me, now) = (self.node.id(), self.node.now());
         let is_hidden = self.node.catalog().restoring(agreed.id).is_some();
         let has_grown = agreed.partitions.len() > topic.partitions.len();
+        topic.set_timestamp_rules(TimestampRules::of(
+            self.node.catalog().properties_of(agreed.id),
+        ));
         topic.agree(Arc::clone(agreed), copies, me, now);
         if known.is_some() {
             self.topics.index_replicas(&topic);

@@ -15,7 +15,7 @@ use broker_groups::{Groups, QueueClient};
 use broker_nodes::directory::Directory;
 use broker_nodes::watchdog::Watchdog;
 use broker_partitions::node::{Environment, Node};
-use broker_partitions::revision::{RevisionWatcher, every};
+use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::tasks::Tasks;
 use broker_publish::PublishService;
 use broker_publish::adoption::Adoption;
@@ -27,6 +27,7 @@ use broker_schedule::Scheduler;
 use broker_topics::Topics;
 use broker_topics::change_log::ChangeLog;
 use broker_topics::retention::Retention;
+use tokio::time::Instant;
 
 use crate::admin::Admin;
 use crate::open::restore;
@@ -222,8 +223,8 @@ impl Services {
     }
 
     async fn expire_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
-        let mut ticks = every(self.node.options.retention_interval);
-        while stopped.unless_changed(ticks.tick()).await.is_some() {
+        loop {
+            let began = Instant::now();
             self.groups.forget_silent();
             self.publish.publishers.forget_silent(self.node.now());
             // Before registration, the catalog may be stale and miss a longer retention.
@@ -234,6 +235,13 @@ impl Services {
                 self.retention.retain().await;
             }
             self.gossip.account_for_deletions().await;
+            if stopped
+                .unless_changed(self.retention.until_next_pass(began))
+                .await
+                .is_none()
+            {
+                return;
+            }
         }
     }
 }

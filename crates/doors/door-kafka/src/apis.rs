@@ -3,6 +3,9 @@
 // The cluster.
 pub(crate) mod api_versions;
 mod describe_cluster;
+mod describe_topic_partitions;
+mod elect_leaders;
+mod list_partition_reassignments;
 mod metadata;
 
 // Producing.
@@ -35,7 +38,7 @@ mod create_topics;
 mod delete_records;
 mod delete_topics;
 mod describe_configs;
-mod describe_log_dirs;
+pub(crate) mod describe_log_dirs;
 mod incremental_alter_configs;
 
 // Logins and rights.
@@ -120,6 +123,9 @@ const SERVED: &[Api] = served! {
     ApiVersions 0..=4 => api_versions(ApiVersionsRequest) -> ApiVersionsResponse,
     Metadata 0..=13 => metadata(MetadataRequest) -> MetadataResponse,
     DescribeCluster 0..=2 => describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse,
+    DescribeTopicPartitions 0..=0 => describe_topic_partitions(DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse,
+    ElectLeaders 0..=2 => elect_leaders(ElectLeadersRequest) -> ElectLeadersResponse,
+    ListPartitionReassignments 0..=0 => list_partition_reassignments(ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse,
 
     // Producing.
     Produce 0..=11 => produce(AnyProduceRequest) -> AnyProduceResponse,

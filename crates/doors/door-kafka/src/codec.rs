@@ -5,7 +5,7 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut as _, Bytes};
-use kafka_protocol::messages::{RequestHeader, ResponseHeader};
+use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::buf::{ByteBuf, NotEnoughBytesError};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, SegmentedBuf};
 use listener::Budget;
@@ -20,6 +20,15 @@ const FIELD_BYTES: usize = 64;
 const UNCOUNTED_FIELDS: usize = listener::UNCOUNTED_BYTES / FIELD_BYTES;
 /// The size of the largest field of fixed size, a UUID.
 const FIXED_FIELD_BYTES_MAX: usize = 16;
+
+/// The requests whose bodies have fields of raw bytes, which the decoders read like strings.
+const WITH_BINARY_FIELDS: [ApiKey; 5] = [
+    ApiKey::Produce,
+    ApiKey::JoinGroup,
+    ApiKey::SyncGroup,
+    ApiKey::SaslAuthenticate,
+    ApiKey::AlterUserScramCredentials,
+];
 
 /// The bytes of one request after its length, with their reservation.
 #[derive(Debug)]
@@ -89,9 +98,13 @@ pub(crate) fn decode<R: Decodable + HeaderVersion>(
     let mut fields = Fields {
         bytes: frame.clone(),
         left: fields_max,
+        is_text: true,
     };
     let header = RequestHeader::decode(&mut fields, R::header_version(version));
     let header = header.map_err(|error| error.to_string())?;
+    fields.is_text = !WITH_BINARY_FIELDS
+        .iter()
+        .any(|it| *it as i16 == header.request_api_key);
     let request = R::decode(&mut fields, version).map_err(|error| error.to_string())?;
     Ok(Decoded {
         header,
@@ -137,6 +150,8 @@ fn encode_frame(
 struct Fields {
     bytes: Bytes,
     left: usize,
+    /// True while all fields of variable length are strings. As in Kafka, bytes in them that are not UTF-8 are replaced.
+    is_text: bool,
 }
 
 impl Buf for Fields {
@@ -167,6 +182,17 @@ impl ByteBuf for Fields {
     }
 
     fn try_get_bytes(&mut self, size: usize) -> Result<Bytes, NotEnoughBytesError> {
-        self.bytes.try_get_bytes(size)
+        let bytes = self.bytes.try_get_bytes(size)?;
+        // A replacement takes up to three times the bytes, which counts as that many fields.
+        let left = self.left.checked_sub(3 * size / FIELD_BYTES);
+        Ok(
+            match left.filter(|_| self.is_text && str::from_utf8(&bytes).is_err()) {
+                Some(left) => {
+                    self.left = left;
+                    String::from_utf8_lossy(&bytes).into_owned().into()
+                }
+                None => bytes,
+            },
+        )
     }
 }

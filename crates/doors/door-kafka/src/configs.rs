@@ -15,7 +15,7 @@ use crate::error::KafkaError;
 use crate::session::Context;
 
 /// An upper estimate of the memory for one resource's settings in a response that is not yet encoded.
-pub(crate) const RESOURCE_BYTES: usize = 12 << 10;
+pub(crate) const RESOURCE_BYTES: usize = 16 << 10;
 
 /// A setting as a response shows it.
 #[derive(Debug, Clone)]

@@ -16,9 +16,9 @@ use crate::error::KafkaError;
 pub(crate) fn topic_name(name: &str) -> Result<TopicName, KafkaError> {
     let invalid = |why: String| KafkaError::new(ResponseError::InvalidTopicException, why);
     match name.parse::<TopicName>() {
-        Ok(name) if name.is_internal() => {
-            Err(invalid("names that begin with __ are reserved".into()))
-        }
+        Ok(name) if name.is_internal() => Err(invalid(
+            "this topic name is reserved for internal use".into(),
+        )),
         parsed => parsed.map_err(|error| invalid(error.to_string())),
     }
 }

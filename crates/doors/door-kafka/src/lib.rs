@@ -16,6 +16,7 @@ mod connection;
 mod convert;
 mod cut_off;
 mod error;
+mod fetch_turn;
 mod limits;
 mod membership;
 mod nearby;

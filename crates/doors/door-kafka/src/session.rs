@@ -3,6 +3,7 @@
 mod login;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use broker::Client;
 use door::Door;
@@ -16,6 +17,7 @@ pub(crate) use self::login::{Failure, Mechanism};
 use crate::append_order::AppendOrder;
 use crate::brokers::UsedAddress;
 use crate::cut_off::CutOff;
+use crate::fetch_turn::FetchTurn;
 use crate::limits::{CLIENT_ID_CHARS_MAX, REQUEST_BYTES_BEFORE_LOGIN_MAX};
 use crate::nearby::Referrals;
 use crate::redirects::Redirects;
@@ -30,6 +32,9 @@ pub(crate) struct Session {
     pub(crate) referrals: Referrals,
     pub(crate) appends: AppendOrder,
     pub(crate) cut_off: CutOff,
+    pub(crate) fetch_turn: FetchTurn,
+    /// True if the client library is known to report the base offset -1 as unknown for every record of a batch.
+    pub(crate) knows_unknown_offsets: AtomicBool,
     identity: Mutex<Identity>,
     login: Mutex<Login>,
 }
@@ -69,6 +74,8 @@ impl Session {
             referrals: Referrals::default(),
             appends: AppendOrder::default(),
             cut_off: CutOff::new(Instant::now()),
+            fetch_turn: FetchTurn::default(),
+            knows_unknown_offsets: AtomicBool::new(false),
             identity: Mutex::new(Identity { door, client_id }),
             login: Mutex::default(),
         })

@@ -5,7 +5,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::limits::http_readers_among;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::LimitError;
@@ -26,7 +25,8 @@ pub struct ReaderSlot {
 
 impl ReaderSlots {
     pub fn new(connections_max: usize) -> Self {
-        let max = http_readers_among(connections_max);
+        // One connection in sixteen is reserved for short requests.
+        let max = connections_max - connections_max / 16;
         Self {
             slots: Arc::new(Semaphore::new(max)),
             max,

@@ -10,7 +10,7 @@ use http_api::{
     CleanupName, ClusterAnswer, ConfigRequest, CreateTopicRequest, DeletedAnswer, IntegrityName,
     ModeName, ModeRequest, TopicAnswer, TopicConfig, TopicsAnswer,
 };
-use model::{NodeId, TopicName};
+use model::TopicName;
 use pubsub::unavailable;
 use terminal::context::{Context, delete_command};
 use terminal::exit::{Failure, Outcome};
@@ -68,8 +68,7 @@ pub(crate) struct ModeArgs {
     name: TopicName,
     /// The new mode.
     mode: ModeArg,
-    /// With `leader`: number of partitions [default: as before in this mode, or the node's
-    /// default].
+    /// With `leader`: number of partitions [default: as many as Kafka clients see].
     #[arg(long, short, env = "HARK_TOPIC_MODE_PARTITIONS", value_name = "N")]
     partitions: Option<u32>,
 }
@@ -121,7 +120,7 @@ pub(crate) struct CreateArgs {
 pub(crate) struct ConfigArgs {
     /// The topic.
     name: TopicName,
-    /// New number of partitions. Consumers finish the existing partitions first, so each key keeps its order.
+    /// New number of partitions. Consumers finish the existing partitions first, so each key keeps its order, except for Kafka consumers.
     #[arg(long, short, env = "HARK_TOPIC_CONFIG_PARTITIONS", value_name = "N")]
     partitions: Option<u32>,
     /// Maximum age of records, or `default`.
@@ -278,29 +277,29 @@ async fn config(args: ConfigArgs, context: &mut Context) -> Outcome {
         min_isr: args.min_isr.map(|copies| copies.0),
         cleanup: args.cleanup.map(|policy| Some(policy.name())),
     };
-    let before = match changes.partitions {
-        Some(_) => fetch(&args.name, context).await.ok(),
-        None => None,
-    };
+    if changes.partitions.is_some()
+        && let Ok(before) = fetch(&args.name, context).await
+        && before.mode == ModeName::Leader
+        && changes_count(&before, changes.partitions)
+    {
+        note_key_order(&args.name);
+    }
     let topic = if changes == ConfigRequest::default() {
         fetch(&args.name, context).await?
     } else {
         let request = Request::patch(&["admin", "topics", args.name.as_str()]);
         context.client.call(&request.json(&changes)).await?
     };
-    context.out.show(&topic, || summary(&topic))?;
-    note_offset_jump(before.as_ref(), &topic);
-    Ok(())
+    context.out.show(&topic, || summary(&topic))
 }
 
-/// Warns that offsets jump if a change of mode or partition count has given the topic a new id.
-fn note_offset_jump(before: Option<&TopicAnswer>, after: &TopicAnswer) {
-    if before.is_some_and(|before| before.id != after.id) {
-        note(&format!(
-            "hark: offsets of {} jump to higher numbers from here on. The earlier records are kept, and readers get them first",
-            after.name
-        ));
-    }
+/// Warns of a change that moves keys between partitions. Hark's readers finish all earlier records first, but a Kafka consumer
+/// reads each partition on its own.
+fn note_key_order(name: &TopicName) {
+    note(&format!(
+        "hark: keys of {name} may move to other partitions. Kafka consumers that are behind can then get a key's messages out of \
+         order, so let them catch up first if that matters. All other readers keep the order"
+    ));
 }
 
 async fn switch_mode(args: &ModeArgs, context: &mut Context) -> Outcome {
@@ -308,33 +307,37 @@ async fn switch_mode(args: &ModeArgs, context: &mut Context) -> Outcome {
         mode: args.mode.name(),
         partitions: args.partitions,
     };
-    let before = fetch(&args.name, context).await.ok();
+    if let Ok(before) = fetch(&args.name, context).await {
+        let becomes_gossip = before.mode != request.mode && request.mode == ModeName::Gossip;
+        if becomes_gossip || changes_count(&before, request.partitions) {
+            note_key_order(&args.name);
+        }
+        if before.mode != request.mode && request.mode == ModeName::Leader {
+            note_down_nodes(context).await;
+        }
+    }
     let path = ["admin", "topics", args.name.as_str(), "mode"];
     let request = Request::post(&path).json(&request);
     let topic: TopicAnswer = context.client.call(&request).await?;
-    context.out.show(&topic, || summary(&topic))?;
-    note_offset_jump(before.as_ref(), &topic);
-    if before.is_none_or(|it| it.mode == ModeName::Gossip) && topic.mode == ModeName::Leader {
-        note_down_nodes(context).await;
-    }
-    Ok(())
+    context.out.show(&topic, || summary(&topic))
 }
 
-/// Warns that consumers of a topic that leaves gossip mode will wait for nodes that are down. Stays silent if the nodes
-/// cannot be listed, because the mode change has already succeeded.
+fn changes_count(topic: &TopicAnswer, partitions: Option<u32>) -> bool {
+    partitions.is_some_and(|count| {
+        topic.mode == ModeName::Gossip || count as usize != topic.partitions.len()
+    })
+}
+
+/// Warns of the nodes that will miss a topic's change to leader mode. Stays silent if the nodes cannot be listed.
 async fn note_down_nodes(context: &Context) {
     let request = Request::get(&["admin", "nodes"]);
     let Ok(answer) = context.client.call::<ClusterAnswer>(&request).await else {
         return;
     };
-    let down = answer.nodes.iter().filter(|node| node.liveness == "down");
-    for node in down.map(|node| NodeId(node.id)) {
+    for node in answer.nodes.iter().filter(|node| node.liveness == "down") {
         note(&format!(
-            "hark: node {} is down: messages from after the change can be read once it is back. If it never comes \
-             back, remove it and what only it has: `{} node remove {} --lose-partitions`",
-            answer.node_label(node.0),
-            context.program,
-            node.argument()
+            "hark: node {} is down, so the offsets of its partition jump. Messages that only it has follow when it is back",
+            answer.node_label(node.id),
         ));
     }
 }

@@ -115,6 +115,10 @@ impl Catalog {
         self.compacted.contains(&topic)
     }
 
+    pub fn compacted_topics(&self) -> impl Iterator<Item = TopicId> {
+        self.compacted.iter().copied()
+    }
+
     /// Returns true if the topic's batches are signed while it is in gossip mode.
     pub fn is_signed(&self, topic: TopicId) -> bool {
         self.signed.contains(&topic)

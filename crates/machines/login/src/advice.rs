@@ -50,8 +50,12 @@ fn about_principal(
 
 fn about_name(resource: &Pattern) -> Option<&'static str> {
     Some(match resource {
-        Pattern::Topic(name) if name.starts_with("__") => {
-            "topic names that begin with '__' are reserved, so the rule matches no topic that clients can use"
+        Pattern::Topic(name)
+            if name
+                .parse()
+                .is_ok_and(|it: model::TopicName| it.is_internal()) =>
+        {
+            "this topic name is reserved, so the rule matches no topic that clients can use"
         }
         Pattern::Group(name)
             if name.trim_end_matches('*').contains(['*', '?', ',']) || name.ends_with("**") =>

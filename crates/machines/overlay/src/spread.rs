@@ -81,6 +81,8 @@ pub enum Input {
         peer: Peer,
         is_slow: bool,
     },
+    /// The peers whose disks are known to hang or be full. They relay only if no other member of their subcube can.
+    Sick(BTreeSet<Peer>),
     /// A peer has shown that it is alive.
     Heard(Peer),
     /// A peer has responded to an [`Output::Announce`].
@@ -156,6 +158,7 @@ pub struct Disseminator {
     timings: Timings,
     topics: BTreeMap<TopicId, Topic>,
     links: BTreeMap<Peer, Link>,
+    sick: BTreeSet<Peer>,
     /// Forwarding tasks whose subcube currently has no responsive member.
     unassigned: BTreeSet<ForwardTask>,
     outputs: VecDeque<Output>,
@@ -189,6 +192,7 @@ impl Disseminator {
             timings,
             topics: BTreeMap::new(),
             links: BTreeMap::new(),
+            sick: BTreeSet::new(),
             unassigned: BTreeSet::new(),
             outputs: VecDeque::new(),
         }
@@ -211,6 +215,7 @@ impl Disseminator {
             Input::LinkSpeed { peer, is_slow } => {
                 self.links.entry(peer).or_default().is_slow = is_slow;
             }
+            Input::Sick(peers) => self.sick = peers,
             Input::Heard(peer) => self.heard(now, peer),
             Input::AnnounceResponse { by, topic, heads } => {
                 self.heard(now, by);

@@ -97,6 +97,8 @@ pub struct SqliteStore {
     readers: Readers,
     sealer: Option<Arc<Sealer>>,
     writer: Mutex<Option<JoinHandle<()>>>,
+    /// The offset of each partition before which retention has asked for a roll. The rows there count as finished.
+    rolled_before: Mutex<BTreeMap<PartitionId, Offset>>,
     /// Holds the lock of the directory.
     disk: Arc<dyn Disk>,
     /// Kept open for as long as SQLite may hold locks on the file; see [`Preallocator`].
@@ -137,6 +139,7 @@ impl SqliteStore {
         let readers = Readers::new(path, sharing);
         Ok(Self {
             shared,
+            rolled_before: Mutex::default(),
             readers,
             sealer,
             writer: Mutex::new(Some(thread)),
@@ -298,7 +301,9 @@ impl Store for SqliteStore {
     fn finished(&self, partition: PartitionId) -> Result<Vec<FinishedPart>, ReadError> {
         let place = self.shared.place(partition)?;
         let part_bytes = place.settings.segment_bytes.min(PART_BYTES_MAX);
-        self.readers.finished(&place, part_bytes)
+        let rolled_before = self.rolled_before.lock().get(&partition).copied();
+        self.readers
+            .finished(&place, part_bytes, rolled_before.unwrap_or_default())
     }
 
     fn replace(
@@ -335,6 +340,7 @@ impl Store for SqliteStore {
     }
 
     fn retain(&self, ages: &BTreeMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError> {
+        *self.rolled_before.lock() = ages.iter().map(|(id, it)| (*id, it.ending)).collect();
         let moves = retain::moves(&self.shared, &self.readers, ages);
         let moves = moves.map_err(|error| io_error("apply retention", io::Error::other(error)))?;
         if moves.is_empty() {

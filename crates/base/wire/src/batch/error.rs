@@ -39,6 +39,10 @@ pub enum BatchError {
     Offset(i64),
     #[error("the batch has the timestamp {0}, before 1970")]
     Timestamp(i64),
+    #[error(
+        "the timestamp {0} is further from the node's time than the topic's message.timestamp settings allow"
+    )]
+    TimestampOutOfBounds(i64),
     /// The producer id is below −1, or it is set and the epoch or sequence is negative.
     #[error("producer {id} cannot have epoch {epoch} and sequence {base_sequence}")]
     Producer {

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{Delivered, Gap, GapReason, Polled, Positions, ReadAllowance, ReadRequest, Start};
+use broker_api::{
+    Delivered, Gap, GapReason, Order, Polled, Positions, ReadAllowance, ReadRequest, Start,
+};
 use broker_read::detached;
 use model::limits::TAKE_RECORDS_MAX;
 use model::{Offset, PartitionId, PartitionIndex, TopicName};
@@ -37,7 +39,21 @@ impl QueueHost {
             start: Start::Cursor(cursor.clone()),
             partitions: partition.map(|it| vec![it]),
         };
+        // Partitions that were added in place have taken over some keys, whose older records lie in other partitions.
+        let has_grown = self
+            .services
+            .node
+            .catalog()
+            .initial_partitions(cursor.topic())
+            .is_some();
+        let merges =
+            has_grown && partition.is_none() && self.state.lock().queue.settings().key_order;
         let request = ReadRequest {
+            order: if merges {
+                Order::StoredTime
+            } else {
+                Order::Partition
+            },
             max_records,
             max_bytes: ReadAllowance::new(READ_BYTES),
             is_repeated: true,

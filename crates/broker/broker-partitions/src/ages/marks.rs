@@ -34,21 +34,34 @@ pub struct AgeMark {
     pub at: RunTimePoint,
 }
 
-/// The target distance between marks, in milliseconds; `None` if it depends on their age.
+/// The target distance between marks, in milliseconds. Without a fixed one it depends on their age.
 #[derive(Debug, Clone, Copy)]
-pub struct MarkSpacing(Option<i64>);
+pub struct MarkSpacing {
+    fixed: Option<i64>,
+    /// An age that the marks must tell apart. Marks up to twice as old are spaced like those of such a retention time.
+    resolved_age: Option<i64>,
+}
 
 impl MarkSpacing {
     pub fn of(retention: Option<Duration>) -> Self {
-        Self(retention.map(|time| millis_of(time) / RETENTION_DIVISOR))
+        Self {
+            fixed: retention.map(|time| millis_of(time) / RETENTION_DIVISOR),
+            resolved_age: None,
+        }
     }
 
-    const fn at_age(self, age: i64) -> i64 {
-        match self.0 {
-            Some(distance) => distance,
-            None if age / AGE_DIVISOR > SPACING_MIN_MS => age / AGE_DIVISOR,
-            None => SPACING_MIN_MS,
-        }
+    #[must_use]
+    pub fn resolving(mut self, age: Option<Duration>) -> Self {
+        self.resolved_age = age.map(millis_of);
+        self
+    }
+
+    fn at_age(self, age: i64) -> i64 {
+        let usual = self
+            .fixed
+            .unwrap_or_else(|| SPACING_MIN_MS.max(age / AGE_DIVISOR));
+        let resolved = self.resolved_age.filter(|it| age / 2 <= *it);
+        resolved.map_or(usual, |it| usual.min(it / RETENTION_DIVISOR))
     }
 }
 

@@ -6,17 +6,20 @@
 
 mod codec;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use model::{Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
 use parking_lot::Mutex;
 use seglog::{Bounds, ReadError, Store};
 use wire::BatchHeader;
+use wire::batch::Producer;
 
 use crate::log_reader::{LogReader, Visibility};
 
 const PRODUCERS_MAX: usize = 10_000;
+/// The number of batches that can be paired before they are on disk.
+const RECENT_MAX: usize = 64;
 const PAIRS_MAX: usize = 100_000;
 /// The size and the maximum number of reads when searching another log for a batch.
 const READS_MAX: usize = 16;
@@ -38,6 +41,8 @@ struct DuplicateTable {
     runs: BTreeMap<(ProducerId, ProducerEpoch), Vec<Run>>,
     /// Each pair is stored in both directions.
     pairs: BTreeMap<Spot, Spot>,
+    /// The latest batches with their places, oldest first.
+    recent: VecDeque<(Producer, Spot)>,
     /// The end offset of each log when the table was saved.
     ends: BTreeMap<PartitionIndex, Offset>,
 }
@@ -92,6 +97,26 @@ impl Duplicates {
         let other = self.known.lock().note(log, batch);
         self.is_changed.store(true, Ordering::Relaxed);
         other
+    }
+
+    /// Records the place of a batch, and pairs it with a recent copy in another log. That copy may still be on its way to the
+    /// disk, where a search would miss it.
+    pub fn pair_recent(&self, log: PartitionIndex, batch: &BatchHeader) {
+        let Some(producer) = batch.producer else {
+            return;
+        };
+        let (spot, mut known) = ((log, batch.base_offset), self.known.lock());
+        let other = known
+            .recent
+            .iter()
+            .find(|it| it.0 == producer && it.1.0 != log)
+            .map(|it| it.1);
+        if known.recent.len() == RECENT_MAX {
+            known.recent.pop_front();
+        }
+        known.recent.push_back((producer, spot));
+        drop(known);
+        other.inspect(|other| self.pair(spot, *other));
     }
 
     pub(super) fn pair(&self, a: Spot, b: Spot) {

@@ -71,7 +71,7 @@ fn last_before(
     mut before: Offset,
 ) -> Result<Option<Delivered>, FetchError> {
     loop {
-        let sought = look_back(store, topic, replica, None, before)?;
+        let sought = look_back(store, topic, replica, None, Offset::ZERO..before)?;
         match sought.before {
             Some(next) => before = next,
             None => return Ok(sought.found),
@@ -85,9 +85,9 @@ pub fn look_back(
     topic: &Topic,
     replica: &Replica,
     key: Option<&Bytes>,
-    before: Offset,
+    offsets: Range<Offset>,
 ) -> Result<SearchResult, FetchError> {
-    let start = replica.start();
+    let (start, before) = (replica.start().max(offsets.start), offsets.end);
     let (mut end, mut records, mut bytes) = (before.min(replica.end()), FIRST_RECORDS, 0);
     while end > start && bytes < ROUND_BYTES {
         let from = Offset::new(end.get().saturating_sub(records));

@@ -99,7 +99,7 @@ impl Switching {
             if partitions.is_empty() {
                 continue;
             }
-            let numbers = Vec::from_iter(partitions.iter().map(|it| it.0));
+            let numbers = Vec::from_iter(partitions.iter().map(ToString::to_string));
             let command = Command::JumpOffsets {
                 topic: id,
                 partitions,
@@ -111,7 +111,7 @@ impl Switching {
                 .is_ok()
             {
                 tracing::warn!(
-                    topic = %topic.name, partitions = ?numbers,
+                    topic = %topic.name, partitions = %numbers.join(","),
                     "offsets jump at the change of mode or partitions, because no leader has reported where the earlier messages end"
                 );
             }

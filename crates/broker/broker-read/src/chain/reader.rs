@@ -41,6 +41,11 @@ impl PartitionReader {
         self.logs.get(self.current?)
     }
 
+    pub(super) fn has_local_records(&self) -> bool {
+        let replica = self.log().and_then(|it| it.topic.in_sync_replica(it.index));
+        replica.is_some_and(|it| self.position < it.end())
+    }
+
     pub(super) fn earlier_logs(&self) -> &[ChainLog] {
         let earlier = self.current.and_then(|at| self.logs.get(..at));
         earlier.unwrap_or_default()

@@ -115,6 +115,7 @@ wire::coded! { Rpc:
         13 => Producer { id, epoch, base_sequence },
         14 => Record { index, fault },
         15 => BytesAfterRecords(count),
+        16 => TimestampOutOfBounds(time),
     }
     enum RecordFault {
         1 => Truncated,

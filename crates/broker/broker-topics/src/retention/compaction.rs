@@ -12,12 +12,15 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::{COMPACTION_LAG, TOMBSTONE_RETENTION, duration_property};
+use broker_api::{
+    COMPACTION_DEADLINE, COMPACTION_LAG, DIRTY_RATIO, TOMBSTONE_RETENTION, duration_property,
+};
 use broker_partitions::replica::Replica;
-use broker_partitions::revision::{RevisionWatcher, every};
+use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
 use model::{Offset, PartitionId};
 use seglog::{FinishedPart, Health, Store, StoreError};
+use tokio::time::Instant;
 
 use self::offset_map::OffsetMap;
 use self::survivors::{ExpiryOffsets, RecordFilter, Survivors};
@@ -25,6 +28,8 @@ use super::Retention;
 
 /// The retention of tombstones, unless the topic asks for more. A replica that is down for longer may miss the deletion.
 const TOMBSTONE_RETENTION_MIN: Duration = Duration::from_secs(7 * 24 * 3600);
+
+const DIRTY_RATIO_DEFAULT: f64 = 0.33;
 
 #[derive(Debug, Default)]
 struct CompactionState {
@@ -36,17 +41,19 @@ struct CompactionState {
 
 impl Retention {
     pub async fn compact_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
-        let mut ticks = every(self.node.options.retention_interval);
         let (mut state, mut repairs) = (HashMap::<_, CompactionState>::new(), 0);
-        while stopped.unless_changed(ticks.tick()).await.is_some() {
+        loop {
+            let began = Instant::now();
             // A repair may have brought back superseded records, which must go before their tombstones do.
             if std::mem::replace(&mut repairs, self.node.counts.repairs.get()) != repairs {
                 state.values_mut().for_each(|it| it.clean = Offset::ZERO);
             }
-            tokio::select! {
-                biased;
-                () = stopped.changed() => return,
-                () = self.compact_all(&mut state) => {}
+            let pass = async {
+                self.compact_all(&mut state).await;
+                self.until_next_pass(began).await;
+            };
+            if stopped.unless_changed(pass).await.is_none() {
+                return;
             }
         }
     }
@@ -89,8 +96,11 @@ impl Retention {
         let clean = bytes(&|part| part.offsets.end <= state.clean);
         let new = bytes(&|part| part.offsets.end > state.clean && part.offsets.end <= finished);
         let is_full = self.node.store.health() == Health::Full;
-        // Wait for enough new data to bound write amplification, unless the disk is full.
-        if new == 0 || 2 * new < clean && !is_full {
+        let deadline = self.duration_of(topic, COMPACTION_DEADLINE);
+        let is_overdue = deadline.is_some_and(|it| self.older_than(log, it) > state.clean);
+        // Waiting for enough new data bounds the write amplification.
+        let is_worthwhile = new as f64 >= (clean + new) as f64 * self.dirty_ratio(topic);
+        if new == 0 || !(is_worthwhile || is_overdue || is_full) {
             return Ok(());
         }
         // Snapshot the producer state first: a restart cannot rebuild it from rewritten batches.
@@ -121,6 +131,14 @@ impl Retention {
         measured.await.map_err(|error| error.to_string())?;
         tracing::info!(topic = %topic.name, partition = %log.id.index, before, after = log.bytes(), "compacted");
         Ok(())
+    }
+
+    fn dirty_ratio(&self, topic: &Topic) -> f64 {
+        let catalog = self.node.catalog();
+        let ratio = catalog.properties_of(topic.id).get(DIRTY_RATIO);
+        ratio
+            .and_then(|it| it.parse().ok())
+            .unwrap_or(DIRTY_RATIO_DEFAULT)
     }
 
     fn duration_of(&self, topic: &Topic, property: &str) -> Option<Duration> {

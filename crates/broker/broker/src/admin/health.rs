@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_api::TopicHealth;
+use broker_partitions::topic::Topic;
 use broker_topics::Topics;
 use catalog::Catalog;
 use model::{NodeId, TopicId};
@@ -38,9 +39,9 @@ impl HealthCheck<'_> {
     pub(super) fn of(&self, topic: TopicId) -> TopicHealth {
         let ids = self.catalog.before(topic).into_iter().chain([topic]);
         let health = ids.filter_map(|id| self.catalog.topic_by_id(id)).map(|it| {
-            if self.unavailable_in(it) > 0 {
+            if self.unavailable_in(it).next().is_some() {
                 TopicHealth::Unavailable
-            } else if self.under_replicated_in(it) > 0
+            } else if self.under_replicated_in(it).next().is_some()
                 || it.id == topic && self.lacks_a_replica(topic)
             {
                 TopicHealth::UnderReplicated
@@ -52,12 +53,43 @@ impl HealthCheck<'_> {
     }
 
     pub(super) fn unavailable_partitions(&self) -> usize {
-        self.user_topics().map(|it| self.unavailable_in(it)).sum()
+        self.count(|it| self.unavailable_in(it).collect())
     }
 
     pub(super) fn under_replicated_partitions(&self) -> usize {
-        let topics = self.user_topics();
-        topics.map(|it| self.under_replicated_in(it)).sum()
+        self.count(|it| self.under_replicated_in(it).collect())
+    }
+
+    /// Counts a topic's partitions, including those that only a predecessor has.
+    pub(super) fn partitions_of(&self, topic: &Topic) -> usize {
+        let earlier = self
+            .catalog
+            .before(topic.id)
+            .into_iter()
+            .filter_map(|id| self.catalog.topic_by_id(id));
+        let earlier = earlier.map(|it| it.partitions.len()).max().unwrap_or(0);
+        earlier
+            + topic
+                .known_partitions()
+                .filter(|it| it.index.0 as usize >= earlier)
+                .count()
+    }
+
+    /// Counts the partitions of user topics that `find` returns. One that spans several predecessors counts once.
+    fn count(&self, find: impl Fn(&catalog::Topic) -> Vec<usize>) -> usize {
+        let current = self
+            .catalog
+            .topics()
+            .filter(|topic| !topic.name.is_internal());
+        let count = |topic: &Arc<catalog::Topic>| {
+            let earlier = self
+                .catalog
+                .before(topic.id)
+                .into_iter()
+                .filter_map(|id| self.catalog.topic_by_id(id));
+            BTreeSet::from_iter(earlier.chain([topic]).flat_map(|it| find(it))).len()
+        };
+        current.map(count).sum()
     }
 
     /// Returns true if this is a gossip topic with an assigned replica that is down and has no substitute.
@@ -73,20 +105,21 @@ impl HealthCheck<'_> {
         })
     }
 
-    fn user_topics(&self) -> impl Iterator<Item = &Arc<catalog::Topic>> {
-        let topics = self.catalog.topics();
-        topics.filter(|topic| topic.name.holds_user_records())
+    fn unavailable_in(&self, topic: &catalog::Topic) -> impl Iterator<Item = usize> {
+        let states = topic.partitions.iter().enumerate();
+        states
+            .filter(|(_, it)| it.leader.is_none_or(|id| !self.up.contains(&id)))
+            .map(|(index, _)| index)
     }
 
-    fn unavailable_in(&self, topic: &catalog::Topic) -> usize {
-        let leaders = topic.partitions.iter().map(|state| state.leader);
-        let is_down = |leader: &Option<NodeId>| leader.is_none_or(|id| !self.up.contains(&id));
-        leaders.filter(is_down).count()
-    }
-
-    fn under_replicated_in(&self, topic: &catalog::Topic) -> usize {
-        let wanted = self.topics.target_replicas_in(&self.catalog, topic);
-        let (states, wanted) = (topic.partitions.iter(), wanted.min(self.hubs));
-        states.filter(|state| state.isr.len() < wanted).count()
+    fn under_replicated_in(&self, topic: &catalog::Topic) -> impl Iterator<Item = usize> {
+        let wanted = self
+            .topics
+            .target_replicas_in(&self.catalog, topic)
+            .min(self.hubs);
+        let states = topic.partitions.iter().enumerate();
+        states
+            .filter(move |(_, it)| it.isr.len() < wanted)
+            .map(|(index, _)| index)
     }
 }

@@ -3,10 +3,12 @@
 use broker_access::{Permit, Right};
 use broker_api::error::PublishError;
 use broker_api::{
-    Acks, ExpectedTopic, FailedCopies, ProducerGrant, Publish, Published, Receipt, TopicDescription,
+    Acks, ExpectedTopic, FailedCopies, ProducerGrant, Publish, Published, Receipt, TimestampRules,
+    TopicDescription,
 };
+use broker_publish::check::extreme_timestamps;
 use broker_publish::sources::PublishSource;
-use model::{Mode, PartitionIndex, ProducerId, TopicName};
+use model::{Mode, PartitionIndex, ProducerId, Timestamp, TopicName};
 use wire::Batch;
 
 use super::Operation::{IdempotentWrite, Write};
@@ -29,6 +31,11 @@ impl<'a> Client {
         call(granted, |services| async move {
             let copies = FailedCopies::among(&publish.records);
             self.check_failed_copies(&topic, &copies).await?;
+            check_timestamps(
+                services,
+                &topic,
+                publish.records.iter().filter_map(|it| it.timestamp),
+            )?;
             let receipts = services
                 .publish
                 .publish(publish, acks, self.creation_permit(&topic))
@@ -49,6 +56,11 @@ impl<'a> Client {
         call(granted, |services| async move {
             let copies = FailedCopies::among(&publish.records);
             self.check_failed_copies(&topic, &copies).await?;
+            check_timestamps(
+                services,
+                &topic,
+                publish.records.iter().filter_map(|it| it.timestamp),
+            )?;
             let published = services
                 .publish
                 .publish_each(publish, acks, self.creation_permit(&topic))
@@ -72,6 +84,7 @@ impl<'a> Client {
         let expected = expected.into();
         let (count, producer) = (batch.header().record_count, batch.header().producer);
         call(self.authorize(Write, Topic(topic)), |services| async move {
+            check_batch_timestamps(services, topic, &batch).await?;
             let receipt = services
                 .publish
                 .append(
@@ -155,4 +168,38 @@ impl<'a> Client {
             services.publish.note_publisher(topic, &source, count);
         }
     }
+}
+
+/// Checks a client's timestamps against the topic's bounds. The broker's own publishes, such as delayed messages, have none.
+fn check_timestamps(
+    services: &Services,
+    topic: &TopicName,
+    mut timestamps: impl Iterator<Item = Timestamp>,
+) -> Result<(), PublishError> {
+    let Some(rules) = timestamp_bounds(services, topic) else {
+        return Ok(());
+    };
+    let now = services.node.time();
+    Ok(timestamps.try_for_each(|it| rules.check(it, now))?)
+}
+
+async fn check_batch_timestamps(
+    services: &Services,
+    topic: &TopicName,
+    batch: &Batch,
+) -> Result<(), PublishError> {
+    if timestamp_bounds(services, topic).is_none() {
+        return Ok(());
+    }
+    let batch = batch.clone();
+    let extremes = services
+        .node
+        .on_disk(move |_| extreme_timestamps(&batch))
+        .await;
+    let extremes = extremes.map_err(|_| PublishError::stopping())?;
+    check_timestamps(services, topic, extremes.into_iter().flatten())
+}
+
+fn timestamp_bounds(services: &Services, topic: &TopicName) -> Option<TimestampRules> {
+    Some(services.topics.by_name(topic)?.timestamp_rules()).filter(TimestampRules::has_bounds)
 }

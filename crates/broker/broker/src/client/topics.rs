@@ -109,8 +109,7 @@ impl<'a> Client {
         })
     }
 
-    /// Changes the mode of a live topic. `partitions` defaults to the count that the topic last had in leader mode, or
-    /// else to the node's default.
+    /// Changes the mode of a live topic. `partitions` defaults to the count that Kafka clients see.
     pub fn switch_mode(
         &'a self,
         name: &'a TopicName,

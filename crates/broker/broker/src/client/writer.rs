@@ -1,7 +1,7 @@
 //! Appends for clients that choose partitions themselves, and see a topic and its predecessors as one topic.
 
 use broker_api::error::{PublishError, TopicError};
-use broker_api::{FailedCopies, PartitionRoute, Receipt};
+use broker_api::{FailedCopies, PartitionRoute, Receipt, TimestampRules};
 use broker_publish::chain::ChainAppend;
 use broker_topics::chain::Chain;
 use broker_topics::lookup::Lookup;
@@ -72,6 +72,10 @@ impl TopicWriter<'_> {
     pub async fn check_failed_copies(&self, copies: &FailedCopies) -> Result<(), PublishError> {
         let topic = &self.chain.current().name;
         self.client.check_failed_copies(topic, copies).await
+    }
+
+    pub fn timestamp_rules(&self) -> TimestampRules {
+        self.chain.current().timestamp_rules()
     }
 
     pub fn is_compacted(&self) -> bool {

@@ -180,17 +180,17 @@ async fn a_switch_is_done_when_its_groups_have_committed_the_earlier_records() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_switch_waits_for_an_unreachable_origin() {
+async fn a_switch_lists_an_unreachable_origin_until_its_log_is_closed() {
     let (hub, nodes, name) = Hub::with_gossip_topic(3, 2).await;
     let broker = &nodes[0].broker;
     nodes[2].send_texts(&name, &numbered_texts(2, 0..2)).await;
-    hub.set_down(NodeId(2), true);
+    hub.cut(NodeId(2), true);
     broker.switch(&name, Mode::Leader, None).await;
     let switch = broker.topic_progress(&name).await.unwrap().switch.unwrap();
     let states = Vec::from_iter(switch.nodes.iter().map(|(_, state)| *state));
     let (switched, unreachable) = (SwitchState::Switched, SwitchState::Unreachable);
     assert_eq!(states, [switched, switched, unreachable]);
     assert!(!switch.is_done);
-    hub.set_down(NodeId(2), false);
+    hub.fence(NodeId(2), true);
     progress_until(broker, &name, |it| it.switch.as_ref().unwrap().is_done).await;
 }

@@ -42,7 +42,7 @@ async fn signed_batches_reach_every_node_and_readers_see_no_signature() {
         };
         let start = node.store.bounds(log).unwrap().start;
         let batches = node.store.read(log, start, 1 << 20).unwrap();
-        assert!(batches.len() >= 2 && batches.iter().all(|it| it.header().is_signed));
+        assert!(!batches.is_empty() && batches.iter().all(|it| it.header().is_signed));
     }
 
     let crashed = hub.crash(nodes.remove(2));

@@ -1,6 +1,7 @@
 //! ApiVersions, versions 0 to 4. No features are announced. `consumer_group_heartbeat` explains the case of librdkafka.
 
 use std::future::{Ready, ready};
+use std::sync::atomic::Ordering;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
@@ -9,7 +10,15 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use super::{Api, SERVED};
 use crate::session::Context;
 
+/// The libraries that do not add a record's index to the base offset -1.
+const KNOW_UNKNOWN_OFFSETS: [&str; 2] = ["apache-kafka-java", "kafka-python"];
+
 pub(super) fn handle(cx: &Context, request: ApiVersionsRequest) -> Ready<ApiVersionsResponse> {
+    if KNOW_UNKNOWN_OFFSETS.contains(&request.client_software_name.as_str()) {
+        cx.session
+            .knows_unknown_offsets
+            .store(true, Ordering::Relaxed);
+    }
     ready(respond(cx.version, request))
 }
 

@@ -1,6 +1,6 @@
 //! CreateTopics, versions 2 to 7.
 //!
-//! - A name that begins with `__` is refused.
+//! - The names of Hark's and Kafka's internal topics are refused.
 //! - The response follows once this node has the topics, whatever the request's timeout.
 //! - `hark.mode=gossip` creates a gossip topic. So does a request without a partition count on a node whose default mode
 //!   is gossip.

@@ -15,6 +15,7 @@ use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::admin::status;
+use crate::brokers::brokers;
 use crate::configs::{Entry, RESOURCE_BYTES, ResourceKind, Source, check_broker_name, node, topic};
 use crate::convert::topic_name;
 use crate::error::KafkaError;
@@ -80,8 +81,9 @@ fn entries(
     if name.is_empty() || kind == ResourceKind::BrokerLoggers {
         return Ok(Vec::new());
     }
-    let nodes = client.node_routes().map_err(denied)?.nodes.len();
-    Ok(node::entries(client.node(), options, nodes))
+    let brokers = brokers(cx).map_err(denied)?;
+    let me = brokers.iter().find(|it| it.id == client.node());
+    Ok(me.map_or_else(Vec::new, |me| node::entries(me, options, brokers.len())))
 }
 
 fn configured(

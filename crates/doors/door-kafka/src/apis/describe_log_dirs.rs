@@ -15,7 +15,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::convert::kafka_name;
 use crate::session::Context;
 
-const DIRECTORY: &str = "/data";
+pub(crate) const DIRECTORY: &str = "/data";
 
 #[expect(clippy::unused_async, reason = "all handlers have one signature")]
 pub(super) async fn handle(

@@ -1,7 +1,7 @@
 //! Fetch, versions 4 to 17.
 //!
 //! - There are no fetch sessions (KIP-227): every response is a full one with session id 0.
-//! - A response holds at most the door's share of 8 MiB, unless its first batch is larger.
+//! - A response holds at most the door's share of 8 MiB, unless its first batch is larger. Topics then take turns.
 //! - Leader epochs of requests are ignored, and those of batches are -1.
 //! - A node that does not lead a partition says so once per connection and epoch, and then forwards.
 //! - A consumer with a rack is referred to an in-sync replica there, which serves it without the leader. A replica
@@ -51,7 +51,8 @@ pub(super) async fn handle(
         let code = ResponseError::FetchSessionIdNotFound.code();
         return Ok(Some(FetchResponse::default().with_error_code(code)));
     }
-    let topics = distinct(request.topics);
+    let mut topics = distinct(request.topics);
+    cx.session.fetch_turn.reorder(&mut topics);
     let mut read = ChainRead {
         topics: Vec::new(),
         min_bytes: size(request.min_bytes),
@@ -96,9 +97,11 @@ pub(super) async fn handle(
             .with_topic(topic.topic)
             .with_topic_id(topic.topic_id)
     });
-    Ok(Some(
-        FetchResponse::default().with_responses(responses.collect()),
-    ))
+    let (responses, limit) = (Vec::from_iter(responses), cx.door.share().bytes());
+    if size(request.max_bytes) > limit {
+        cx.session.fetch_turn.note(&responses, limit);
+    }
+    Ok(Some(FetchResponse::default().with_responses(responses)))
 }
 
 /// Keeps each partition once, as Kafka does: in the place of its first mention, with the values of its last.

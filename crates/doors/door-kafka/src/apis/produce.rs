@@ -10,7 +10,7 @@
 //!   then forwards. With `acks=0` it forwards at once. The response never names the leader (KIP-951).
 //! - A batch that was sent behind a refused one gets `NOT_LEADER_OR_FOLLOWER`, so that it cannot overtake the retry.
 //! - In a gossip topic, and for a partition that only a predecessor had, the batch may be stored in another partition than
-//!   the requested one. It then has a derived producer id, and the response has the offset -1, which means unknown.
+//!   the requested one. It then has a derived producer id, and the response has a negative offset, which means unknown.
 //! - Transactional batches are refused. A batch without timestamps gets the time of its arrival.
 //! - If a request names a partition twice, both batches are appended. Kafka drops the first.
 
@@ -140,7 +140,7 @@ fn parse_name(cx: &Context, name: &str) -> Result<model::TopicName, KafkaError> 
         let message = "Produce needs version 3 or later; upgrade the client";
         return Err(fixed(ResponseError::UnsupportedVersion, message));
     }
-    topic_name(name).map_err(|error| match name.starts_with("__") {
+    topic_name(name).map_err(|error| match name.parse::<model::TopicName>().is_ok() {
         true => error,
         // Kafka only looks the name up.
         false => KafkaError {
@@ -201,22 +201,33 @@ impl Appends<'_> {
                 return self.refused(row, rejection);
             }
         };
-        let has_append_time = batch.header().timestamp_type == TimestampType::LogAppendTime;
+        let unknown = self.unknown_offset(&batch);
+        let has_append_time = writer.timestamp_rules().uses_append_time
+            || batch.header().timestamp_type == TimestampType::LogAppendTime;
         match self.append(writer, partition, (batch, acks), &turn).await {
             Ok(Some(receipt)) => {
                 let append_time = has_append_time.then(|| receipt.timestamp.as_millis());
                 // The response cannot name another partition, and the offset would name another record in this one.
-                let is_elsewhere = receipt.partition != partition;
-                row.with_base_offset(if is_elsewhere {
-                    -1
-                } else {
-                    receipt.offset.to_wire()
-                })
-                .with_log_append_time_ms(append_time.unwrap_or(-1))
-                .with_log_start_offset(writer.log_start(partition).map_or(-1, Offset::to_wire))
+                let offset = (receipt.partition == partition).then(|| receipt.offset.to_wire());
+                row.with_base_offset(offset.unwrap_or(unknown))
+                    .with_log_append_time_ms(append_time.unwrap_or(-1))
+                    .with_log_start_offset(writer.log_start(partition).map_or(-1, Offset::to_wire))
             }
             Ok(None) => row,
             Err(error) => self.refused(row, error.into()),
+        }
+    }
+
+    /// Returns a base offset from which the client derives a negative offset for every record of a batch.
+    fn unknown_offset(&self, batch: &Batch) -> i64 {
+        match self
+            .cx
+            .session
+            .knows_unknown_offsets
+            .load(Ordering::Relaxed)
+        {
+            true => -1,
+            false => -i64::from(batch.header().record_count),
         }
     }
 
@@ -236,6 +247,7 @@ impl Appends<'_> {
             allows_zstd: self.cx.version >= FIRST_WITH_ZSTD,
             needs_keys: writer.is_compacted(),
             keyless_max: self.messages_left.load(Ordering::Relaxed),
+            timestamps: writer.timestamp_rules(),
             now: self.cx.client().now(),
         };
         let (batch, copies) = batch::check(records, rules, self.cx.door.budget()).await?;

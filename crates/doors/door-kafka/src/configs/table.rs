@@ -1,14 +1,16 @@
 //! The topic settings of Kafka 4, those that it has dropped since version 3, and Hark's own.
 
-use broker::{CLEANUP_POLICY, COMPACTION_LAG, TOMBSTONE_RETENTION};
-use model::limits::{BATCH_BYTES_MAX, MESSAGE_BYTES_LIMIT_MIN, REPLICAS_MAX};
+use broker::{
+    CLEANUP_POLICY, COMPACTION_DEADLINE, COMPACTION_LAG, DIRTY_RATIO, REQUESTED_MIN_ISR,
+    SEGMENT_AGE, TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX, TIMESTAMP_DIFFERENCE_MAX,
+    TIMESTAMP_TYPE, TOMBSTONE_RETENTION,
+};
 
 use super::Kind::{self, Boolean, Int, ListOf, Long, OneOf, Ratio, Replicas, Text};
 
 pub(super) const MODE: &str = "hark.mode";
-pub(super) const MAX_COMPACTION_LAG: &str = "max.compaction.lag.ms";
 pub(super) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
-pub(super) const MIN_ISR: &str = "min.insync.replicas";
+pub(super) const MIN_ISR: &str = REQUESTED_MIN_ISR;
 pub(super) const RETENTION_BYTES: &str = "retention.bytes";
 pub(super) const RETENTION_MS: &str = "retention.ms";
 pub(super) const SEGMENT_BYTES: &str = "segment.bytes";
@@ -41,49 +43,58 @@ pub(super) const SETTINGS: &[Setting] = &[
     stored("compression.zstd.level", Int(-131_072, 22), "3"),
     stored(TOMBSTONE_RETENTION, Long(0), WEEK_MS).inherits("log.cleaner.delete.retention.ms")
         .does("The minimum time for which compaction keeps a tombstone. Hark keeps it for at least a week."),
-    stored("file.delete.delay.ms", Long(0), "60000"),
-    stored("flush.messages", Long(1), NEVER).does(ALWAYS_SYNCED),
-    stored("flush.ms", Long(0), NEVER).does(ALWAYS_SYNCED),
+    stored("errors.deadletterqueue.group.enable", Boolean, "false"),
+    stored("file.delete.delay.ms", Long(0), "60000").inherits("log.segment.delete.delay.ms"),
+    stored("flush.messages", Long(1), NEVER).inherits("log.flush.interval.messages").does(ALWAYS_SYNCED),
+    stored("flush.ms", Long(0), NEVER).inherits("log.flush.interval.ms").does(ALWAYS_SYNCED),
     stored("follower.replication.throttled.replicas", Replicas, ""),
     stored(MODE, OneOf(&["leader", "gossip"]), "leader")
         .does("With 'leader', each partition has one leader. With 'gossip', every node accepts records into its own log."),
-    stored("index.interval.bytes", Int(0, i32::MAX), "4096"),
+    stored("index.interval.bytes", Int(0, i32::MAX), "4096").inherits("log.index.interval.bytes"),
     stored("leader.replication.throttled.replicas", Replicas, ""),
     stored("local.retention.bytes", Long(-2), "-2"),
     stored("local.retention.ms", Long(-2), "-2"),
-    stored(MAX_COMPACTION_LAG, Long(1), NEVER),
-    stored(MAX_MESSAGE_BYTES, Int(int(MESSAGE_BYTES_LIMIT_MIN), int(BATCH_BYTES_MAX)), "").inherits("message.max.bytes")
-        .does("The size of the largest record batch."),
+    stored(COMPACTION_DEADLINE, Long(1), NEVER).inherits("log.cleaner.max.compaction.lag.ms")
+        .does("The time after its arrival at which a record is compacted, however little else is new."),
+    stored("max.decompressed.message.bytes", Int(1, i32::MAX), "2147483639")
+        .does("Stored, but a batch may always expand to 64 MiB."),
+    stored(MAX_MESSAGE_BYTES, Int(0, i32::MAX), "").inherits("message.max.bytes")
+        .does("The size of the largest record batch. Hark uses at least 128 bytes and at most 16 MiB."),
     dropped("message.downconversion.enable", Boolean),
     dropped("message.format.version", Text),
-    stored("message.timestamp.after.max.ms", Long(0), NEVER),
-    stored("message.timestamp.before.max.ms", Long(0), NEVER),
-    dropped("message.timestamp.difference.max.ms", Long(0)),
-    stored("message.timestamp.type", OneOf(&["CreateTime"]), "CreateTime").inherits("log.message.timestamp.type")
-        .does("Records keep the producer's timestamp. LogAppendTime is not supported."),
-    stored("min.cleanable.dirty.ratio", Ratio, "0.5"),
+    stored(TIMESTAMP_AFTER_MAX, Long(0), NEVER).inherits("log.message.timestamp.after.max.ms")
+        .does("The time by which a record's timestamp may be ahead of the node's clock."),
+    stored(TIMESTAMP_BEFORE_MAX, Long(0), NEVER).inherits("log.message.timestamp.before.max.ms")
+        .does("The time by which a record's timestamp may be behind the node's clock."),
+    dropped(TIMESTAMP_DIFFERENCE_MAX, Long(0)).does("The default of the two other bounds on timestamps."),
+    stored(TIMESTAMP_TYPE, OneOf(&["CreateTime", "LogAppendTime"]), "CreateTime").inherits("log.message.timestamp.type")
+        .does("With 'CreateTime', records keep the producer's timestamp. With 'LogAppendTime', they get the time of their append."),
+    stored(DIRTY_RATIO, Ratio, "0.33").inherits("log.cleaner.min.cleanable.ratio")
+        .does("The share of a partition that must be new before it is compacted."),
     stored(COMPACTION_LAG, Long(0), "0").inherits("log.cleaner.min.compaction.lag.ms")
         .does("The minimum time for which compaction leaves a record alone."),
-    stored(MIN_ISR, Int(1, int(REPLICAS_MAX)), "").inherits(MIN_ISR)
-        .does("The number of in-sync replicas that acks=all needs. By default half of the replicas, rounded up."),
-    stored("preallocate", Boolean, "false"),
+    stored(MIN_ISR, Int(1, i32::MAX), "").inherits(MIN_ISR)
+        .does("The number of in-sync replicas that acks=all needs. By default half of the replicas, rounded up, and at most all."),
+    stored("preallocate", Boolean, "false").inherits("log.preallocate"),
+    stored("remote.copy.lag.bytes", Long(-1), "-1"),
+    stored("remote.copy.lag.ms", Long(-1), "0"),
     stored("remote.log.copy.disable", Boolean, "false"),
     stored("remote.log.delete.on.disable", Boolean, "false"),
-    stored(REMOTE_STORAGE, Boolean, "false").does("Tiered storage is not supported."),
+    stored("remote.storage.enable", Boolean, "false").does("Stored, but all records stay on the nodes' disks."),
     stored(RETENTION_BYTES, Long(i64::MIN), "").inherits("log.retention.bytes")
         .does("The size above which a partition's oldest records are deleted, or -1 for no limit."),
     stored(RETENTION_MS, Long(-1), "").inherits("log.retention.ms")
         .does("The time after its arrival at which a record may be deleted, or -1 for no limit."),
     stored(SEGMENT_BYTES, Int(14, i32::MAX), "").inherits("log.segment.bytes")
         .does("The size of a log segment. Hark uses at least 64 KiB and at most 1 GiB."),
-    stored("segment.index.bytes", Int(4, i32::MAX), "10485760"),
-    stored("segment.jitter.ms", Long(0), "0"),
-    stored("segment.ms", Long(1), WEEK_MS),
+    stored("segment.index.bytes", Int(4, i32::MAX), "10485760").inherits("log.index.size.max.bytes"),
+    stored("segment.jitter.ms", Long(0), "0").inherits("log.roll.jitter.ms"),
+    stored(SEGMENT_AGE, Long(1), WEEK_MS).inherits("log.roll.ms")
+        .does("The age at which a segment is closed, so that compaction and retention reach its records."),
     stored("unclean.leader.election.enable", Boolean, "false").inherits("unclean.leader.election.enable")
         .does("Stored, but only an in-sync replica ever becomes the leader."),
 ];
 
-const REMOTE_STORAGE: &str = "remote.storage.enable";
 const ALWAYS_SYNCED: &str = "Stored, but every record is synced to disk before it is acknowledged.";
 
 pub(super) fn find(name: &str) -> Option<&'static Setting> {
@@ -93,14 +104,8 @@ pub(super) fn find(name: &str) -> Option<&'static Setting> {
 impl Setting {
     /// Returns a value in its canonical form, or explains why it is not allowed.
     pub(super) fn parse(&self, text: &str) -> Result<String, String> {
-        let name = self.name;
-        match self.kind.normalize(text) {
-            Some(value) if name == REMOTE_STORAGE && value == "true" => {
-                Err(format!("{name} must be false: Hark has no tiered storage"))
-            }
-            Some(value) => Ok(value),
-            None => Err(format!("{name} must be {}", self.kind.expectation())),
-        }
+        let invalid = || format!("{} must be {}", self.name, self.kind.expectation());
+        self.kind.normalize(text).ok_or_else(invalid)
     }
 
     const fn inherits(mut self, synonym: &'static str) -> Self {
@@ -129,9 +134,4 @@ const fn dropped(name: &'static str, kind: Kind) -> Setting {
         synonym: None,
         documentation: "Stored, but without effect in Hark.",
     }
-}
-
-/// Converts one of Hark's limits, which are far below `i32::MAX`.
-const fn int(limit: usize) -> i32 {
-    (limit as u32).cast_signed()
 }

@@ -8,17 +8,19 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use broker::{
-    CLEANUP_POLICY, COMPACTION_LAG, ConfiguredTopic, TopicConfiguration, TopicSettings, UNLIMITED,
+    CLEANUP_POLICY, COMPACTION_DEADLINE, COMPACTION_LAG, ConfiguredTopic, TopicConfiguration,
+    TopicSettings, UNLIMITED,
 };
 use kafka_protocol::protocol::StrBytes;
 use model::Mode;
 use model::limits::{
-    BATCH_BYTES_DEFAULT, SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN,
+    BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, MESSAGE_BYTES_LIMIT_MIN, SEGMENT_BYTES_DEFAULT,
+    SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN,
 };
 
 use super::table::{
-    self, MAX_COMPACTION_LAG, MAX_MESSAGE_BYTES, MIN_ISR, MODE, RETENTION_BYTES, RETENTION_MS,
-    SEGMENT_BYTES, SETTINGS, Setting,
+    self, MAX_MESSAGE_BYTES, MIN_ISR, MODE, RETENTION_BYTES, RETENTION_MS, SEGMENT_BYTES, SETTINGS,
+    Setting,
 };
 use super::value::items;
 use super::{Entry, Source, Sourced};
@@ -89,7 +91,10 @@ impl Overrides {
             let property = configuration.properties.get(*name).cloned();
             let value = match *name {
                 MODE => (configuration.mode == Mode::Gossip).then(|| "gossip".to_owned()),
-                MIN_ISR => configuration.in_sync_min.map(|min| min.to_string()),
+                MIN_ISR => match configuration.in_sync_min {
+                    Some(min) if min < topic.replication_factor => Some(min.to_string()),
+                    min => property.or_else(|| min.map(|min| min.to_string())),
+                },
                 CLEANUP_POLICY => policy(property, configuration.is_compacted, deletes),
                 RETENTION_MS | RETENTION_BYTES if !deletes => property,
                 RETENTION_MS | RETENTION_BYTES | SEGMENT_BYTES | MAX_MESSAGE_BYTES => {
@@ -151,9 +156,9 @@ impl Overrides {
         mut configuration: TopicConfiguration,
     ) -> Result<TopicConfiguration, String> {
         let number = |name: &str| self.0.get(name).and_then(|text| text.parse::<i64>().ok());
-        if number(MAX_COMPACTION_LAG).is_some_and(|max| Some(max) < number(COMPACTION_LAG)) {
+        if number(COMPACTION_DEADLINE).is_some_and(|max| Some(max) < number(COMPACTION_LAG)) {
             return Err(format!(
-                "{COMPACTION_LAG} must not exceed {MAX_COMPACTION_LAG}"
+                "{COMPACTION_LAG} must not exceed {COMPACTION_DEADLINE}"
             ));
         }
         let differs = |name: &str| self.0.get(name) != before.0.get(name);
@@ -185,8 +190,8 @@ impl Overrides {
                 None
             }
             MIN_ISR => {
-                configuration.in_sync_min = text.and_then(|text| text.parse().ok());
-                None
+                configuration.in_sync_min = text.map(|text| text.parse().unwrap_or(u16::MAX));
+                text.filter(|_| configuration.in_sync_min == Some(u16::MAX))
             }
             CLEANUP_POLICY => {
                 configuration.is_compacted = policy.contains("compact");
@@ -242,6 +247,7 @@ fn field_value(name: &str, text: &str) -> u64 {
     match name {
         RETENTION_MS => value.max(1),
         SEGMENT_BYTES => value.clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX),
+        MAX_MESSAGE_BYTES => value.clamp(MESSAGE_BYTES_LIMIT_MIN as u64, BATCH_BYTES_MAX as u64),
         _ => value,
     }
 }

@@ -302,9 +302,14 @@ impl Disseminator {
             return Choice::NoMembers;
         };
         let mut probed = 0;
+        let is_usable = |peer: Peer| {
+            !self.sick.contains(&peer) && self.links.get(&peer).is_none_or(|it| !it.is_suspect(now))
+        };
+        let avoids_sick =
+            !self.sick.is_empty() && members.subcube(self.me, task.level).any(is_usable);
         for peer in members.subcube(self.me, task.level) {
             let link = self.links.entry(peer).or_default();
-            if link.is_suspect(now) {
+            if link.is_suspect(now) || avoids_sick && self.sick.contains(&peer) {
                 continue;
             }
             if !must_probe || link.is_alive(now, self.timings.ack_timeout) {

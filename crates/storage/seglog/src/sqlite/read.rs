@@ -115,6 +115,7 @@ impl Readers {
         &self,
         place: &PartitionView,
         part_bytes: u64,
+        rolled_before: Offset,
     ) -> Result<Vec<FinishedPart>, ReadError> {
         self.query(|connection| {
             let mut rows = connection.prepare_cached(
@@ -128,7 +129,11 @@ impl Readers {
             while let Some(row) = rows.next()? {
                 let (base, next) = (offset(row.get(0)?)?, offset(row.get(1)?)?.saturating_add(1));
                 let size = unsigned(row.get(2)?)?;
-                parts.extend(open.take_if(|it| it.bytes >= part_bytes || it.offsets.end != base));
+                let is_rolled =
+                    |it: &FinishedPart| it.offsets.start < rolled_before && rolled_before <= base;
+                parts.extend(open.take_if(|it| {
+                    it.bytes >= part_bytes || it.offsets.end != base || is_rolled(it)
+                }));
                 let part = open.get_or_insert(FinishedPart {
                     offsets: base..next,
                     bytes: 0,

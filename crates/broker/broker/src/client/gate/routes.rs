@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use broker_access::Right;
 use broker_api::error::{Denied, Outage, TopicError};
-use broker_api::{NodeRoutes, TopicRoute};
+use broker_api::{NodeRoutes, ReplicaMove, TopicRoute};
 use broker_partitions::topic;
 use broker_topics::lookup::Lookup;
 use futures_util::future::BoxFuture;
-use model::{TopicId, TopicName};
+use model::{PartitionIndex, TopicId, TopicName};
 
 use super::Client;
-use crate::client::Operation::{Create, Describe, Write};
-use crate::client::Resource::Topic;
+use crate::client::Operation::{Alter, Create, Describe, Write};
+use crate::client::Resource::{Cluster, Topic};
 
 /// The number of topics that one lookup may create. Clients ask again for the others.
 const CREATIONS_PER_LOOKUP_MAX: usize = 64;
@@ -29,6 +29,35 @@ impl Client {
         let topics = self.visible(self.services.topics.all(), |it| Topic(&it.name));
         let router = self.services.topics.router();
         topics.iter().map(|it| router.topic(it)).collect()
+    }
+
+    /// Lists the moving replicas of all topics that the caller may describe, sorted by name.
+    pub fn replica_moves(&self) -> Result<Vec<(TopicName, Vec<ReplicaMove>)>, Denied> {
+        let topics = &self.authorize(Describe, Cluster)?.topics;
+        let (visible, router) = (
+            self.visible(topics.all(), |it| Topic(&it.name)),
+            topics.router(),
+        );
+        let moves = visible.iter().map(|it| (it.name.clone(), router.moves(it)));
+        Ok(moves.filter(|(_, moves)| !moves.is_empty()).collect())
+    }
+
+    /// Transfers partitions to their preferred leaders where those are in sync, and returns the topic's route afterwards.
+    pub fn elect_preferred_leaders<'a>(
+        &'a self,
+        name: &'a TopicName,
+        partitions: &'a [PartitionIndex],
+    ) -> BoxFuture<'a, Result<TopicRoute, TopicError>> {
+        Box::pin(async move {
+            let services = self.authorize(Alter, Cluster)?;
+            let topic = services.topics.find_topic(name).await?;
+            services
+                .replication
+                .elect_preferred(&topic, partitions)
+                .await;
+            services.topics.refresh().await?;
+            Ok(services.topics.router().topic(&topic))
+        })
     }
 
     /// Routes a topic from this node's local state.

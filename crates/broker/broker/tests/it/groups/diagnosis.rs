@@ -51,7 +51,7 @@ async fn a_consumer_is_diagnosed_as_not_committing_until_it_commits() {
 
 #[tokio::test(start_paused = true)]
 async fn the_backlog_age_includes_records_from_before_a_mode_change() {
-    // A successor's offsets derive from the time, so the clock must be realistic.
+    // The limit of a predecessor's offsets derives from the time, so the clock must be realistic.
     const START: u64 = 1_800_000_000_000;
     let node = Node::new(Engine::Log).await;
     node.clock.set(START);
@@ -69,8 +69,11 @@ async fn the_backlog_age_includes_records_from_before_a_mode_change() {
     node.send(&name, &["c"]).await;
     let report = until(async || report(&node).await, |it| it.group.lag() == Some(2)).await;
     assert_eq!(report.oldest_unread(), Some(time(START + 1000)));
-    let in_successor = report.oldest_unread_at(&report.group.uncommitted[0]);
-    assert_eq!(in_successor, Some(time(START + 2000)));
+    let positions = report
+        .group
+        .positions()
+        .map(|it| (it.offset.get(), it.end.map(model::Offset::get), it.lag));
+    assert_eq!(Vec::from_iter(positions), [(1, Some(3), Some(2))]);
     let found = reasons(&report);
     assert!(found.contains(&"waiting_for_predecessor"), "{report:?}");
 }

@@ -92,10 +92,10 @@ function Confirmation({ topic, mode }) {
 		h(
 			"p",
 			null,
-			"The topic stays in use. Publishers pause briefly, and readers receive all earlier messages first. Offsets then jump to higher numbers.",
+			"The topic stays in use. Publishers pause briefly, and readers receive all earlier messages first. Keys may move between partitions, which can reorder them for Kafka consumers that are behind.",
 		),
 		mode === "leader"
-			? h(Input, { label: "Partitions", placeholder: "as before, or the default", value, onValue })
+			? h(Input, { label: "Partitions", placeholder: "as many as Kafka clients see", value, onValue })
 			: notice("warn", "The guarantee changes.", "By default, a message is then acknowledged when it is on one disk."),
 	);
 }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use broker::FailedCopies;
+use broker::{FailedCopies, TimestampRules};
 use bytes::Bytes;
 use compress::DecompressError;
 use kafka_protocol::ResponseError::{
@@ -29,6 +29,7 @@ pub(super) struct Rules {
     pub(super) needs_keys: bool,
     /// The number of keyless records that a rejection lists at most.
     pub(super) keyless_max: usize,
+    pub(super) timestamps: TimestampRules,
     pub(super) now: Timestamp,
 }
 
@@ -118,11 +119,15 @@ fn check_header(records: Bytes, rules: Rules) -> Result<Batch, Rejection> {
 
 /// Also corrects the largest timestamp in the header, on which searches by time rely.
 fn check_records(batch: Batch, rules: Rules) -> Result<(Batch, FailedCopies), Rejection> {
+    compress::check_portable(&batch)?;
     let records = compress::records(&batch)?;
     let copies = FailedCopies::in_batch(&records);
     let (mut newest, mut lacks_keys, mut keyless) = (None, false, Vec::new());
     for (index, record) in (0..).zip(records.without_contents()) {
         let (_, record) = record?;
+        rules
+            .timestamps
+            .check(record.timestamp.unwrap_or(rules.now), rules.now)?;
         newest = newest.max(record.timestamp);
         if rules.needs_keys && record.key.is_none() {
             lacks_keys = true;
@@ -173,6 +178,7 @@ impl From<BatchError> for Rejection {
             // Producers split such a batch and retry.
             TooLarge { .. } | TooManyRecords(_) => MessageTooLarge,
             Timestamp(_)
+            | TimestampOutOfBounds(_)
             | Record {
                 fault: RecordFault::Timestamp,
                 ..
@@ -220,7 +226,7 @@ mod tests {
             bytes.truncate(bytes.len() - cut);
             let bytes = with_max_timestamp(&bytes, max_timestamp);
             prop_assert_eq!(mark(&bytes).is_some(), bytes.len() >= HEADER_BYTES);
-            let rules = Rules { allows_zstd: true, needs_keys: false, keyless_max: 0, now };
+            let rules = Rules { allows_zstd: true, needs_keys: false, keyless_max: 0, timestamps: TimestampRules::default(), now };
             if let Ok((batch, _)) = check_header(bytes, rules).and_then(|it| check_records(it, rules)) {
                 let records = compress::records(&batch).unwrap();
                 let newest = records.filter_map(|it| it.unwrap().1.timestamp).max();

@@ -1,0 +1,56 @@
+//! Returns the leadership of partitions to their preferred leaders on request, without the usual delay.
+
+use std::collections::BTreeMap;
+
+use broker_partitions::topic::Topic;
+use broker_remote::CALL_TIMEOUT;
+use broker_remote::version::VERSION_OF_ELECTIONS;
+use broker_topics::placement::CHANGES_PER_COMMAND_MAX;
+use futures_util::future::join_all;
+use model::{NodeId, PartitionIndex, TopicId};
+
+use crate::Replication;
+use crate::in_sync::change;
+use crate::rpc::Request;
+
+impl Replication {
+    /// Asks the leaders of these partitions to hand over. The catalog shows which of them did.
+    pub async fn elect_preferred(&self, topic: &Topic, partitions: &[PartitionIndex]) {
+        let mut by_leader = BTreeMap::<NodeId, Vec<PartitionIndex>>::new();
+        for index in partitions {
+            if let Some(leader) = topic.partition(*index).and_then(|it| it.agreed().leader) {
+                by_leader.entry(leader).or_default().push(*index);
+            }
+        }
+        let (revision, topic) = (topic.agreed().changed, topic.id);
+        let calls = by_leader.into_iter().map(async |(leader, partitions)| {
+            if leader == self.node.id() {
+                self.hand_over(topic, &partitions).await;
+            } else if self.remote.has_announced(leader, VERSION_OF_ELECTIONS) {
+                let request = Request::HandOver { topic, partitions };
+                if let Err(error) = self.remote.request(leader, revision, request, CALL_TIMEOUT).await {
+                    tracing::debug!(%leader, why = error.into_text(), "could not ask a leader to hand over");
+                }
+            }
+        });
+        join_all(calls).await;
+    }
+
+    /// Transfers those of the partitions that this node leads and whose preferred leader is in sync.
+    pub(crate) async fn hand_over(&self, topic: TopicId, partitions: &[PartitionIndex]) {
+        let Some(topic) = self.topics.by_id(topic) else {
+            return;
+        };
+        let leaving = partitions.iter().filter_map(|index| {
+            let (replica, agreed) = (topic.led(*index)?, topic.partition(*index)?.agreed());
+            let next = agreed
+                .preferred_leader()
+                .filter(|it| *it != self.node.id() && agreed.isr.contains(it))?;
+            let change = change(&replica, &agreed, agreed.isr.clone(), Some(next));
+            Some((replica, change))
+        });
+        for leaving in Vec::from_iter(leaving).chunks(CHANGES_PER_COMMAND_MAX) {
+            self.propose_transfers(leaving.to_vec(), false).await;
+        }
+    }
+}
