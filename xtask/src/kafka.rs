@@ -1,4 +1,4 @@
-//! Runs the slow scenarios of `tests/kafka`, which need Apache Kafka's tools and broker.
+//! Runs the slow scenarios of `tests/kafka`, which need Apache Kafka's tools and broker, and other large programs.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,7 +9,7 @@ use crate::cargo;
 
 pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
     cargo(root, &["build", "--package", "hark"], &[])?;
-    run_to_end(Command::new(root.join("tests/kafka/install")).arg("apache"))?;
+    run_to_end(Command::new(root.join("tests/kafka/install")).arg("programs"))?;
     let target = root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
     run_to_end(
         Command::new(root.join("target/python/bin/python"))

@@ -6,6 +6,7 @@ mod cluster;
 mod copy;
 mod gossip;
 mod new_topics;
+mod offsets;
 mod plant;
 mod queues;
 mod rare_faults;
@@ -25,12 +26,13 @@ use anyhow::{Result, bail, ensure};
 use crate::say;
 
 /// The simulator's scenarios, and the mutants that each must find.
-const SCENARIOS: [(&str, &[Mutant]); 9] = [
+const SCENARIOS: [(&str, &[Mutant]); 10] = [
     ("quick", storage::MUTANTS),
     ("quick-cluster", cluster::MUTANTS),
     ("replicas", replicas::MUTANTS),
     ("gossip", gossip::MUTANTS),
     ("new-topics", new_topics::MUTANTS),
+    ("offsets", offsets::MUTANTS),
     ("access", access::MUTANTS),
     ("queues", queues::MUTANTS),
     ("scheduled", scheduled::MUTANTS),

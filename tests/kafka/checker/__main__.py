@@ -19,6 +19,7 @@ import each_client
 import faults
 import one_model
 import processes
+import programs
 from clients import CLIENTS
 from world import World, in_background
 
@@ -81,8 +82,9 @@ def quick_scenarios() -> Scenarios:
 
 def slow_scenarios() -> Scenarios:
     tools = [apache.topics_and_configs, apache.console_and_groups, apache.users_and_acls]
-    programs = [apache.mirror_maker, apache.connect, apache.streams, *tools]
-    return {"faults/partition": faults.partition} | {f"apache/{name_of(it)}": it for it in programs}
+    scenarios: Scenarios = {"faults/partition": faults.partition}
+    scenarios |= {f"programs/{name_of(it)}": it for it in (programs.spark, programs.debezium, programs.quix_streams)}
+    return scenarios | {f"apache/{name_of(it)}": it for it in (apache.mirror_maker, apache.connect, apache.streams, *tools)}
 
 
 def name_of(function: Callable[..., None]) -> str:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import processes
 from clients import wait_for_values
-from cluster import request
+from cluster import Cluster, request
 from load import messages, values_of
 from processes import NICE, Command, free_address, java, run
 from waiting import NotYet, eventually, expect, until
@@ -18,8 +18,8 @@ from world import World
 TOOLS = "org.apache.kafka.tools"
 
 
-def program(main: str, *arguments: str | Path) -> Command:
-    return [*NICE, *java("connect" if ".connect." in main else "apache", main, *arguments)]
+def program(main: str, *arguments: str | Path, libraries: str = "apache") -> Command:
+    return [*NICE, *java(libraries, main, *arguments)]
 
 
 def tool(world: World, name: str, arguments: str, text: str = "") -> str:
@@ -61,6 +61,8 @@ def topics_and_configs(world: World) -> None:
     shows(world, configs, "--describe --topic tools", "cleanup.policy=compact", r"\A(?![\s\S]*retention.ms=3600000)")
     shows(world, configs, "--describe --broker 0 --all", "num.partitions=1")
     shows(world, topics, "--list", r"(?m)^tools$")
+    shows(world, "reassign.ReassignPartitionsCommand", "--list", "No partition reassignments found")
+    tool(world, "LeaderElectionCommand", "--election-type preferred --all-topic-partitions")
     tool(world, topics, "--delete --topic tools")
     until("the topic is gone", lambda: "tools" not in world.cluster.nodes[0].topics())
 
@@ -124,7 +126,7 @@ def connect(world: World) -> None:
     sink.touch()
     world.cluster.create_topic("lines", 1)
     addresses = [free_address(), free_address()]
-    workers = [start_worker(world, f"connect-{n}", address) for n, address in enumerate(addresses)]
+    workers = [start_worker(world, world.cluster, f"connect-{n}", address) for n, address in enumerate(addresses)]
     for address in addresses:
         eventually(lambda: request(address, "/health"))  # noqa: B023 - called before the next iteration
     connectors = {
@@ -148,18 +150,20 @@ def connect(world: World) -> None:
         processes.stop(worker)
 
 
-def start_worker(world: World, name: str, address: str) -> "subprocess.Popen[str]":
+def start_worker(
+    world: World, cluster: Cluster, name: str, address: str, converter: str = "storage.StringConverter", libraries: str = "connect"
+) -> "subprocess.Popen[str]":
     settings: dict[str, object] = {
-        "bootstrap.servers": world.cluster.servers,
+        "bootstrap.servers": cluster.servers,
         "group.id": "connect",
         "listeners": f"http://{address}",
         "plugin.discovery": "service_load",
         "scheduled.rebalance.max.delay.ms": 0,
-        **{f"{part}.converter": "org.apache.kafka.connect.storage.StringConverter" for part in ("key", "value")},
+        **{f"{part}.converter": f"org.apache.kafka.connect.{converter}" for part in ("key", "value")},
         **{f"{kind}.storage.topic": f"connect-{kind}" for kind in ("config", "offset", "status")},
     }
     main = "org.apache.kafka.connect.cli.ConnectDistributed"
-    return processes.start(program(main, properties(world, name, settings)), world.directory / f"{name}.log")
+    return processes.start(program(main, properties(world, name, settings), libraries=libraries), world.directory / f"{name}.log")
 
 
 def mirror_maker(world: World) -> None:
@@ -189,7 +193,8 @@ def mirror_maker(world: World) -> None:
         **{f"{task}.interval.seconds": 1 for task in ("emit.checkpoints", "sync.group.offsets", "refresh.groups")},
     }
     main = "org.apache.kafka.connect.mirror.MirrorMaker"
-    mirror = processes.start(program(main, properties(world, "mirror", settings)), world.directory / "mirror.log")
+    command = program(main, properties(world, "mirror", settings), libraries="connect")
+    mirror = processes.start(command, world.directory / "mirror.log")
     eventually(lambda: expect(sum(it["offset"] for it in world.cluster.group("billing")["commits"]), 60, "copied commits"))
     receipts |= client.start("produce", kafka, "orders", codec="zstd").send(pending).stop().receipts()
 

@@ -16,9 +16,17 @@ from waiting import DEADLINE, Failure, NotYet, eventually, expect, until
 _opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
-def request(address: str, target: str, body: object = None, *, method: str | None = None, token: str | None = None) -> bytes:
-    headers = {"content-type": "application/json"} | ({"authorization": f"Bearer {token}"} if token else {})
-    data = None if body is None else json.dumps(body).encode()
+def request(
+    address: str,
+    target: str,
+    body: object = None,
+    *,
+    method: str | None = None,
+    token: str | None = None,
+    media_type: str = "application/json",
+) -> bytes:
+    headers = {"content-type": media_type} | ({"authorization": f"Bearer {token}"} if token else {})
+    data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
     try:
         with _opener.open(
             urllib.request.Request(f"http://{address}{target}", data, headers, method=method), timeout=DEADLINE

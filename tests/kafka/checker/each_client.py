@@ -80,7 +80,7 @@ def resume(world: World, client: str) -> None:
 
 
 def history(world: World, client: str) -> None:
-    """A group reads a topic whose partitions and mode have changed: across control batches and huge jumps of the offset."""
+    """A group reads a topic whose partitions and mode have changed."""
 
     def fill() -> list[str]:
         topic = world.cluster.create_topic("history", 1)

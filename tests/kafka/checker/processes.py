@@ -44,6 +44,15 @@ def stop(process: "subprocess.Popen[str]") -> None:
     process.wait(DEADLINE)
 
 
+def kill(process: "subprocess.Popen[str]") -> None:
+    """Ends a process at once."""
+    process.kill()
+    process.wait()
+    with _children_lock:
+        if process in _children:
+            _children.remove(process)
+
+
 def kill_all() -> None:
     """Ends all processes. The lock stays taken, so that a scenario that is still running starts no more."""
     _children_lock.acquire()

@@ -2,20 +2,20 @@
 
 use super::Mutant;
 
-const LOGS: &str = "broker/broker-gossip/src/logs.rs";
+const OWN_LOG: &str = "broker/broker-gossip/src/own_log.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "emptied-node-begins-from-nothing",
-        file: LOGS,
-        find: "let elsewhere = self.recover_own_log(topic, &log).await;",
-        replace: "let elsewhere = Offset::ZERO;",
+        file: OWN_LOG,
+        find: "let Recovery { end, jump } = self.recover_own_log(topic, log).await;",
+        replace: "let (end, jump) = (log.synced_end(), None);",
         caught_by: &["G1", "G2", "G4", "G6"],
         why: "Riak kv679: a node that lost its disk assigns the same offsets twice",
     },
     Mutant {
         name: "emptied-node-leaves-its-old-messages-to-others",
-        file: LOGS,
+        file: OWN_LOG,
         find: "while log.synced_end() < end {",
         replace: "while log.synced_end() < end && false {",
         caught_by: &["G4", "G6"],

@@ -9,6 +9,7 @@
 
 mod backup;
 mod cluster;
+mod combinations;
 mod connections;
 mod console;
 mod crash_recovery;

@@ -187,7 +187,7 @@ fn a_topic_keeps_its_totals_when_partitions_or_mode_change() {
     let first = node.json("topic describe news");
     let changes = ["topic config news --partitions 2", "topic mode news gossip"];
     for change in changes {
-        node.run(change).exits(0).warns("offsets of news jump");
+        node.run(change).exits(0).warns("keys of news may move");
         assert_eq!(
             node.run(change).exits(0).stderr,
             "",

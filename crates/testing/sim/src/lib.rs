@@ -4,7 +4,7 @@
 //! a thread each in production, are called in an order determined by the seed.
 //!
 //! [`crash`] cuts the power at every disk operation, [`flip`] flips bits and [`chaos`] combines faults; `check` lists
-//! their invariants. [`epochs`] checks offsets in gossip topics, and [`cluster`] simulates several nodes.
+//! their invariants. [`offsets`] checks that offsets are dense and unique, and [`cluster`] simulates several nodes.
 
 #![expect(
     clippy::indexing_slicing,
@@ -18,9 +18,9 @@ pub mod cluster;
 pub mod crash;
 mod driver;
 mod engine;
-pub mod epochs;
 pub mod flip;
 mod history;
+pub mod offsets;
 mod plan;
 pub mod rare_faults;
 mod trace;

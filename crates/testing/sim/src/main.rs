@@ -7,10 +7,10 @@ use std::process::ExitCode;
 use sim::cluster::replicas::{Report, Scenario};
 use sim::cluster::{pure, whole};
 use sim::crash::CrashRun;
-use sim::{Violation, chaos, crash, epochs, flip, rare_faults};
+use sim::{Violation, chaos, crash, flip, offsets, rare_faults};
 
 const USAGE: &str =
-    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|new-topics|access|queues|scheduled|epochs|rare-faults] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
+    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|new-topics|access|queues|scheduled|offsets|rare-faults] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
 
 crash   cut the power at every disk operation of a trace, in four ways
 flip    flip bits in every file
@@ -33,7 +33,7 @@ access  brokers whose users lose their rights, COUNT seeds from N on
 queues  brokers with a work queue, COUNT seeds from N on
 scheduled
         brokers with delayed messages and one wrong clock, COUNT seeds from N on
-epochs  origin log offsets after crashes and lost disks, COUNT schedules from N on
+offsets one partition through restored disks and changes of mode, COUNT schedules from N on
 rare-faults
         scripted faults of disks and gossip topics, on COUNT seeds from N on
 --op N  cuts the power at that operation only, and shows what led to a violation
@@ -80,7 +80,7 @@ fn main() -> ExitCode {
         ("quick-replicas", _) => {
             every_broker_seed(Scenario::Replicas, &args.sample(QUICK_REPLICA_SEEDS))
         }
-        ("epochs", _) => every_epoch(&args),
+        ("offsets", _) => every_offset_schedule(&args),
         ("rare-faults", _) => run_seeds(&args, "rare-faults", rare_faults::run).map(drop),
         _ => every_crash(&args)
             .and_then(|()| every_flip(&args))
@@ -109,7 +109,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<(String, Args)> {
         match word.as_str() {
             "crash" | "flip" | "chaos" | "all" | "quick" | "pure" | "cluster" | "scripts"
             | "quick-cluster" | "replicas" | "quick-replicas" | "gossip" | "new-topics"
-            | "access" | "queues" | "scheduled" | "epochs" | "rare-faults" => what = word,
+            | "access" | "queues" | "scheduled" | "offsets" | "rare-faults" => what = word,
             "--seed" => args.seed = words.next()?.parse().ok()?,
             "--seeds" => args.seeds = words.next()?.parse().ok()?,
             "--steps" => args.steps = words.next()?.parse().ok()?,
@@ -257,11 +257,11 @@ fn every_broker_seed(scenario: Scenario, args: &Args) -> Result<(), String> {
     Ok(())
 }
 
-fn every_epoch(args: &Args) -> Result<(), String> {
-    let starts = run_seeds(args, "epochs", epochs::run)?;
-    let starts: u64 = starts.into_iter().map(u64::from).sum();
+fn every_offset_schedule(args: &Args) -> Result<(), String> {
+    let appends = run_seeds(args, "offsets", offsets::run)?;
+    let appends: u64 = appends.into_iter().map(u64::from).sum();
     println!(
-        "epochs: {} schedules, {starts} starts, no position was used twice",
+        "offsets: {} schedules, {appends} appends, no offset was used twice",
         args.seeds
     );
     Ok(())

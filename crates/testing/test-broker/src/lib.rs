@@ -17,8 +17,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::environment::{Clock, OsEntropy};
+use broker::environment::{Clock, Cluster as _, OsEntropy};
 use broker::{Broker, BrokerOptions, OpenError, StandaloneCluster};
+use catalog::Command;
+use model::{Mode, Timestamp, TopicId};
 use seglog::{LogOptions, LogStore, RealDisk, Store};
 use tempfile::TempDir;
 
@@ -36,15 +38,46 @@ pub struct TestBroker {
     pub broker: Broker,
     pub store: Arc<FaultyStore<LogStore>>,
     pub dir: TempDir,
+    pub cluster: Arc<StandaloneCluster>,
 }
 
 impl TestBroker {
     pub async fn start(options: BrokerOptions) -> Self {
         let dir = data_dir();
         let store = open_log(dir.path());
-        let opened = open_standalone(dir.path(), store.clone(), options, TestClock::running());
+        let (clock, entropy) = (TestClock::running(), Arc::new(OsEntropy));
+        let cluster = StandaloneCluster::open(dir.path(), clock.clone(), entropy.clone());
+        let cluster = cluster.await.unwrap();
+        let opened = Broker::open(
+            dir.path(),
+            store.clone(),
+            cluster.clone(),
+            options,
+            clock,
+            entropy,
+        );
         let broker = opened.await.unwrap();
-        Self { broker, store, dir }
+        Self {
+            broker,
+            store,
+            dir,
+            cluster,
+        }
+    }
+}
+
+/// Changes a topic to gossip mode as the releases before dense offsets did, so that its offsets jump.
+pub async fn switch_with_a_jump(cluster: &StandaloneCluster, id: TopicId, at: Timestamp) {
+    let (next, mode, places) = (TopicId::from_bytes([0xAB; 16]), Mode::Gossip, Vec::new());
+    let switch = Command::SwitchMode {
+        id,
+        next,
+        mode,
+        places,
+        at,
+    };
+    for command in [Command::RaiseVersion { version: 16 }, switch] {
+        cluster.propose(command).await.unwrap();
     }
 }
 

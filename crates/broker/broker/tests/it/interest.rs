@@ -121,7 +121,7 @@ async fn invalid_subscriptions_are_refused() {
     let (_hub, nodes, name) = Hub::with_gossip_topic(2, 2).await;
     let broker = &nodes[0].broker;
     let cases = [
-        (topic("__nothing"), None, "unknown_topic"),
+        (topic("__hark_nothing"), None, "unknown_topic"),
         (topic("nothing"), Some(NodeId(9)), "invalid_setting"),
         (name, Some(NodeId(9)), "invalid_setting"),
     ];

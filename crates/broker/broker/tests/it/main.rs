@@ -40,6 +40,7 @@ mod memory;
 mod multi_topic;
 mod names;
 mod node;
+mod offsets;
 mod poll;
 mod progress;
 mod provisional;

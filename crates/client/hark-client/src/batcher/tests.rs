@@ -203,3 +203,32 @@ fn each_sealed_batch_has_a_key_of_its_own_and_stays_within_the_limit() {
         [vec![Some(vec![b'x'; 100]); 20], vec![None]].concat()
     );
 }
+
+#[test]
+fn refused_and_queued_records_move_to_the_new_partitions_in_their_order() {
+    let one = BatchSettings {
+        partitions: 1,
+        ..SETTINGS
+    };
+    let mut batcher = Batcher::new(one, None);
+    let (a, b) = (key_of(1, "a"), key_of(2, "b"));
+    let push =
+        |batcher: &mut Batcher, line, key| batcher.push(line, &record(Some(key), 10)).unwrap();
+    push(&mut batcher, 1, a);
+    deliver(&mut batcher).unwrap();
+    push(&mut batcher, 2, b);
+    push(&mut batcher, 3, a);
+    let refused = batcher.next(true).unwrap();
+    push(&mut batcher, 4, a);
+    push(&mut batcher, 5, b);
+
+    batcher.repartition(SETTINGS, vec![refused]).unwrap();
+    let mut batches =
+        Vec::from_iter(std::iter::from_fn(|| deliver(&mut batcher)).map(|it| summary(&it)));
+    batches.sort();
+    assert_eq!(
+        batches,
+        [(1, 0, vec![(3, 4)]), (2, 0, vec![(2, 2), (5, 5)])]
+    );
+    assert_eq!(batcher.bytes(), 0);
+}

@@ -230,7 +230,7 @@ async fn invalid_query_parameters_are_rejected() {
         400 foreign_cursor | GET /topics/t/stream?cursor={foreign} | a stream with it
         409 offset_out_of_range | GET /poll?topic=t&from=7 | an offset past the end
         400 invalid_from | GET /poll?topic=t&from=9223372036854775808 | a huge offset
-        404 unknown_topic | GET /poll?topic=__none | an unknown topic
+        404 unknown_topic | GET /poll?topic=__hark | an unknown topic
         404 unknown_partition | GET /poll?topic=t&partition=9 | an unknown partition
         400 invalid_query | GET /poll?topic=t&partition=0,x | no partition
         400 invalid_group_name | GET /poll?topic=t&consumer=c&group={long} | a group name too long
@@ -243,7 +243,7 @@ async fn invalid_query_parameters_are_rejected() {
         400 invalid_query | POST /publish?acks=copies=0 | acknowledgements that do not exist
         400 invalid_setting | POST /admin/topics?name=x&mode=gossip&partitions=2 | partitions of a gossip topic
         400 invalid_query | POST /admin/topics?name=x&mode=maybe | an unknown mode
-        400 reserved_name | POST /admin/topics?name=__x | a reserved name
+        400 reserved_name | POST /admin/topics?name=__consumer_offsets | a reserved name
     ");
     check(&node, cases(&rows)).await;
 }

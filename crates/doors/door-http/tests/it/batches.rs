@@ -331,6 +331,6 @@ async fn stored_batches_are_returned_unchanged() {
     let cursor = head["cursor"].as_str().unwrap();
     let (head, batches) = read(&format!("cursor={cursor}&timeout_ms=0")).await;
     assert_eq!((&head["batches"], batches.len()), (&json!([]), 0));
-    let response = node.get("/topics/__none/batches").await;
+    let response = node.get("/topics/__hark/batches").await;
     assert_error(&response, 404, "unknown_topic");
 }

@@ -55,7 +55,9 @@ pub(crate) fn node_with(change: impl FnOnce(&mut Setup)) -> impl Future<Output =
 }
 
 async fn start(setup: Setup) -> Node {
-    let TestBroker { broker, store, dir } = TestBroker::start(options()).await;
+    let TestBroker {
+        broker, store, dir, ..
+    } = TestBroker::start(options()).await;
     let listener = TcpListener::bind(setup.address).await.unwrap();
     let address = listener.local_addr().unwrap();
     let (shutdown, stopped) = oneshot::channel();

@@ -138,7 +138,7 @@ fn bad_requests(lease: &Value) -> Vec<(&'static str, Value, &'static str)> {
         ("/extend", json!({"group": "q", "leases": [lease], "lease_ms": 0}), "invalid_setting"),
         ("/admin/groups", new_queue("q", json!({"max_open": 5})), "invalid_setting"),
         ("/admin/groups", new_queue("r", json!({"max_attempts": 0})), "invalid_setting"),
-        ("/admin/groups", new_queue("r", json!({"failed_topic": "__x"})), "invalid_setting"),
+        ("/admin/groups", new_queue("r", json!({"failed_topic": "__groups"})), "invalid_setting"),
         ("/admin/groups", json!({"name": "r", "kind": "consumer"}), "invalid_request"),
         ("/admin/groups/q/reset", json!({"topic": "jobs", "from": "latest"}), "group_not_empty"),
     ]

@@ -1,6 +1,7 @@
 //! The APIs that administer topics and their settings.
 
 mod configs;
+mod partitions;
 mod rights;
 mod topics;
 
@@ -25,7 +26,7 @@ use crate::server::{Connection, text, topic};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-const SET: i8 = 0;
+pub(crate) const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
@@ -98,7 +99,11 @@ async fn create(connection: &mut Connection, name: &str, configs: &[(&str, &str)
     failure(connection.call(7, &request).await.topics[0].error_code)
 }
 
-async fn alter(connection: &mut Connection, name: &str, changes: &[(&str, i8, &str)]) -> Failure {
+pub(crate) async fn alter(
+    connection: &mut Connection,
+    name: &str,
+    changes: &[(&str, i8, &str)],
+) -> Failure {
     let response = connection.call(1, &alteration(TOPIC, name, changes)).await;
     failure(response.responses.first().unwrap().error_code)
 }

@@ -6,7 +6,7 @@ use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::{FetchResponse, PartitionData};
 use model::{Mode, Offset, PartitionIndex, Record, Timestamp};
-use test_broker::eventually;
+use test_broker::{eventually, switch_with_a_jump};
 use uuid::Uuid;
 use wire::{Batch, BatchBuilder, CompactedRange, Compression};
 
@@ -209,13 +209,15 @@ async fn a_fetch_waits_for_enough_bytes_in_all_topics_together() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_gap_batch_advances_a_client_to_the_end_after_a_mode_switch() {
+async fn a_gap_batch_advances_a_client_to_the_end_after_a_jump() {
     let server = Server::start().await;
     append(&server, ("t", 0), &[1], 1).await;
     let name = "t".parse().unwrap();
     let at_end = request(&server, &[("t", 0, 1)]);
-    let switched = server.broker.switch_mode(&name, Mode::Gossip, None);
-    switched.await.unwrap();
+    let id = server.broker.topic(&name).unwrap().id;
+    switch_with_a_jump(&server.cluster, id, server.broker.now()).await;
+    let is_switched = || server.broker.topic(&name).unwrap().id != id;
+    eventually("the broker has switched", is_switched).await;
     let mut client = server.connect();
     let row = fetch(&mut client, 13, &at_end).await.remove(0);
     let gaps: Vec<_> = batches(&row).iter().map(CompactedRange::read).collect();
@@ -242,4 +244,43 @@ async fn a_waiting_fetch_gets_nothing_once_its_right_is_gone() {
     append(&server, ("t", 0), &[1], 1).await;
     // The first user makes a login necessary, so the connection closes.
     assert_eq!(client.receive_frame().await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_continues_at_the_next_offset_after_a_change_of_mode() {
+    let (server, mut client) = Server::with_topic(1).await;
+    let name = "t".parse().unwrap();
+    for (offset, mode) in (0..).zip([Mode::Gossip, Mode::Leader, Mode::Gossip]) {
+        server.broker.switch_mode(&name, mode, None).await.unwrap();
+        assert_eq!(append(&server, ("t", 0), &[1], 1).await, offset);
+        let rows = fetch(&mut client, 13, &request(&server, &[("t", 0, offset)])).await;
+        assert_eq!(offsets(&rows), [[offset]]);
+        assert_eq!(
+            (rows[0].log_start_offset, rows[0].high_watermark),
+            (0, offset + 1)
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_does_not_starve_the_next_topic() {
+    const PARTITIONS: i32 = 12;
+    let (server, mut client) = Server::with_topic(PARTITIONS.cast_unsigned()).await;
+    for partition in 0..PARTITIONS.cast_unsigned() {
+        append(&server, ("t", partition), &[1], 900_000).await;
+    }
+    append(&server, ("quiet", 0), &[1], 900_000).await;
+    // The client names its topics in the same order each time, and the first alone fills a response.
+    let mut request = request(&server, &[("t", 0, 0), ("quiet", 0, 0)]);
+    let first = request.topics[0].partitions[0].clone();
+    request.topics[0].partitions = (0..PARTITIONS)
+        .map(|it| first.clone().with_partition(it))
+        .collect();
+    let mut served = Vec::new();
+    for _ in 0..2 {
+        let topics = client.call(11, &request).await.responses;
+        let quiet = topics.iter().find(|it| it.topic == topic("quiet")).unwrap();
+        served.push(offsets(&quiet.partitions));
+    }
+    assert_eq!(served, [[vec![]], [vec![0]]]);
 }

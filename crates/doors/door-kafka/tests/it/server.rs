@@ -24,6 +24,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Server {
     pub(crate) address: SocketAddr,
     pub(crate) broker: Broker,
+    pub(crate) cluster: Arc<broker::StandaloneCluster>,
     pub(crate) door: Door,
     service: Arc<KafkaService>,
     _data: TempDir,
@@ -67,7 +68,12 @@ impl Server {
     }
 
     async fn open(setup: Setup) -> Self {
-        let TestBroker { broker, dir, .. } = TestBroker::start(setup.broker).await;
+        let TestBroker {
+            broker,
+            dir,
+            cluster,
+            ..
+        } = TestBroker::start(setup.broker).await;
         let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = port.local_addr().unwrap();
         let client = broker.client(setup.login);
@@ -78,6 +84,7 @@ impl Server {
         Self {
             address,
             broker,
+            cluster,
             door,
             service,
             _data: dir,

@@ -85,9 +85,13 @@ fn the_advice_for_a_permanently_lost_node_works() {
         pair.shell.ok("hark node list").contains(" down ")
     });
     let printed = pair.shell.ok("hark topic mode new gossip");
-    assert!(!printed.contains("--lose-partitions"), "{printed}");
+    assert!(!printed.contains("is down"), "{printed}");
     let printed = pair.shell.ok("hark topic mode new leader");
-    pair.confirmed(&between(&printed, "has: `", "`"));
+    assert!(
+        printed.contains("the offsets of its partition jump"),
+        "{printed}"
+    );
+    pair.confirmed("hark node remove 1 --lose-partitions");
     let printed = pair.shell.refused(&second);
     assert!(
         printed.contains("choose another --id and an empty directory for --data"),

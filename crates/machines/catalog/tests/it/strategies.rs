@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use catalog::{
-    AclEntry, Addresses, Command, Effect, NodeState, Operation, PartitionChange, Registration,
-    ReplicationChanges, ReplicationSettings, Resource, Rollback, TopicChanges, TopicDefinition,
-    TopicSettings, TopicUpdate, User,
+    AclEntry, Addresses, Command, Effect, FinalOffset, NodeState, Operation, PartitionChange,
+    Registration, ReplicationChanges, ReplicationSettings, Resource, Rollback, TopicChanges,
+    TopicDefinition, TopicSettings, TopicUpdate, User,
 };
 use model::{
     BootId, ClusterId, Incarnation, LeaderEpoch, Mode, NodeId, Offset, PartitionId, PartitionIndex,
@@ -201,13 +201,7 @@ fn of_topics() -> impl Strategy<Value = Command> {
                 at,
             }
         ),
-        (partition(), 0..2u32, 0..9u64).prop_map(|(partition, epoch, end)| {
-            Command::ClosePartition {
-                partition,
-                leader_epoch: LeaderEpoch(epoch),
-                end: Offset::new(end).unwrap(),
-            }
-        }),
+        of_closing(),
         topic().prop_map(|id| Command::DeleteTopic { id }),
         topic().prop_map(|id| Command::DiscardTopic { id }),
         (topic(), changes()).prop_map(|(id, changes)| Command::ConfigureTopic { id, changes }),
@@ -219,6 +213,36 @@ fn of_topics() -> impl Strategy<Value = Command> {
                 isr,
             }
         ),
+    ]
+}
+
+fn of_closing() -> impl Strategy<Value = Command> {
+    prop_oneof![
+        (partition(), 0..2u32, 0..9u64).prop_map(|(partition, epoch, end)| {
+            Command::ClosePartition {
+                partition,
+                leader_epoch: LeaderEpoch(epoch),
+                end: Offset::new(end).unwrap(),
+            }
+        }),
+        (partition(), 0..2u32, 0..9u64, any::<bool>()).prop_map(|(it, epoch, end, is_proven)| {
+            let (partition, leader_epoch, end) =
+                (it.index, LeaderEpoch(epoch), Offset::new(end).unwrap());
+            let ends = vec![FinalOffset {
+                partition,
+                leader_epoch,
+                end,
+                is_proven,
+            }];
+            Command::ClosePartitions {
+                topic: it.topic,
+                ends,
+            }
+        }),
+        partition().prop_map(|it| Command::JumpOffsets {
+            topic: it.topic,
+            partitions: vec![it.index]
+        }),
     ]
 }
 

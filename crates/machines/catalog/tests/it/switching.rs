@@ -1,6 +1,6 @@
 //! Mode switches and repartitioning.
 
-use catalog::{Catalog, Command, Outcome, Refusal, Topic, TopicChanges};
+use catalog::{Catalog, Command, FinalOffset, Outcome, Refusal, Topic, TopicChanges};
 use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionIndex, Timestamp};
 
 use crate::clusters::{applied, applied_as_noop, cluster, create, partition, refused, topic_id};
@@ -146,4 +146,59 @@ fn successions_are_encoded_in_format_4() {
     written.extend([0x88, 0x27, 2, 1, 1, 0xAC, 0x02]);
     assert!(bytes.ends_with(&written), "{bytes:02x?}");
     assert_eq!(Catalog::decode(&bytes), Ok(catalog));
+}
+
+fn starts(catalog: &Catalog, topic: u8) -> [Option<u64>; 3] {
+    [0, 1, 2].map(|index| {
+        catalog
+            .first_offset(partition(topic, index))
+            .map(Offset::get)
+    })
+}
+
+#[test]
+fn a_successor_from_before_dense_offsets_jumps_wherever_it_has_a_predecessor() {
+    let mut catalog = switched();
+    let jump = Some(named(&catalog).jump_offset().get());
+    assert_eq!(starts(&catalog, 2), [jump, jump, Some(0)]);
+    applied(&mut catalog, &Command::RaiseVersion { version: 17 });
+    applied(&mut catalog, &close(1, 0, 0, 4));
+    assert_eq!(starts(&catalog, 2), [jump, jump, Some(0)]);
+}
+
+#[test]
+fn a_partition_starts_at_its_last_proven_end_or_jumps() {
+    let mut catalog = cluster(3);
+    applied(&mut catalog, &Command::RaiseVersion { version: 17 });
+    applied(&mut catalog, &create(1, "t", 2));
+    applied(&mut catalog, &switch(1, 2, Mode::Gossip));
+    let jump = Some(named(&catalog).jump_offset().get());
+    assert_eq!(starts(&catalog, 2), [None, None, Some(0)]);
+    applied(&mut catalog, &close(1, 0, 0, 4));
+    let partitions = vec![PartitionIndex(0), PartitionIndex(1)];
+    let give_up = Command::JumpOffsets {
+        topic: topic_id(2),
+        partitions,
+    };
+    applied(&mut catalog, &give_up);
+    applied(&mut catalog, &close(1, 1, 0, 9));
+    assert_eq!(starts(&catalog, 2), [Some(4), jump, Some(0)]);
+
+    // The origin logs 0 and 1 were never written, and the node of the third is absent.
+    applied(&mut catalog, &switch(2, 3, Mode::Leader));
+    let ends =
+        [(0, 0, true), (1, 0, true), (2, 7, false)].map(|(index, end, is_proven)| FinalOffset {
+            partition: PartitionIndex(index),
+            leader_epoch: LeaderEpoch(0),
+            end: Offset::new(end).unwrap(),
+            is_proven,
+        });
+    let close_all = Command::ClosePartitions {
+        topic: topic_id(2),
+        ends: ends.into(),
+    };
+    applied(&mut catalog, &close_all);
+    let later_jump = Some(named(&catalog).jump_offset().get());
+    assert_eq!(starts(&catalog, 3), [Some(4), jump, later_jump]);
+    assert_eq!(Catalog::decode(&catalog.encode()).unwrap(), catalog);
 }

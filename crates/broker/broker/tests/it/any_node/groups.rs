@@ -208,7 +208,7 @@ async fn refusals(
     name: &TopicName,
 ) -> Vec<(&'static str, String)> {
     let broker = &node.broker;
-    let unknown = poll_in(group, &topic("__unknown"), "one");
+    let unknown = poll_in(group, &topic("__hark_unknown"), "one");
     let short_session = GroupPoll {
         session_timeout: Duration::ZERO,
         ..poll_in(group, name, "one")

@@ -35,7 +35,7 @@ async fn invalid_names_timeouts_and_cursors_are_rejected() {
         let refused = node.group_poll(poll, None).await;
         assert_eq!(refused.unwrap_err(), GroupError::SessionTimeout);
     }
-    let unknown = group_poll(&topic("__u"), "one");
+    let unknown = group_poll(&topic("__hark"), "one");
     assert_code!(node.group_poll(unknown, None).await, "unknown_topic");
     let foreign = Cursor::new(model::TopicId::from_bytes([1; 16]), []);
     assert_code!(node.try_commit("g", None, foreign).await, "foreign_cursor");

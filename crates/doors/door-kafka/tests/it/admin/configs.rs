@@ -46,7 +46,7 @@ async fn every_version_lists_all_settings_with_their_source_and_type() {
             ("retention.ms", "3600000", 4, 5, 1),
             ("retention.bytes", "-1", 1, 5, 2),
             ("segment.bytes", "1000", 1, 3, 2),
-            ("segment.ms", "50", 1, 5, 1),
+            ("segment.ms", "50", 1, 5, 2),
         ] {
             let row = configs.iter().find(|it| it.name == *name).unwrap();
             assert_eq!(
@@ -133,7 +133,7 @@ async fn a_refused_or_validate_only_change_has_no_effect() {
         (("unknown", SET, "1"), InvalidConfig),
         (("segment.ms", APPEND, "1"), InvalidConfig),
         (("max.compaction.lag.ms", SET, "9"), InvalidConfig),
-        (("min.insync.replicas", SET, "2"), InvalidConfig),
+        (("min.insync.replicas", SET, "0"), InvalidConfig),
         (("segment.ms", 9, "1"), InvalidRequest),
         (valid, InvalidRequest),
     ] {
@@ -190,4 +190,23 @@ async fn settings_survive_a_change_of_mode_and_the_mode_survives_their_replaceme
         assert_eq!(overrides(&mut connection, "t").await, expected);
     }
     assert_eq!(described(&server).mode, Mode::Gossip);
+}
+
+/// MirrorMaker copies a topic's description into a request to create it.
+#[tokio::test(start_paused = true)]
+async fn a_topic_can_be_created_with_settings_beyond_the_limits_of_hark() {
+    let server = Server::start().await;
+    let mut connection = server.connect();
+    let configs = [
+        ("max.message.bytes", "20971520"),
+        ("min.insync.replicas", "2"),
+        ("remote.storage.enable", "true"),
+    ];
+    assert_eq!(create(&mut connection, "t", &configs).await, None);
+    let shown = overrides(&mut connection, "t").await;
+    assert_eq!(
+        shown,
+        configs.map(|(name, value)| format!("{name}={value}"))
+    );
+    assert_eq!(described(&server).effective_in_sync_min(), Some(1));
 }

@@ -128,10 +128,10 @@ async fn invalid_topics_get_the_errors_of_kafka_and_are_not_created() {
         with("retention.ms", "-2"),
         with("segment.bytes", "-1"),
         with("cleanup.policy", "shred"),
-        with("min.insync.replicas", "2"),
-        with("max.message.bytes", "100000000"),
-        with("message.timestamp.type", "LogAppendTime"),
-        with("remote.storage.enable", "true"),
+        with("min.insync.replicas", "0"),
+        with("max.message.bytes", "-1"),
+        with("message.timestamp.type", "Never"),
+        with("remote.storage.enable", "yes"),
         with("message.format.version", &"9".repeat(3_000)),
     ];
     cases.extend(settings.map(|topic| (topic, InvalidConfig)));

@@ -4,6 +4,7 @@ use broker::{NewTopic, TopicKind, TopicSettings};
 use kafka_protocol::ResponseError::*;
 
 use super::*;
+use crate::admin::{SET, alter};
 
 const ATTRIBUTES: usize = 21;
 const BASE_TIMESTAMP: usize = 27;
@@ -130,4 +131,59 @@ async fn the_largest_timestamp_is_computed_from_the_records() {
         Vec::from_iter(stored.map(|it| it.record.timestamp)),
         expected
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn lz4_with_linked_blocks_is_refused() {
+    const FLAGS: usize = 61 + 4;
+    let (_server, mut connection) = start(1).await;
+    let independent = compressed(&"a".repeat(999), Compression::Lz4);
+    let linked = changed(&independent, FLAGS, &[independent[FLAGS] & !(1 << 5)]);
+    let response = connection
+        .call(VERSION, &request("news", [(0, linked)]))
+        .await;
+    let message = rows(response).remove(0).error_message.unwrap();
+    assert!(message.contains("independent blocks"), "{message}");
+    assert_eq!(produce(&mut connection, independent).await, Ok(0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_bounds_or_replaces_timestamps() {
+    let (server, mut connection) = start(1).await;
+    // The test's batches are from 1970.
+    let bound = ("message.timestamp.before.max.ms", SET, "3600000");
+    assert_eq!(alter(&mut connection, "news", &[bound]).await, None);
+    assert_eq!(
+        produce(&mut connection, batch(&["a"])).await,
+        Err(InvalidTimestamp)
+    );
+
+    let append_time = ("message.timestamp.type", SET, "LogAppendTime");
+    assert_eq!(alter(&mut connection, "news", &[append_time]).await, None);
+    let before = server.broker.now().as_millis();
+    let response = connection
+        .call(VERSION, &request("news", [(0, batch(&["a", "b"]))]))
+        .await;
+    let acknowledged = rows(response).remove(0).log_append_time_ms;
+    assert!(acknowledged >= before, "{acknowledged}");
+    let times = stored(&server)
+        .await
+        .into_iter()
+        .map(|it| it.record.timestamp.map(Timestamp::as_millis));
+    assert_eq!(Vec::from_iter(times), [Some(acknowledged); 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_that_lands_in_another_partition_has_no_valid_offset() {
+    let (server, mut connection) = start(2).await;
+    server
+        .broker
+        .repartition(&"news".parse().unwrap(), 1)
+        .await
+        .unwrap();
+    let request = request("news", [(1, batch(&["a", "b", "c"]))]);
+    let row = rows(connection.call(VERSION, &request).await).remove(0);
+    // Most clients add each record's position in the batch.
+    assert_eq!((row.error_code, row.base_offset), (0, -3));
+    assert_eq!(values(&server).await, ["a", "b", "c"]);
 }

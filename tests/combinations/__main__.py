@@ -1,0 +1,111 @@
+"""Runs random histories of all operations against three nodes, and compares every answer with a model. See README.md."""
+
+import argparse
+import itertools
+import re
+import shutil
+import signal
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+import processes
+import waiting
+from history import History, draw, parse, shrink, text_of
+from runner import Run
+from waiting import Failure
+
+
+class Failed(NamedTuple):
+    # The steps up to the one that failed.
+    history: History
+    error: str
+    directory: Path
+
+    def kind(self) -> str:
+        """Returns the name of the check, without the values that differ between runs."""
+        return re.sub(r"\d+", "", re.sub(r"^after \d+ s: ", "", self.error).split(":")[0])
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", type=Path, help="the hark program under test")
+    parser.add_argument("--seed", type=int, default=1, help="the first seed")
+    parser.add_argument("--seeds", type=int, default=3, help="the number of histories")
+    parser.add_argument("--minutes", type=float, help="run further seeds for this long instead")
+    parser.add_argument("--steps", type=int, default=40, help="the length of a history")
+    parser.add_argument("--jobs", type=int, default=3, help="the number of histories that run at once")
+    parser.add_argument("--deadline", type=int, default=waiting.DEADLINE, help="the seconds after which a wait fails")
+    parser.add_argument("--shrink", action="store_true", help="shorten each history that fails")
+    parser.add_argument("--replay", type=parse, metavar="HISTORY", help="run this history instead")
+    arguments = parser.parse_args()
+    waiting.DEADLINE = arguments.deadline
+
+    seeds: Iterator[int] = iter(range(arguments.seed, arguments.seed + (1 if arguments.replay else arguments.seeds)))
+    if arguments.minutes:
+        until = time.monotonic() + 60 * arguments.minutes
+        seeds = itertools.takewhile(lambda _: time.monotonic() < until, itertools.count(arguments.seed))
+    outcomes: list[bool] = []
+
+    def work() -> None:
+        for seed in seeds:
+            outcomes.append(False)
+            place, history = len(outcomes) - 1, arguments.replay or draw(seed, arguments.steps)
+            outcomes[place] = report(arguments.program.resolve(), f"seed {seed}", history, shrinks=arguments.shrink)
+
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    workers = [threading.Thread(target=work, daemon=True) for _ in range(arguments.jobs)]
+    try:
+        for worker in workers:
+            worker.start()
+        for worker in workers:
+            worker.join()
+    finally:
+        processes.kill_all()
+    print(f"{sum(outcomes)} of {len(outcomes)} histories passed")
+    return int(not all(outcomes))
+
+
+def report(program: Path, name: str, history: History, *, shrinks: bool) -> bool:
+    started = time.monotonic()
+    if (first := attempt(program, history)) is None:
+        print(f"ok     {name}: {time.monotonic() - started:.0f} s", flush=True)
+        return True
+    failed = first
+
+    def fails_alike(shorter: History) -> bool:
+        nonlocal failed
+        if (again := attempt(program, shorter)) is None:
+            return False
+        is_alike = again.kind() == first.kind()
+        shutil.rmtree((failed if is_alike else again).directory)
+        failed = again if is_alike else failed
+        return is_alike
+
+    if shrinks:
+        shrink(failed.history, fails_alike)
+    print(f"FAILED {name}: {failed.error}\n  logs: {failed.directory}\n  --replay '{text_of(failed.history)}'", flush=True)
+    return False
+
+
+def attempt(program: Path, history: History) -> Failed | None:
+    directory, done = Path(tempfile.mkdtemp(prefix="hark-combinations-")), 0
+    run = Run(program, directory)
+    try:
+        for step in history:
+            done += 1
+            run.execute(step)
+        run.finish()
+    except Failure as error:
+        return Failed(history[:done], str(error), directory)
+    finally:
+        run.close()
+    shutil.rmtree(directory)
+    return None
+
+
+sys.exit(main())

@@ -1,0 +1,85 @@
+"""Compares what one node says about the topic with the model. Each check raises NotYet while they differ."""
+
+from cluster import Cluster, Node
+from confluent_kafka import KafkaException, TopicPartition
+from confluent_kafka.admin import AdminClient, OffsetSpec
+from doors import TOPIC, call, record_of
+from model import Model, Record
+from readers import Poll, Reader
+from waiting import NotYet, expect, expect_none
+
+KAFKA_TIMEOUT = 5
+
+
+def stored(model: Model, cluster: Cluster, node: Node) -> list[Record]:
+    """Reads the topic from its start, and returns its records."""
+    reader = Poll(cluster, node.data)
+    while True:
+        before = reader.cursor
+        reader.advance(node)
+        if reader.cursor == before:
+            break
+    model.check_read("a new reader", reader.records, in_order=True, may_repeat=False)
+    _check_deleted(model, reader.records)
+    return reader.records
+
+
+def browse(model: Model, node: Node) -> None:
+    records: list[Record] = []
+    page = {"next": ""}
+    while page["next"] is not None:
+        page = call(node, f"/topics/{TOPIC}/browse", {"max": 20} | ({"cursor": page["next"]} if page["next"] else {}))
+        expect(page.get("unavailable") or [], [], "unavailable partitions")
+        records += map(record_of, page["records"])
+    # A batch that was retried on a second node appears in both origin logs.
+    model.check_read("browsing", records, in_order=False, may_repeat=model.was_gossip)
+    _check_deleted(model, records)
+
+
+def last_values(model: Model, node: Node) -> None:
+    by_key = {it.key: it for it in model.messages.values()}
+    # A message that is stored again counts as new.
+    repeated = {it.key for it in model.messages.values() if it.may_repeat}
+    for key, newest in by_key.items():
+        if key not in repeated and not (newest.is_deleted or newest.may_be_gone):
+            found = call(node, f"/topics/{TOPIC}/last?key={key}")["record"]
+            expect(found and found["message"], newest.value, "the last value of a key")
+
+
+def count(model: Model, node: Node) -> None:
+    topic = call(node, f"/admin/topics/{TOPIC}")
+    expect(topic["mode"], model.mode, "the mode")
+    if model.is_exact():
+        expect(topic["records"], len(model.required()), "the record count")
+
+
+def kafka_offsets(model: Model, admin: AdminClient, records: list[Record]) -> None:
+    """Checks that each partition's end minus its start counts its records."""
+    try:
+        expect(len(admin.list_topics(TOPIC, KAFKA_TIMEOUT).topics[TOPIC].partitions), model.partitions, "Kafka's partitions")
+        starts, ends = (_offsets(model, admin, it) for it in (OffsetSpec.earliest(), OffsetSpec.latest()))
+    except KafkaException as error:
+        raise NotYet(f"Kafka's offsets: {error}") from None
+    if model.is_exact() and not model.may_have_jumped:
+        counts = [sum(it.partition == partition for it in records) for partition in range(model.partitions)]
+        expect([end - start for start, end in zip(starts, ends, strict=True)], counts, "offsets between start and end")
+        if len(records) == len(model.messages):
+            expect(starts, [0] * model.partitions, "the start offsets")
+
+
+def lag(model: Model, node: Node, reader: Reader) -> None:
+    if reader.group and reader.records and model.is_exact() and not reader.has_seen_fault:
+        unread = model.required() - {it.value for it in reader.records}
+        # A queue counts the messages that it has opened until a worker finds them deleted.
+        if reader.group != "queue" or len(model.required()) == len(model.messages):
+            expect(call(node, f"/admin/groups/{reader.group}")["lag"], len(unread), f"the lag of {reader.group}")
+
+
+def _offsets(model: Model, admin: AdminClient, spec: OffsetSpec) -> list[int]:
+    partitions = [TopicPartition(TOPIC, it) for it in range(model.partitions)]
+    found = admin.list_offsets(dict.fromkeys(partitions, spec), request_timeout=KAFKA_TIMEOUT)
+    return [found[it].result().offset for it in partitions]
+
+
+def _check_deleted(model: Model, records: list[Record]) -> None:
+    expect_none([it for it in records if model.messages[it.value].is_deleted], "deleted messages are still there")

@@ -1,0 +1,33 @@
+"""Connections to each door of a node."""
+
+import json
+from functools import cache
+from typing import Any
+
+import grpc
+from cluster import Cluster, Node, request
+from model import Record
+
+TOPIC = "t"
+
+pb, _services = grpc.protos_and_services("hark/v1/hark.proto")
+
+
+def call(node: Node, target: str, body: object = None, method: str | None = None) -> Any:
+    return json.loads(request(node.address, target, body, method=method))
+
+
+def record_of(fields: Any) -> Record:
+    return Record(fields["partition"], fields["offset"], fields["message"])
+
+
+@cache
+def stub(address: str) -> Any:
+    options = [("grpc.enable_http_proxy", 0), ("grpc.max_reconnect_backoff_ms", 200), ("grpc.initial_reconnect_backoff_ms", 100)]
+    return _services.HarkStub(grpc.insecure_channel(address, options))
+
+
+def kafka_settings(cluster: Cluster) -> dict[str, Any]:
+    """Only the times differ from the defaults, so that clients notice changes and dead nodes quickly."""
+    times = {"topic.metadata.refresh.interval.ms": 300, "metadata.max.age.ms": 60_000, "reconnect.backoff.max.ms": 300}
+    return {"bootstrap.servers": cluster.servers, "log_level": 0, **times}

@@ -1,0 +1,76 @@
+"""Histories of operations: how they are drawn from a seed, written down, and shrunk."""
+
+import random
+from collections.abc import Callable
+from typing import NamedTuple
+
+WRITERS = ["http", "ndjson", "grpc", "cli", "kafka"]
+READERS = ["poll", "group", "queue", "grpc", "cli", "kafka"]
+NODES = ["0", "1", "2"]
+PARTITIONS = ["1", "2", "3", "5"]
+
+# The weight of each operation, and the choices for each of its arguments. `Run` has a method of each name.
+OPERATIONS: dict[str, tuple[int, list[list[str]]]] = {
+    "publish": (26, [WRITERS, NODES, ["1", "3", "8"]]),
+    "publish_id": (3, [NODES]),
+    "repeat_id": (3, []),
+    "delay": (3, [NODES]),
+    "read": (18, [READERS, NODES]),
+    "check": (10, [NODES]),
+    "to_gossip": (7, [NODES]),
+    "to_leader": (7, [NODES, ["same", "same", *PARTITIONS]]),
+    "repartition": (3, [NODES, PARTITIONS]),
+    "add_partitions": (2, [["1", "2"]]),
+    "delete_records": (2, [NODES]),
+    "expire": (1, []),
+    "compact": (1, []),
+    "recreate": (1, [["leader", "gossip"]]),
+    "restart": (3, [NODES, ["clean", "kill"]]),
+    "stop": (3, [NODES]),
+    "isolate": (3, [NODES]),
+    "heal": (2, []),
+}
+
+
+class Step(NamedTuple):
+    operation: str
+    arguments: tuple[str, ...]
+
+
+History = list[Step]
+
+
+def draw(seed: int, length: int) -> History:
+    choose = random.Random(seed)
+    # Each history leaves out some operations, so that the others meet more often (swarm testing).
+    names = [name for name in OPERATIONS if name == "publish" or choose.random() < 0.75]
+    drawn = choose.choices(names, [OPERATIONS[name][0] for name in names], k=length)
+    first = Step("recreate", (choose.choice(["leader", "gossip"]),))
+    return [first, *(Step(name, tuple(map(choose.choice, OPERATIONS[name][1]))) for name in drawn)]
+
+
+def text_of(history: History) -> str:
+    return "; ".join(" ".join([step.operation, *step.arguments]) for step in history)
+
+
+def parse(text: str) -> History:
+    steps = [Step(name, tuple(arguments)) for name, *arguments in map(str.split, text.split(";"))]
+    for step in steps:
+        if step.operation not in OPERATIONS or len(step.arguments) != len(OPERATIONS[step.operation][1]):
+            raise ValueError(f"no such operation: {text_of([step])}")
+    return steps
+
+
+def shrink(history: History, fails: Callable[[History], bool]) -> History:
+    """Removes ever smaller runs of steps for as long as the history still fails."""
+    size = len(history) // 2
+    while size:
+        start = 0
+        while start < len(history):
+            shorter = history[:start] + history[start + size :]
+            if fails(shorter):
+                history = shorter
+            else:
+                start += size
+        size //= 2
+    return history

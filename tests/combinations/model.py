@@ -1,0 +1,89 @@
+"""The reference model: a topic is a list of messages, whatever happens to its mode, partitions and nodes."""
+
+import itertools
+from collections import Counter
+from collections.abc import Hashable, Iterable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from waiting import Failure, expect_none
+
+KEYS = 8
+
+
+class Record(NamedTuple):
+    partition: int
+    offset: int
+    value: str
+
+
+@dataclass
+class Message:
+    key: str
+    value: str
+    # Messages with the same key and origin keep their order. None promises no order.
+    origin: Hashable | None
+    # A retry without a known outcome, or a republish, may have stored it again.
+    may_repeat: bool = False
+    is_deleted: bool = False
+    # Compaction, or a deletion on only some nodes, may have removed it.
+    may_be_gone: bool = False
+
+
+@dataclass
+class Model:
+    mode: str
+    # The partitions that Kafka clients see.
+    partitions: int
+    messages: dict[str, Message] = field(default_factory=dict)
+    # The value that each partition and offset has ever named, in a receipt or a read.
+    named: dict[tuple[int, int], str] = field(default_factory=dict)
+    may_have_jumped: bool = False
+    is_compacted: bool = False
+    was_gossip: bool = False
+    _numbers: "itertools.count[int]" = field(default_factory=itertools.count)
+
+    def add(self, origin: Hashable | None, *, own_key: bool = False) -> Message:
+        number = next(self._numbers)
+        key = f"own{number}" if own_key else f"key{number % KEYS}"
+        message = self.messages[f"m{number}"] = Message(key, f"m{number}", origin)
+        self.note_superseded()
+        return message
+
+    def note_superseded(self) -> None:
+        newest = {it.key: it for it in self.messages.values()}
+        for message in self.messages.values():
+            message.may_be_gone |= self.is_compacted and newest[message.key] is not message
+
+    def note(self, records: Iterable[Record]) -> None:
+        for partition, offset, value in records:
+            if (first := self.named.setdefault((partition, offset), value)) != value:
+                raise Failure(f"an offset names two records: {partition}/{offset} is {first} and {value}")
+
+    def required(self) -> set[str]:
+        return {it.value for it in self.messages.values() if not (it.is_deleted or it.may_be_gone)}
+
+    def is_exact(self) -> bool:
+        """Returns whether the number of stored records is known."""
+        return not any(it.may_repeat or (it.may_be_gone and not it.is_deleted) for it in self.messages.values())
+
+    def check_read(self, reader: str, records: list[Record], *, in_order: bool, may_repeat: bool) -> None:
+        """Checks all that a reader has received. Raises NotYet if only messages are missing."""
+        self.note(records)
+        counts = Counter(it.value for it in records)
+        if unknown := counts.keys() - self.messages.keys():
+            raise Failure(f"{reader} got unknown messages: {unknown}")
+        if repeats := [it for it, count in counts.items() if count > 1 and not (may_repeat or self.messages[it].may_repeat)]:
+            raise Failure(f"{reader} got messages twice: {repeats}")
+        if in_order:
+            self._check_order(reader, counts)
+        expect_none(self.required() - counts.keys(), f"messages did not reach {reader}")
+
+    def _check_order(self, reader: str, values: Iterable[str]) -> None:
+        latest: dict[Hashable, int] = {}
+        for value in values:
+            message, number = self.messages[value], int(value[1:])
+            if message.origin is not None:
+                if (previous := latest.get((message.origin, message.key), -1)) > number:
+                    raise Failure(f"{reader} got a key out of order: {value} after m{previous}")
+                latest[message.origin, message.key] = number

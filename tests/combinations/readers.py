@@ -1,0 +1,153 @@
+"""Long-lived readers, one for each way to follow a topic."""
+
+import json
+import threading
+from abc import ABC, abstractmethod
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import grpc
+import processes
+from cluster import Cluster, Node
+from confluent_kafka import Consumer, KafkaException
+from doors import TOPIC, call, kafka_settings, pb, record_of, stub
+from model import Record
+from waiting import Failure, NotYet
+
+WAIT_MS = 100
+
+
+class Reader(ABC):
+    keeps_order = True
+    # The group that holds its position. After a fault, a group may deliver messages again.
+    group: str | None = None
+
+    def __init__(self, cluster: Cluster, directory: Path) -> None:
+        self.cluster = cluster
+        self.directory = directory
+        self.records: list[Record] = []
+        self.has_seen_fault = False
+        self.has_seen_gap = False
+
+    @abstractmethod
+    def advance(self, node: Node) -> None:
+        """Adds the next records, and commits them. Reads through this node if the protocol leaves the choice."""
+
+    def close(self) -> None:
+        pass
+
+    def _take(self, response: Any) -> None:
+        self.records += map(record_of, response["records"])
+        self.has_seen_gap |= bool(response.get("gaps"))
+
+
+class Poll(Reader):
+    cursor: str | None = None
+
+    def advance(self, node: Node) -> None:
+        start = {"cursor": self.cursor} if self.cursor else {"from": "earliest"}
+        response = call(node, "/poll", {"topic": TOPIC, "timeout_ms": WAIT_MS, **start})
+        self._take(response)
+        self.cursor = response["cursor"]
+
+
+class Group(Reader):
+    group = "group"
+
+    def advance(self, node: Node) -> None:
+        member = {"group": self.group, "consumer": "one"}
+        response = call(node, "/poll", {"topic": TOPIC, "timeout_ms": WAIT_MS, "session_timeout_ms": 600_000, **member})
+        self._take(response)
+        call(node, "/commit", {"cursor": response["cursor"], **member})
+
+
+class Queue(Reader):
+    group = "queue"
+
+    def advance(self, node: Node) -> None:
+        response = call(node, "/take", {"topic": TOPIC, "group": self.group, "max": 100, "timeout_ms": WAIT_MS, "lease_ms": 5000})
+        self._take(response)
+        if leases := [it["lease"] for it in response["records"]]:
+            call(node, "/ack", {"group": self.group, "leases": leases})
+
+
+class GrpcStream(Reader):
+    """Keeps its stream until that breaks, and then resumes through the node of the next step."""
+
+    cursor = ""
+    stream: Any = None
+    thread: threading.Thread | None = None
+
+    def advance(self, node: Node) -> None:
+        if not (self.thread and self.thread.is_alive()):
+            subscribe = pb.SubscribeRequest(topic=TOPIC, cursor=self.cursor, start="" if self.cursor else "earliest")
+            self.stream = stub(node.address).Subscribe(subscribe)
+            self.thread = threading.Thread(target=self._follow, daemon=True)
+            self.thread.start()
+
+    def _follow(self) -> None:
+        with suppress(grpc.RpcError):
+            for response in self.stream:
+                self.records += [Record(it.partition, it.offset, it.message.decode()) for it in response.records]
+                self.has_seen_gap |= bool(response.gaps)
+                self.cursor = response.cursor or self.cursor
+
+    def close(self) -> None:
+        if self.stream:
+            self.stream.cancel()
+
+
+class Command(Reader):
+    def __init__(self, cluster: Cluster, directory: Path) -> None:
+        super().__init__(cluster, directory)
+        command = [cluster.nodes[0].program, "sub", TOPIC, "--server", cluster.servers, "--from=earliest", "--json"]
+        self.process = processes.start(command, directory / "subscriber.log", piped=True)
+        threading.Thread(target=self._follow, daemon=True).start()
+
+    def _follow(self) -> None:
+        for line in self.process.stdout or []:
+            self.records.append(record_of(json.loads(line)))
+
+    def advance(self, node: Node) -> None:
+        if self.process.poll() is not None:
+            raise Failure(f"hark sub has exited: {(self.directory / 'subscriber.log').read_text()[-500:]}")
+
+    def close(self) -> None:
+        processes.kill(self.process)
+
+
+class KafkaGroup(Reader):
+    keeps_order = False
+    group = "kafka"
+
+    def __init__(self, cluster: Cluster, directory: Path) -> None:
+        super().__init__(cluster, directory)
+        group = {"group.id": self.group, "auto.offset.reset": "earliest", "enable.auto.commit": False}
+        times = {"heartbeat.interval.ms": 300, "max.poll.interval.ms": 600_000, "fetch.wait.max.ms": WAIT_MS}
+        self.consumer = Consumer({**kafka_settings(cluster), **group, **times})
+        self.consumer.subscribe([TOPIC])
+
+    def advance(self, node: Node) -> None:
+        messages: list[Any] = [it for it in self.consumer.consume(1000, WAIT_MS / 1000) if not it.error()]
+        self.records += [Record(it.partition(), it.offset(), it.value().decode()) for it in messages]
+        try:
+            if messages:
+                self.consumer.commit(asynchronous=False)
+        except KafkaException as error:
+            # Added partitions cause a rebalance, after which uncommitted messages come again.
+            self.has_seen_fault = True
+            raise NotYet(f"Kafka commit: {error}") from None
+
+    def close(self) -> None:
+        self.consumer.close()
+
+
+KINDS: dict[str, type[Reader]] = {
+    "poll": Poll,
+    "group": Group,
+    "queue": Queue,
+    "grpc": GrpcStream,
+    "cli": Command,
+    "kafka": KafkaGroup,
+}

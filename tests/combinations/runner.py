@@ -1,0 +1,278 @@
+"""Runs one history on a cluster of its own. Every operation is valid in every state, so any part of a history is one too."""
+
+import signal
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import checks
+import processes
+from cluster import Cluster, Node
+from confluent_kafka import KafkaError, KafkaException, TopicPartition
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, ResourceType
+from doors import TOPIC, call, kafka_settings
+from history import Step
+from model import Message, Model
+from readers import KINDS, Reader
+from waiting import Failure, NotYet, eventually, expect
+from writers import Writers, send
+
+OPTIONS = ["--retention-interval=1s", "--failure-timeout=3s"]
+ADMIN = f"/admin/topics/{TOPIC}"
+
+
+class Run:
+    def __init__(self, program: Path, directory: Path) -> None:
+        self.directory = directory
+        self.cluster = Cluster(program, directory, "node").start(*OPTIONS)
+        self.admin = AdminClient(kafka_settings(self.cluster))
+        self.writers = Writers(self.cluster, directory)
+        self.readers: dict[str, Reader] = {}
+        self.stopped: Node | None = None
+        # The mode that the stopped node knows, and whether the topic has changed since.
+        self.mode_at_stop, self.has_missed_change = "", False
+        self.isolated: Node | None = None
+        self.with_id: tuple[Node, Message] | None = None
+        # Counts the events after which a publisher's keys may take another way than before.
+        self.era = 0
+        self._create("leader")
+
+    def close(self) -> None:
+        for node in self.cluster.nodes:
+            node.signal(signal.SIGCONT)
+        self.writers.close()
+        for reader in self.readers.values():
+            reader.close()
+        for node in self.cluster.nodes:
+            processes.kill(node.process)
+
+    def execute(self, step: Step) -> None:
+        if step.operation != "publish" and self.isolated:
+            self.heal()
+        getattr(self, step.operation)(*step.arguments)
+        # The last value of a key is the one with the latest millisecond.
+        time.sleep(0.003)
+
+    def finish(self) -> None:
+        self.heal()
+        for name in self.readers:
+            self.read(name, "0")
+        for node in "012":
+            self.check(node)
+
+    def publish(self, door: str, number: str, count: str) -> None:
+        node = self.isolated or self._node(number)
+        if self.isolated:
+            if (self.mode_at_stop if self.has_missed_change else self.model.mode) != "gossip":
+                return
+            # The other clients would wait for a paused node.
+            door = door if door in ("ndjson", "grpc") else "http"
+        # Kafka's producers move keys whenever they learn of more partitions, and `hark pub` changes its node.
+        origin = None if door == "kafka" or (self.isolated and self.has_missed_change) else (door, node.address, self.era)
+        messages = [self.model.add(origin) for _ in range(int(count))]
+        for message in messages:
+            message.may_repeat = bool(self.isolated) and self.has_missed_change
+        self.model.note(self.writers.publish(door, node, messages))
+
+    def publish_id(self, number: str) -> None:
+        node, message = self.with_id = self._node(number), self.model.add(None)
+        self.model.note([eventually(lambda: send("grpc", node, message, id=message.value))[0]])
+
+    def repeat_id(self) -> None:
+        if self.with_id and self.with_id[0] is not self.stopped:
+            node, message = self.with_id
+            receipt, is_duplicate = eventually(lambda: send("http", node, message, id=message.value))
+            if not is_duplicate:
+                raise Failure(f"a message id was forgotten: {message.value}")
+            self.model.note([receipt])
+
+    def delay(self, number: str) -> None:
+        node, message = self._node(number), self.model.add(None, own_key=True)
+        eventually(lambda: send("http", node, message, id=message.value, delay_ms=200))
+
+    def read(self, name: str, number: str) -> None:
+        if name not in self.readers:
+            self.readers[name] = KINDS[name](self.cluster, self.directory)
+        reader, node = self.readers[name], self._node(number)
+
+        def catch_up() -> None:
+            reader.advance(node)
+            may_repeat = bool(reader.group) and reader.has_seen_fault
+            self.model.check_read(f"the reader {name}", reader.records.copy(), in_order=reader.keeps_order, may_repeat=may_repeat)
+
+        eventually(catch_up)
+        if reader.has_seen_gap and len(self.model.required()) == len(self.model.messages):
+            raise Failure(f"the reader {name} got a gap: nothing was deleted")
+
+    def check(self, number: str) -> None:
+        model, node = self.model, self._node(number)
+        records = eventually(lambda: checks.stored(model, self.cluster, node))
+        for check in checks.browse, checks.last_values, checks.count:
+            eventually(partial(check, model, node))
+        eventually(lambda: checks.kafka_offsets(model, self.admin, records))
+        for reader in self.readers.values():
+            eventually(partial(checks.lag, model, node, reader))
+
+    def to_gossip(self, number: str) -> None:
+        self._change(number, "gossip", len(self.cluster.nodes), {})
+
+    def to_leader(self, number: str, partitions: str) -> None:
+        if partitions == "same":
+            self._change(number, "leader", 0, {})
+        else:
+            self._change(number, "leader", int(partitions), {"partitions": int(partitions)})
+
+    def repartition(self, number: str, partitions: str) -> None:
+        if self.model.mode == "leader":
+            eventually(lambda: call(self._node(number), ADMIN, {"partitions": int(partitions)}, "PATCH"))
+            self._changed("leader", int(partitions))
+
+    def add_partitions(self, count: str) -> None:
+        if self.model.mode == "leader":
+            self.model.partitions += int(count)
+            new = [NewPartitions(TOPIC, self.model.partitions)]
+            _kafka(lambda: self.admin.create_partitions(new)[TOPIC].result(), done=KafkaError.INVALID_PARTITIONS)
+            self._until_known()
+            self.era, self.with_id = self.era + 1, None
+            # A running `hark pub` learns of partitions that are added in place only with the next change.
+            self.writers.close()
+
+    def delete_records(self, number: str) -> None:
+        if self.model.mode != "leader" or self.model.is_compacted:
+            return
+        self.heal()
+        records = eventually(lambda: checks.stored(self.model, self.cluster, self._node(number)))
+        if records:
+            partition, offset, _ = records[len(records) // 2]
+            before = TopicPartition(TOPIC, partition, offset + 1)
+            _kafka(lambda: self.admin.delete_records([before])[before].result())
+            for message in (self.model.messages[it.value] for it in records if it.partition == partition and it.offset <= offset):
+                # Records of a gossip period are deleted on one node only.
+                message.is_deleted, message.may_be_gone = not self.model.was_gossip, True
+            self.with_id = None
+
+    def expire(self) -> None:
+        self.heal()
+        node = self.cluster.nodes[0]
+        eventually(lambda: checks.stored(self.model, self.cluster, node))
+        eventually(lambda: call(node, ADMIN, {"retention_ms": 1}, "PATCH"))
+        for message in self.model.messages.values():
+            message.is_deleted, message.may_repeat = True, False
+        for node in self.cluster.nodes:
+            eventually(partial(checks.stored, self.model, self.cluster, node))
+        eventually(lambda: call(node, ADMIN, {"retention_ms": None}, "PATCH"))
+        self._until_known()
+        self.with_id = None
+
+    def compact(self) -> None:
+        settings = {"cleanup.policy": "compact,delete", "max.compaction.lag.ms": "500"}
+        entries = [ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET) for name, value in settings.items()]
+        resource = ConfigResource(ResourceType.TOPIC, TOPIC, incremental_configs=entries)
+        _kafka(lambda: self.admin.incremental_alter_configs([resource])[resource].result())
+        self.model.is_compacted = True
+        self.model.note_superseded()
+
+    def recreate(self, mode: str) -> None:
+        self.heal()
+        # No delayed message may reach the new topic.
+        eventually(lambda: checks.stored(self.model, self.cluster, self.cluster.nodes[0]))
+        self.writers.close()
+        # The group and the queue stay, and must start at the beginning of the new topic.
+        for name in self.readers.keys() - {"group", "queue"}:
+            self.readers.pop(name).close()
+        for reader in self.readers.values():
+            reader.records, reader.has_seen_gap = [], False
+        self.cluster.hark("topic", "delete", TOPIC, "--yes")
+        self._until_known()
+        self._create(mode)
+
+    def restart(self, number: str, how: str) -> None:
+        self.heal()
+        node = self._node(number)
+        processes.kill(node.process) if how == "kill" else node.stop()
+        node.start()
+        self._note_fault()
+        self.cluster.wait_until_healthy()
+
+    def stop(self, number: str) -> None:
+        self.heal()
+        # A delayed message of a gossip topic waits while its node is down.
+        eventually(lambda: checks.stored(self.model, self.cluster, self._node(number)))
+        self.stopped = self._node(number)
+        self.stopped.stop()
+        self.mode_at_stop = self.model.mode
+        self._note_fault()
+
+    def isolate(self, number: str) -> None:
+        """Pauses all other nodes. A stopped node takes the place of this one, and starts alone."""
+        self.isolated = self.stopped or self._node(number)
+        for node in self.cluster.nodes:
+            if node is not self.isolated:
+                node.signal(signal.SIGSTOP)
+        self._start_stopped()
+        self._note_fault()
+
+    def heal(self) -> None:
+        if self.stopped or self.isolated:
+            self._start_stopped()
+            for node in self.cluster.nodes:
+                node.signal(signal.SIGCONT)
+            self.isolated, self.has_missed_change = None, False
+            self.cluster.wait_until_healthy()
+            self._until_known()
+            self._note_fault()
+
+    def _start_stopped(self) -> None:
+        if node := self.stopped:
+            self.stopped = None
+            node.start()
+            eventually(lambda: node.get("/status"))
+
+    def _node(self, number: str) -> Node:
+        node = self.cluster.nodes[int(number)]
+        return self.cluster.nodes[int(number) - 1] if node is self.stopped else node
+
+    def _create(self, mode: str) -> None:
+        self.cluster.create_topic(TOPIC, 2 if mode == "leader" else None, mode)
+        self.model = Model(mode, 2 if mode == "leader" else len(self.cluster.nodes), was_gossip=mode == "gossip")
+        self.admin, self.with_id = AdminClient(kafka_settings(self.cluster)), None
+
+    def _change(self, number: str, mode: str, partitions: int, fields: dict[str, int]) -> None:
+        eventually(lambda: call(self._node(number), f"{ADMIN}/mode", {"mode": mode, **fields}))
+        self._changed(mode, partitions)
+
+    def _changed(self, mode: str, partitions: int) -> None:
+        model = self.model
+        if self.stopped:
+            self.has_missed_change |= mode != model.mode or mode == "leader"
+            # The log of an absent node is closed without it.
+            model.may_have_jumped |= "gossip" in (mode, model.mode)
+            self.with_id = None
+        model.mode, model.partitions = mode, max(model.partitions, partitions)
+        model.was_gossip |= mode == "gossip"
+
+    def _note_fault(self) -> None:
+        self.era += 1
+        for reader in self.readers.values():
+            reader.has_seen_fault = True
+
+    def _until_known(self) -> None:
+        """Waits until the running nodes have the same catalog."""
+        running = [node for node in self.cluster.nodes if node is not self.stopped]
+        revision = max(eventually(partial(node.get, "/status"))["revision"] for node in running)
+        eventually(lambda: expect(min(node.get("/status")["revision"] for node in running) >= revision, True, "the catalog spreads"))
+
+
+def _kafka(request: Callable[[], Any], done: int | None = None) -> None:
+    """Repeats an administrative request. The error `done` means that an earlier attempt has succeeded."""
+
+    def attempt() -> None:
+        try:
+            request()
+        except KafkaException as error:
+            if error.args[0].code() != done:
+                raise NotYet(f"a Kafka request: {error}") from None
+
+    eventually(attempt)
