@@ -72,7 +72,8 @@ def lag(model: Model, node: Node, reader: Reader) -> None:
         unread = model.required() - {it.value for it in reader.records}
         # A queue counts the messages that it has opened until a worker finds them deleted.
         if reader.group != "queue" or len(model.required()) == len(model.messages):
-            expect(call(node, f"/admin/groups/{reader.group}")["lag"], len(unread), f"the lag of {reader.group}")
+            group = call(node, f"/admin/groups/{reader.group}")
+            expect(group["lag"], len(unread), f"the lag of {reader.group}: {group.get('commits')}, {group.get('uncommitted')}")
 
 
 def _offsets(model: Model, admin: AdminClient, spec: OffsetSpec) -> list[int]:

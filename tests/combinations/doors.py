@@ -28,6 +28,6 @@ def stub(address: str) -> Any:
 
 
 def kafka_settings(cluster: Cluster) -> dict[str, Any]:
-    """Only the times differ from the defaults, so that clients notice changes and dead nodes quickly."""
+    """Clients notice changes and dead nodes sooner than by default, and do not create a topic that is about to be recreated."""
     times = {"topic.metadata.refresh.interval.ms": 300, "metadata.max.age.ms": 60_000, "reconnect.backoff.max.ms": 300}
-    return {"bootstrap.servers": cluster.servers, "log_level": 0, **times}
+    return {"bootstrap.servers": cluster.servers, "log_level": 0, "allow.auto.create.topics": False, **times}

@@ -73,7 +73,7 @@ def quick_scenarios() -> Scenarios:
             group = each_client.static if membership == "static" else partial(each_client.rebalance, assignor=membership)
             scenarios[f"{client.name}/{membership}"] = partial(group, client=client.name)
     checks = [each_client.login, each_client.codecs, each_client.resume, each_client.history, each_client.seek]
-    for check in *checks, each_client.admin:
+    for check in *checks, each_client.unknown_offsets, each_client.admin:
         for client in CLIENTS:
             scenarios[f"{client.name}/{name_of(check)}"] = partial(check, client=client.name)
     del scenarios["kcat/admin"]

@@ -100,6 +100,21 @@ def history(world: World, client: str) -> None:
     eventually(lambda: expect(world.cluster.group(f"history.{client}")["lag"], 0, "lag of the group"))
 
 
+def unknown_offsets(world: World, client: str) -> None:
+    """A producer accepts the receipts for a removed partition, whose messages go to another. None names a wrong offset."""
+    topic = world.cluster.create_topic(f"shrunken.{client}", PARTITIONS)
+    world.cluster.hark("topic", "config", topic, "--partitions=1")
+    sent = messages("moved", 48)
+    receipts = world.start(client, "produce", topic).send(sent).stop().receipts()
+    stored = {it["message"]: (it["partition"], it["offset"]) for it in world.cluster.records(topic)}
+    expect((sorted(receipts), sorted(stored)), (sorted(values_of(sent)),) * 2, "acknowledged and stored messages")
+    known = {value: tuple(at) for value, at in receipts.items() if at.offset >= 0}
+    # The receipts of kcat do not name their messages.
+    if client != "kcat":
+        expect(known, {value: stored[value] for value in known}, "receipts with an offset")
+    expect(len(known) < len(sent), True, "some messages went to another partition")
+
+
 def shared_load(world: World) -> Load:
     def start() -> Load:
         topic = world.cluster.create_topic("load", PARTITIONS)

@@ -39,6 +39,7 @@ class Traffic:
 
     def stop_and_check(self) -> None:
         receipts = {value: position for load in self.loads for value, position in load.stop().items()}
+        named = {position: value for value, position in receipts.items()}
         for consumer in self.consumers:
             wait_for_values([consumer], receipts)
             # After a rebalance a message may come again, but from the same position.
@@ -48,6 +49,7 @@ class Traffic:
             expect_none(copies, f"messages reached {consumer.description} from two positions")
             if self.mode == "leader":
                 expect_none(positions ^ set(receipts.items()), "messages are not where their receipts say")
+            expect_none([it for it, at in positions if named.get(at, it) != it], "messages are at the receipts of others")
 
         def check_stored() -> None:
             stored = [it["message"] for it in self.cluster.records(self.topic)]

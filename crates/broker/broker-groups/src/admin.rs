@@ -149,11 +149,8 @@ impl Groups {
                 .topics
                 .chain(&self.topics.by_name(&name).unwrap_or(link));
             let commits = ChainCommits::new(&chain, &commits);
-            // A group commits 0 for every origin log that does not exist yet.
-            let hides_zero = matches!(chain.links(), [only] if only.gains_partitions());
             for index in indexes {
                 let offset = commits.commit(index).map(|it| it.offset);
-                let offset = offset.filter(|it| *it > Offset::ZERO || !hides_zero);
                 positions.extend(offset.map(|it| GroupCommit::new(name.clone(), index, it)));
             }
         }

@@ -89,23 +89,17 @@ impl Groups {
         }
         // A group does not read the predecessors before the first one in which it has a commit.
         let begun = links.get(first.unwrap_or(0)..).unwrap_or_default();
+        // Going back in time, each link that has records moves the start of its partition.
         let mut uncommitted = BTreeMap::new();
-        for link in begun {
-            for (index, log) in link
-                .partitions
-                .iter()
-                .filter(|(index, _)| !positions.contains_key(index))
-            {
-                let start = log
-                    .as_ref()
-                    .map_or_else(|_| link.topic.first_offset(*index), |it| it.extent.start);
-                let known = uncommitted.entry(*index).or_insert(start);
-                // Retention may have emptied the earlier link.
-                if links
-                    .iter()
-                    .any(|it| it.topic.id != link.topic.id && final_end(it, *index) == Some(*known))
-                {
-                    *known = start;
+        for link in begun.iter().rev() {
+            let logs = link.partitions.iter();
+            for (index, log) in logs.filter(|(index, _)| !positions.contains_key(index)) {
+                let (start, is_empty) = match log {
+                    Ok(log) => (log.extent.start, log.extent.start == log.extent.end),
+                    Err(_) => (link.topic.first_offset(*index), false),
+                };
+                if !is_empty || !uncommitted.contains_key(index) {
+                    uncommitted.insert(*index, start);
                 }
             }
         }

@@ -97,9 +97,8 @@ impl Partition {
     /// Records the final end offset. An in-sync replica has every record before it, so it need not hear that from a leader.
     pub fn close_at(&self, end: Offset) {
         self.final_end.get_or_init(|| end);
-        let agreed = self.agreed();
-        if let Some(replica) = self.replica().filter(|it| it.is_one_of(&agreed.isr)) {
-            replica.heard_committed(agreed.leader_epoch, end);
+        if let Some(replica) = self.replica().filter(|it| it.is_one_of(&self.agreed().isr)) {
+            replica.commit_final(end);
         }
     }
 

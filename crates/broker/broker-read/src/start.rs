@@ -158,12 +158,27 @@ impl ReadService {
             self.topics.refresh_for(cursor).await?;
         }
         let topic = self.topic_to_read(name, mode).await?;
-        Ok(
-            match self.topics.predecessor_at(&topic, start, partitions) {
-                Some(before) => self.with_subscription(before, mode).await,
-                None => topic,
-            },
-        )
+        let Some(before) = self.topics.predecessor_at(&topic, start, partitions) else {
+            return Ok(topic);
+        };
+        let mut link = self.with_subscription(before, mode).await;
+        // A change is dated a little ahead, so the time may lie in a later link.
+        while matches!(start, Start::Time(_))
+            && let Some(next) = Box::pin(self.next_unless_found(&link, start)).await
+        {
+            link = self.with_subscription(next, mode).await;
+        }
+        Ok(link)
+    }
+
+    /// Returns the successor of a closed link that has no record from `start` on.
+    async fn next_unless_found(&self, link: &Arc<Topic>, start: &Start) -> Option<Arc<Topic>> {
+        self.topics.succession(link)?;
+        let partitions = Vec::from_iter(link.indexes());
+        let mut positions = self.located(link, &partitions, start).await.ok()?;
+        positions.extend(partitions.iter().map(|index| (*index, UNRESOLVED_START)));
+        let next = self.topics.next_after(link, &each_once(positions))?;
+        self.topics.by_id(next)
     }
 
     /// Subscribes this node to a gossip topic that is about to be read, unless the read is passive.

@@ -119,12 +119,13 @@ impl Topics {
     }
 
     /// Lowers a minimum ISR size to the number of replicas, as Kafka does, and keeps the requested one for display.
+    /// A gossip topic has none, so it keeps only the request, for a later change to leader mode.
     fn fit_in_sync_min(&self, configuration: &mut TopicConfiguration, copies: Option<u16>) {
-        let most = self.in_sync_max(copies);
-        if let Some(min) = configuration.in_sync_min.filter(|min| *min > most) {
+        let most = (configuration.mode == Mode::Leader).then(|| self.in_sync_max(copies));
+        if let Some(min) = configuration.in_sync_min.filter(|min| Some(*min) > most) {
             let requested = configuration.properties.entry(REQUESTED_MIN_ISR.to_owned());
             requested.or_insert_with(|| min.to_string());
-            configuration.in_sync_min = Some(most);
+            configuration.in_sync_min = most;
         }
     }
 
@@ -146,9 +147,6 @@ impl Topics {
         check_settings(&after.settings)?;
         TopicKind::of(after.is_compacted, self.node.catalog().is_signed(topic.id))?;
         self.check_properties(topic.id, name, &after.properties)?;
-        if after.mode == Mode::Gossip && matches!(update.replication.in_sync_min, Some(Some(_))) {
-            return Err(TopicError::Setting(InvalidSetting::MinIsrWithGossip));
-        }
         let new_mode = changed(before.mode, after.mode);
         Ok(UpdatePlan { new_mode, update })
     }

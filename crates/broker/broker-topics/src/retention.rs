@@ -35,12 +35,16 @@ const LOGS_PER_REQUEST_MAX: usize = 1_000;
 /// Interval between saves of the node's lifetime while no marks change.
 const SAVE_INTERVAL_MS: i64 = 3_600_000;
 
+pub use compaction::LaterKeys;
+
 #[derive(Debug)]
 pub struct Retention {
     pub node: Arc<Node>,
     pub remote: Remote,
     pub topics: Arc<Topics>,
     pub watchdog: Arc<Watchdog>,
+    /// Held while a log is rewritten.
+    pub compacting: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -295,7 +299,7 @@ impl Retention {
 }
 
 /// Returns the age at which a topic's settings close a segment, apart from its retention.
-fn segment_age(catalog: &Catalog, topic: TopicId) -> Option<Duration> {
+pub fn segment_age(catalog: &Catalog, topic: TopicId) -> Option<Duration> {
     let property = |name| duration_property(catalog.properties_of(topic), name);
     if !catalog.is_compacted(topic) {
         return property(SEGMENT_AGE);

@@ -94,13 +94,23 @@ impl Topics {
         self.switch_mode(name, mode, Some(partitions), permit).await
     }
 
-    /// Gives a successor the minimum ISR size of its latest leader-mode predecessor, if it has enough replicas. This takes
-    /// a second command, because `SwitchMode` must have the same effect in all releases.
+    /// Gives a successor the minimum ISR size that Kafka has requested, or that of its latest leader-mode predecessor, if it
+    /// has enough replicas. This takes a second command, because `SwitchMode` must have the same effect in all releases.
     async fn inherit_in_sync_min(&self, topic: &Topic) -> Result<(), TopicError> {
         let before = self.led_predecessor(topic.id);
-        let min = before.and_then(|it| self.node.catalog().replication_of(it.id).in_sync_min);
+        let catalog = self.node.catalog();
+        let earlier = before.and_then(|it| catalog.replication_of(it.id).in_sync_min);
+        let requested = catalog
+            .properties_of(topic.id)
+            .get(broker_api::REQUESTED_MIN_ISR);
+        let candidates = [requested.and_then(|it| it.parse().ok()), earlier];
         let fits = |min: &u16| self.check_in_sync_min(*min, topic.copies().copies).is_ok();
-        if let Some(min) = min.filter(|min| topic.needs_leaders() && fits(min)) {
+        if let Some(min) = candidates
+            .into_iter()
+            .flatten()
+            .find(fits)
+            .filter(|_| topic.needs_leaders())
+        {
             self.set_in_sync_min(&topic.name, topic.id, min, Permit::Node)
                 .await?;
         }

@@ -12,6 +12,7 @@ mod admin;
 mod broker;
 mod client;
 mod open;
+mod predecessors;
 mod reconcile;
 mod rpc;
 mod services;

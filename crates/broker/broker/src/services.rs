@@ -87,6 +87,7 @@ impl Services {
             remote: remote.clone(),
             topics: topics.clone(),
             watchdog: watchdog.clone(),
+            compacting: tokio::sync::Mutex::default(),
         });
         let replication = Replication::new(
             node.clone(),
@@ -197,6 +198,7 @@ impl Services {
         tasks.spawn(&self.watchdog, Watchdog::watch_clocks);
         tasks.spawn(&self.topics, Topics::save_regularly);
         tasks.spawn(&self.retention, Retention::compact_regularly);
+        tasks.spawn(self, Self::compact_predecessors_regularly);
         tasks.spawn(reconciler, Reconciler::follow_catalog);
         tasks.spawn(&self.publish, PublishService::refill_producer_ids);
         tasks.spawn(&self.topics, Topics::balance_replicas);

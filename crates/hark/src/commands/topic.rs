@@ -334,10 +334,12 @@ async fn note_down_nodes(context: &Context) {
     let Ok(answer) = context.client.call::<ClusterAnswer>(&request).await else {
         return;
     };
-    for node in answer.nodes.iter().filter(|node| node.liveness == "down") {
+    let is_absent = |liveness: &str| matches!(liveness, "down" | "away");
+    for node in answer.nodes.iter().filter(|node| is_absent(&node.liveness)) {
         note(&format!(
-            "hark: node {} is down, so the offsets of its partition jump. Messages that only it has follow when it is back",
+            "hark: node {} is {}, so the offsets of its partition jump. Messages that only it has follow when it is back",
             answer.node_label(node.id),
+            node.liveness,
         ));
     }
 }

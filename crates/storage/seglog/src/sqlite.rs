@@ -106,6 +106,11 @@ pub struct SqliteStore {
 }
 
 impl SqliteStore {
+    fn rolled_before(&self, partition: PartitionId) -> Offset {
+        let rolled = self.rolled_before.lock().get(&partition).copied();
+        rolled.unwrap_or_default()
+    }
+
     /// Opens or creates the database in `directory`, which must be the root of `disk`.
     pub fn open(
         disk: Arc<dyn Disk>,
@@ -301,9 +306,8 @@ impl Store for SqliteStore {
     fn finished(&self, partition: PartitionId) -> Result<Vec<FinishedPart>, ReadError> {
         let place = self.shared.place(partition)?;
         let part_bytes = place.settings.segment_bytes.min(PART_BYTES_MAX);
-        let rolled_before = self.rolled_before.lock().get(&partition).copied();
         self.readers
-            .finished(&place, part_bytes, rolled_before.unwrap_or_default())
+            .finished(&place, part_bytes, self.rolled_before(partition))
     }
 
     fn replace(
@@ -325,7 +329,8 @@ impl Store for SqliteStore {
             frames.push(frame);
         }
         let place = self.shared.place(partition);
-        let is_finished = place.and_then(|place| self.readers.is_run(&place, &offsets));
+        let rolled_before = self.rolled_before(partition);
+        let is_finished = place.and_then(|it| self.readers.is_run(&it, &offsets, rolled_before));
         let is_finished = is_finished.map_err(|error| StoreError::Invalid(error.to_string()))?;
         if next != offsets.end || !is_finished {
             let Range { start, end } = offsets;

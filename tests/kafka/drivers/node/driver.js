@@ -52,10 +52,11 @@ const COMMANDS = {
 		const producer = job.client().producer({ createPartitioner: kafkajs.Partitioners.DefaultPartitioner });
 		await Promise.all([producer.connect(), job.stopped]);
 		const compression = CODECS[job.options.codec ?? "none"];
-		// A receipt has only the first offset of a partition, so this needs a topic with one partition.
-		const [receipt] = await producer.send({ topic: job.topic, messages: job.messages, compression });
+		const receipts = await producer.send({ topic: job.topic, messages: job.messages, compression });
+		// A receipt has only the first offset of a partition, so it names its messages only in a topic with one partition.
+		const all = receipts.length === 1 ? receipts[0] : undefined;
 		for (const [index, { value }] of job.messages.entries()) {
-			job.report("acked", receipt?.partition, Number(receipt?.baseOffset) + index, value);
+			job.report("acked", all?.partition ?? -1, all ? Number(all.baseOffset) + index : -1, value);
 		}
 		await producer.disconnect();
 	},

@@ -12,7 +12,8 @@ def produce(job: Job) -> None:
     def delivered(error: KafkaError | None, message: Message) -> None:
         if error:
             raise KafkaException(error)
-        job.report("acked", message.partition(), message.offset(), message.value())
+        offset = message.offset()
+        job.report("acked", message.partition(), -1 if offset is None else offset, message.value())
 
     producer = Producer(librdkafka_settings(job))
     while True:

@@ -20,7 +20,7 @@ def produce(job: Job) -> None:
     lines = b"".join(b"%s:%s\n" % (key, value) for _, key, value in messages)
     command = kcat(job, "-P", "-t", job.topic, "-K:", "-vv")
     result = subprocess.run(command, input=lines, stderr=subprocess.PIPE, check=False)
-    receipts = re.findall(rb"Message delivered to partition (\d+) \(offset (\d+)\)", result.stderr)
+    receipts = re.findall(rb"Message delivered to partition (\d+) \(offset (-?\d+)\)", result.stderr)
     if result.returncode or len(receipts) != len(messages):
         raise RuntimeError(result.stderr.decode())
     # Receipts do not name their message. They are in the order of the input if the topic has one partition.

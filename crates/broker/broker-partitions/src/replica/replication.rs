@@ -101,6 +101,14 @@ impl Replica {
         }
     }
 
+    /// Makes a closed log readable up to its final offset, in any role: a node that starts in isolation has none.
+    pub(crate) fn commit_final(&self, end: Offset) {
+        let end = end.min(self.synced_end()).get();
+        if self.extent.end.fetch_max(end, Ordering::SeqCst) < end {
+            self.context.waiters.notify(self.id.index);
+        }
+    }
+
     pub fn is_written(&self) -> bool {
         let mut log = self.log.lock();
         self.apply_losses(&mut log);

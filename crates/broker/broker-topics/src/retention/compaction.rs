@@ -5,6 +5,7 @@
 //! committed records supersede others, because they cannot be truncated. Offsets never change.
 
 mod offset_map;
+mod predecessor;
 mod survivors;
 
 use std::collections::HashMap;
@@ -23,6 +24,7 @@ use seglog::{FinishedPart, Health, Store, StoreError};
 use tokio::time::Instant;
 
 use self::offset_map::OffsetMap;
+pub use self::predecessor::LaterKeys;
 use self::survivors::{ExpiryOffsets, RecordFilter, Survivors};
 use super::Retention;
 
@@ -66,6 +68,7 @@ impl Retention {
         for topic in &topics {
             for log in topic.replicas() {
                 let state = state.entry(log.id).or_default();
+                let _compacting = self.compacting.lock().await;
                 if let Err(why) = self.compact(topic, &log, state).await {
                     tracing::warn!(topic = %topic.name, partition = %log.id.index, why, "compaction failed; retrying at the next interval");
                 }

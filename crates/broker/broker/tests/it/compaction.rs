@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    Acks, ChangeMode, Delivered, Publish, PublishError, Start, TopicChanges, TopicSettings,
+    Acks, ChangeMode, Delivered, Publish, PublishError, Start, TopicChanges, TopicConfiguration,
+    TopicSettings,
 };
 use bytes::Bytes;
 use model::limits::{SEGMENT_BYTES_MIN, TAIL_CACHE_BYTES_PER_PARTITION_MAX};
-use model::{NodeId, ProducerEpoch, Record, Sequence, TopicName};
+use model::{Mode, NodeId, ProducerEpoch, Record, Sequence, TopicName};
 use seglog::{LogOptions, LogStore};
 use simdisk::SimDisk;
 use test_broker::{FaultyStore, Retry, until};
@@ -29,6 +30,7 @@ const KEYS: u32 = 40;
 on_both_engines!(
     compaction_keeps_the_newest_record_of_each_key,
     tombstones_expire,
+    later_records_supersede_those_from_before_a_change,
     compaction_honours_the_topics_lag_and_tombstone_retention,
     browsing_skips_the_offsets_that_compaction_removed,
     producer_state_survives_compaction_and_a_restart,
@@ -379,5 +381,45 @@ async fn damage_is_repaired_from_a_replica_that_has_compacted_differently() {
             3
         );
         assert!(polled.records.is_sorted_by(|a, b| a.offset < b.offset));
+    }
+}
+
+async fn later_records_supersede_those_from_before_a_change(engine: Engine) {
+    let node = Node::with(engine, frequent_retention(500)).await;
+    for (name, mode, partitions) in [("a", Mode::Gossip, None), ("b", Mode::Leader, Some(5))] {
+        let configuration = TopicConfiguration {
+            is_compacted: true,
+            properties: [(broker::COMPACTION_DEADLINE.to_owned(), "1000".to_owned())].into(),
+            ..TopicConfiguration::default()
+        };
+        node.define_topic(definition(name, configuration), ChangeMode::Apply)
+            .await
+            .unwrap();
+        let name = name.parse().unwrap();
+        let before = ["kept", "replaced", "deleted"].map(|key| keyed(key, "old"));
+        node.submit(Publish::new(&name, before.into())).await;
+        node.switch(&name, mode, partitions).await;
+        let tombstone = Record {
+            value: None,
+            ..keyed("deleted", "")
+        };
+        node.submit(Publish::new(
+            &name,
+            vec![keyed("replaced", "new"), tombstone],
+        ))
+        .await;
+        let table = async || {
+            let all = node.read_all(&name).await.into_iter();
+            let mut all = Vec::from_iter(all.map(|it| (it.record.key.unwrap(), it.record.value)));
+            all.sort();
+            all
+        };
+        let expected = [
+            ("deleted", None),
+            ("kept", Some("old")),
+            ("replaced", Some("new")),
+        ];
+        let expected = expected.map(|(key, value)| (Bytes::from(key), value.map(Bytes::from)));
+        until(table, |it| *it == expected).await;
     }
 }

@@ -158,9 +158,11 @@ async fn another_hub_takes_over_from_each_parent_whose_disk_hangs() {
         it.until_read(EDGE, 1).await;
         it.node(sick).store.hold();
         it.publish(well, 1).await;
-        timeout(Duration::from_secs(5), it.until_read(EDGE, 2))
-            .await
-            .unwrap();
+        let detected = tokio::time::Instant::now() + Duration::from_secs(5);
+        let read = tokio::time::timeout_at(detected, it.until_read(EDGE, 2));
+        read.await.unwrap();
+        // If the sick hub was no parent, the message has come before anyone knew of the disk.
+        tokio::time::sleep_until(detected).await;
         it.publish(EDGE, 1).await;
         timeout(Duration::from_secs(1), it.until_read(well, 3))
             .await

@@ -6,7 +6,7 @@ use test_broker::{data_dir, options, until};
 
 use crate::calls::Calls as _;
 use crate::cluster::{Hub, until_applied};
-use crate::fixtures::{replicated_topic, texts, three_replicas, topic_in_mode};
+use crate::fixtures::{group_poll, replicated_topic, texts, three_replicas, topic_in_mode};
 
 /// Publishes one message, and returns its partition and offset.
 async fn send(broker: &Broker, name: &TopicName, text: &str) -> (u32, u64) {
@@ -129,15 +129,16 @@ async fn only_the_partition_of_an_absent_node_jumps_and_its_messages_follow() {
 
 #[tokio::test(start_paused = true)]
 async fn an_isolated_node_serves_what_was_written_before_the_change_to_gossip() {
-    let (hub, nodes, name) = Hub::with_topic(3, replicated_topic("news", 3, 3)).await;
+    let (hub, mut nodes, name) = Hub::with_topic(3, replicated_topic("news", 3, 3)).await;
     for partition in 0..3 {
         nodes[0].send_one(&name, partition, "before").await;
     }
     nodes[0].switch(&name, Mode::Gossip, None).await;
     hub.until_switched(&nodes).await;
-    hub.set_down(NodeId(2), true);
-    let alone = &nodes[2].broker;
-    assert_eq!(send(alone, &name, "after").await, (2, 1));
+    hub.cut(NodeId(2), true);
+    assert_eq!(send(&nodes[2].broker, &name, "after").await, (2, 1));
+    hub.set_unregistered(NodeId(2), true);
+    let alone = &hub.restart(hub.crash(nodes.remove(2)), options()).await;
     assert_eq!(
         alone.poll_from(&name, Start::Earliest).await.unavailable,
         []
@@ -145,5 +146,37 @@ async fn an_isolated_node_serves_what_was_written_before_the_change_to_gossip() 
     assert_eq!(
         texts(&read(alone, &name, 4).await),
         ["before", "before", "before", "after"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_lag_of_a_partition_without_a_commit_spans_empty_predecessors() {
+    let (hub, nodes, name) = Hub::with_topic(1, replicated_topic("news", 2, 1)).await;
+    let broker = &nodes[0].broker;
+    broker.poll_until(group_poll(&name, "one"), 2).await;
+    broker.switch(&name, Mode::Leader, Some(3)).await;
+    broker.send_one(&name, 1, "unread").await;
+    broker.switch(&name, Mode::Leader, Some(2)).await;
+    hub.until_switched(&nodes).await;
+    let group = broker.group("g").await.unwrap();
+    let positions = group.commits.iter().chain(&group.uncommitted);
+    assert_eq!(positions.filter_map(|it| it.lag).sum::<u64>(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_time_soon_after_several_changes_finds_no_earlier_record() {
+    let (hub, nodes, name) = Hub::with_topic(1, replicated_topic("news", 1, 1)).await;
+    let broker = &nodes[0].broker;
+    for mode in [Mode::Gossip, Mode::Leader, Mode::Gossip] {
+        broker.switch(&name, mode, None).await;
+        send(broker, &name, "earlier").await;
+    }
+    hub.until_switched(&nodes).await;
+    tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    let time = broker.now();
+    send(broker, &name, "later").await;
+    assert_eq!(
+        texts(&broker.poll_from(&name, Start::Time(time)).await.records),
+        ["later"]
     );
 }

@@ -32,8 +32,9 @@ fn headline(progress: &ProgressAnswer) -> String {
         "not converged"
     };
     let node = progress.node_names.label(progress.node);
+    let period = progress.switch.as_ref().map_or("", |_| " since the change");
     format!(
-        "{}: {state}, as seen from node {node}; records: {records}",
+        "{}: {state}, as seen from node {node}; records{period}: {records}",
         progress.topic
     )
 }

@@ -96,8 +96,7 @@ fn predecessors(topic: &TopicAnswer) -> Table {
     table
 }
 
-const ABOUT_LOGS: &str = "Each node writes its own log, which is a partition to readers. Offsets in \
-    it begin at the time when the node started to write, so they are large, and they have gaps.";
+const ABOUT_LOGS: &str = "Each node writes its own log, which is a partition to readers.";
 
 /// Lists the origin logs of a gossip topic, one for each node that has written to it.
 fn logs(topic: &TopicAnswer) -> Table {

@@ -141,23 +141,25 @@ impl Readers {
                 part.offsets.end = next;
                 part.bytes += size;
             }
+            parts.extend(open.filter(|it| it.offsets.end <= rolled_before));
             Ok(parts)
         })
     }
 
-    /// Returns true if both ends of the range are base offsets of batches.
+    /// Returns true if the range starts at a batch, and ends at another or at the end of a log that was rolled there.
     pub(super) fn is_run(
         &self,
         place: &PartitionView,
         offsets: &Range<Offset>,
+        rolled_before: Offset,
     ) -> Result<bool, ReadError> {
         self.query(|connection| {
-            let mut count = connection.prepare_cached(
-                "SELECT count(*) FROM batches WHERE partition = ?1 AND base IN (?2, ?3)",
-            )?;
-            let (start, end) = (offsets.start.to_wire(), offsets.end.to_wire());
-            let count: i64 = count.query_row(params![place.key, start, end], |row| row.get(0))?;
-            Ok(count == 2)
+            let mut batch = connection
+                .prepare_cached("SELECT 1 FROM batches WHERE partition = ?1 AND base = ?2")?;
+            let mut is_base = |at: Offset| batch.exists(params![place.key, at.to_wire()]);
+            let is_rolled = offsets.end == place.bounds.end && offsets.end <= rolled_before;
+            let has_end = is_rolled || is_base(offsets.end)?;
+            Ok(!offsets.is_empty() && has_end && is_base(offsets.start)?)
         })
     }
 

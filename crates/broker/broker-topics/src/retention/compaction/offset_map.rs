@@ -30,7 +30,7 @@ impl OffsetMap {
     ) -> Result<Self, String> {
         let (mut newest, end) = (Self::default(), offsets.end);
         let mut batches = LogReader::new(store, id, offsets, Visibility::Published);
-        while newest.offsets.len() < KEYS_MAX
+        while !newest.is_full()
             && let Some(batch) = batches.next()
         {
             let batch = batch.map_err(|error| error.to_string())?;
@@ -41,12 +41,24 @@ impl OffsetMap {
             for item in compress::records(&batch).map_err(|error| error.to_string())? {
                 let (offset, record) = item.map_err(|error| error.to_string())?;
                 if let Some(key) = record.key {
-                    newest.offsets.insert(newest.hash(&key), offset);
+                    newest.insert(&key, offset);
                 }
             }
         }
         newest.end = batches.position().min(end);
         Ok(newest)
+    }
+
+    pub(super) fn insert(&mut self, key: &[u8], offset: Offset) {
+        self.offsets.insert(self.hash(key), offset);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.offsets.is_empty()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.offsets.len() >= KEYS_MAX
     }
 
     /// Returns whether a record after `offset` has the same key.

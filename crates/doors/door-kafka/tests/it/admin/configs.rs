@@ -210,3 +210,32 @@ async fn a_topic_can_be_created_with_settings_beyond_the_limits_of_hark() {
     );
     assert_eq!(described(&server).effective_in_sync_min(), Some(1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_gossip_topic_keeps_a_minimum_isr_size_for_leader_mode() {
+    let server = Server::start().await;
+    let mut connection = server.connect();
+    let configs = [("hark.mode", "gossip"), ("min.insync.replicas", "1")];
+    assert_eq!(create(&mut connection, "t", &configs).await, None);
+    assert_eq!(
+        alter(&mut connection, "t", &[("min.insync.replicas", SET, "1")]).await,
+        None
+    );
+    assert_eq!(
+        overrides(&mut connection, "t").await,
+        configs.map(|(name, value)| format!("{name}={value}"))
+    );
+    assert_eq!(
+        alter(&mut connection, "t", &[("hark.mode", SET, "leader")]).await,
+        None
+    );
+    assert_eq!(
+        server
+            .broker
+            .topic_configuration(&"t".parse().unwrap())
+            .unwrap()
+            .configuration
+            .in_sync_min,
+        Some(1)
+    );
+}

@@ -1,0 +1,76 @@
+//! Removes the records of a closed predecessor whose keys occur again after the change of mode or partitions.
+
+use std::sync::Arc;
+
+use broker_partitions::topic::Topic;
+use model::Offset;
+use seglog::Health;
+
+use super::{CompactionPass, OffsetMap, Retention};
+
+/// The keys of records in a predecessor's successors.
+#[derive(Debug, Default)]
+pub struct LaterKeys(OffsetMap);
+
+impl LaterKeys {
+    pub fn insert(&mut self, key: &[u8]) {
+        self.0.insert(key, Offset::MAX);
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.0.is_full()
+    }
+}
+
+impl Retention {
+    /// Returns true if this node has records of a closed predecessor, and can rewrite all that it will ever have.
+    pub async fn can_compact_predecessor(&self, link: &Topic) -> bool {
+        let Some(after) = self.topics.succession(link).filter(|it| it.is_complete()) else {
+            return false;
+        };
+        let mut has_records = false;
+        for log in link.replicas() {
+            let end = after.end_of(log.id.index).unwrap_or_default();
+            if log.start() < end {
+                // A restart rebuilds the recent message ids from their records.
+                let parts = self.finished_parts(&log, log.oldest_id().unwrap_or(Offset::MAX));
+                if !parts
+                    .await
+                    .is_ok_and(|it| it.last().is_some_and(|last| last.offsets.end >= end))
+                {
+                    return false;
+                }
+                has_records = true;
+            }
+        }
+        has_records
+    }
+
+    /// Removes these keys from this node's replicas of a predecessor.
+    pub async fn compact_predecessor(
+        &self,
+        link: &Arc<Topic>,
+        keys: LaterKeys,
+    ) -> Result<(), String> {
+        if keys.0.is_empty() {
+            return Ok(());
+        }
+        if !self.topics.save_producers().await {
+            return Err("could not save the producer state".to_owned());
+        }
+        let newest = Arc::new(keys.0);
+        for log in link.replicas() {
+            let _compacting = self.compacting.lock().await;
+            let pass = CompactionPass {
+                topic: Arc::clone(link),
+                log: Arc::clone(&log),
+                newest: Arc::clone(&newest),
+                is_full: self.node.store.health() == Health::Full,
+            };
+            self.rewrite(&pass, log.end()).await?;
+            let measured = self.node.on_disk(move |store| log.measure(store));
+            measured.await.map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+}

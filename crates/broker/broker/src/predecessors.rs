@@ -1,0 +1,131 @@
+//! Compacts a topic across its changes of mode or partitions.
+//!
+//! A change moves keys to other partitions and nodes. So each hub that stores a part of a predecessor follows the successors
+//! like a reader, and removes the keys that it sees there. It does so as often as the topic closes a segment by age.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::{COMPACTION_LAG, ReadRequest, Start, duration_property};
+use broker_partitions::revision::RevisionWatcher;
+use broker_partitions::topic::Topic;
+use broker_topics::retention::{LaterKeys, segment_age};
+use model::{Delivered, TopicId};
+use tokio::time::Instant;
+use wire::cursor::Cursor;
+
+use crate::services::Services;
+
+/// The time that a read waits for other nodes.
+const READ_WAIT: Duration = Duration::from_secs(1);
+const INTERVAL_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+
+struct Progress {
+    /// The position in the successors before which all keys were removed.
+    cursor: Cursor,
+    due: Instant,
+}
+
+impl Services {
+    pub(crate) async fn compact_predecessors_regularly(
+        self: Arc<Self>,
+        mut stopped: RevisionWatcher,
+    ) {
+        // An edge node would have to read the whole topic over its uplink.
+        if self.node.cluster.is_edge() {
+            return;
+        }
+        let mut progress = HashMap::new();
+        loop {
+            let pass = async {
+                let began = Instant::now();
+                self.compact_predecessors(&mut progress).await;
+                self.retention.until_next_pass(began).await;
+            };
+            if stopped.unless_changed(pass).await.is_none() {
+                return;
+            }
+        }
+    }
+
+    async fn compact_predecessors(&self, progress: &mut HashMap<TopicId, Progress>) {
+        let catalog = self.node.catalog();
+        progress.retain(|id, _| catalog.is_compacted(*id));
+        for id in catalog.compacted_topics() {
+            let (Some(after), Some(link)) = (catalog.succession(id), self.topics.by_id(id)) else {
+                continue;
+            };
+            let now = Instant::now();
+            let progress = progress.entry(id).or_insert_with(|| Progress {
+                cursor: Cursor::new(after.next, []),
+                due: now,
+            });
+            if progress.due > now || !self.retention.can_compact_predecessor(&link).await {
+                continue;
+            }
+            match self.remove_later_keys(&link, &mut progress.cursor).await {
+                Ok(()) => {
+                    progress.due = now
+                        + segment_age(&catalog, id)
+                            .unwrap_or_default()
+                            .min(INTERVAL_MAX);
+                }
+                Err(why) => {
+                    tracing::warn!(topic = %link.name, why, "could not compact the messages from before a change; retrying at the next interval");
+                }
+            }
+        }
+    }
+
+    /// Reads the successors up to the present, and advances the cursor over the keys that it has removed.
+    async fn remove_later_keys(
+        &self,
+        link: &Arc<Topic>,
+        cursor: &mut Cursor,
+    ) -> Result<(), String> {
+        let catalog = self.node.catalog();
+        let newest = catalog.after(link.id).last().unwrap_or(link.id);
+        let lag = duration_property(catalog.properties_of(newest), COMPACTION_LAG);
+        // Records within the lag supersede nothing.
+        let too_new = lag
+            .filter(|it| !it.is_zero())
+            .map(|lag| self.node.time().before(lag));
+        let (mut keys, mut next) = (LaterKeys::default(), cursor.clone());
+        let (mut has_more, began) = (true, self.node.time());
+        while has_more {
+            let mut request = ReadRequest::new(
+                link.name.clone(),
+                Start::Cursor(next.clone()).into(),
+                READ_WAIT,
+            );
+            request.is_repeated = true;
+            let polled = self.read.poll(request).await.map_err(|it| it.to_string())?;
+            let mut is_aged = true;
+            for record in polled.records.iter().map(|it| &it.record) {
+                match (
+                    &record.key,
+                    too_new.is_some_and(|it| record.timestamp > Some(it)),
+                ) {
+                    (_, true) => is_aged = false,
+                    (Some(key), false) => keys.insert(key),
+                    (None, false) => {}
+                }
+            }
+            // A steady publisher must not keep the pass going.
+            let is_present = |it: &Delivered| it.record.timestamp > Some(began);
+            let has_caught_up = !polled.records.is_empty() && polled.records.iter().all(is_present);
+            has_more = is_aged && !has_caught_up && polled.cursor != next;
+            if is_aged {
+                next = polled.cursor;
+            }
+            if !has_more || keys.is_full() {
+                self.retention
+                    .compact_predecessor(link, std::mem::take(&mut keys))
+                    .await?;
+                cursor.clone_from(&next);
+            }
+        }
+        Ok(())
+    }
+}
