@@ -11,7 +11,8 @@ use broker_api::{COMPACTION_LAG, ReadRequest, Start, duration_property};
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
 use broker_topics::retention::{LaterKeys, segment_age};
-use model::{Delivered, TopicId};
+use catalog::Catalog;
+use model::{Delivered, PartitionId, TopicId};
 use tokio::time::Instant;
 use wire::cursor::Cursor;
 
@@ -64,13 +65,10 @@ impl Services {
             if progress.due > now || !self.retention.can_compact_predecessor(&link).await {
                 continue;
             }
+            let interval =
+                segment_age(&catalog, id).map_or(INTERVAL_MAX, |it| it.min(INTERVAL_MAX));
             match self.remove_later_keys(&link, &mut progress.cursor).await {
-                Ok(()) => {
-                    progress.due = now
-                        + segment_age(&catalog, id)
-                            .unwrap_or_default()
-                            .min(INTERVAL_MAX);
-                }
+                Ok(()) => progress.due = now + interval,
                 Err(why) => {
                     tracing::warn!(topic = %link.name, why, "could not compact the messages from before a change; retrying at the next interval");
                 }
@@ -101,17 +99,16 @@ impl Services {
             );
             request.is_repeated = true;
             let polled = self.read.poll(request).await.map_err(|it| it.to_string())?;
-            let mut is_aged = true;
-            for record in polled.records.iter().map(|it| &it.record) {
-                match (
-                    &record.key,
-                    too_new.is_some_and(|it| record.timestamp > Some(it)),
-                ) {
-                    (_, true) => is_aged = false,
-                    (Some(key), false) => keys.insert(key),
-                    (None, false) => {}
-                }
-            }
+            let is_old =
+                |it: &Delivered| too_new.is_none_or(|time| it.record.timestamp <= Some(time));
+            let superseding = polled
+                .records
+                .iter()
+                .filter(|it| is_old(it) && follows(&catalog, link.id, it));
+            superseding
+                .filter_map(|it| it.record.key.as_ref())
+                .for_each(|key| keys.insert(key));
+            let is_aged = polled.records.iter().all(is_old);
             // A steady publisher must not keep the pass going.
             let is_present = |it: &Delivered| it.record.timestamp > Some(began);
             let has_caught_up = !polled.records.is_empty() && polled.records.iter().all(is_present);
@@ -128,4 +125,17 @@ impl Services {
         }
         Ok(())
     }
+}
+
+/// Returns true if a record was written after a link. A read whose topic was absent for a moment starts again at the first link.
+fn follows(catalog: &Catalog, link: TopicId, record: &Delivered) -> bool {
+    let partition = |topic| PartitionId {
+        topic,
+        index: record.partition,
+    };
+    let first = catalog
+        .after(link)
+        .next()
+        .and_then(|next| catalog.first_offset(partition(next)));
+    first.is_some_and(|first| record.offset >= first)
 }
