@@ -25,7 +25,31 @@ impl World {
                 start = Start::Cursor(polled.cursor);
             }
             self.think(100).await;
+            self.record_violation(self.check_ends(&topic, &next));
         }
+    }
+
+    /// Checks that no current leader reports an end before the positions that a reader has reached.
+    fn check_ends(
+        &self,
+        topic: &Topic,
+        reached: &BTreeMap<PartitionIndex, Offset>,
+    ) -> Result<(), Violation> {
+        let catalog = self.lock().agreement.newest.clone();
+        let brokers = (0..self.machine_count()).filter_map(|machine| self.broker_on(machine));
+        let described = brokers.filter_map(|(_, broker)| broker.topic(&topic.name).ok());
+        for it in described.flat_map(|topic| topic.partitions) {
+            let partition = topic.partition(it.index);
+            let is_current = catalog
+                .partition(partition)
+                .is_some_and(|state| state.leader_epoch == it.leader_epoch);
+            if let Some((held, at)) = it.held.zip(reached.get(&it.index)).filter(|_| is_current) {
+                ensure(held.end >= *at, L2, || {
+                    format!("{partition} ends at {}, but a reader is at {at}", held.end)
+                })?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn poll(&self, topic: &Topic, start: &Start) -> Option<Polled> {
