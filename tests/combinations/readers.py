@@ -101,7 +101,7 @@ class GrpcStream(Reader):
 class Command(Reader):
     def __init__(self, cluster: Cluster, directory: Path) -> None:
         super().__init__(cluster, directory)
-        command = [cluster.nodes[0].program, "sub", TOPIC, "--server", cluster.servers, "--from=earliest", "--json"]
+        command: processes.Command = [cluster.nodes[0].program, "sub", TOPIC, "--server", cluster.servers, "--from=earliest", "--json"]
         self.process = processes.start(command, directory / "subscriber.log", piped=True)
         threading.Thread(target=self._follow, daemon=True).start()
 

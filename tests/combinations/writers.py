@@ -45,7 +45,7 @@ class Writers:
 
     def _cli(self, node: Node, messages: list[Message]) -> list[Record]:
         if node not in self._commands:
-            command = [node.program, "pub", TOPIC, "--server", node.address, "--key-separator= ", "--retry-for=10m"]
+            command: processes.Command = [node.program, "pub", TOPIC, "--server", node.address, "--key-separator= ", "--retry-for=10m"]
             self._commands[node] = processes.start(command, self._log, piped=True)
         process = self._commands[node]
         assert process.stdin

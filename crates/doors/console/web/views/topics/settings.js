@@ -44,7 +44,12 @@ const SETTINGS = [
 	{ name: "segment_bytes", label: "Segment size", hint: "Retention deletes whole segments.", unset: "", units: SIZES },
 	{ name: "replication_factor", label: "Replicas", hint: "The nodes that store each message.", unset: "" },
 	{ name: "min_isr", label: "Minimum in-sync replicas", hint: "With fewer, publishes fail.", unset: "" },
-	{ name: "partitions", label: "Partitions", hint: "Each key keeps its order after a change, except for Kafka consumers that are behind.", unset: "" },
+	{
+		name: "partitions",
+		label: "Partitions",
+		hint: "Each key keeps its order after a change, except for Kafka consumers that are behind.",
+		unset: "",
+	},
 ];
 const LEADER_ONLY = ["min_isr", "partitions"];
 const NEEDS_ALTER = ["replication_factor", "partitions"];
