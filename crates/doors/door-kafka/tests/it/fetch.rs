@@ -6,7 +6,7 @@ use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::{FetchResponse, PartitionData};
 use model::{Mode, Offset, PartitionIndex, Record, Timestamp};
-use test_broker::{eventually, switch_with_a_jump};
+use test_broker::{eventually, switch_with_a_jump, until};
 use uuid::Uuid;
 use wire::{Batch, BatchBuilder, CompactedRange, Compression};
 
@@ -216,10 +216,10 @@ async fn a_gap_batch_advances_a_client_to_the_end_after_a_jump() {
     let at_end = request(&server, &[("t", 0, 1)]);
     let id = server.broker.topic(&name).unwrap().id;
     switch_with_a_jump(&server.cluster, id, server.broker.now()).await;
-    let is_switched = || server.broker.topic(&name).unwrap().id != id;
-    eventually("the broker has switched", is_switched).await;
     let mut client = server.connect();
-    let row = fetch(&mut client, 13, &at_end).await.remove(0);
+    // The broker switches and closes the topic in the background, and each step ends a waiting fetch.
+    let fetched = async || fetch(&mut client, 13, &at_end).await.remove(0);
+    let row = until(fetched, |row| !batches(row).is_empty()).await;
     let gaps: Vec<_> = batches(&row).iter().map(CompactedRange::read).collect();
     let [Some(CompactedRange { offsets: gap, .. })] = gaps.as_slice() else {
         panic!("{gaps:?}");
