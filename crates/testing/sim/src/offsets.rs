@@ -176,7 +176,7 @@ impl World {
         }
     }
 
-    /// Boots from an empty disk, from a copy, or from a snapshot of the running machine that nobody has marked.
+    /// Boots from an empty disk, from a copy, or from an unmarked snapshot of the running machine.
     fn restore(&mut self) {
         let kind = self.random.below(3);
         self.disk = if kind == 0 {

@@ -1,7 +1,7 @@
 //! Completes a change of mode or partitions without the nodes that should close the predecessor's partitions. Runs on the
 //! controller.
 //!
-//! An absent node may have assigned offsets that nobody else knows, so the successor jumps over them.
+//! An absent node may have assigned offsets to unreplicated records, so the successor jumps over them.
 
 use std::sync::Arc;
 use std::time::Duration;
