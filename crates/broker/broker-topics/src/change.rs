@@ -8,7 +8,9 @@ use std::time::Duration;
 use broker_access::Permit;
 use broker_api::environment::ProposeError;
 use broker_api::error::{InvalidSetting, Limit, Outage, StoreFailure, TopicError, TopicRef};
-use broker_api::{NewTopic, Properties, TopicChanges, TopicDescription, TopicKind, settings};
+use broker_api::{
+    NewTopic, Properties, REQUESTED_MIN_ISR, TopicChanges, TopicDescription, TopicKind, settings,
+};
 use broker_partitions::topic::Topic;
 use broker_remote::version::{
     VERSION_OF_COMPACTION, VERSION_OF_GOSSIP, VERSION_OF_KAFKA, VERSION_OF_REPLICA_SETTINGS,
@@ -16,10 +18,11 @@ use broker_remote::version::{
 };
 use catalog::{
     Command, Outcome, Refusal, ReplicationChanges, ReplicationSettings, TopicDefinition,
+    TopicUpdate,
 };
 use futures_util::future::BoxFuture;
 use model::{Mode, NodeId, Timestamp, TopicId, TopicName};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
 
 use super::Topics;
 use super::placement::overridden;
@@ -55,8 +58,8 @@ impl Topics {
         permit: Permit<'a>,
     ) -> BoxFuture<'a, Result<(Arc<Topic>, bool), TopicError>> {
         Box::pin(async move {
-            if name.as_str().starts_with("__") && self.would_create(name) {
-                self.remote.require_version(VERSION_OF_UNDERSCORES).await?;
+            if self.would_create(name) {
+                self.require_version_for(name).await?;
             }
             if self.would_create_gossip(name) {
                 return self.find_or_create_gossip(name, permit).await;
@@ -68,6 +71,14 @@ impl Topics {
             self.find_or_agree_on(self.new_topic_id(), name, Mode::Leader, permit)
                 .await
         })
+    }
+
+    /// Earlier releases take every name that starts with two underscores for an internal one.
+    async fn require_version_for(&self, name: &TopicName) -> Result<(), TopicError> {
+        if name.as_str().starts_with("__") {
+            self.remote.require_version(VERSION_OF_UNDERSCORES).await?;
+        }
+        Ok(())
     }
 
     pub async fn create_topic(
@@ -94,9 +105,7 @@ impl Topics {
             self.remote.require_version(VERSION_OF_KAFKA).await?;
         }
         let name = new.name.clone();
-        if name.as_str().starts_with("__") {
-            self.remote.require_version(VERSION_OF_UNDERSCORES).await?;
-        }
+        self.require_version_for(&name).await?;
         let copies = new.replication_factor;
         let in_sync_min = new.in_sync_min;
         if let Some(min) = in_sync_min {
@@ -199,8 +208,20 @@ impl Topics {
             .require_version(VERSION_OF_REPLICA_SETTINGS)
             .await?;
         let id = topic.id;
-        self.agree(name, Command::ConfigureReplication { id, changes }, permit)
-            .await?;
+        let catalog = self.node.catalog();
+        let is_requested = catalog.properties_of(id).contains_key(REQUESTED_MIN_ISR);
+        // A size that Kafka has requested earlier would return at the next change of mode or partitions.
+        let command = match is_requested && changes.in_sync_min.is_some() {
+            true => Command::UpdateTopic(Box::new(TopicUpdate {
+                id,
+                settings: TopicChanges::default(),
+                replication: changes,
+                is_compacted: None,
+                properties: vec![(REQUESTED_MIN_ISR.to_owned(), None)],
+            })),
+            false => Command::ConfigureReplication { id, changes },
+        };
+        self.agree(name, command, permit).await?;
         Ok(self.described(&topic))
     }
 
@@ -252,15 +273,20 @@ impl Topics {
         self.node.registration.check()?;
         let outcome = permit.propose(&self.node, command).await?;
         let outcome = outcome.map_err(|error| refused(error, name))?;
-        let until = Instant::now() + APPLY_TIMEOUT;
+        self.until_applied().await?;
+        Ok(outcome)
+    }
+
+    /// Waits until this node has applied the catalog that it knows.
+    pub(crate) async fn until_applied(&self) -> Result<(), TopicError> {
         let followed = self.applied.reached(self.node.catalog().revision());
-        if timeout_at(until, followed).await.is_err() {
+        if timeout(APPLY_TIMEOUT, followed).await.is_err() {
             return Err(TopicError::Unavailable(Outage::ChangeNotApplied));
         }
         if self.node.is_closed() {
             return Err(TopicError::Stopped(StoreFailure::Stopping));
         }
-        Ok(outcome)
+        Ok(())
     }
 
     pub(crate) fn new_topic_id(&self) -> TopicId {

@@ -28,7 +28,7 @@ use crate::Topics;
 /// A segment is rolled after the retention time divided by this.
 const SEGMENT_AGE_DIVISOR: u32 = 4;
 /// The age at which a compacted topic's segment is rolled by default, so that a quiet topic is compacted too.
-const COMPACTED_SEGMENT_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
+pub const COMPACTED_SEGMENT_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The shortest interval between passes that a compacted topic's deadline can ask for.
 const DEADLINE_INTERVAL_MIN: Duration = Duration::from_secs(5);
 const LOGS_PER_REQUEST_MAX: usize = 1_000;

@@ -79,6 +79,8 @@ impl Topics {
         self.inherit_in_sync_min(&next).await?;
         // Respond only once the predecessor is closed (or the wait times out), so that publishes go to the successor.
         self.until_open(&next).await;
+        // The successor's replicas open when this node applies the final offsets.
+        self.until_applied().await?;
         Ok(self.described(&next))
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use broker_api::{COMPACTION_LAG, ReadRequest, Start, duration_property};
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
-use broker_topics::retention::{LaterKeys, segment_age};
+use broker_topics::retention::{COMPACTED_SEGMENT_AGE, LaterKeys, segment_age};
 use catalog::Catalog;
 use model::{Delivered, PartitionId, TopicId};
 use tokio::time::Instant;
@@ -20,7 +20,6 @@ use crate::services::Services;
 
 /// The time that a read waits for other nodes.
 const READ_WAIT: Duration = Duration::from_secs(1);
-const INTERVAL_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 struct Progress {
     /// The position in the successors before which all keys were removed.
@@ -65,8 +64,8 @@ impl Services {
             if progress.due > now || !self.retention.can_compact_predecessor(&link).await {
                 continue;
             }
-            let interval =
-                segment_age(&catalog, id).map_or(INTERVAL_MAX, |it| it.min(INTERVAL_MAX));
+            let interval = segment_age(&catalog, id).unwrap_or_default();
+            let interval = interval.min(COMPACTED_SEGMENT_AGE);
             match self.remove_later_keys(&link, &mut progress.cursor).await {
                 Ok(()) => progress.due = now + interval,
                 Err(why) => {

@@ -9,6 +9,7 @@ use broker_nodes::directory::NodeNames;
 use broker_partitions::partition::Partition;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::{GossipTopic, Topic};
+use broker_remote::Destination;
 use catalog::{Catalog, PartitionState};
 use futures_util::{StreamExt, stream};
 use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
@@ -96,6 +97,13 @@ impl Admin {
     async fn describe_partitions(&self, topic: &Arc<Topic>) -> Vec<PartitionDescription> {
         if let Some(topic) = topic.as_gossip() {
             return self.describe_logs(&topic).await;
+        }
+        let is_opening =
+            |it: &Partition| it.replica().is_none() && it.agreed().is_led_by(self.node.id());
+        if topic.known_partitions().any(is_opening) {
+            // Like the other leaders, this node first applies the catalog. A failure shows as a silent partition.
+            let revision = self.node.catalog().revision();
+            let _ = self.topics.catch_up(revision, Destination::Node).await;
         }
         let mut partitions: Vec<_> = topic.known_partitions().map(Partition::describe).collect();
         let elsewhere = partitions.iter().filter(|p| p.held.is_none());

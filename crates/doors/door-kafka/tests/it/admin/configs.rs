@@ -239,3 +239,21 @@ async fn a_gossip_topic_keeps_a_minimum_isr_size_for_leader_mode() {
         Some(1)
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_requested_minimum_isr_size_ends_when_it_is_set_through_another_door() {
+    let server = Server::start().await;
+    let mut connection = server.connect();
+    let configs = [("hark.mode", "gossip"), ("min.insync.replicas", "1")];
+    assert_eq!(create(&mut connection, "t", &configs).await, None);
+    let (client, name) = (&server.broker, "t".parse().unwrap());
+    client.switch_mode(&name, Mode::Leader, None).await.unwrap();
+    let cleared = broker::ReplicationChanges {
+        copies: None,
+        in_sync_min: Some(None),
+    };
+    client.configure_copies(&name, cleared).await.unwrap();
+    let changed = client.repartition(&name, 2).await.unwrap();
+    assert_eq!(changed.copies.in_sync_min, None);
+    assert_eq!(overrides(&mut connection, "t").await, [""; 0]);
+}
