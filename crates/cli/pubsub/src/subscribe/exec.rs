@@ -9,6 +9,7 @@ mod polling;
 mod process;
 mod queue;
 mod slots;
+mod watchdog;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +26,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use self::command::CommandHandler;
-pub(super) use self::command::{Invocation, Phase, place};
+pub(super) use self::command::{Invocation, Phase, check_started, place};
 use self::failed_topic::FailedTopic;
 use self::polling::Committing;
 pub(super) use self::process::{KILL_AFTER, SIGNAL_BASE};

@@ -102,6 +102,7 @@ impl CommandHandler {
             if code == 0 {
                 return Ok(JobEnd::Done);
             }
+            check_started(code, message)?;
             if runs > self.retries {
                 return self.give_up(message, &Cause::Command { code, runs }).await;
             }
@@ -181,6 +182,20 @@ impl Invocation<'_> {
         }
         process.while_doing("run sh")
     }
+}
+
+/// Fails for the exit codes with which a shell reports a program that it cannot start. Every other message would fail too.
+pub(in crate::subscribe) fn check_started(code: i32, message: &RecordAnswer<'_>) -> Outcome {
+    let cause = match code {
+        126 => "a program is not executable",
+        127 => "a program was not found",
+        _ => return Ok(()),
+    };
+    Err(Failure::failed(format!(
+        "the command ended with {code} for {}, which means that {cause}\nThe message stays unprocessed. Correct --exec, \
+         or make it exit with another code if only this message is at fault.",
+        place(message)
+    )))
 }
 
 /// Awaits a future. Returns `None` if the shutdown advances beyond `phase` first.

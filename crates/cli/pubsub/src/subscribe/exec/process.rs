@@ -11,6 +11,8 @@ use terminal::output::note;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
+use super::watchdog::{self, Watched};
+
 pub(in crate::subscribe) const KILL_AFTER: Duration = Duration::from_secs(2);
 /// A shell reports death by a signal as this plus the signal's number.
 pub(in crate::subscribe) const SIGNAL_BASE: i32 = 128;
@@ -20,14 +22,17 @@ pub(in crate::subscribe) const SIGNAL_BASE: i32 = 128;
 pub(super) struct Process {
     /// `None` once the command has exited.
     group: Option<Pid>,
+    _watched: Watched,
     exit_code: JoinHandle<io::Result<i32>>,
 }
 
 impl Process {
     pub(super) fn spawn(mut command: Command) -> io::Result<Self> {
+        watchdog::start()?;
         let pid = Pid::from_child(&command.process_group(0).spawn()?);
         Ok(Self {
             group: Some(pid),
+            _watched: Watched::new(pid),
             exit_code: spawn_blocking(move || wait_for_exit(pid)),
         })
     }

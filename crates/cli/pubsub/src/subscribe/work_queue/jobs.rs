@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use super::stderr::StderrTail;
 use super::{Source, note_lost, while_leased};
 use crate::sealing::OpenResult;
-use crate::subscribe::exec::{Invocation, KILL_AFTER, Phase, SIGNAL_BASE, place};
+use crate::subscribe::exec::{Invocation, KILL_AFTER, Phase, SIGNAL_BASE, check_started, place};
 use crate::subscribe::printer::contents;
 use crate::subscribe::{ANSWER_TIMEOUT, DRAIN_TIMEOUT, StopEvents, StopReason};
 
@@ -214,6 +214,7 @@ impl Handler {
             Some(tail) => tail.finish().await,
             None => String::new(),
         };
+        check_started(code, &leased.record)?;
         let verdict = verdict_of(code, tail, *self.phase.borrow() != Phase::Running);
         let consequence = match verdict {
             Verdict::Nack { .. } => format!("attempt {} has failed", leased.attempt),
