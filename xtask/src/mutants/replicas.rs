@@ -98,7 +98,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "producers-forgotten-at-failover",
         file: REPLICATION,
-        find: "log.producers.record(&header, self.end());",
+        find: "log.producers\n            .record(&header, self.end(), self.context.follows_others);",
         replace: "",
         caught_by: &["L3"],
         why: "only the leader checks sequence numbers, so followers seem not to need them",

@@ -1,10 +1,12 @@
 //! The memory budget of a node.
 //!
 //! [`MemoryLimit`] detects the memory limit of the process. [`MemoryPlan`] divides it among the node's subsystems. A [`Pool`]
-//! accounts for the memory of one subsystem, and reclaims it from slow holders when other requests need it.
+//! accounts for the memory of one subsystem, and reclaims it from slow holders when other requests need it. A
+//! [`FairPool`] does so for state that stays.
 
 mod evictable;
 mod expanded;
+mod fair;
 mod limit;
 mod plan;
 mod pool;
@@ -13,6 +15,7 @@ mod upload;
 
 pub use evictable::Evictable;
 pub use expanded::{expanded, hold_expanded};
+pub use fair::{FairPool, Share};
 pub use limit::{LimitSource, MemoryLimit};
 pub use plan::{Memory, MemoryPlan};
 pub use pool::{Pool, PoolFull, Reservation};

@@ -9,6 +9,10 @@ const MIB: usize = 1 << 20;
 /// From this limit on, every subsystem gets its maximum budget.
 pub(crate) const ALL: u64 = 4096 << 20;
 
+const GROUP_BYTES_MAX: usize = 512 * MIB;
+const PRODUCER_BYTES_MAX: usize = 384 * MIB;
+const DUPLICATE_BYTES_MAX: usize = 128 * MIB;
+
 /// The minimum with which a node can serve messages of every size under any client behaviour.
 const REQUIRED_BYTES: u64 = 512 << 20;
 
@@ -37,6 +41,12 @@ pub struct MemoryPlan {
     pub unflushed: usize,
     /// The open messages of queues.
     pub queues: usize,
+    /// The commits and members of groups.
+    pub groups: usize,
+    /// The sequence numbers of idempotent producers.
+    pub producers: usize,
+    /// The batches that a gossip topic may have in two origin logs.
+    pub duplicates: usize,
     /// The number of concurrent disk reads. Each may load a whole batch.
     pub disk_reads: usize,
     /// The number of client connections. Each uses memory outside the pools, most of all when the client stops reading.
@@ -67,6 +77,9 @@ impl MemoryPlan {
             peer_requests: part(limits::PEER_REQUEST_BYTES_MAX, 64 * MIB),
             unflushed: part(limits::UNFLUSHED_BYTES_MAX, 17 * MIB),
             queues: part(limits::QUEUE_BYTES_MAX, 48 * MIB),
+            groups: part(GROUP_BYTES_MAX, 64 * MIB),
+            producers: part(PRODUCER_BYTES_MAX, 48 * MIB),
+            duplicates: part(DUPLICATE_BYTES_MAX, 16 * MIB),
             disk_reads: part(limits::DISK_READS_MAX, 2),
             connections: part(limits::HTTP_CONNECTIONS_MAX, 500),
             unsent: part(limits::HTTP_SOCKET_UNSENT_BYTES_MAX, 32 * 1024),

@@ -161,6 +161,10 @@ pub enum PublishError {
         "the node's memory for recent message ids is full; this message was not stored; try again when older ids have expired, or give the node more memory"
     )]
     TooManyIds,
+    #[error(
+        "the node's memory for idempotent producers is full, and this one is new to the partition; nothing was stored; try again when others have been silent for five minutes, reuse producers, or give the node more memory"
+    )]
+    TooManyProducers,
     #[error("only {acknowledged} of {of} records are on disk: {cause}")]
     Partial {
         acknowledged: usize,
@@ -194,7 +198,7 @@ codes!(PublishError, Self::Topic(inner) => inner {
     Self::OutOfOrder { .. } => OutOfOrderSequence;
     Self::InvalidId => InvalidRequest;
     Self::IdReused => IdReused;
-    Self::TooManyIds => Busy;
+    Self::TooManyIds | Self::TooManyProducers => Busy;
     Self::Partial { .. } => PartlyPublished;
     Self::LeaderUnavailable(_) | Self::Superseded => LeaderUnavailable;
     Self::OutcomeUnknown(_) => OutcomeUnknown;

@@ -12,9 +12,16 @@ use crate::error::{ID_BYTES_MAX, PublishError};
 pub const ID_HEADER: &str = "hark-id";
 /// The minimum time for which a partition remembers an id.
 pub const ID_WINDOW: Duration = Duration::from_secs(5 * 60);
+/// The start of the ids that a node gives to delayed messages. 32 hexadecimal digits follow.
+pub const GENERATED_ID_PREFIX: &str = "hark-";
 
-/// Sets the record's id to `id`, if that is given, and validates the record's id. Fails if the record has another id.
+/// Sets the id of a client's record to `id`, if that is given, and validates it. Fails if the record has another id.
+///
+/// A header with an id that a node has generated is removed. The client has copied it from a delivered message, and does not
+/// know that it would make the new message a repeat.
 pub fn set_id(record: &mut Record, id: Option<Bytes>) -> Result<(), PublishError> {
+    let is_copied = |it: &Header| is_id(it) && it.value.as_deref().is_some_and(is_generated_id);
+    record.headers.retain(|it| !is_copied(it));
     if id.is_some() && id_of(record) != id.as_ref() {
         record.headers.push(Header {
             name: Bytes::from_static(ID_HEADER.as_bytes()),
@@ -48,4 +55,9 @@ pub fn id_of(record: &Record) -> Option<&Bytes> {
 
 pub fn is_id(header: &Header) -> bool {
     header.name == ID_HEADER.as_bytes()
+}
+
+pub fn is_generated_id(id: &[u8]) -> bool {
+    let digits = id.strip_prefix(GENERATED_ID_PREFIX.as_bytes());
+    digits.is_some_and(|it| it.len() == 32 && it.iter().all(u8::is_ascii_hexdigit))
 }

@@ -51,7 +51,10 @@ pub use self::diagnosis::{Finding, GroupReport};
 pub use self::failed_copies::{CopySource, FAILURE_PREFIX, FailedCopies, failure_fact};
 pub use self::groups::*;
 pub use self::health::{Condition, EdgeReport, NodeHealth, RepairStats};
-pub use self::ids::{ID_HEADER, ID_WINDOW, check_id, has_id, id_of, is_id, set_id};
+pub use self::ids::{
+    GENERATED_ID_PREFIX, ID_HEADER, ID_WINDOW, check_id, has_id, id_of, is_generated_id, is_id,
+    set_id,
+};
 pub use self::lists::*;
 pub use self::multi_topic::*;
 pub use self::node_set::NodeSet;

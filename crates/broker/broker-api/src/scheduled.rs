@@ -32,7 +32,7 @@ pub struct ScheduleReceipt {
     pub deliver_at: Timestamp,
     /// The number of disks that have the message.
     pub copies: u16,
-    /// True if a message with this id was waiting already, so that nothing was stored.
+    /// True if this message was waiting already, or its topic has it, so that nothing was stored.
     pub duplicate: bool,
 }
 

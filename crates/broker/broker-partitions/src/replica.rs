@@ -8,7 +8,7 @@
 //! lock. So appends and completions never wait for each other. A failed write is recorded in `outcomes`, and the next
 //! holder of `log` rolls it back.
 
-mod first_sequences;
+mod idempotence;
 pub mod ids;
 pub mod jumps;
 pub mod origin;
@@ -35,17 +35,16 @@ use parking_lot::Mutex;
 use seglog::{AppendError, Bounds, Store};
 use tokio::sync::{Notify, oneshot};
 use wire::Batch;
-use wire::batch::Producer;
 
-use self::first_sequences::FirstSequences;
+use self::idempotence::check_producer;
 use self::ids::IdTable;
 use self::ids::marker::Fingerprint;
 use self::jumps::RollbackTime;
 use self::origin::{GrownLogs, Origin};
 pub use self::outcome::AppendOutcome;
-use self::outcome::{Original, Outcomes};
+use self::outcome::Outcomes;
 use self::partial::PartialBatchCache;
-use self::producers::{ProducerTable, Verdict};
+use self::producers::{ProducerTable, Producers};
 pub use self::skipped::SkippedOffsets;
 use self::tail::TailCache;
 use crate::ages::AgeMarks;
@@ -123,6 +122,7 @@ pub struct ReplicaContext {
     pub me: NodeId,
     pub waiters: Arc<Waiters>,
     pub counts: Arc<Counts>,
+    pub producer_memory: Arc<memory::FairPool>,
     /// Notified when followers have new batches to fetch.
     pub replication: Arc<Notify>,
     pub mode: Mode,
@@ -145,10 +145,8 @@ struct Log {
     next: Offset,
     /// The first offset of the latest origin epoch begun here, and the log's end before it.
     epoch_start: Option<(Offset, Offset)>,
-    producers: ProducerTable,
+    producers: Producers,
     ids: IdTable,
-    /// Set if producers may have written to a predecessor of this topic.
-    first_sequences: Option<FirstSequences>,
     /// Incremented on each rollback, to distinguish late failures of earlier attempts from new failures.
     attempt: u64,
 }
@@ -181,9 +179,11 @@ impl Replica {
                 last_epoch: None,
                 next: held.bounds.end,
                 epoch_start: None,
-                producers: held.producers.unwrap_or_default(),
+                producers: Producers::new(
+                    held.producers.unwrap_or_default(),
+                    context.producer_memory.share(),
+                ),
                 ids: held.ids,
-                first_sequences: context.follows_others.then(FirstSequences::default),
                 attempt: 0,
             }),
             outcomes: Mutex::new(Outcomes::new(replica)),
@@ -370,6 +370,13 @@ impl Replica {
             if id.is_some() && !log.ids.has_room() {
                 return Err(PublishError::TooManyIds);
             }
+            if batch
+                .header()
+                .producer
+                .is_some_and(|it| !log.producers.admit(it))
+            {
+                return Err(PublishError::TooManyProducers);
+            }
             self.skip_rolled_back(&mut log, store)?;
             // Assign the offset while the buffer is unshared, which avoids a copy.
             batch = batch.placed_at(log.next, self.leader_epoch());
@@ -382,24 +389,6 @@ impl Replica {
                 }
             }
         }
-    }
-
-    /// Returns true if a batch directly follows its producer's last batch in this log.
-    pub fn is_next(&self, producer: Producer) -> bool {
-        self.log.lock().producers.is_next(producer)
-    }
-
-    /// Returns the encoded producer table up to the high watermark, and that offset. Uncommitted batches may still be
-    /// lost, so they are left out. Returns `None` while the high watermark is unknown.
-    pub fn saved_producers(&self) -> Option<(Vec<u8>, Offset)> {
-        let mut log = self.log.lock();
-        self.apply_losses(&mut log);
-        let end = self.end();
-        if end == self.start() && end < self.synced_end() {
-            return None;
-        }
-        self.snapshot.unsaved_bytes.store(0, Ordering::Relaxed);
-        Some((log.producers.encode(end), end))
     }
 
     fn store(
@@ -432,10 +421,8 @@ impl Replica {
         self.context.counts.appends.start();
         log.next = next;
         log.last_epoch = Some(header.leader_epoch);
-        if let Some(first_sequences) = &mut log.first_sequences {
-            first_sequences.note(&header);
-        }
-        log.producers.record(&header, self.end());
+        log.producers
+            .record(&header, self.end(), self.context.follows_others);
         Ok(receiver)
     }
 }
@@ -451,37 +438,4 @@ pub const fn deposed() -> PublishError {
 /// Returns true if a batch was rejected because leadership has moved or is moving.
 pub const fn is_deposed(error: &PublishError) -> bool {
     matches!(error, PublishError::LeaderUnavailable(Outage::Deposed))
-}
-
-/// Checks a batch against the producer table, and returns the original if it is a retry. An origin log allows sequence
-/// gaps, because the producer may have used another node.
-fn check_producer(
-    log: &Log,
-    batch: &Batch,
-    is_origin_log: bool,
-) -> Result<Option<Original>, PublishError> {
-    let header = batch.header();
-    let Some(producer) = header.producer else {
-        return Ok(None);
-    };
-    let first_sequences = log.first_sequences.as_ref();
-    match log.producers.check(producer, header.record_count) {
-        Verdict::Append => Ok(None),
-        Verdict::Duplicate(original) => Ok(Some(Original {
-            offset: original.base_offset,
-            timestamp: original.timestamp,
-        })),
-        Verdict::Fenced => Err(PublishError::Fenced),
-        Verdict::OutOfOrder { expected, given } if is_origin_log && given.is_after(expected) => {
-            Ok(None)
-        }
-        // Accept a batch that was delayed across a mode change: it predates its producer's first batch here.
-        Verdict::OutOfOrder { .. } if first_sequences.is_some_and(|it| it.is_before(producer)) => {
-            Ok(None)
-        }
-        Verdict::OutOfOrder { expected, given } => {
-            let (expected, given) = (expected.to_wire(), given.to_wire());
-            Err(PublishError::OutOfOrder { expected, given })
-        }
-    }
 }

@@ -203,9 +203,10 @@ impl Adoption {
             .await?;
         // Seed the producer id with the offset range: replicas of different lengths are split into different batches.
         let seed = bounds.start.get() ^ bounds.end.get().rotate_left(32);
+        let (offsets, skipped) = (bounds.start..bounds.end, BTreeSet::new());
         let republished = self
             .publish
-            .republish(log, bounds.start..bounds.end, seed, &target);
+            .republish(log, offsets, &skipped, seed, &target);
         let messages = republished.await?;
         tracing::info!(
             topic = %topic.name, messages,

@@ -81,6 +81,11 @@ impl PublishService {
                 return Ok(Some(original));
             }
         }
+        if let Some((replica, producer)) = topic.led(index).zip(batch.header().producer)
+            && self.may_have_late_batches(topic)
+        {
+            replica.skip_to(producer);
+        }
         // The batch may be a slice of a much larger request, which no log or queue may keep alive. `append` shares the
         // buffer, so setting the offset copies it. A local replica does that anyway.
         if topic.needs_leaders() && topic.led(index).is_none() {

@@ -163,7 +163,8 @@ impl PublishService {
                 Err(
                     error @ (PublishError::Superseded
                     | PublishError::Partial { .. }
-                    | PublishError::TooManyIds),
+                    | PublishError::TooManyIds
+                    | PublishError::TooManyProducers),
                 ) => {
                     return Err(error);
                 }

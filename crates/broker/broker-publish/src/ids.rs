@@ -4,24 +4,26 @@
 //! of a topic whose mode or partition count has just changed. As in [`retries`](super::retries), a predecessor is asked
 //! by appending to it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_access::Permit;
 use broker_api::error::{Outage, PublishError};
-use broker_api::{Acks, ID_WINDOW, Publish, Published, id_of};
+use broker_api::{Acks, ID_WINDOW, Publish, Published, id_of, set_of};
 use broker_partitions::partition::Partition;
 use broker_partitions::replica::AppendOutcome;
+use broker_partitions::replica::ids::marker::Fingerprint;
 use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_QUEUES;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use model::limits::BATCH_BYTES_MAX;
 use model::{PartitionIndex, Record};
 
-use super::PublishService;
 use super::batches::with_id;
 use super::check::AppendOptions;
 use super::gossiped::is_drained;
+use super::{PublishService, rpc};
 
 /// The time after a change in which the predecessor is asked. It allows for partitions that close late.
 const LOOKUP_PERIOD: Duration = ID_WINDOW.saturating_mul(2);
@@ -63,6 +65,39 @@ impl PublishService {
             }
             Ok(Published { receipts, refusal })
         })
+    }
+
+    /// Returns, for each record, whether publishing it now would store nothing, because the topic has it under its id. A
+    /// partition that cannot be asked counts as not having it.
+    pub async fn find_repeats(&self, topic: &Topic, publish: &Publish) -> Vec<bool> {
+        let mut asked = BTreeMap::<_, (Vec<usize>, Vec<[u8; 16]>)>::new();
+        for (at, record) in publish.records.iter().enumerate() {
+            let partition = self.partition_with_id(topic, publish.partition, record);
+            if let Some((partition, message)) = partition.zip(Fingerprint::of_record(record)) {
+                let (places, messages) = asked.entry(partition.index).or_default();
+                places.push(at);
+                messages.push(message.to_bytes());
+            }
+        }
+        let answers = asked
+            .into_iter()
+            .map(|(index, (places, messages))| async move {
+                let found = match topic.led(index) {
+                    Some(_) => Some(find_locally(topic, index, &messages)),
+                    None => {
+                        rpc::find_messages(&self.remote, topic.partition_id(index), messages).await
+                    }
+                };
+                let found = places.into_iter().zip(found.unwrap_or_default());
+                Vec::from_iter(found.filter_map(|(at, is_found)| is_found.then_some(at)))
+            });
+        let found = set_of(join_all(answers).await.into_iter().flatten());
+        let earlier = self
+            .find_ids_in_predecessors(topic, publish)
+            .await
+            .unwrap_or_default();
+        let is_repeat = |at| found.contains(&at) || matches!(earlier.get(at), Some(Some(Ok(_))));
+        (0..publish.records.len()).map(is_repeat).collect()
     }
 
     /// Returns, for each record whose id a predecessor knows, the first receipt or [`PublishError::IdReused`].
@@ -112,7 +147,7 @@ impl PublishService {
         let is_up = |it: &&Partition| it.agreed().leader.is_some_and(|id| self.node.is_up(id));
         let mut asked = Vec::new();
         for (record, found) in publish.records.iter().zip(found) {
-            let partition = self.former_partition(link, publish.partition, record);
+            let partition = self.partition_with_id(link, publish.partition, record);
             let partition = partition.filter(|it| found.is_none() && (is_required || is_up(it)));
             if let Some(partition) = partition {
                 let batch = with_id(record, self.node.time(), BATCH_BYTES_MAX)?;
@@ -134,8 +169,8 @@ impl PublishService {
         Ok(())
     }
 
-    /// Returns the partition of a predecessor that would hold a record with an id, had this node published it there.
-    fn former_partition<'a>(
+    /// Returns the partition that would hold a record with an id, had this node published it to `link`.
+    fn partition_with_id<'a>(
         &self,
         link: &'a Topic,
         requested: Option<PartitionIndex>,
@@ -150,6 +185,20 @@ impl PublishService {
         let by_key = || wire::partition_for_key(key, link.partition_count());
         link.partition(requested.unwrap_or_else(by_key))
     }
+}
+
+pub(crate) fn find_locally(
+    topic: &Topic,
+    index: PartitionIndex,
+    messages: &[[u8; 16]],
+) -> Vec<bool> {
+    let replica = topic.led(index);
+    let has = |it| {
+        replica
+            .as_ref()
+            .is_some_and(|log| log.has_message(Fingerprint::from_bytes(it)))
+    };
+    messages.iter().copied().map(has).collect()
 }
 
 /// Returns true if a closed partition's error leaves open whether it knows the id.

@@ -16,6 +16,7 @@ mod gossiped;
 mod ids;
 pub(crate) mod producer_ids;
 mod republish;
+mod retried;
 mod retries;
 pub mod rpc;
 pub mod sources;

@@ -3,7 +3,7 @@
 //! The batches and their producer id depend only on the log and the target. An attempt that is repeated after a failure or
 //! a crash therefore sends the same batches, and the target stores them once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -22,12 +22,13 @@ use super::PublishService;
 const BATCH_BYTES: usize = 256 << 10;
 
 impl PublishService {
-    /// Republishes a range of a log on this node's disk, and returns the number of records. `seed` must differ between
-    /// different ranges of one log.
+    /// Republishes a range of a log on this node's disk, without the batches at the `skipped` offsets, and returns the number
+    /// of records. `seed` must differ between different ranges of one log.
     pub(crate) async fn republish(
         &self,
         log: PartitionId,
         offsets: Range<Offset>,
+        skipped: &BTreeSet<Offset>,
         seed: u64,
         target: &Arc<Topic>,
     ) -> Result<u64, PublishError> {
@@ -36,8 +37,11 @@ impl PublishService {
             None => None,
         };
         let batch_bytes = BATCH_BYTES.min(target.max_message_bytes() / 2);
-        // A different batch size moves the batch boundaries, so it needs its own producer id.
+        // Another batch size, or other skipped batches, move the batch boundaries, and so need their own producer id.
         let seed = seed.wrapping_add((BATCH_BYTES - batch_bytes) as u64);
+        let seed = skipped
+            .iter()
+            .fold(seed, |seed, at| model::mix(seed ^ at.get()));
         let mut batcher = Batcher {
             own,
             partition_count: target.partition_count().max(1),
@@ -55,7 +59,10 @@ impl PublishService {
                 batches.map(|batches| (batches, reader.position()))
             });
             let (batches, next) = read.await.map_err(PublishError::store_failed)?;
-            for batch in &batches {
+            for batch in batches
+                .iter()
+                .filter(|it| !skipped.contains(&it.header().base_offset))
+            {
                 for item in compress::records(batch).map_err(PublishError::store_failed)? {
                     let (offset, record) = item.map_err(PublishError::store_failed)?;
                     count += 1;

@@ -14,7 +14,7 @@ use broker_partitions::replica::AppendOutcome;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::{GossipTopic, Topic};
 use catalog::SuccessorLink;
-use model::{Offset, PartitionIndex};
+use model::{Mode, Offset, PartitionIndex, TopicId};
 use tokio::time::Instant;
 use wire::Batch;
 
@@ -48,6 +48,24 @@ impl PublishService {
             it.sequencer.is_next(producer) || it.replica().is_some_and(|it| it.is_next(producer))
         });
         !is_next && !self.node.catalog().before(topic.id).is_empty()
+    }
+
+    /// Returns true if a node that has missed the change to leader mode may still acknowledge batches. A producer that goes
+    /// there in between leaves a gap in its sequence numbers here, and would give up if that were refused.
+    pub(super) fn may_have_late_batches(&self, topic: &Topic) -> bool {
+        let catalog = self.node.catalog();
+        let is_gossip = |id: &TopicId| {
+            catalog
+                .topic_by_id(*id)
+                .is_some_and(|it| it.mode == Mode::Gossip)
+        };
+        let before = catalog.before(topic.id).pop().filter(is_gossip);
+        let Some((id, link)) = before.and_then(|id| Some((id, catalog.succession(id)?))) else {
+            return false;
+        };
+        topic.needs_leaders()
+            && (!link.is_complete() || catalog.has_unproven_end(id))
+            && self.node.time() < link.since.after(LOOKUP_PERIOD)
     }
 
     /// Returns the original receipt, if a predecessor has a batch. `place` returns the partition and the form in which

@@ -14,8 +14,10 @@ use broker_remote::{Destination, PartitionEpoch, Rejection, Reply, RpcHandler, R
 use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionIndex, Timestamp, TopicId};
 use wire::Batch;
 
-pub(crate) use self::calls::{append, append_for_drained, publishers};
+pub(crate) use self::calls::{append, append_for_drained, find_messages, publishers, stored_runs};
 use crate::PublishService;
+use crate::ids::find_locally;
+use crate::retried::{LateProducers, StoredRun, local_runs};
 
 #[derive(Debug)]
 pub enum Request {
@@ -34,6 +36,18 @@ pub enum Request {
     },
     /// Lists the clients that published to a topic through the receiver.
     Publishers { topic: TopicId },
+    /// Asks which of these messages a partition has, by their fingerprints.
+    FindMessages {
+        topic: TopicId,
+        partition: PartitionEpoch,
+        messages: Vec<[u8; 16]>,
+    },
+    /// Asks which sequence numbers of a predecessor's producers these partitions have.
+    StoredRuns {
+        topic: TopicId,
+        partitions: Vec<PartitionEpoch>,
+        late: LateProducers,
+    },
     /// The form of `Append` with [`Acks::All`] before version 12.
     LegacyAppend {
         topic: TopicId,
@@ -58,6 +72,8 @@ pub enum Response {
     Receipts(Vec<AppendOutcome>),
     Receipt(AppendOutcome),
     Publishers(Vec<Publisher>),
+    FoundMessages(Vec<bool>),
+    StoredRuns(Vec<StoredRun>),
     /// The outcomes of a legacy append in cluster version 0.
     LegacyReceipts(Vec<Result<LegacyReceipt, PublishError>>),
     /// The same in later versions, with the number of disks that have each batch.
@@ -88,6 +104,8 @@ wire::coded! { Rpc:
         80 => Append { topic, partition, batches, acks },
         81 => AppendForDrained { topic, batch, acks },
         32 => Publishers { topic },
+        160 => FindMessages { topic, partition, messages },
+        161 => StoredRuns { topic, partitions, late },
         1 => LegacyAppend { topic, partition, batches },
         11 => LegacyAppendLeaderAck { topic, partition, batches },
         25 => LegacyAppendForDrained { topic, batch, acks },
@@ -96,10 +114,14 @@ wire::coded! { Rpc:
         80 => Receipts(outcomes),
         81 => Receipt(outcome),
         32 => Publishers(publishers),
+        160 => FoundMessages(found),
+        161 => StoredRuns(runs),
         3 => LegacyReceipts(outcomes),
         13 => LegacyReceiptsWithCopies { outcomes, copies },
         25 => LegacyReceiptForDrained { outcome, copies },
     }
+    struct LateProducers { log, ids }
+    struct StoredRun { producer, first, next }
     struct LegacyReceipt { offset, leader_epoch, timestamp, duplicate }
 }
 
@@ -108,12 +130,18 @@ impl RpcRequest for Request {
 
     /// The caller repeats an append itself, and only under a producer id or a message id.
     fn is_repeatable(&self) -> bool {
-        matches!(self, Self::Publishers { .. })
+        matches!(
+            self,
+            Self::Publishers { .. } | Self::FindMessages { .. } | Self::StoredRuns { .. }
+        )
     }
 
     fn destination(&self) -> Destination {
         match self {
             Self::Append {
+                topic, partition, ..
+            }
+            | Self::FindMessages {
                 topic, partition, ..
             }
             | Self::LegacyAppend {
@@ -122,13 +150,16 @@ impl RpcRequest for Request {
             | Self::LegacyAppendLeaderAck {
                 topic, partition, ..
             } => Destination::Leader(*topic, vec![*partition]),
+            Self::StoredRuns {
+                topic, partitions, ..
+            } => Destination::Leader(*topic, partitions.clone()),
             _ => Destination::Node,
         }
     }
 
     /// Outcomes are smaller than their batches.
     fn covers_response(&self) -> bool {
-        !matches!(self, Self::Publishers { .. })
+        !matches!(self, Self::Publishers { .. } | Self::StoredRuns { .. })
     }
 
     fn size_hint(&self) -> usize {
@@ -139,6 +170,8 @@ impl RpcRequest for Request {
             Self::AppendForDrained { batch, .. } | Self::LegacyAppendForDrained { batch, .. } => {
                 batch.bytes().len()
             }
+            Self::FindMessages { messages, .. } => size_of_val(messages.as_slice()),
+            Self::StoredRuns { late, .. } => size_of_val(late.ids.as_slice()),
             Self::Publishers { .. } => 0,
         }
     }
@@ -169,6 +202,26 @@ impl RpcHandler for PublishService {
                     Response::Receipt(for_drained(topic, batch, acks).await)
                 }
                 Request::Publishers { topic } => Response::Publishers(self.local_publishers(topic)),
+                Request::FindMessages {
+                    topic,
+                    partition,
+                    messages,
+                } => {
+                    let topic = self.topics.led_topic(topic, &[partition])?;
+                    Response::FoundMessages(find_locally(&topic, partition.index, &messages))
+                }
+                Request::StoredRuns {
+                    topic,
+                    partitions,
+                    late,
+                } => {
+                    let topic = self.topics.led_topic(topic, &partitions)?;
+                    Response::StoredRuns(local_runs(
+                        &topic,
+                        &PartitionEpoch::indexes(&partitions),
+                        &late,
+                    ))
+                }
                 Request::LegacyAppend {
                     topic,
                     partition,

@@ -174,11 +174,12 @@ pub(super) fn with_derived_producer(from: PartitionId, batch: Batch) -> Batch {
     let Some(producer) = batch.header().producer else {
         return batch;
     };
-    let id = overlay::draw(from, producer.id.0);
-    batch.produced_by(Producer {
-        id: ProducerId::drawn(id),
-        ..producer
-    })
+    let id = derived_id(from, producer.id);
+    batch.produced_by(Producer { id, ..producer })
+}
+
+pub(super) fn derived_id(from: PartitionId, id: ProducerId) -> ProducerId {
+    ProducerId::drawn(overlay::draw(from, id.0))
 }
 
 /// Chooses the successor's partition for a batch. With an unchanged partition count, each key keeps its partition.

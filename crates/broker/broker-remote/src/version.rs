@@ -45,6 +45,10 @@ pub const VERSION_OF_FRAGMENTS: u8 = 16;
 pub const VERSION_OF_UNDERSCORES: u8 = 17;
 /// Adds electing preferred leaders on request. The cluster version is not raised for it.
 pub const VERSION_OF_ELECTIONS: u8 = 17;
+/// Adds looking up message ids. The cluster version is not raised for it.
+pub const VERSION_OF_FINDING_MESSAGES: u8 = 17;
+/// Adds resetting one partition, previews of resets, and purging queues. The cluster version is not raised for them.
+pub const VERSION_OF_REPAIR_TOOLS: u8 = 17;
 pub const VERSION_OF_CLOCKS: u8 = 8;
 
 pub const VERSION_OF_AGES: u8 = 8;

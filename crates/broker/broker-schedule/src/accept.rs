@@ -6,8 +6,8 @@ use std::time::Duration;
 use broker_access::Permit;
 use broker_api::error::{InvalidSetting, Outage, PublishError, ScheduleError, TopicError};
 use broker_api::{
-    Acks, DELAY_DAYS_MAX, DelayedMessage, DeliveryTime, ID_HEADER, ScheduleReceipt,
-    ScheduledMessage, check_id, id_of,
+    Acks, DELAY_DAYS_MAX, DelayedMessage, DeliveryTime, GENERATED_ID_PREFIX, ID_HEADER,
+    ScheduleReceipt, ScheduledMessage, check_id, id_of,
 };
 use broker_partitions::topic::Topic;
 use broker_publish::batches::unfit;
@@ -56,7 +56,9 @@ impl Scheduler {
         let prefix: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
         let numbered = messages.into_iter().zip(0_u32..);
         let checked = numbered.map(|(message, number)| {
-            self.check(&topic, message, now, || format!("{prefix}{number:08x}"))
+            self.check(&topic, message, now, || {
+                format!("{GENERATED_ID_PREFIX}{prefix}{number:08x}")
+            })
         });
         let checked = checked.collect::<Result<Vec<_>, _>>()?;
         self.store_all(&topic, checked, is_local).await

@@ -16,6 +16,7 @@ mod log;
 mod placement;
 mod query;
 mod release;
+mod repeats;
 mod route;
 pub mod rpc;
 mod search;

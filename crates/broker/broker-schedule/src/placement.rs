@@ -33,7 +33,7 @@ pub(super) fn partition_of(topic: &Topic, message: &ScheduledMessage) -> Partiti
 }
 
 /// Returns the partition that the publisher chose, adapted to a later change of mode or partition count.
-fn chosen(topic: &Topic, message: &ScheduledMessage) -> Option<PartitionIndex> {
+pub(super) fn chosen(topic: &Topic, message: &ScheduledMessage) -> Option<PartitionIndex> {
     let chosen = message.partition.filter(|_| topic.places_keys())?;
     Some(PartitionIndex(chosen.0 % topic.partition_count().max(1)))
 }

@@ -1,5 +1,6 @@
 //! Takes a request to the node that holds its log, and creates the logs on first use.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker_api::error::{Outage, PublishError, ScheduleError, TopicError};
@@ -159,6 +160,10 @@ impl Scheduler {
                 messages,
                 is_transfer,
             } => {
+                let repeats = match is_transfer {
+                    true => BTreeSet::new(),
+                    false => Box::pin(self.find_repeats(&target, &messages)).await,
+                };
                 let held = self.held();
                 let admit = |count| {
                     if count > 0 && !is_transfer {
@@ -166,7 +171,9 @@ impl Scheduler {
                     }
                     self.check_drain(log, target.id)
                 };
-                shard.add(&target, &messages, is_transfer, admit).await
+                shard
+                    .add(&target, &messages, &repeats, is_transfer, admit)
+                    .await
             }
             ScheduleOperation::List { from, max } => {
                 let max = SCHEDULED_PAGE_MAX.min(max as usize);

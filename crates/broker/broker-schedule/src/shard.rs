@@ -3,7 +3,7 @@
 //! A write updates the index at once, under the lock that orders the log, and then waits for its commit. So concurrent
 //! requests share a sync. If a commit fails, the index is ahead of the log: the shard is stopped and loaded again.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -130,11 +130,13 @@ impl Shard {
         work(&mut self.state.lock().index)
     }
 
-    /// Stores the messages that are not waiting yet. `admit` gets their number, and runs under the lock.
+    /// Stores the messages that are neither waiting yet nor among the `repeats`. `admit` gets their number, and runs under
+    /// the lock.
     pub(super) async fn add(
         &self,
         target: &Target,
         messages: &[ScheduledMessage],
+        repeats: &BTreeSet<usize>,
         is_transfer: bool,
         admit: impl Fn(u64) -> Result<(), ScheduleError>,
     ) -> Result<ScheduleResponse, ScheduleError> {
@@ -151,7 +153,7 @@ impl Shard {
                 let mut state = self.state.lock();
                 if unread(&state.index).is_empty() {
                     let (originals, entries) =
-                        new_entries(&state.index, &known, target, messages, is_transfer)?;
+                        new_entries(&state.index, &known, target, messages, repeats, is_transfer)?;
                     admit(entries.len() as u64)?;
                     let end = match entries.is_empty() {
                         true => self.fence(&mut state, target.id)?,
@@ -357,11 +359,12 @@ fn new_entries(
     known: &HashMap<Offset, Fingerprint>,
     target: &Target,
     messages: &[ScheduledMessage],
+    repeats: &BTreeSet<usize>,
     is_transfer: bool,
 ) -> Result<(Vec<Option<Timestamp>>, Vec<Entry>), ScheduleError> {
     let (mut originals, mut entries) = (Vec::with_capacity(messages.len()), Vec::new());
     let mut added: HashMap<&str, &ScheduledMessage> = HashMap::new();
-    for message in messages {
+    for (at, message) in messages.iter().enumerate() {
         let waiting = index.offsets_of(target.id, &message.id);
         let waiting = waiting.filter_map(|offset| known.get(&offset));
         let waiting = waiting.filter(|it| it.id == message.id);
@@ -371,7 +374,9 @@ fn new_entries(
             .collect();
         let mut same = same_id.iter();
         let original = same.find(|(content, _)| *content == content_hash(&message.record));
-        originals.push(original.map(|(_, deliver_at)| *deliver_at));
+        let original = original.map(|(_, deliver_at)| *deliver_at);
+        let original = original.or_else(|| repeats.contains(&at).then_some(message.deliver_at));
+        originals.push(original);
         if original.is_some() {
             continue;
         }

@@ -212,13 +212,7 @@ impl Topics {
         let is_requested = catalog.properties_of(id).contains_key(REQUESTED_MIN_ISR);
         // A size that Kafka has requested earlier would return at the next change of mode or partitions.
         let command = match is_requested && changes.in_sync_min.is_some() {
-            true => Command::UpdateTopic(Box::new(TopicUpdate {
-                id,
-                settings: TopicChanges::default(),
-                replication: changes,
-                is_compacted: None,
-                properties: vec![(REQUESTED_MIN_ISR.to_owned(), None)],
-            })),
+            true => requesting_in_sync_min(id, None, changes),
             false => Command::ConfigureReplication { id, changes },
         };
         self.agree(name, command, permit).await?;
@@ -350,6 +344,21 @@ impl Topics {
         }
         made
     }
+}
+
+/// Returns a command that sets or removes the requested minimum ISR size, together with other changes.
+pub(super) fn requesting_in_sync_min(
+    id: TopicId,
+    min: Option<u16>,
+    replication: ReplicationChanges,
+) -> Command {
+    Command::UpdateTopic(Box::new(TopicUpdate {
+        id,
+        settings: TopicChanges::default(),
+        replication,
+        is_compacted: None,
+        properties: vec![(REQUESTED_MIN_ISR.to_owned(), min.map(|it| it.to_string()))],
+    }))
 }
 
 pub(super) fn refused(error: ProposeError, name: &TopicName) -> TopicError {

@@ -224,6 +224,7 @@ impl Topics {
                 true => Arc::default(),
                 false => Arc::clone(&shared.counts),
             },
+            producer_memory: Arc::clone(&self.node.budget.producers),
             replication: Arc::clone(&shared.replication),
             grown: is_own.then(|| Arc::clone(&shared.grown)),
             closed: Arc::clone(&topic.state.superseded),

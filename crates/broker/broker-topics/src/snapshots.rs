@@ -21,6 +21,8 @@ use wire::Batch;
 use super::Topics;
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
+/// The size at which a write of snapshots is split, so that they are never all in memory.
+const WRITE_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Snapshots {
@@ -42,7 +44,8 @@ impl Topics {
                 () = self.snapshots.save_now.notified() => {}
                 () = sleep(SAVE_INTERVAL) => {}
             }
-            self.save_producers().await;
+            let now = self.node.now();
+            self.save_producers_if(&|it| it.sweep_producers(now)).await;
             self.advance_id_windows().await;
         }
     }
@@ -82,38 +85,48 @@ impl Topics {
 
     /// Saves the producer tables that changed since the last snapshot. Returns false if the write failed.
     pub fn save_producers(&self) -> BoxFuture<'_, bool> {
-        Box::pin(async move {
-            self.snapshots.unsaved_bytes.store(0, Ordering::Relaxed);
-            let mut partitions = Vec::new();
-            self.snapshots.replicas.lock().retain(|replica| {
-                partitions.extend(replica.upgrade());
-                replica.strong_count() > 0
-            });
-            partitions.retain(|replica| replica.snapshot.unsaved_bytes.load(Ordering::Relaxed) > 0);
-            let saved = partitions.iter().filter_map(|replica| {
-                let (table, up_to) = replica.saved_producers()?;
-                Some(SavedProducers {
-                    partition: replica.id,
-                    up_to,
-                    table,
-                })
-            });
-            let saved: Vec<_> = saved.chain(self.changed_duplicates()).collect();
-            if saved.is_empty() {
-                return true;
+        Box::pin(
+            self.save_producers_if(&|it| it.snapshot.unsaved_bytes.load(Ordering::Relaxed) > 0),
+        )
+    }
+
+    async fn save_producers_if(&self, is_due: &(dyn Fn(&Replica) -> bool + Sync)) -> bool {
+        self.snapshots.unsaved_bytes.store(0, Ordering::Relaxed);
+        let mut replicas = Vec::new();
+        self.snapshots.replicas.lock().retain(|replica| {
+            replicas.extend(replica.upgrade());
+            replica.strong_count() > 0
+        });
+        replicas.retain(|it| is_due(it));
+        let (mut saved, mut bytes) = (self.changed_duplicates(), 0);
+        let mut rest = replicas.iter();
+        while !saved.is_empty() || rest.len() > 0 {
+            while bytes < WRITE_BYTES
+                && let Some(replica) = rest.next()
+            {
+                if let Some((table, up_to)) = replica.saved_producers() {
+                    bytes += table.len();
+                    let partition = replica.id;
+                    saved.push(SavedProducers {
+                        partition,
+                        up_to,
+                        table,
+                    });
+                }
             }
             let written = self.node.metadata.run(move |db| db.save_producers(&saved));
             if let Err(error) = written.await {
                 tracing::warn!(%error, "could not save the producer snapshots; the next start replays more of the logs");
                 // Mark the replicas as dirty again.
-                for replica in partitions {
+                for replica in &replicas {
                     let unsaved = &replica.snapshot.unsaved_bytes;
                     unsaved.fetch_add(1, Ordering::Relaxed);
                 }
                 return false;
             }
-            true
-        })
+            (saved, bytes) = (Vec::new(), 0);
+        }
+        true
     }
 
     fn changed_duplicates(&self) -> Vec<SavedProducers> {

@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use broker_access::Permit;
 use broker_api::error::{InvalidSetting, Outage, PublishError, TopicError};
-use broker_api::{Start, TopicDescription, is_unresolved};
+use broker_api::{REQUESTED_MIN_ISR, Start, TopicDescription, is_unresolved};
 use broker_partitions::node::until_catalog_change;
 use broker_partitions::topic::{GossipTopic, Topic};
 use broker_remote::version::{VERSION_OF_REPARTITIONING, VERSION_OF_SWITCHING};
-use catalog::{Command, SuccessorLink, VERSION_OF_DENSE_OFFSETS};
+use catalog::{Catalog, Command, ReplicationChanges, SuccessorLink, VERSION_OF_DENSE_OFFSETS};
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{Mode, Offset, OriginEpoch, PartitionIndex, Timestamp, TopicId, TopicName};
 use tokio::time::{Instant, sleep};
 
 use super::Topics;
+use super::change::requesting_in_sync_min;
 
 /// The time that this node has to learn of a topic's successor.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
@@ -96,34 +97,27 @@ impl Topics {
         self.switch_mode(name, mode, Some(partitions), permit).await
     }
 
-    /// Gives a successor the minimum ISR size that Kafka has requested, or that of its latest leader-mode predecessor, if it
-    /// has enough replicas. This takes a second command, because `SwitchMode` must have the same effect in all releases.
+    /// Gives a successor the minimum ISR size that Kafka has requested, or that of its predecessor, if it has enough replicas.
+    /// A gossip topic keeps it as a request. This takes a second command, because `SwitchMode` must have the same effect in
+    /// all releases.
     async fn inherit_in_sync_min(&self, topic: &Topic) -> Result<(), TopicError> {
-        let before = self.led_predecessor(topic.id);
         let catalog = self.node.catalog();
-        let earlier = before.and_then(|it| catalog.replication_of(it.id).in_sync_min);
-        let requested = catalog
-            .properties_of(topic.id)
-            .get(broker_api::REQUESTED_MIN_ISR);
-        let candidates = [requested.and_then(|it| it.parse().ok()), earlier];
-        let fits = |min: &u16| self.check_in_sync_min(*min, topic.copies().copies).is_ok();
-        if let Some(min) = candidates
-            .into_iter()
-            .flatten()
-            .find(fits)
-            .filter(|_| topic.needs_leaders())
+        let requested = catalog.properties_of(topic.id).get(REQUESTED_MIN_ISR);
+        let requested: Option<u16> = requested.and_then(|it| it.parse().ok());
+        let earlier = earlier_in_sync_min(&catalog, topic.id);
+        let (id, name) = (topic.id, &topic.name);
+        if topic.needs_leaders() {
+            let fits = |min: &u16| self.check_in_sync_min(*min, topic.copies().copies).is_ok();
+            if let Some(min) = requested.into_iter().chain(earlier).find(fits) {
+                self.set_in_sync_min(name, id, min, Permit::Node).await?;
+            }
+        } else if let (None, Some(min)) = (requested, earlier)
+            && catalog.version() >= VERSION_OF_DENSE_OFFSETS
         {
-            self.set_in_sync_min(&topic.name, topic.id, min, Permit::Node)
-                .await?;
+            let command = requesting_in_sync_min(id, Some(min), ReplicationChanges::default());
+            self.agree(name, command, Permit::Node).await?;
         }
         Ok(())
-    }
-
-    fn led_predecessor(&self, topic: TopicId) -> Option<Arc<catalog::Topic>> {
-        let catalog = self.node.catalog();
-        let before = catalog.before(topic).into_iter().rev();
-        let mut before = before.filter_map(|id| catalog.topic_by_id(id).cloned());
-        before.find(|topic| topic.mode == Mode::Leader)
     }
 
     pub fn succession(&self, topic: &Topic) -> Option<Arc<SuccessorLink>> {
@@ -262,6 +256,22 @@ impl Topics {
         };
         positions.iter().all(is_at_end).then_some(after.next)
     }
+}
+
+/// Returns the minimum ISR size of a topic's predecessor. Earlier releases left it behind at a change to gossip mode.
+fn earlier_in_sync_min(catalog: &Catalog, topic: TopicId) -> Option<u16> {
+    let is_led = |id: &TopicId| {
+        catalog
+            .topic_by_id(*id)
+            .is_some_and(|it| it.mode == Mode::Leader)
+    };
+    let before = catalog.before(topic);
+    let led = *before.iter().rfind(|it| is_led(it))?;
+    let is_current = before.last() == Some(&led) || !catalog.is_continued(led);
+    catalog
+        .replication_of(led)
+        .in_sync_min
+        .filter(|_| is_current)
 }
 
 /// Returns the creation time of a successor. Its offsets after a jump derive from that second, and must exceed those of an

@@ -338,7 +338,8 @@ impl Reconciler {
         let duplicates = saved.and_then(|saved| Duplicates::decode(&saved.table));
         let name = self.node.catalog().public_name(agreed);
         let is_signed = self.node.catalog().is_signed(agreed.id);
-        let gossip = || GossipState::new(is_signed, duplicates.unwrap_or_default());
+        let memory = self.node.budget.duplicates.share();
+        let gossip = || GossipState::new(is_signed, duplicates.unwrap_or_default().within(memory));
         Arc::new(Topic::new(
             Arc::clone(agreed),
             name,

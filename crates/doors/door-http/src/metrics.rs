@@ -37,7 +37,7 @@ pub(crate) async fn metrics(door: Door, headers: HeaderMap, _: NoQuery) -> Reply
     logins(&mut page, &door, &counters);
     cluster::write(&mut page, &monitor);
     store_waits(&mut page, &monitor.waits());
-    memory_use(&mut page, &counters, memory);
+    memory_use(&mut page, &monitor, &counters, memory);
     door.group_metrics().write(&mut page, door.client().now());
     totals(&mut page, &counters, memory);
     gauges(&mut page, &counters, memory, &monitor.status());
@@ -115,16 +115,17 @@ fn store_waits(page: &mut Page, waits: &AppendWaits) {
     }
 }
 
-fn memory_use(page: &mut Page, counters: &Counters, memory: &Memory) {
+fn memory_use(page: &mut Page, monitor: &Monitor, counters: &Counters, memory: &Memory) {
     let pool = |name, pool: &Pool| (name, pool.bytes() as u64, pool.bytes_max());
     let plan = &memory.plan;
     let appends_max = plan.appends + plan.peer_appends;
-    let purposes = [
+    let mut purposes = vec![
         pool("requests", &memory.requests),
         pool("answers", &memory.answers),
         pool("decompressed", expanded()),
         ("publishes", counters.bytes_in_flight, appends_max),
     ];
+    purposes.extend(monitor.state_memory());
     page.gauge("memory_bytes", "Bytes of memory in use");
     for (purpose, bytes, _) in &purposes {
         page.labelled(&[("for", purpose)], bytes);

@@ -40,6 +40,13 @@ impl Catalog {
         self.jumps.contains_key(&predecessor)
     }
 
+    /// Returns true if a superseded topic was closed without a node that may have written to it.
+    pub fn has_unproven_end(&self, predecessor: TopicId) -> bool {
+        self.jumps
+            .get(&predecessor)
+            .is_some_and(|it| !it.is_empty())
+    }
+
     /// Returns the lowest offset that a partition can assign, or `None` while that depends on a predecessor which is still
     /// open. A known start never changes.
     pub fn first_offset(&self, partition: PartitionId) -> Option<Offset> {

@@ -1,4 +1,4 @@
-//! Memory budgets for batches in flight and for responses to other nodes.
+//! Memory budgets for batches in flight, for responses to other nodes, and for the state that clients leave behind.
 //!
 //! Local appends and forwarded appends have separate budgets. Otherwise two nodes whose memory is full of batches for
 //! each other would deadlock. Each peer may use only part of a budget, so an unresponsive one cannot starve the rest.
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::PublishError;
-use memory::MemoryPlan;
+use memory::{FairPool, MemoryPlan};
 use model::NodeId;
 use model::limits::{PEER_ANSWER_BYTES_PER_NODE_MAX, PEER_APPEND_BYTES_PER_NODE_MAX};
 use parking_lot::Mutex;
@@ -24,6 +24,10 @@ pub struct Budget {
     pub(super) disk_reads: Arc<Semaphore>,
     /// One permit for each page that is being built, because a page holds the batches of several reads at once.
     pub browses: Semaphore,
+    pub producers: Arc<FairPool>,
+    pub duplicates: Arc<FairPool>,
+    pub queues: Arc<FairPool>,
+    pub groups: Arc<FairPool>,
 }
 
 /// A byte budget shared by all peers, with a lower limit per peer.
@@ -55,6 +59,10 @@ impl Budget {
             local_bytes: plan.appends,
             disk_reads: Arc::new(Semaphore::new(plan.disk_reads)),
             browses: Semaphore::new(plan.disk_reads.div_ceil(DISK_READS_PER_BROWSE)),
+            producers: FairPool::new(plan.producers),
+            duplicates: FairPool::new(plan.duplicates),
+            queues: FairPool::new(plan.queues),
+            groups: FairPool::new(plan.groups),
             remote: PeerBudget::new(plan.peer_appends, PEER_APPEND_BYTES_PER_NODE_MAX),
             answers: PeerBudget::new(plan.peer_answers, PEER_ANSWER_BYTES_PER_NODE_MAX),
         }
@@ -78,6 +86,16 @@ impl Budget {
     /// reservation: a holder then waits only for the peer, which rules out deadlock.
     pub async fn reserve_response(&self, to: NodeId, bytes: usize) -> Option<PeerPermit> {
         self.answers.take(to, bytes).await
+    }
+
+    /// Returns the pools for state, with their names in the metrics.
+    pub fn state_pools(&self) -> [(&'static str, &FairPool); 4] {
+        [
+            ("producers", &self.producers),
+            ("duplicates", &self.duplicates),
+            ("queues", &self.queues),
+            ("groups", &self.groups),
+        ]
     }
 
     /// Returns the bytes of accepted batches that have no outcome yet.

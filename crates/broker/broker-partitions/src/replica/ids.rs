@@ -33,6 +33,12 @@ impl Replica {
         self.log.lock().ids.start()
     }
 
+    /// Returns true if this message is committed, and its id is still remembered.
+    pub fn has_message(&self, message: marker::Fingerprint) -> bool {
+        let found = self.log.lock().ids.find(message);
+        matches!(found, Ok(Some(original)) if original.offset < self.end())
+    }
+
     /// Ignores the ids before `start`, which have left the leader's window.
     pub fn skip_ids_before(&self, start: Offset) {
         self.log.lock().ids.skip_before(start);

@@ -87,7 +87,8 @@ impl Replica {
         let header = batch.header();
         let producer = header.producer?;
         let log = self.log.lock();
-        let Verdict::Duplicate(original) = log.producers.check(producer, header.record_count)
+        let Verdict::Duplicate(original) =
+            log.producers.table().check(producer, header.record_count)
         else {
             return None;
         };

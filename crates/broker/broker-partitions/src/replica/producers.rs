@@ -11,23 +11,28 @@
 //! Uncommitted batches are recorded too, and rolled back if they fail. The last five *committed* batches are kept in
 //! addition, so that a rollback cannot lose their entries.
 
+mod budget;
 mod codec;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, VecDeque};
-
 use model::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCERS_PER_PARTITION_MAX};
 use model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use smallvec::SmallVec;
 use wire::BatchHeader;
 use wire::batch::Producer;
 
+pub(super) use self::budget::Producers;
+
+/// A table grows and shrinks by this fraction, so that the cost per batch does not depend on its size.
+const STEP_DIVISOR: usize = 8;
+
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ProducerTable {
-    producers: BTreeMap<ProducerId, Entry>,
-    silent: BTreeMap<u64, ProducerId>,
-    /// A logical clock, incremented for every recorded batch.
-    turn: u64,
+    /// Sorted by id. Ids increase over time, so most insertions are at the end.
+    entries: Vec<Entry>,
+    /// The sum of [`Entry::heap_bytes`].
+    heap_bytes: usize,
     reach: Coverage,
 }
 
@@ -44,12 +49,14 @@ enum Coverage {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Entry {
+    id: ProducerId,
     epoch: ProducerEpoch,
     next: Sequence,
+    /// The start of the first batch since the table was loaded, the epoch began, or the producer left a gap. Kept only if the
+    /// topic has a predecessor.
+    first: Option<Sequence>,
     /// Oldest first: the last few committed batches, and all uncommitted ones.
-    batches: VecDeque<Remembered>,
-    /// The value of `turn` at the producer's last batch.
-    heard: u64,
+    batches: SmallVec<[Remembered; 1]>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,6 +65,15 @@ pub(crate) struct Remembered {
     pub(crate) record_count: u32,
     pub(crate) base_offset: Offset,
     pub(crate) timestamp: Timestamp,
+}
+
+/// Consecutive sequence numbers of one producer that a partition has stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SequenceRun {
+    pub id: ProducerId,
+    pub epoch: ProducerEpoch,
+    pub first: Sequence,
+    pub next: Sequence,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,7 +117,7 @@ impl ProducerTable {
     /// Checks a batch of `record_count` records, without changing the table.
     pub(crate) fn check(&self, producer: Producer, record_count: u32) -> Verdict {
         let given = producer.base_sequence;
-        let Some(entry) = self.producers.get(&producer.id) else {
+        let Some(entry) = self.get(producer.id) else {
             return Verdict::Append;
         };
         if producer.epoch < entry.epoch {
@@ -118,8 +134,50 @@ impl ProducerTable {
 
     /// Returns true if a batch directly follows the last recorded batch of its producer.
     pub(crate) fn is_next(&self, producer: Producer) -> bool {
-        let entry = self.producers.get(&producer.id);
+        let entry = self.get(producer.id);
         entry.is_some_and(|it| (it.epoch, it.next) == (producer.epoch, producer.base_sequence))
+    }
+
+    /// Returns true if a batch precedes the one that was [marked](Self::mark_first) for its producer.
+    pub(crate) fn is_before_first(&self, producer: Producer) -> bool {
+        let entry = self
+            .get(producer.id)
+            .filter(|it| it.epoch == producer.epoch);
+        let first = entry.and_then(|it| it.first);
+        first.is_some_and(|first| first.is_after(producer.base_sequence))
+    }
+
+    /// Returns the committed sequence numbers of each producer, from its [marked](Self::mark_first) batch on.
+    pub(crate) fn runs(&self, committed_end: Offset) -> impl Iterator<Item = SequenceRun> {
+        self.entries.iter().filter_map(move |entry| {
+            let uncommitted = entry
+                .batches
+                .iter()
+                .find(|it| it.base_offset >= committed_end);
+            Some(SequenceRun {
+                id: entry.id,
+                epoch: entry.epoch,
+                first: entry.first?,
+                next: uncommitted.map_or(entry.next, |it| it.base_sequence),
+            })
+        })
+    }
+
+    /// Marks a recorded batch as its producer's first, unless there is one.
+    pub(crate) fn mark_first(&mut self, producer: Producer) {
+        if let Some(entry) = self.get_mut(producer.id) {
+            entry.first.get_or_insert(producer.base_sequence);
+        }
+    }
+
+    /// Lets a producer continue with this batch, which leaves a gap.
+    pub(crate) fn skip_to(&mut self, producer: Producer) {
+        let leaves_gap = |it: &&mut Entry| {
+            it.epoch == producer.epoch && producer.base_sequence.is_after(it.next)
+        };
+        if let Some(entry) = self.get_mut(producer.id).filter(leaves_gap) {
+            (entry.next, entry.first) = (producer.base_sequence, Some(producer.base_sequence));
+        }
     }
 
     /// Records a batch whose offsets are assigned. `committed_end` is the high watermark, below which no rollback
@@ -128,25 +186,22 @@ impl ProducerTable {
         let Some(producer) = header.producer else {
             return;
         };
-        let entry = self.producers.get(&producer.id);
-        let last = entry.and_then(|entry| entry.batches.back());
-        if last.is_some_and(|last| last.base_offset >= header.base_offset) {
-            // Already included in the table from the leader.
-            return;
-        }
-        self.make_room_for(producer.id);
-        self.turn += 1;
-        let turn = self.turn;
-        let entry = self.producers.entry(producer.id).or_insert_with(|| Entry {
-            epoch: producer.epoch,
-            next: producer.base_sequence,
-            batches: VecDeque::new(),
-            heard: turn,
+        let at = self.position(producer.id).unwrap_or_else(|at| {
+            self.insert(at, Entry::new(producer));
+            at
         });
-        self.silent.remove(&entry.heard);
-        entry.heard = turn;
-        self.silent.insert(turn, producer.id);
-        entry.record(producer, header, committed_end);
+        // A table from the leader may already include the batch.
+        let is_new = |it: &&mut Entry| it.last_offset() < Some(header.base_offset);
+        if let Some(entry) = self.entries.get_mut(at).filter(is_new) {
+            self.heap_bytes -= entry.heap_bytes();
+            entry.record(producer, header, committed_end);
+            self.heap_bytes += entry.heap_bytes();
+        }
+        if self.entries.len()
+            > PRODUCERS_PER_PARTITION_MAX + PRODUCERS_PER_PARTITION_MAX / STEP_DIVISOR
+        {
+            self.keep_latest(PRODUCERS_PER_PARTITION_MAX);
+        }
     }
 
     /// Removes all batches at or above `end`, which were never committed.
@@ -154,30 +209,92 @@ impl ProducerTable {
         if matches!(self.reach, Coverage::FromLeader(up_to) if up_to > end) {
             self.reach = Coverage::Lacking;
         }
-        for entry in self.producers.values_mut() {
-            while let Some(last) = entry.batches.pop_back_if(|last| last.base_offset >= end) {
-                entry.next = last.base_sequence;
+        for entry in &mut self.entries {
+            let kept = entry.batches.partition_point(|it| it.base_offset < end);
+            if let Some(first_lost) = entry.batches.get(kept) {
+                entry.next = first_lost.base_sequence;
+                entry.batches.truncate(kept);
             }
         }
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.producers.is_empty()
+    pub const fn is_empty(&self) -> bool {
+        self.entries.is_empty()
     }
 
-    fn make_room_for(&mut self, newcomer: ProducerId) {
-        if self.producers.len() < PRODUCERS_PER_PARTITION_MAX
-            || self.producers.contains_key(&newcomer)
-        {
-            return;
+    const fn bytes(&self) -> usize {
+        self.entries.capacity() * size_of::<Entry>() + self.heap_bytes
+    }
+
+    fn position(&self, id: ProducerId) -> Result<usize, usize> {
+        match self.entries.last() {
+            Some(last) if last.id < id => Err(self.entries.len()),
+            _ => self.entries.binary_search_by_key(&id, |it| it.id),
         }
-        if let Some((_, forgotten)) = self.silent.pop_first() {
-            self.producers.remove(&forgotten);
+    }
+
+    fn get(&self, id: ProducerId) -> Option<&Entry> {
+        self.entries.get(self.position(id).ok()?)
+    }
+
+    fn get_mut(&mut self, id: ProducerId) -> Option<&mut Entry> {
+        let at = self.position(id).ok()?;
+        self.entries.get_mut(at)
+    }
+
+    fn insert(&mut self, at: usize, entry: Entry) {
+        let count = self.entries.len();
+        if count == self.entries.capacity() {
+            self.entries.reserve_exact(count / STEP_DIVISOR + 1);
         }
+        self.entries.insert(at, entry);
+    }
+
+    /// Forgets all but the `count` producers that wrote last.
+    fn keep_latest(&mut self, count: usize) {
+        if let Some(start) = self.start_of_latest(count) {
+            self.forget_before(start);
+        }
+    }
+
+    /// Returns the offset from which at most `count` producers have written. `None` if there are no more in all.
+    fn start_of_latest(&self, count: usize) -> Option<Offset> {
+        let last_surplus = self.entries.len().checked_sub(count + 1)?;
+        let mut offsets = Vec::from_iter(self.entries.iter().map(Entry::last_offset));
+        let (_, offset, _) = offsets.select_nth_unstable(last_surplus);
+        Some(offset.map_or(Offset::ZERO, |it| it.saturating_add(1)))
+    }
+
+    /// Forgets the producers that have no batch at or after `start`.
+    fn forget_before(&mut self, start: Offset) {
+        self.entries.retain(|it| it.last_offset() >= Some(start));
+        self.entries.shrink_to_fit();
+        self.heap_bytes = self.entries.iter().map(Entry::heap_bytes).sum();
     }
 }
 
 impl Entry {
+    fn new(producer: Producer) -> Self {
+        Self {
+            id: producer.id,
+            epoch: producer.epoch,
+            next: producer.base_sequence,
+            first: None,
+            batches: SmallVec::new(),
+        }
+    }
+
+    fn last_offset(&self) -> Option<Offset> {
+        self.batches.last().map(|it| it.base_offset)
+    }
+
+    fn heap_bytes(&self) -> usize {
+        match self.batches.spilled() {
+            true => self.batches.capacity() * size_of::<Remembered>(),
+            false => 0,
+        }
+    }
+
     fn find(&self, base_sequence: Sequence, record_count: u32) -> Option<Remembered> {
         let same = |batch: &&Remembered| {
             batch.base_sequence == base_sequence && batch.record_count == record_count
@@ -187,15 +304,18 @@ impl Entry {
 
     fn record(&mut self, producer: Producer, header: &BatchHeader, committed_end: Offset) {
         if producer.epoch != self.epoch {
-            self.epoch = producer.epoch;
+            (self.epoch, self.first) = (producer.epoch, None);
             self.batches.clear();
+        }
+        if producer.base_sequence.is_after(self.next) {
+            self.first = None;
         }
         let next = producer.base_sequence.wrapping_add(header.record_count);
         // A batch that later ones overtook does not move the sequence back.
         if self.batches.is_empty() || !self.next.is_after(next) {
             self.next = next;
         }
-        self.batches.push_back(Remembered {
+        self.batches.push(Remembered {
             base_sequence: producer.base_sequence,
             record_count: header.record_count,
             base_offset: header.base_offset,
@@ -206,13 +326,11 @@ impl Entry {
 
     /// Drops the oldest batches while enough later ones are committed.
     fn forget_old(&mut self, committed_end: Offset) {
-        let enough = |batches: &VecDeque<Remembered>| {
-            let sixth = batches.get(PRODUCER_BATCHES_REMEMBERED);
-            sixth.is_some_and(|batch| batch.base_offset < committed_end)
-        };
-        while enough(&self.batches) {
-            self.batches.pop_front();
-        }
+        let committed = self
+            .batches
+            .partition_point(|it| it.base_offset < committed_end);
+        let old = committed.saturating_sub(PRODUCER_BATCHES_REMEMBERED);
+        self.batches.drain(..old);
     }
 }
 

@@ -78,7 +78,8 @@ impl Replica {
         self.context.counts.appends.start();
         log.next = header.last_offset.saturating_add(1);
         log.last_epoch = Some(header.leader_epoch);
-        log.producers.record(&header, self.end());
+        log.producers
+            .record(&header, self.end(), self.context.follows_others);
         id.flatten().inspect(|id| log.ids.record(*id, &header));
         Some(receiver)
     }
@@ -199,7 +200,7 @@ impl Replica {
         if bounds.start == bounds.end {
             // The table may hold batches that only this replica had. Without it, producers may continue at any sequence
             // number.
-            log.producers = ProducerTable::lacking();
+            log.producers.replace(|_| ProducerTable::lacking());
             log.ids.roll_back(Offset::ZERO);
         } else {
             log.producers.roll_back(bounds.end);
@@ -218,7 +219,11 @@ impl Replica {
     }
 
     pub fn lacks_producers(&self, up_to: Offset, catches_up: bool) -> bool {
-        self.log.lock().producers.is_lacking(up_to, catches_up)
+        self.log
+            .lock()
+            .producers
+            .table()
+            .is_lacking(up_to, catches_up)
     }
 
     /// Installs the leader's producer table. With `None`, keeps the local table and treats it as complete up to
@@ -226,15 +231,15 @@ impl Replica {
     pub fn learn_producers(&self, from_leader: Option<ProducerTable>, up_to: Offset) {
         let mut log = self.log.lock();
         if !log.leads {
-            log.producers = from_leader
-                .unwrap_or_else(|| std::mem::take(&mut log.producers).complete_before(up_to));
+            log.producers
+                .replace(|own| from_leader.unwrap_or_else(|| own.complete_before(up_to)));
         }
     }
 
     pub fn producers_for_follower(&self) -> (Vec<u8>, Offset) {
         let mut log = self.log.lock();
         self.apply_losses(&mut log);
-        (log.producers.encode(Offset::MAX), log.next)
+        (log.producers.table().encode(Offset::MAX), log.next)
     }
 
     /// Compares a follower's log with this one. Reads the disk only if the follower's position is not already known.

@@ -5,6 +5,7 @@
 use model::{PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence, Timestamp, TopicId};
 use tokio::runtime::Handle;
 use wire::BatchBuilder;
+use wire::batch::Producer;
 
 use super::ids::{IdPool, IdTable};
 use super::partial::PartialBatchCache;
@@ -78,6 +79,7 @@ pub fn replica(id: PartitionId, mode: Mode, end: Offset) -> Replica {
         mode,
         waiters: Arc::new(Waiters::new(Handle::current(), Arc::default())),
         counts: Arc::default(),
+        producer_memory: memory::FairPool::new(1 << 20),
         replication: Arc::default(),
         grown: None,
         closed: Arc::default(),

@@ -9,6 +9,7 @@ mod codec;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use memory::Share;
 use model::{Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
 use parking_lot::Mutex;
 use seglog::{Bounds, ReadError, Store};
@@ -21,6 +22,11 @@ const PRODUCERS_MAX: usize = 10_000;
 /// The number of batches that can be paired before they are on disk.
 const RECENT_MAX: usize = 64;
 const PAIRS_MAX: usize = 100_000;
+/// A producer that changes its node starts a new run. Only its last few batches can be retried.
+const RUNS_PER_PRODUCER_MAX: usize = 8;
+/// The approximate memory of the entries, in B-tree nodes that are half full.
+const PRODUCER_BYTES: usize = 192;
+const PAIR_BYTES: usize = 64;
 /// The size and the maximum number of reads when searching another log for a batch.
 const READS_MAX: usize = 16;
 
@@ -45,6 +51,7 @@ struct DuplicateTable {
     recent: VecDeque<(Producer, Spot)>,
     /// The end offset of each log when the table was saved.
     ends: BTreeMap<PartitionIndex, Offset>,
+    memory: Option<Share>,
 }
 
 /// A contiguous range of one producer's sequence numbers in one log.
@@ -65,9 +72,8 @@ impl DuplicateTable {
         let from = producer.base_sequence.to_wire().cast_unsigned();
         let to = from.saturating_add(header.record_count);
         let key = (producer.id, producer.epoch);
-        if !self.runs.contains_key(&key) && self.runs.len() >= PRODUCERS_MAX {
-            // Ids increase over time, so this evicts the oldest producer.
-            self.runs.pop_first();
+        if !self.runs.contains_key(&key) {
+            self.make_room();
         }
         let runs = self.runs.entry(key).or_default();
         let has_it = |run: &&Run| run.from <= from && to <= run.to;
@@ -79,19 +85,48 @@ impl DuplicateTable {
                 None => runs.push(Run { log, from, to }),
             }
         }
+        runs.drain(..runs.len().saturating_sub(RUNS_PER_PRODUCER_MAX));
         other
     }
 
     fn pair(&mut self, a: Spot, b: Spot) {
         self.pairs.insert(a, b);
         self.pairs.insert(b, a);
-        while self.pairs.len() > PAIRS_MAX {
+        while self.pairs.len() > PAIRS_MAX
+            || self.is_short(Share::is_overdrawn) && self.pairs.len() > 2
+        {
             self.pairs.pop_first();
         }
+    }
+
+    /// Evicts the oldest producers before another is added. Ids increase over time, so they are the first.
+    fn make_room(&mut self) {
+        if self.runs.len() >= PRODUCERS_MAX || self.is_short(|it| it.room() == 0) {
+            self.runs.pop_first();
+        }
+        while self.is_short(Share::is_overdrawn) && self.runs.pop_first().is_some() {}
+    }
+
+    /// Updates the table's share of the budget, and applies `test` to it.
+    fn is_short(&mut self, test: fn(&Share) -> bool) -> bool {
+        let bytes = self.runs.len() * PRODUCER_BYTES + self.pairs.len() * PAIR_BYTES;
+        self.memory.as_mut().is_some_and(|memory| {
+            memory.set(bytes);
+            test(memory)
+        })
     }
 }
 
 impl Duplicates {
+    /// Makes the table count towards a budget, and evict producers when that is used up.
+    #[must_use]
+    pub fn within(mut self, memory: Share) -> Self {
+        let known = self.known.get_mut();
+        known.memory = Some(memory);
+        while known.is_short(Share::is_overdrawn) && known.runs.pop_first().is_some() {}
+        self
+    }
+
     /// Records a batch appended to `log`, and returns another log that also has it.
     pub fn note(&self, log: PartitionIndex, batch: &BatchHeader) -> Option<PartitionIndex> {
         let other = self.known.lock().note(log, batch);
@@ -127,6 +162,11 @@ impl Duplicates {
 
     pub fn has_pairs(&self) -> bool {
         self.has_pairs.load(Ordering::Acquire)
+    }
+
+    /// Returns the place of the same batch in another log.
+    pub fn duplicate_of(&self, spot: Spot) -> Option<Spot> {
+        self.known.lock().pairs.get(&spot).copied()
     }
 
     pub fn has_duplicate(&self, spot: Spot) -> bool {
@@ -228,6 +268,23 @@ mod tests {
         ] {
             assert_eq!(duplicates.note(log, &batch), expected, "{case}");
         }
+    }
+
+    #[test]
+    fn the_tables_of_all_topics_stay_within_their_budget() {
+        let (pool, [a, b]) = (memory::FairPool::new(1 << 20), [0, 1].map(PartitionIndex));
+        let topics = [(); 20].map(|()| Duplicates::default().within(pool.share()));
+        for id in 0..3_000 {
+            let batch = produced(id, 0, 1);
+            assert!(topics.iter().all(|it| it.note(a, &batch).is_none()));
+        }
+        let producers: usize = topics.iter().map(|it| it.known.lock().runs.len()).sum();
+        assert!(producers * PRODUCER_BYTES <= pool.capacity());
+        assert!(
+            topics
+                .iter()
+                .all(|it| it.note(b, &produced(2_900, 0, 1)) == Some(a))
+        );
     }
 
     #[test]

@@ -5,13 +5,16 @@ use std::time::Duration;
 use broker_api::error::{Outage, PublishError};
 use broker_api::{Acks, Publisher};
 use broker_partitions::replica::AppendOutcome;
-use broker_remote::version::{VERSION_OF_MONITORING, VERSION_OF_PUBLISHERS};
+use broker_remote::version::{
+    VERSION_OF_FINDING_MESSAGES, VERSION_OF_MONITORING, VERSION_OF_PUBLISHERS,
+};
 use broker_remote::{PartitionEpoch, Remote, RpcError, unexpected_response};
-use model::{Mode, NodeId, TopicId};
+use model::{Mode, NodeId, PartitionId, PartitionIndex, TopicId};
 use tokio::time::timeout;
 use wire::Batch;
 
 use super::{Request, Response};
+use crate::retried::{LateProducers, StoredRun};
 
 /// A node that takes longer is skipped, because a client is waiting.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -100,4 +103,52 @@ pub(crate) async fn publishers(remote: &Remote, node: NodeId, topic: TopicId) ->
         Ok(Some(Response::Publishers(publishers))) => publishers,
         _ => Vec::new(),
     }
+}
+
+/// Asks a partition's leader which of these messages it has. Returns `None` if it cannot tell.
+pub(crate) async fn find_messages(
+    remote: &Remote,
+    id: PartitionId,
+    messages: Vec<[u8; 16]>,
+) -> Option<Vec<bool>> {
+    let (node, partition, revision) = remote.leader(id.topic, id.index).ok()?;
+    remote
+        .check_announced(node, VERSION_OF_FINDING_MESSAGES)
+        .ok()?;
+    let (topic, limit) = (id.topic, QUERY_TIMEOUT + remote.cluster.failure_grace());
+    let request = Request::FindMessages {
+        topic,
+        partition,
+        messages,
+    };
+    match remote.request(node, revision, request, limit).await {
+        Ok(Response::FoundMessages(found)) => Some(found),
+        _ => None,
+    }
+}
+
+/// Asks the leaders of a successor's partitions for the sequence numbers of these producers. Fails unless all respond.
+pub(crate) async fn stored_runs(
+    remote: &Remote,
+    topic: TopicId,
+    partitions: Vec<PartitionIndex>,
+    late: &LateProducers,
+) -> Result<Vec<StoredRun>, PublishError> {
+    let request = |partitions| Request::StoredRuns {
+        topic,
+        partitions,
+        late: late.clone(),
+    };
+    let read = |response| match response {
+        Response::StoredRuns(runs) => Some(runs),
+        _ => None,
+    };
+    let mut runs = Vec::new();
+    for (_, result) in remote
+        .request_leaders(topic, partitions, None, request, read)
+        .await
+    {
+        runs.extend(result.map_err(|it| PublishError::LeaderUnavailable(it.into_cause()))?);
+    }
+    Ok(runs)
 }

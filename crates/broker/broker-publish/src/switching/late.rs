@@ -4,6 +4,7 @@
 //! successor may use. The node republishes such messages to the successor and truncates the old log. Producer ids and
 //! sequence numbers derive from the log, so a repeat after a crash is deduplicated.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -115,7 +116,16 @@ impl Switching {
         // Without a successor the topic was deleted, so the messages are dropped.
         if let Some(next) = self.topics.by_name(&topic.name) {
             let offsets = end.max(log.start())..log.synced_end();
-            let count = Box::pin(self.publish.republish(log.id, offsets, seed, &next)).await?;
+            // A leader of an earlier release cannot be asked.
+            let retried = match self.node.catalog().is_continued(topic.id) {
+                true => Box::pin(self.publish.find_retried(topic, log.id, offsets.clone())).await?,
+                false => BTreeSet::new(),
+            };
+            let count = Box::pin(
+                self.publish
+                    .republish(log.id, offsets, &retried, seed, &next),
+            )
+            .await?;
             tracing::info!(
                 topic = %topic.name, messages = count,
                 "republished messages that were accepted without knowing of the change of mode"

@@ -56,6 +56,7 @@ wire::coded! { Rpc:
         20 => InvalidId,
         21 => IdReused,
         22 => TooManyIds,
+        23 => TooManyProducers,
     }
     enum FetchError {
         1 => UnknownTopic(name),

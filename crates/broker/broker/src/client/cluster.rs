@@ -46,6 +46,14 @@ impl Monitor {
         self.0.node.counters()
     }
 
+    /// Returns the purpose, the used bytes and the budget of each kind of state that clients leave behind.
+    pub fn state_memory(&self) -> Vec<(&'static str, u64, usize)> {
+        let pools = self.0.node.budget.state_pools().into_iter();
+        pools
+            .map(|(name, it)| (name, it.used() as u64, it.capacity()))
+            .collect()
+    }
+
     /// Collects the counters and links of all nodes that respond within half a second.
     pub fn cluster_stats(&self) -> BoxFuture<'_, ClusterStats> {
         Box::pin(self.0.admin.cluster_stats())

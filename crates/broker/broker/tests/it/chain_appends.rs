@@ -11,7 +11,7 @@ use wire::Batch;
 use crate::access::ann;
 use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub};
-use crate::fixtures::{producer_batch, topic, topic_in_mode};
+use crate::fixtures::{producer_batch, texts, topic, topic_in_mode};
 use crate::gossip::Reader;
 
 async fn cluster(mode: Mode, copies: u16) -> (Arc<Hub>, Vec<ClusterNode>, ProducerGrant) {
@@ -150,4 +150,52 @@ async fn a_user_who_may_write_any_topic_gets_a_producer_id() {
         let appended = append(&ann, 0, producer_batch(grant, 0, &["a"])).await;
         assert_eq!(appended.err().map(|it| it.code()), of_append, "{rule}");
     }
+}
+
+/// The producer gets the responses to its first two batches, and retries the next two at the majority.
+#[tokio::test(start_paused = true)]
+async fn batches_that_a_node_stored_after_missing_a_change_are_not_republished_if_they_were_retried()
+ {
+    let (hub, nodes, name) = Hub::with_topic(3, topic_in_mode("news", Mode::Gossip, None)).await;
+    let (first, away) = (&nodes[0].broker, NodeId(2));
+    let grant = first.new_producer_for_any_topic().await.unwrap();
+    let other = first.new_producer_for_any_topic().await.unwrap();
+    hub.set_down(away, true);
+    first.switch(&name, Mode::Leader, Some(3)).await;
+    for (node, sequences) in [(2, 0..4), (0, 2..20)] {
+        for (sequence, broker) in sequences.map(|it| (it, &nodes[node].broker)) {
+            for partition in 0..3 {
+                let batch = producer_batch(grant, sequence, &[&format!("{partition}:{sequence}")]);
+                append(broker, partition, batch).await.unwrap();
+            }
+        }
+    }
+    append(&nodes[2].broker, 0, producer_batch(other, 2, &["other"]))
+        .await
+        .unwrap();
+    hub.fence(away, false);
+    hub.cut(away, false);
+    Reader::of(first, &name, 61).await;
+    let all = texts(&first.read_all(&name).await);
+    assert_eq!(
+        (all.len(), std::collections::BTreeSet::from_iter(all).len()),
+        (61, 61)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_may_alternate_between_the_leader_and_a_node_that_has_missed_the_change() {
+    let (hub, nodes, name) = Hub::with_topic(3, topic_in_mode("news", Mode::Gossip, None)).await;
+    let (first, away) = (&nodes[0].broker, NodeId(2));
+    let grant = first.new_producer_for_any_topic().await.unwrap();
+    hub.set_down(away, true);
+    let changed = first.switch(&name, Mode::Leader, Some(1)).await;
+    let leader = usize::from(changed.partitions[0].leader.unwrap().0);
+    for (sequence, node) in (0..).zip([leader, 2, leader, 2, 2, leader]) {
+        let batch = producer_batch(grant, sequence, &[&sequence.to_string()]);
+        append(&nodes[node].broker, 0, batch).await.unwrap();
+    }
+    hub.fence(away, false);
+    hub.cut(away, false);
+    Reader::of(first, &name, 6).await;
 }

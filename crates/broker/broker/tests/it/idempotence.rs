@@ -173,3 +173,40 @@ async fn a_retry_of_a_batch_in_flight_shares_its_outcome() {
         assert_eq!(texts(&node.read_all(&name).await), ["a"]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_flood_of_producers_is_refused_while_others_continue() {
+    let mut options = test_broker::options();
+    options.memory.producers = 8 << 10;
+    let node = Node::new(Engine::Log)
+        .await
+        .reopen_at(Engine::Log, options, 1_000_000)
+        .await;
+    let name = node.add_topic("t", 2).await;
+    let first = node.new_producer().await.unwrap();
+    append(&node, first, 0, &["a"]).await.unwrap();
+    let mut refused = Vec::new();
+    for _ in 0..1_500 {
+        let grant = node.new_producer().await.unwrap();
+        refused.extend(append(&node, grant, 0, &["x"]).await.err());
+    }
+    assert!(
+        refused.len() > 1_300
+            && refused
+                .iter()
+                .all(|it| *it == PublishError::TooManyProducers)
+    );
+    assert!(append(&node, first, 0, &["a"]).await.unwrap().duplicate);
+    let new = node.new_producer().await.unwrap();
+    node.append_to(&name, 1, producer_batch(new, 0, &["b"]))
+        .await
+        .unwrap();
+
+    // The silent producers are forgotten.
+    let retried = async || {
+        node.clock.pass(std::time::Duration::from_secs(60));
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        append(&node, new, 0, &["c"]).await
+    };
+    test_broker::until(retried, Result::is_ok).await.unwrap();
+}

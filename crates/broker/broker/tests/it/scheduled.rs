@@ -296,3 +296,28 @@ async fn compacting_the_log_keeps_the_waiting_messages() {
     pass(&node, HOUR);
     expect(&node.broker, &name, &["a", "b", "c"], &[]).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_delivered_message_without_its_own_id_can_be_published_again_with_its_headers() {
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
+    let mut record = record("job");
+    for count in 1..=2 {
+        set_id(&mut record, None).unwrap();
+        let message = DelayedMessage {
+            record,
+            ..delayed("job", Duration::from_secs(1))
+        };
+        assert!(
+            !schedule(&node.broker, &name, message)
+                .await
+                .unwrap()
+                .duplicate
+        );
+        node.clock.pass(Duration::from_secs(100));
+        expect(&node.broker, &name, &vec!["job"; count], &[]).await;
+        record = node.read_all(&name).await.remove(count - 1).record;
+    }
+    set_id(&mut record, None).unwrap();
+    let receipts = node.submit(broker::Publish::new(&name, vec![record])).await;
+    assert!(!receipts[0].duplicate);
+}

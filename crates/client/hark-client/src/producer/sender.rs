@@ -213,7 +213,7 @@ impl BatchSender {
     }
 
     async fn send_with_retries(&self, batch: &ClosedBatch) -> Result<BatchReceipt, DeliveryError> {
-        let request = self.request(batch);
+        let mut request = self.request(batch, self.may_redirect);
         let mut backoff = None;
         let mut is_outcome_unknown = false;
         let in_flight = InFlightGuard::new(self, batch);
@@ -256,6 +256,10 @@ impl BatchSender {
                 self.window.open();
             }
             is_outcome_unknown |= error.may_have_executed();
+            // A gossip node that has missed a change may have the batch. It can recognise the retry only under the same id.
+            if is_outcome_unknown && !self.may_hedge.load(Relaxed) {
+                request = self.request(batch, true);
+            }
             // The duration of the first failed attempt counts towards the retry period.
             let backoff =
                 backoff.get_or_insert_with(|| Backoff::lasting(self.retry.time).since(tried));
@@ -274,7 +278,7 @@ impl BatchSender {
         self.stopped.store(true, Relaxed);
     }
 
-    fn request(&self, batch: &ClosedBatch) -> Request {
+    fn request(&self, batch: &ClosedBatch, may_redirect: bool) -> Request {
         let topic = self.topic.as_str();
         let mut request = match batch.has_id {
             true => {
@@ -285,7 +289,7 @@ impl BatchSender {
                 .query("topic_id", &*self.topic_id.lock())
                 .body("application/octet-stream", batch.bytes.clone()),
         };
-        if !self.may_redirect {
+        if !may_redirect {
             request = request.header(NO_REDIRECT_HEADER, "true");
         }
         request

@@ -33,9 +33,22 @@ impl Fingerprint {
             return None;
         }
         let (_, record) = batch.records_in(batch.payload()).next()?.ok()?;
-        let hash = digest(&SHA256, id_of(&record)?);
+        Self::of_record(&record)
+    }
+
+    /// Returns `None` unless the record has an id.
+    pub fn of_record(record: &Record) -> Option<Self> {
+        let hash = digest(&SHA256, id_of(record)?);
         let id = u128::from_be_bytes(*hash.as_ref().first_chunk()?);
-        Some(Self(id & !CONTENT_BITS | u128::from(content_of(&record))))
+        Some(Self(id & !CONTENT_BITS | u128::from(content_of(record))))
+    }
+
+    pub const fn to_bytes(self) -> [u8; 16] {
+        self.0.to_be_bytes()
+    }
+
+    pub const fn from_bytes(bytes: [u8; 16]) -> Self {
+        Self(u128::from_be_bytes(bytes))
     }
 
     /// Returns the fingerprints of all messages with this id.

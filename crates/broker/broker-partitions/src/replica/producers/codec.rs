@@ -1,6 +1,6 @@
 //! The encoding of a producer table, for the snapshot in `hark.db`.
 //!
-//! Integers are big-endian. A version byte (1) is followed by each producer, least recently used first:
+//! Integers are big-endian. A version byte (1) is followed by each producer, in any order:
 //!
 //! | bytes | field |
 //! |---|---|
@@ -10,8 +10,8 @@
 //! | 1 | batches that follow, at most [`PRODUCER_BATCHES_REMEMBERED`] |
 //! | each 24 | base sequence 4, record count 4, base offset 8, timestamp 8 |
 
+use model::Offset;
 use model::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCERS_PER_PARTITION_MAX};
-use model::{Offset, ProducerId};
 use wire::codec::{DecodeError, Format};
 
 use super::{Entry, ProducerTable, Remembered};
@@ -33,56 +33,57 @@ impl ProducerTable {
     pub fn encode(&self, committed_end: Offset) -> Vec<u8> {
         let mut out = Writer::default();
         out.u8(VERSION);
-        for id in self.silent.values() {
-            if let Some(entry) = self.producers.get(id) {
-                entry.encode(*id, committed_end, &mut out);
-            }
+        let start = self.start_of_latest(PRODUCERS_PER_PARTITION_MAX);
+        for entry in self.entries.iter().filter(|it| it.last_offset() >= start) {
+            entry.encode(committed_end, &mut out);
         }
         out.finish()
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut from = Reader::new(bytes).version(VERSION).ok()?;
-        let mut table = Self::default();
+        let mut entries = Vec::new();
         while !from.remaining().is_empty() {
-            if table.producers.len() >= PRODUCERS_PER_PARTITION_MAX {
+            if entries.len() >= PRODUCERS_PER_PARTITION_MAX {
                 return None;
             }
-            table.turn += 1;
-            let id = from.get().ok()?;
-            let entry = Entry::decode(&mut from, table.turn).ok()?;
-            table.silent.insert(table.turn, id);
-            if table.producers.insert(id, entry).is_some() {
-                return None;
-            }
+            entries.push(Entry::decode(&mut from).ok()?);
         }
-        Some(table)
+        entries.sort_unstable_by_key(|it| it.id);
+        entries.shrink_to_fit();
+        entries.is_sorted_by(|a, b| a.id < b.id).then(|| Self {
+            heap_bytes: entries.iter().map(Entry::heap_bytes).sum(),
+            entries,
+            ..Self::default()
+        })
     }
 }
 
 impl Entry {
     /// Omits uncommitted batches, so the encoded next sequence is that of the first omitted batch.
-    fn encode(&self, id: ProducerId, committed_end: Offset, out: &mut Writer) {
+    fn encode(&self, committed_end: Offset, out: &mut Writer) {
         let is_committed = |batch: &&Remembered| batch.base_offset < committed_end;
         let durable = self.batches.iter().take_while(is_committed).count();
         let next = self.batches.get(durable);
         let next = next.map_or(self.next, |batch| batch.base_sequence);
         let skipped = durable.saturating_sub(PRODUCER_BATCHES_REMEMBERED);
-        out.put(&id).put(&self.epoch).put(&next);
+        out.put(&self.id).put(&self.epoch).put(&next);
         // At most five, because older batches are skipped.
         out.u8((durable - skipped) as u8);
         out.items(self.batches.iter().take(durable).skip(skipped));
     }
 
-    fn decode(from: &mut Reader<'_>, heard: u64) -> Result<Self, DecodeError> {
+    fn decode(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let id = from.get()?;
         let (epoch, next) = from.get()?;
         let count = usize::from(from.u8()?);
         from.check(count <= PRODUCER_BATCHES_REMEMBERED, "count of batches")?;
         Ok(Self {
+            id,
             epoch,
             next,
-            batches: from.items(count)?.into(),
-            heard,
+            first: None,
+            batches: from.items(count)?.as_slice().into(),
         })
     }
 }

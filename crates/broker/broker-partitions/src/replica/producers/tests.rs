@@ -123,9 +123,34 @@ fn the_least_recently_used_producer_is_evicted() {
     assert_eq!(log.offer(0, 0, 1, 1), Verdict::Append);
     assert_eq!(log.offer(u64::MAX >> 1, 0, 0, 1), Verdict::Append);
     log.sync();
-    assert_eq!(log.table.producers.len(), PRODUCERS_PER_PARTITION_MAX);
+    log.table = ProducerTable::decode(&log.table.encode(Offset::MAX)).unwrap();
+    assert_eq!(log.table.entries.len(), PRODUCERS_PER_PARTITION_MAX);
     assert_eq!(word(log.offer(0, 0, 0, 1)), "duplicate of 0");
     assert_eq!(log.offer(1, 0, 77, 1), Verdict::Append, "1 was forgotten");
+
+    let ids = 100_000..200_000;
+    assert!(
+        ids.clone()
+            .all(|id| log.offer(id, 0, 0, 1) == Verdict::Append)
+    );
+    assert!(log.table.bytes() < 75 * PRODUCERS_PER_PARTITION_MAX);
+    let mut latest = ids.rev().take(PRODUCERS_PER_PARTITION_MAX);
+    assert!(latest.all(|id| log.table.get(ProducerId(id)).is_some()));
+}
+
+#[test]
+fn the_batches_of_a_gap_may_still_arrive_and_do_not_count_as_stored() {
+    let mut log = Log::default();
+    log.offer(1, 0, 0, 2);
+    log.table.mark_first(producer(1, 0, 0));
+    log.table.skip_to(producer(1, 0, 5));
+    assert!(log.table.is_before_first(producer(1, 0, 2)));
+    assert_eq!(log.offer(1, 0, 5, 1), Verdict::Append);
+    log.sync();
+    log.offer(1, 0, 6, 1);
+    let runs = log.table.runs(offset(log.durable));
+    let runs = Vec::from_iter(runs.map(|it| it.first.to_wire()..it.next.to_wire()));
+    assert_eq!(runs.as_slice(), std::slice::from_ref(&(5..6)));
 }
 
 #[test]
@@ -237,7 +262,7 @@ proptest! {
     fn decoding_arbitrary_bytes_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         if let Some(table) = ProducerTable::decode(&bytes) {
             let again = ProducerTable::decode(&table.encode(Offset::MAX));
-            prop_assert_eq!(again.map(|t| t.producers.len()), Some(table.producers.len()));
+            prop_assert_eq!(again.map(|t| t.entries.len()), Some(table.entries.len()));
         }
     }
 }

@@ -153,3 +153,26 @@ async fn a_node_with_a_skewed_clock_schedules_only_after_comparing_with_a_majori
     let (receipt, ()) = tokio::join!(until(scheduled, Result::is_ok), heal);
     assert!(receipt.unwrap().deliver_at < nodes[0].now().after(HOUR / 2));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_its_topic_has_stored_gets_a_receipt_as_a_duplicate() {
+    for mode in [model::Mode::Leader, model::Mode::Gossip] {
+        let (_hub, nodes) = Hub::with_options(3, three_replicas()).await;
+        let mut new = crate::fixtures::topic_in_mode("t", mode, Some(1));
+        new.partitions = (mode == model::Mode::Leader).then_some(3);
+        let (broker, name) = (&nodes[0].broker, nodes[0].create(new).await.name);
+        delay(broker, &name, "first", HOUR).await;
+        for text in ["a", "b", "c", "d", "e", "f", "g", "h"] {
+            broker
+                .submit(broker::Publish::new(
+                    &name,
+                    vec![delayed(text, SOON).record],
+                ))
+                .await;
+            assert!(delay(broker, &name, text, SOON).await.duplicate, "{text}");
+        }
+        // The id will be forgotten by then.
+        assert!(!delay(broker, &name, "a", HOUR).await.duplicate);
+        assert_eq!(waiting(broker, &name).await.unwrap(), ["first", "a"]);
+    }
+}

@@ -257,3 +257,25 @@ async fn a_requested_minimum_isr_size_ends_when_it_is_set_through_another_door()
     assert_eq!(changed.copies.in_sync_min, None);
     assert_eq!(overrides(&mut connection, "t").await, [""; 0]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_minimum_isr_size_can_be_seen_and_deleted_in_gossip_mode() {
+    let server = Server::start().await;
+    let mut connection = server.connect();
+    assert_eq!(
+        create(&mut connection, "t", &[("min.insync.replicas", "1")]).await,
+        None
+    );
+    let (client, name) = (&server.broker, "t".parse().unwrap());
+    client.switch_mode(&name, Mode::Gossip, None).await.unwrap();
+    assert_eq!(
+        overrides(&mut connection, "t").await,
+        ["hark.mode=gossip", "min.insync.replicas=1"]
+    );
+    assert_eq!(
+        alter(&mut connection, "t", &[("min.insync.replicas", DELETE, "")]).await,
+        None
+    );
+    let changed = client.switch_mode(&name, Mode::Leader, None).await.unwrap();
+    assert_eq!(changed.copies.in_sync_min, None);
+}

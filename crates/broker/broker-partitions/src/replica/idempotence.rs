@@ -1,0 +1,81 @@
+//! Applies a replica's [producer table](super::producers) to appends, and takes its snapshots.
+
+use std::sync::atomic::Ordering;
+
+use broker_api::error::PublishError;
+use model::{Instant, Offset};
+use wire::Batch;
+use wire::batch::Producer;
+
+use super::outcome::Original;
+use super::producers::{SequenceRun, Verdict};
+use super::{Log, Replica};
+
+impl Replica {
+    /// Returns true if a batch directly follows its producer's last batch in this log.
+    pub fn is_next(&self, producer: Producer) -> bool {
+        self.log.lock().producers.table().is_next(producer)
+    }
+
+    /// Lets a producer continue with this batch, although earlier ones are missing. Those are accepted too if they still arrive.
+    pub fn skip_to(&self, producer: Producer) {
+        self.log.lock().producers.skip_to(producer);
+    }
+
+    /// Returns the sequence numbers that each producer has committed since the topic's change, as far as they are known.
+    pub fn sequence_runs(&self) -> Vec<SequenceRun> {
+        self.log.lock().producers.table().runs(self.end()).collect()
+    }
+
+    /// Returns the encoded producer table up to the high watermark, and that offset. Uncommitted batches may still be
+    /// lost, so they are left out. Returns `None` while the high watermark is unknown.
+    pub fn saved_producers(&self) -> Option<(Vec<u8>, Offset)> {
+        let mut log = self.log.lock();
+        self.apply_losses(&mut log);
+        let end = self.end();
+        if end == self.start() && end < self.synced_end() {
+            return None;
+        }
+        self.snapshot.unsaved_bytes.store(0, Ordering::Relaxed);
+        Some((log.producers.table().encode(end), end))
+    }
+
+    /// Forgets silent producers if memory is short. Returns true if a snapshot is worth its cost: the saved one has producers
+    /// that are forgotten, or a restart would replay more bytes than a new one has.
+    pub fn sweep_producers(&self, now: Instant) -> bool {
+        let producers = &mut self.log.lock().producers;
+        let unsaved = self.snapshot.unsaved_bytes.load(Ordering::Relaxed);
+        producers.sweep(now, self.end()) || unsaved > producers.bytes() as u64
+    }
+}
+
+/// Checks a batch against the producer table, and returns the original if it is a retry. An origin log allows sequence
+/// gaps, because the producer may have used another node.
+pub(super) fn check_producer(
+    log: &Log,
+    batch: &Batch,
+    is_origin_log: bool,
+) -> Result<Option<Original>, PublishError> {
+    let header = batch.header();
+    let Some(producer) = header.producer else {
+        return Ok(None);
+    };
+    let table = log.producers.table();
+    match table.check(producer, header.record_count) {
+        Verdict::Append => Ok(None),
+        Verdict::Duplicate(original) => Ok(Some(Original {
+            offset: original.base_offset,
+            timestamp: original.timestamp,
+        })),
+        Verdict::Fenced => Err(PublishError::Fenced),
+        Verdict::OutOfOrder { expected, given } if is_origin_log && given.is_after(expected) => {
+            Ok(None)
+        }
+        // Accept a batch that was delayed across a mode change: it predates its producer's first batch here.
+        Verdict::OutOfOrder { .. } if table.is_before_first(producer) => Ok(None),
+        Verdict::OutOfOrder { expected, given } => {
+            let (expected, given) = (expected.to_wire(), given.to_wire());
+            Err(PublishError::OutOfOrder { expected, given })
+        }
+    }
+}

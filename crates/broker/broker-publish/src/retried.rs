@@ -1,0 +1,139 @@
+//! Finds the late batches of a closed origin log that their producers have sent again to another node.
+//!
+//! A producer whose node stops responding retries its last batches elsewhere. If the node has stored them nevertheless, and
+//! has missed a change of mode, republishing them would store them twice.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+
+use broker_api::error::PublishError;
+use broker_partitions::log_reader::{LogReader, Visibility};
+use broker_partitions::topic::{GossipTopic, Topic};
+use model::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCERS_PER_PARTITION_MAX};
+use model::{Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, Sequence};
+use wire::Batch;
+
+use super::successor::derived_id;
+use super::{PublishService, rpc};
+
+/// The base sequence and the offset of each producer's last batches. Only those can have been without a response.
+type LastBatches = BTreeMap<(ProducerId, ProducerEpoch), VecDeque<(Sequence, Offset)>>;
+
+/// The producers of an origin log whose batches a successor may have.
+#[derive(Debug, Clone)]
+pub struct LateProducers {
+    pub(crate) log: PartitionId,
+    /// Sorted.
+    pub(crate) ids: Vec<ProducerId>,
+}
+
+/// Sequence numbers that a successor has stored, under the producer's id in the origin log.
+#[derive(Debug, Clone, Copy)]
+pub struct StoredRun {
+    pub(crate) producer: (ProducerId, ProducerEpoch),
+    pub(crate) first: Sequence,
+    pub(crate) next: Sequence,
+}
+
+impl PublishService {
+    /// Returns the base offsets of the batches among `offsets` that another origin log or the successor has.
+    pub(crate) async fn find_retried(
+        &self,
+        topic: &GossipTopic,
+        log: PartitionId,
+        offsets: Range<Offset>,
+    ) -> Result<BTreeSet<Offset>, PublishError> {
+        let read = self.node.try_on_disk(move |store| {
+            let mut last = LastBatches::new();
+            let reader = LogReader::new(store, log, offsets, Visibility::Published);
+            reader.replay(|batch| note(&mut last, batch)).map(|()| last)
+        });
+        let last = read.await.map_err(PublishError::store_failed)?;
+        let Some(after) = self.topics.succession(topic).filter(|_| !last.is_empty()) else {
+            return Ok(BTreeSet::new());
+        };
+        let is_in_other_log = |at: &Offset| {
+            let other = topic.gossip.duplicates.duplicate_of((log.index, *at));
+            other.is_some_and(|(index, at)| after.end_of(index) > Some(at))
+        };
+        let offsets = last.values().flatten().map(|(_, at)| *at);
+        let mut retried = BTreeSet::from_iter(offsets.filter(is_in_other_log));
+        let Some(next) = self
+            .topics
+            .by_id(after.next)
+            .filter(|it| it.needs_leaders())
+        else {
+            return Ok(retried);
+        };
+        let ids = last.keys().map(|(id, _)| *id).collect();
+        for run in self.stored_runs(&next, LateProducers { log, ids }).await? {
+            let batches = last.get(&run.producer).into_iter().flatten();
+            let stored =
+                batches.filter(|(base, _)| !run.first.is_after(*base) && run.next.is_after(*base));
+            retried.extend(stored.map(|(_, at)| *at));
+        }
+        Ok(retried)
+    }
+
+    async fn stored_runs(
+        &self,
+        next: &Arc<Topic>,
+        late: LateProducers,
+    ) -> Result<Vec<StoredRun>, PublishError> {
+        let (local, others): (Vec<_>, Vec<_>) =
+            next.indexes().partition(|it| next.led(*it).is_some());
+        let mut runs = rpc::stored_runs(&self.remote, next.id, others, &late).await?;
+        runs.extend(local_runs(next, &local, &late));
+        Ok(runs)
+    }
+}
+
+/// Returns the runs of these producers in partitions of the successor that this node leads.
+pub(crate) fn local_runs(
+    next: &Topic,
+    partitions: &[PartitionIndex],
+    late: &LateProducers,
+) -> Vec<StoredRun> {
+    let in_origin = |index| PartitionId { index, ..late.log };
+    // The id of a client that has addressed the predecessor is derived in the successor.
+    let addressed = [PartitionIndex(0), late.log.index].map(in_origin);
+    let derived = late
+        .ids
+        .iter()
+        .flat_map(|id| addressed.map(|it| (derived_id(it, *id), *id)));
+    let derived = BTreeMap::from_iter(derived);
+    let mut runs = Vec::new();
+    for replica in partitions.iter().filter_map(|it| next.led(*it)) {
+        for run in replica.sequence_runs() {
+            // The id of a Kafka client is derived in the origin log.
+            let of_kafka = Some(derived_id(in_origin(replica.id.index), run.id));
+            let of_kafka = of_kafka.filter(|id| late.ids.binary_search(id).is_ok());
+            runs.extend(
+                of_kafka
+                    .or_else(|| derived.get(&run.id).copied())
+                    .map(|id| StoredRun {
+                        producer: (id, run.epoch),
+                        first: run.first,
+                        next: run.next,
+                    }),
+            );
+        }
+    }
+    runs
+}
+
+fn note(last: &mut LastBatches, batch: &Batch) {
+    let header = batch.header();
+    let Some(producer) = header.producer else {
+        return;
+    };
+    let key = (producer.id, producer.epoch);
+    if last.len() < PRODUCERS_PER_PARTITION_MAX || last.contains_key(&key) {
+        let batches = last.entry(key).or_default();
+        if batches.len() == PRODUCER_BATCHES_REMEMBERED {
+            batches.pop_front();
+        }
+        batches.push_back((producer.base_sequence, header.base_offset));
+    }
+}
