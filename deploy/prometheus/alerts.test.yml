@@ -55,6 +55,9 @@ tests:
       - { series: 'hark_queue_failed_messages{job="hark",instance="a",queue="brief"}', values: 0x8 3 3 3 0 }
       - { series: 'hark_queue_oldest_message_age_seconds{job="hark",instance="a",queue="brief"}', values: 0x8 9000x3 }
       - { series: 'hark_queue_full{job="hark",instance="a",queue="brief"}', values: 0x8 1x3 }
+      - { series: 'hark_queue_losses_total{job="hark",instance="a",queue="losing"}', values: 0x8 40x3 }
+      - { series: 'hark_queue_losses_total{job="hark",instance="a",queue="moved"}', values: 7x8 }
+      - { series: 'hark_queue_losses_total{job="hark",instance="b",queue="moved"}', values: _x9 7x3 }
     promql_expr_test:
       - expr: count by (alertname, queue) (ALERTS{alertstate="firing"})
         eval_time: 11m
@@ -62,6 +65,7 @@ tests:
           - { labels: '{alertname="HarkQueueHasFailedMessages",queue="moved"}', value: 1 }
           - { labels: '{alertname="HarkQueueMessageIsOld",queue="old"}', value: 1 }
           - { labels: '{alertname="HarkQueueIsFull",queue="full"}', value: 1 }
+          - { labels: '{alertname="HarkQueueLostMessages",queue="losing"}', value: 1 }
 
   - name: scheduled messages that stay overdue are an alarm, a burst is not
     interval: 1m

@@ -83,6 +83,14 @@ groups:
           summary: "Failed messages in queue {{ $labels.queue }}: {{ $value }}"
           description: "The console shows their reasons. Fix the cause, then redrive or discard them."
 
+      - alert: HarkQueueLostMessages
+        expr: |
+          max by (job, queue) (label_replace(increase(hark_queue_losses_total[1h]), "queue", "$1", "exported_queue", "(.+)")) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Queue {{ $labels.queue }} has lost messages in the last hour"
+          description: "They were deleted before a worker finished them. Lengthen the topic's retention, or add workers."
+
       - alert: HarkQueueHasNoWorkers
         expr: |
           max by (job, queue) (label_replace(hark_queue_backlog, "queue", "$1", "exported_queue", "(.+)")) > 0

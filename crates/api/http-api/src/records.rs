@@ -451,4 +451,10 @@ pub struct ResetRequest {
     pub topic: String,
     /// The new position: `earliest`, `latest`, an offset, `@milliseconds` or an RFC 3339 time.
     pub from: String,
+    /// The only partition to move. Defaults to all. Not for a queue.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition: Option<u32>,
+    /// If true, nothing changes, and the response shows the group as it would be.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dry_run: Option<bool>,
 }

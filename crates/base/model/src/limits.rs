@@ -138,8 +138,8 @@ pub const COMMIT_RETENTION_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600
 
 // -- queues -------------------------------------------------------------------
 
-/// Maximum queues per partition of the internal topic of groups.
-pub const QUEUES_PER_COORDINATOR_MAX: usize = 1_000;
+/// A node creates no queue while it coordinates this many.
+pub const QUEUES_PER_NODE_MAX: usize = 1_000;
 /// Maximum messages of one take, and maximum leases of one answer.
 pub const TAKE_RECORDS_MAX: usize = 1_000;
 /// Maximum size of the messages of one take. A larger first message is still returned.

@@ -116,6 +116,30 @@ pub struct GroupDescription {
     pub queue: Option<Box<QueueDescription>>,
 }
 
+/// A request to move a group without members, or a queue without workers, in one topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupReset {
+    pub group: String,
+    pub topic: TopicName,
+    pub start: Start,
+    /// `None` moves all partitions.
+    pub partition: Option<PartitionIndex>,
+    /// If true, nothing changes, and the description shows the result.
+    pub is_dry_run: bool,
+}
+
+impl GroupReset {
+    pub fn new(group: &str, topic: &TopicName, start: Start) -> Self {
+        Self {
+            group: group.to_owned(),
+            topic: topic.clone(),
+            start,
+            partition: None,
+            is_dry_run: false,
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupMember {
     pub member_id: String,

@@ -230,14 +230,29 @@ impl Groups {
         Ok(group)
     }
 
-    /// Adds each member's address and last request time. Queries all nodes, because a client may use any of them.
-    async fn add_visits(&self, group: &mut GroupDescription) {
+    /// Returns the time of the last commit by a client that has not joined the group.
+    pub(crate) async fn last_outside_commit(&self, group: &str) -> Option<Timestamp> {
+        let visits = self.activity_everywhere(group).await.into_iter().flatten();
+        visits
+            .filter(|it| it.consumer.is_empty())
+            .filter_map(|it| it.committed)
+            .max()
+    }
+
+    /// Queries all nodes, because a client may use any of them.
+    async fn activity_everywhere(&self, group: &str) -> Vec<Vec<ActivityReport>> {
         let others = self.node.others();
         let asked = others
             .iter()
-            .map(|id| rpc::activity(&self.remote, *id, &group.name));
+            .map(|id| rpc::activity(&self.remote, *id, group));
         let mut reports = join_all(asked).await;
-        reports.push(self.activity_of(&group.name));
+        reports.push(self.activity_of(group));
+        reports
+    }
+
+    /// Adds each member's address and last request time.
+    async fn add_visits(&self, group: &mut GroupDescription) {
+        let reports = self.activity_everywhere(&group.name).await;
         let (mut newest, mut shared) = (HashMap::<String, ActivityReport>::new(), HashSet::new());
         for visits in &reports {
             // A node lists a consumer twice to report that two clients use its name.

@@ -1,10 +1,10 @@
-//! Lists, describes, resets and deletes the groups that this node coordinates.
+//! Lists, describes and deletes the groups that this node coordinates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_api::error::GroupError;
-use broker_api::{GroupCommit, GroupDescription, GroupMember, ReadMode, Start, map_of, sort_by};
+use broker_api::{GroupCommit, GroupDescription, GroupMember, map_of};
 use broker_partitions::topic::Topic;
 use groups::consumer_protocol::decode_assignment;
 use groups::{
@@ -15,8 +15,7 @@ use model::{Offset, PartitionId, PartitionIndex, TopicName};
 use super::Groups;
 use super::coordinator::Coordinator;
 use super::error::{refused, stopping};
-use super::initial_offsets::with_empty_logs;
-use super::member::{name, new_name};
+use super::member::name;
 use crate::classic::links::ChainCommits;
 use crate::commit::commit_at;
 
@@ -106,10 +105,7 @@ impl Groups {
             Some(Err(error)) => return Err(refused(&error, group.as_str(), "")),
             Some(Ok(_)) | None => return Err(stopping()),
         };
-        let mut commits = self.positions_of(coordinator.commits(&group, None));
-        sort_by(&mut commits, |a, b| {
-            (&a.topic, a.partition).cmp(&(&b.topic, b.partition))
-        });
+        let commits = self.positions_of(coordinator.commits(&group, None));
         let is_consumer = *description.protocol_type == *MemberSubscription::CONSUMER;
         let members = description.members.into_iter();
         Ok(GroupDescription {
@@ -126,7 +122,8 @@ impl Groups {
         })
     }
 
-    /// Returns one position for each partition, however many of a topic's predecessors the commits lie in.
+    /// Returns one position for each partition, however many of a topic's predecessors the commits lie in. They are sorted by
+    /// topic and partition.
     pub(crate) fn positions_of(
         &self,
         commits: impl IntoIterator<Item = (PartitionId, Offset)>,
@@ -157,41 +154,6 @@ impl Groups {
         positions
     }
 
-    pub(crate) async fn reset_group(
-        &self,
-        coordinator: &Coordinator,
-        group: &str,
-        topic: &TopicName,
-        start: &Start,
-    ) -> Result<GroupDescription, GroupError> {
-        let group = new_name::<GroupName>(group)?;
-        if let Some(queue) = coordinator.queues.get(&group) {
-            return self.queues.reset(&queue, topic, start).await;
-        }
-        self.group(coordinator, group.as_str())?;
-        let mode = ReadMode::Subscribing;
-        let first = self.read.topic_to_read_from(topic, start, mode).await?;
-        let current = self.read.topic_to_read(topic, mode).await?;
-        // Topics before the one that contains `start` count as fully read, and later ones as unread.
-        let mut start_in_next = &Start::Latest;
-        let mut positions = Vec::new();
-        for topic in self.topics.chain(&current).links() {
-            let mut start_here = start_in_next;
-            if topic.id == first.id {
-                (start_here, start_in_next) = (start, &Start::Earliest);
-            }
-            let partitions: Vec<_> = topic.indexes().collect();
-            let found = self.read.all_positions(topic, &partitions, start_here);
-            let mut found = found.await?;
-            for (index, at) in found.iter_mut().filter(|(_, at)| *at == Offset::ZERO) {
-                *at = first_used_offset(topic, *index);
-            }
-            positions.extend(with_empty_logs(topic, &partitions, found));
-        }
-        self.set_positions(coordinator, &group, positions).await?;
-        self.group(coordinator, group.as_str())
-    }
-
     fn member(&self, member: MemberDescription, is_consumer: bool) -> GroupMember {
         let partitions = member.assignment.partitions();
         let mut held = partitions.map(|p| self.by_topic(p)).unwrap_or_default();
@@ -219,14 +181,6 @@ impl Groups {
             is_shared: false,
         }
     }
-}
-
-/// Skips the unused offsets at the start of an origin log. Descriptions hide a commit of 0 there, and so its lag.
-fn first_used_offset(topic: &Topic, index: PartitionIndex) -> Offset {
-    let holes = topic.led(index).map(|log| log.origin.skipped.ranges());
-    let mut holes = holes.into_iter().flatten();
-    let first = holes.find(|(from, _)| *from == Offset::ZERO);
-    first.map_or(Offset::ZERO, |(_, to)| to)
 }
 
 /// Estimates the encoded size of a description.

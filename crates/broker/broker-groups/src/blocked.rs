@@ -10,8 +10,10 @@ impl Groups {
     /// Rejects a reset or deletion that cannot be persisted while nodes are down. Polls and commits wait instead.
     pub(crate) fn check_not_blocked(&self, request: &GroupRequest) -> Result<(), GroupError> {
         match request {
-            GroupRequest::Reset { group, .. } | GroupRequest::Delete { group } => {
-                let why = self.blocked_reason(group);
+            GroupRequest::Reset { .. }
+            | GroupRequest::ResetWith(_)
+            | GroupRequest::Delete { .. } => {
+                let why = self.blocked_reason(request.group());
                 why.map_or(Ok(()), |why| Err(FetchError::Unavailable(why).into()))
             }
             _ => Ok(()),

@@ -23,6 +23,7 @@ use super::handover::Ledgers;
 use super::log::{Log, PendingBatch, encode};
 use super::queues::QueueTable;
 use super::slot::ConsumerSlots;
+use super::usage::Usage;
 use crate::message::GroupRequest;
 
 /// The coordinator of the groups in one partition of `__groups`, while this node leads that partition.
@@ -63,6 +64,7 @@ pub(super) struct Machine {
     pub(super) held: Option<VecDeque<(WriteId, Vec<StateRecord>)>>,
     writes: mpsc::UnboundedSender<SubmittedWrite>,
     is_stopped: bool,
+    usage: Usage,
 }
 
 #[derive(Debug)]
@@ -88,7 +90,9 @@ impl Coordinator {
         log: Arc<Log>,
         node: Arc<Node>,
         progress: Arc<Progress>,
+        mut usage: Usage,
     ) -> Self {
+        usage.set(coordinator.group_count(), coordinator.bytes());
         let (writes, written) = mpsc::unbounded_channel();
         Self {
             machine: Mutex::new(Machine {
@@ -99,6 +103,7 @@ impl Coordinator {
                 held: None,
                 writes,
                 is_stopped: false,
+                usage,
             }),
             queues,
             slots: ConsumerSlots::default(),
@@ -139,10 +144,10 @@ impl Coordinator {
 
     /// Rejects a consumer's request if its group is a queue.
     pub(super) fn check_kind(&self, request: &GroupRequest) -> Result<(), QueueError> {
-        use GroupRequest::{Classic, Delete, Describe, Queue, Reset};
+        use GroupRequest::{Classic, Delete, Describe, Queue, Reset, ResetWith};
         let is_allowed = matches!(
             request,
-            Queue(_) | Describe { .. } | Reset { .. } | Delete { .. } | Classic(_)
+            Queue(_) | Describe { .. } | Reset { .. } | ResetWith(_) | Delete { .. } | Classic(_)
         );
         let is_queue =
             |name| self.queues.get(&name).is_some() || self.progress.queue(&name).is_some();
@@ -197,13 +202,21 @@ impl Coordinator {
         if machine.is_stopped {
             return receiver;
         }
-        if let Request::Join(Join { group, .. }) | Request::Commit(CommitRequest { group, .. }) =
-            &request
-            && self.queues.get(group).is_some()
-        {
+        let creates = match &request {
+            Request::Join(Join { group, .. }) | Request::Commit(CommitRequest { group, .. }) => {
+                Some(group)
+            }
+            _ => None,
+        };
+        if creates.is_some_and(|group| self.queues.get(group).is_some()) {
             let _ = answer.send(Err(groups::Error::InconsistentProtocol));
             return receiver;
         }
+        let is_new = creates.is_some_and(|group| !machine.coordinator.has_group(group));
+        let totals = is_new.then(|| Arc::clone(&machine.usage.node));
+        let _creation = totals.as_ref().map(|it| it.creation.lock());
+        let room = machine.usage.room();
+        machine.coordinator.set_room(room);
         machine.last_token += 1;
         let token = CallId(machine.last_token);
         let pending = PendingRequest {
@@ -231,6 +244,10 @@ impl Coordinator {
                 }
                 Output::Persist { ticket, records } => self.persist(machine, ticket, records),
             }
+        }
+        if !machine.is_stopped {
+            let groups = &machine.coordinator;
+            machine.usage.set(groups.group_count(), groups.bytes());
         }
         let after = machine.coordinator.deadline();
         if after.is_some_and(|after| before.is_none_or(|before| after < before)) {
@@ -264,6 +281,7 @@ impl broker_coordinator::Coordinator for Coordinator {
         let mut machine = self.machine.lock();
         machine.is_stopped = true;
         machine.answers.clear();
+        machine.usage.set(0, 0);
         drop(machine);
         self.task.stopped.send_replace(true);
         self.queues.stop();

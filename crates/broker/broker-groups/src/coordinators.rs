@@ -20,13 +20,15 @@ use super::coordinator::Coordinator;
 use super::fallback::FALLBACK_PARTITION;
 use super::log::{Loaders, Log};
 use super::queues::QueueTable;
+use super::usage::Usage;
 
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Service<Coordinator> for Groups {
     fn load(self: Arc<Self>, log: StateLog) -> Loading<Coordinator> {
         Box::pin(async move {
-            let replayed = log.replay(Loaders::default(), |it, _, record| it.apply(&record));
+            let loaders = Loaders::at(self.node.clock.wall());
+            let replayed = log.replay(loaders, |it, _, record| it.apply(&record));
             let (replayed, index) = (replayed.await?, log.index());
             // Hold the lock so that no topic is created or deleted before the coordinator can be notified of it.
             let inventory = self.topics.applied.inventory.lock().await;
@@ -144,7 +146,18 @@ impl Groups {
         let log = Arc::new(log);
         let queues = QueueTable::restored(Arc::clone(&self.queues), Arc::clone(&log), queues);
         let (node, progress) = (Arc::clone(&self.node), Arc::clone(&self.progress));
-        Arc::new(Coordinator::new(coordinator, queues, log, node, progress))
+        let usage = Usage::new(
+            Arc::clone(&self.queues.usage),
+            Arc::clone(&node.budget.groups),
+        );
+        Arc::new(Coordinator::new(
+            coordinator,
+            queues,
+            log,
+            node,
+            progress,
+            usage,
+        ))
     }
 
     /// Returns the topics that groups may read: those in the catalog, and stored ones that it does not list yet.

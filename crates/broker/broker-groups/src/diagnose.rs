@@ -18,9 +18,21 @@ impl Groups {
     /// Adds timestamps and findings to reports whose lags are already measured. Only the partitions in a report are
     /// examined, so the caller must remove hidden topics first.
     pub async fn diagnose(&self, reports: &mut [GroupReport]) {
-        let (timestamps, mut stalls) =
-            tokio::join!(self.backlog_timestamps(reports), self.stalls(reports));
-        for report in reports {
+        let outside_commits = join_all(reports.iter().map(|GroupReport { group, .. }| async {
+            let seems_abandoned = group.members.is_empty()
+                && group.queue.is_none()
+                && group.lagging().next().is_some();
+            match seems_abandoned {
+                true => self.last_outside_commit(&group.name).await,
+                false => None,
+            }
+        }));
+        let (timestamps, mut stalls, outside_commits) = tokio::join!(
+            self.backlog_timestamps(reports),
+            self.stalls(reports),
+            outside_commits
+        );
+        for (report, outside_commit) in reports.iter_mut().zip(outside_commits) {
             let mut lagging = Vec::new();
             for position in report.group.lagging() {
                 let Some(topic) = self.topic_of_next_record(position) else {
@@ -43,6 +55,7 @@ impl Groups {
                 lagging,
                 stalls: stalls.remove(&report.group.name).unwrap_or_default(),
                 idle_members: report.idle_members,
+                outside_commit,
                 now: self.node.time(),
             };
             report.diagnosis = evidence.findings();

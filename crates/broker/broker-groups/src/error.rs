@@ -23,6 +23,7 @@ pub(super) fn refused(error: &Error, group: &str, consumer: &str) -> GroupError 
         Error::InconsistentProtocol => GroupError::Limit(Limit::AssignmentProtocols),
         Error::GroupFull => GroupError::Limit(Limit::GroupMembers),
         Error::TooManyGroups => GroupError::Limit(Limit::Groups),
+        Error::OutOfMemory => GroupError::Limit(Limit::GroupMemory),
         Error::TooLarge => GroupError::Limit(Limit::MemberTopics),
         Error::MetadataTooLarge => GroupError::Limit(Limit::CommitMetadata),
         Error::TooManyCommits => GroupError::Limit(Limit::GroupCommits),

@@ -73,6 +73,7 @@ impl Groups {
             },
             GroupRequest::Describe { .. }
             | GroupRequest::Reset { .. }
+            | GroupRequest::ResetWith(_)
             | GroupRequest::Delete { .. }
             | GroupRequest::Classic(_) => false,
         }

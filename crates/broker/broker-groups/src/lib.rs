@@ -35,6 +35,7 @@ mod poll;
 mod predecessor;
 mod progress;
 mod queues;
+mod reset;
 mod route;
 pub mod rpc;
 mod slot;
@@ -42,6 +43,7 @@ mod survey;
 mod task;
 #[cfg(feature = "testing")]
 mod testing;
+mod usage;
 
 use std::sync::Arc;
 
@@ -120,7 +122,8 @@ impl Groups {
                 publish,
                 progress: progress.clone(),
                 exchange: exchange.clone(),
-                bytes: 0.into(),
+                usage: Arc::default(),
+                lookups: tokio::sync::Semaphore::new(queues::LOOKUP_BYTES_MAX),
             }),
             pauses: Arc::default(),
             exchange,

@@ -23,12 +23,20 @@ use super::queues::{QueueLoaders, is_queue_record};
 pub(super) struct Loaders {
     pub(super) groups: CoordinatorLoader,
     pub(super) queues: QueueLoaders,
+    now: Timestamp,
 }
 
 impl Loaders {
+    pub(super) fn at(now: Timestamp) -> Self {
+        Self {
+            now,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn apply(&mut self, record: &Record) -> Result<(), String> {
         match is_queue_record(record) {
-            true => self.queues.apply(record),
+            true => self.queues.apply(record, self.now),
             false => decode(record).map(|it| self.groups.apply(it)),
         }
     }

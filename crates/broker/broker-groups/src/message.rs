@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use broker_api::error::{GroupError, Outage};
 use broker_api::{
-    Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupSubscribe, MemberOptions,
-    Start,
+    Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupReset, GroupSubscribe,
+    MemberOptions, Start,
 };
 use broker_remote::codec::Rpc;
 use model::limits::{POLL_TIMEOUT_MAX, SESSION_TIMEOUT_MAX};
@@ -65,6 +65,8 @@ pub enum GroupRequest {
     Classic(Box<ClassicRequest>),
     /// Supported from version 14 on.
     Queue(Box<QueueRequest>),
+    /// A reset with options that `Reset` cannot carry. Supported from version 17 on.
+    ResetWith(Box<GroupReset>),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -95,8 +97,27 @@ impl GroupRequest {
         }
     }
 
+    /// Returns the oldest form of a reset that carries its options.
+    pub fn reset(reset: GroupReset) -> Self {
+        match reset {
+            GroupReset {
+                group,
+                topic,
+                start,
+                partition: None,
+                is_dry_run: false,
+            } => Self::Reset {
+                group,
+                topic,
+                start,
+            },
+            reset => Self::ResetWith(Box::new(reset)),
+        }
+    }
+
     pub fn group(&self) -> &str {
         match self {
+            Self::ResetWith(reset) => &reset.group,
             Self::Subscribe(subscribe) => &subscribe.group,
             Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) => &poll.group,
             Self::Commit(commit) => &commit.group,
@@ -244,6 +265,7 @@ wire::coded! { Rpc:
         131 => CommitTopics(commit),
         98 => Classic(request),
         100 => Queue(request),
+        160 => ResetWith(reset),
     }
     enum GroupResponse {
         1 => Done,

@@ -15,21 +15,23 @@ mod backup;
 mod cache;
 mod client;
 mod copy;
+mod crowding;
 mod diagnose;
 mod failed;
 mod gossip;
 mod host;
 mod list;
+mod losses;
 mod reader;
 mod records;
 mod requests;
 mod stored;
 mod take;
 mod task;
+mod unreadable;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 
 use broker_api::error::GroupError;
 use broker_partitions::node::Node;
@@ -42,18 +44,20 @@ use groups::GroupName;
 use model::TopicId;
 use parking_lot::{Mutex, RwLock};
 use queue::{Input, Queue, Request};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
 pub use self::client::QueueClient;
 pub(super) use self::diagnose::findings;
 pub(super) use self::gossip::{SharedQueue, is_fallback_lease};
 pub(super) use self::host::QueueHost;
+pub(super) use self::records::LOOKUP_BYTES_MAX;
 pub(super) use self::stored::{QueueLoaders, is_queue_record};
 use super::Progress;
 use super::error::stopping;
 use super::log::Log;
 use super::progress::ProgressExchange;
+use super::usage::NodeUsage;
 
 /// Serves requests for queues at their coordinator, and holds what all queues of a node share.
 #[derive(Debug)]
@@ -65,8 +69,9 @@ pub(super) struct QueueService {
     pub(super) publish: Arc<PublishService>,
     pub(super) progress: Arc<Progress>,
     pub(super) exchange: Arc<ProgressExchange>,
-    /// The estimated memory of open messages and cached records.
-    pub(super) bytes: AtomicUsize,
+    pub(super) usage: Arc<NodeUsage>,
+    /// Limits the bytes of the large lookups of records that are in progress.
+    pub(super) lookups: Semaphore,
 }
 
 /// The queues of one coordinator.

@@ -8,13 +8,14 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_api::GroupReset;
 use broker_api::environment::ProposeError;
 use broker_api::error::{FetchError, GroupError, Outage};
 use broker_api::{GroupPoll, MemberOptions, Start, deadline, set_of};
 use broker_coordinator::Location;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::node::until_catalog_change;
-use broker_remote::version::{VERSION_OF_KAFKA, VERSION_OF_QUEUES};
+use broker_remote::version::{VERSION_OF_KAFKA, VERSION_OF_QUEUES, VERSION_OF_REPAIR_TOOLS};
 use broker_remote::{PartitionEpoch, RpcError, no_leader, unexpected_response};
 use futures_util::future::BoxFuture;
 use model::{LeaderEpoch, NodeId, PartitionIndex};
@@ -23,6 +24,7 @@ use tokio::time::{Instant, timeout};
 use super::coordinator::Coordinator;
 use super::error::is_failover;
 use super::{FALLBACK_PARTITION, GROUPS, Groups, legacy_log};
+use crate::message::queues::QueueRequest;
 use crate::message::{GroupRequest, GroupResponse};
 use crate::rpc::{Request, Response};
 
@@ -216,8 +218,11 @@ impl Groups {
                 topic,
                 start,
             } => {
-                let reset = Box::pin(self.reset_group(&groups, &group, &topic, &start)).await;
-                GroupResponse::Described(reset?)
+                let reset = GroupReset::new(&group, &topic, start);
+                GroupResponse::Described(Box::pin(self.reset_group(&groups, &reset)).await?)
+            }
+            GroupRequest::ResetWith(reset) => {
+                GroupResponse::Described(Box::pin(self.reset_group(&groups, &reset)).await?)
             }
             GroupRequest::Delete { group } => {
                 Box::pin(self.delete_group(&groups, &group)).await?;
@@ -363,7 +368,13 @@ impl Groups {
         request: GroupRequest,
     ) -> Result<Result<GroupResponse, GroupError>, RpcError> {
         let (node, coordinator, revision) = (location.node, location.partition, location.revision);
-        match request {
+        match &request {
+            GroupRequest::ResetWith(_) => {
+                self.remote.check_announced(node, VERSION_OF_REPAIR_TOOLS)?
+            }
+            GroupRequest::Queue(request) if matches!(**request, QueueRequest::Purge { .. }) => {
+                self.remote.check_announced(node, VERSION_OF_REPAIR_TOOLS)?;
+            }
             GroupRequest::Classic(_) => self.remote.check_announced(node, VERSION_OF_KAFKA)?,
             GroupRequest::Queue(_)
             | GroupRequest::PollTopics(_)

@@ -147,7 +147,8 @@ impl ReadService {
         self.link_to_read(name, start, None, mode).await
     }
 
-    async fn link_to_read(
+    /// Like [`Self::topic_to_read_from`], for an offset in one of `partitions`.
+    pub async fn link_to_read(
         &self,
         name: &TopicName,
         start: &Start,

@@ -169,6 +169,11 @@ pub(crate) async fn reset(
 ) -> Reply {
     let topic = topic_name(&request.topic)?;
     let start = parse_from(&request.from, door.client().now())?;
-    let description = door.client().reset_group(&group, &topic, &start).await?;
+    let reset = broker::GroupReset {
+        partition: request.partition.map(model::PartitionIndex),
+        is_dry_run: request.dry_run.unwrap_or(false),
+        ..broker::GroupReset::new(&group, &topic, start)
+    };
+    let description = door.client().reset_group_with(reset).await?;
     reply::ok(&group_answer(description.into()))
 }

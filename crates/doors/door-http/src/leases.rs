@@ -8,6 +8,7 @@ use http_api::{
     AckRequest, ExtendRequest, LeaseResultAnswer, LeasedRecordAnswer, LeasesAnswer, NackRequest,
     RejectRequest, TakeAnswer, TakeRequest, record_answer,
 };
+use listener::UNCOUNTED_BYTES;
 use model::Timestamp;
 use tokio::time::{Instant, sleep_until};
 
@@ -15,6 +16,7 @@ use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::input::{Json, NoQuery, Reader, topic_name};
+use crate::paced;
 use crate::poll::group_start;
 use crate::reply::{self, Reply};
 
@@ -43,14 +45,20 @@ pub(crate) async fn take(
         taken = door.wait_for_records(door.client().take(take.clone())) => taken??,
         // The worker has probably exited, so a message leased to it would use an attempt. If it still reads, it gets the
         // results of its acks and the messages that are ready.
-        () = closed, if !take.wait.is_zero() => door.client().take(Take { wait: Duration::ZERO, ..take }).await?,
+        () = closed, if !take.wait.is_zero() => door.client().take(Take { wait: Duration::ZERO, ..take.clone() }).await?,
     };
-    reply::ok(&TakeAnswer {
-        records: taken.records.iter().map(leased_record).collect(),
+    let mut answer = TakeAnswer {
+        records: Vec::new(),
         results: taken.acks.iter().map(lease_result).collect(),
         gaps: taken.gaps.iter().map(gap_answer).collect(),
         unavailable: unavailable(&taken.unavailable),
-    })
+    };
+    let sizes = taken.records.iter().map(|it| it.delivered.record.size());
+    if sizes.sum::<usize>() > UNCOUNTED_BYTES {
+        return paced::take(&door, take.topic, taken.records, &answer);
+    }
+    answer.records = taken.records.iter().map(leased_record).collect();
+    reply::ok(&answer)
 }
 
 pub(crate) async fn ack(door: Door, _: NoQuery, Json(request, _memory): Json<AckRequest>) -> Reply {

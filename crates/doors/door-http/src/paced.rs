@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use axum::body::Body;
 use broker::{
-    BrowsedRecord, Delivered, FetchError, PartitionBatches, Poll, ReadAllowance, ReadMode,
-    ReadRequest, Start,
+    BrowsedRecord, Delivered, FetchError, LeasedRecord, PartitionBatches, Poll, ReadAllowance,
+    ReadMode, ReadRequest, Start,
 };
 use bytes::Bytes;
-use door::{Subscription, memory_cost};
+use door::{Subscription, memory_cost, millis};
 use futures_util::stream;
-use http_api::{LastAnswer, PollAnswer};
+use http_api::{LastAnswer, PollAnswer, TakeAnswer};
 use listener::{PIECE_BYTES, UNCOUNTED_BYTES};
 use memory::Evictable;
 use model::limits::HTTP_ANSWER_SHARE_MIN;
@@ -78,7 +78,10 @@ struct Items {
 pub(crate) struct PacedResponse {
     door: Door,
     topic: TopicName,
-    id: TopicId,
+    /// `None` if the items may lie in any predecessor of the topic.
+    id: Option<TopicId>,
+    /// Further JSON fields for each unsent item, or for none.
+    fields: VecDeque<String>,
     /// The topics of the items, if each item names its own. They take the place of `topic` and `id`.
     runs: Option<Box<Runs>>,
     begin: Vec<u8>,
@@ -114,14 +117,15 @@ impl PacedResponse {
     pub(crate) fn new(
         door: &Door,
         topic: TopicName,
-        id: TopicId,
+        id: impl Into<Option<TopicId>>,
         begin: Vec<u8>,
         items: VecDeque<Item>,
     ) -> Self {
         let bytes = memory_cost(items.iter().map(Item::bytes));
         Self {
             topic,
-            id,
+            id: id.into(),
+            fields: VecDeque::new(),
             runs: None,
             begin,
             locations: items.iter().map(Item::location).collect(),
@@ -196,6 +200,10 @@ impl PacedResponse {
                 let text = items.text.take();
                 let text = text.unwrap_or_else(|| {
                     let text = item.text(&mut self.encodings);
+                    let text = match self.fields.front() {
+                        Some(fields) => text.with_fields(fields),
+                        None => text,
+                    };
                     match self.runs.as_ref().and_then(|runs| runs.current()) {
                         Some((topic, ..)) => text.with_topic(topic),
                         None => text,
@@ -208,6 +216,7 @@ impl PacedResponse {
                 }
                 (self.taken, self.encodings) = Default::default();
                 self.locations.next();
+                self.fields.pop_front();
                 if let Some(runs) = &mut self.runs {
                     runs.advance();
                 }
@@ -231,7 +240,7 @@ impl PacedResponse {
         let first = self.locations.clone().next().ok_or(RecordsLost)?;
         let mut left = usize::MAX;
         if let Some(run) = self.runs.as_ref().and_then(|runs| runs.current()) {
-            (self.topic, self.id, left) = run.clone();
+            (self.topic, self.id, left) = (run.0.clone(), Some(run.1), run.2);
         }
         let mut next = first.offset;
         let mut bytes = 0;
@@ -249,7 +258,9 @@ impl PacedResponse {
         let poll = Poll {
             topic: self.topic.clone(),
             partitions: Some(vec![first.partition]),
-            start: Start::Cursor(Cursor::new(self.id, [position])),
+            start: self.id.map_or(Start::Offset(first.offset), |id| {
+                Start::Cursor(Cursor::new(id, [position]))
+            }),
             max_records: count,
             wait: REREAD_TIMEOUT,
         };
@@ -316,6 +327,31 @@ pub(crate) fn poll(
     let paced = PacedResponse {
         separator: b",",
         ..PacedResponse::new(door, topic, id, RECORDS_BEGIN.to_vec(), items).with_end(end)
+    };
+    reply::encoded(paced.into_body())
+}
+
+/// Builds a paced response for a take. `rest` holds all fields except the records.
+pub(crate) fn take(
+    door: &Door,
+    topic: TopicName,
+    records: Vec<LeasedRecord>,
+    rest: &TakeAnswer<'_>,
+) -> Reply {
+    let end = after_records(rest)?;
+    let fields = records.iter().map(|it| {
+        let (lease, lease_ms, attempt) = (it.lease, millis(it.duration), it.attempt);
+        format!(r#""lease":"{lease}","lease_ms":{lease_ms},"attempt":{attempt}"#)
+    });
+    let fields = fields.collect();
+    let items = records
+        .into_iter()
+        .map(|it| Item::Record(it.delivered))
+        .collect();
+    let paced = PacedResponse {
+        separator: b",",
+        fields,
+        ..PacedResponse::new(door, topic, None, RECORDS_BEGIN.to_vec(), items).with_end(end)
     };
     reply::encoded(paced.into_body())
 }

@@ -16,6 +16,9 @@ use crate::groups::{Group, group_named};
 use crate::input::{Json, NoQuery, Param, Query, parse_from, topic_name};
 use crate::reply::{self, Reply};
 
+/// A larger message is always truncated, because a page is serialized at once.
+const LISTED_BYTES_MAX: usize = 4 << 20;
+
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -99,7 +102,8 @@ pub(crate) async fn messages(
             return (None, false);
         };
         let size = whole.size();
-        let record = match truncate {
+        let limit = (size > LISTED_BYTES_MAX).then_some(LISTED_BYTES_MAX / 2);
+        let record = match truncate.into_iter().chain(limit).min() {
             Some(max) => truncated_copy(&whole, max),
             None => whole,
         };
@@ -127,6 +131,12 @@ pub(crate) async fn redrive(door: Door, Group(group): Group, request: Request) -
         false => Json::from_request(request, &()).await?.0,
     };
     redriven(door.client().redrive(&group, max).await?)
+}
+
+pub(crate) async fn purge(door: Door, Group(group): Group) -> Reply {
+    reply::ok(&group_answer(
+        door.client().purge_queue(&group).await?.into(),
+    ))
 }
 
 pub(crate) async fn discard(door: Door, Group(group): Group) -> Reply {

@@ -93,17 +93,21 @@ impl RecordText {
     }
 
     /// Adds the fields that a record has on a page.
-    pub(crate) fn with_size(mut self, size: usize, is_truncated: bool) -> Self {
-        if let Some(Part::Raw(last)) = self.0.last_mut() {
-            last.truncate(last.len().saturating_sub("}".len()));
-        }
+    pub(crate) fn with_size(self, size: usize, is_truncated: bool) -> Self {
         let truncated = if is_truncated {
             r#","truncated":true"#
         } else {
             ""
         };
-        let fields = format!(r#","size":{size}{truncated}}}"#);
-        self.0.push(Part::Raw(fields.into()));
+        self.with_fields(&format!(r#""size":{size}{truncated}"#))
+    }
+
+    /// Appends fields, which are JSON without the braces.
+    pub(crate) fn with_fields(mut self, fields: &str) -> Self {
+        if let Some(Part::Raw(last)) = self.0.last_mut() {
+            last.truncate(last.len().saturating_sub("}".len()));
+        }
+        self.0.push(Part::Raw(format!(",{fields}}}").into()));
         self
     }
 

@@ -82,6 +82,9 @@ pub(crate) const ROUTES: &[Route] = &[
     route("GET", "/admin/groups/{group}/messages", || {
         get(queues::messages)
     }),
+    route("POST", "/admin/groups/{group}/purge", || {
+        post(queues::purge)
+    }),
     route("POST", "/admin/groups/{group}/redrive", || {
         post(queues::redrive)
     }),

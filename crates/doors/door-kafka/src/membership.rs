@@ -133,7 +133,7 @@ pub(crate) const fn refusal_code(error: &Error) -> ResponseError {
         Error::InconsistentProtocol => ResponseError::InconsistentGroupProtocol,
         Error::InvalidSessionTimeout => ResponseError::InvalidSessionTimeout,
         Error::GroupFull => ResponseError::GroupMaxSizeReached,
-        Error::TooManyGroups => ResponseError::PolicyViolation,
+        Error::TooManyGroups | Error::OutOfMemory => ResponseError::PolicyViolation,
         Error::TooLarge => ResponseError::MessageTooLarge,
         Error::MemberIdRequired(_) => ResponseError::MemberIdRequired,
         Error::GroupNotEmpty => ResponseError::NonEmptyGroup,

@@ -48,6 +48,12 @@ pub(crate) enum GroupCommand {
             default_value = "earliest"
         )]
         from: String,
+        /// Move only this partition, for example past one bad message [default: all].
+        #[arg(long, env = "HARK_GROUP_RESET_PARTITION", value_name = "N")]
+        partition: Option<u32>,
+        /// Show what would be skipped or repeated, and change nothing.
+        #[arg(long, env = "HARK_GROUP_RESET_DRY_RUN")]
+        dry_run: bool,
     },
     /// Delete a group without members, or a queue without workers, and its progress.
     Delete {
@@ -68,6 +74,11 @@ pub(crate) enum GroupCommand {
         #[arg(long, env = "HARK_GROUP_REDRIVE_MAX", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
         max: Option<u64>,
     },
+    /// Give up the backlog of a queue while its workers run. Leased and failed messages stay, and no record is deleted.
+    Purge {
+        /// The queue.
+        name: String,
+    },
     /// Give up the failed messages of a queue. Their records are not deleted.
     Discard {
         /// The queue.
@@ -86,12 +97,34 @@ pub(crate) async fn run(command: GroupCommand, mut context: Context) -> Outcome 
             let group: GroupAnswer = context.client.call(&request).await?;
             show(&group, &mut context.out)?;
         }
-        GroupCommand::Reset { name, topic, from } => {
+        GroupCommand::Reset {
+            name,
+            topic,
+            from,
+            partition,
+            dry_run,
+        } => {
             let request = group_request(&name, Request::post, &["reset"])?;
             let request = request.json(&ResetRequest {
                 topic: topic.to_string(),
                 from,
+                partition,
+                dry_run: dry_run.then_some(true),
             });
+            let group: GroupAnswer = context.client.call(&request).await?;
+            if dry_run {
+                let request = group_request(&name, Request::get, &[])?;
+                let now: GroupAnswer = context.client.call(&request).await?;
+                context
+                    .out
+                    .show(&group, || table::preview(topic.as_str(), &now, &group))?;
+                note("hark: nothing was changed");
+            } else {
+                show(&group, &mut context.out)?;
+            }
+        }
+        GroupCommand::Purge { name } => {
+            let request = group_request(&name, Request::post, &["purge"])?;
             let group: GroupAnswer = context.client.call(&request).await?;
             show(&group, &mut context.out)?;
         }

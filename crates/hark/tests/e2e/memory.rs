@@ -27,7 +27,7 @@ const READERS: usize = 1700;
 const WEBSOCKET: &str = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
                          sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
 
-/// Slow readers, writers, WebSockets and Kafka clients, large listings and compression bombs: without budgets, each kind alone would
+/// Slow readers, workers, writers, WebSockets and Kafka clients, large listings and compression bombs: without budgets, each kind alone would
 /// exhaust the memory. The node must survive, and must not delay a light client.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_survives_all_memory_heavy_clients_at_once() {
@@ -36,7 +36,7 @@ async fn a_node_survives_all_memory_heavy_clients_at_once() {
     };
     prepare(&node).await;
     let mut slow = Vec::new();
-    for _ in 0..CLIENTS {
+    for client in 0..CLIENTS {
         for (path, headers) in [
             ("/poll?topic=large&from=earliest", ""),
             ("/topics/large/stream?from=earliest", ""),
@@ -49,6 +49,14 @@ async fn a_node_survives_all_memory_heavy_clients_at_once() {
             ("/topics/expands/ws?from=earliest", WEBSOCKET),
         ] {
             let head = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n");
+            slow.push(tokio::spawn(take_slowly(connect(&node, &head).await)));
+        }
+        for topic in ["large", "expands"] {
+            let take = format!(r#"{{"topic":"{topic}","group":"{topic}{client}","max":4}}"#);
+            let head = format!(
+                "POST /take HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n{take}",
+                take.len()
+            );
             slow.push(tokio::spawn(take_slowly(connect(&node, &head).await)));
         }
         for (path, kind) in [

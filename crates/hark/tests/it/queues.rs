@@ -282,3 +282,56 @@ fn options_that_do_not_apply_to_a_queue_are_refused() {
         run(&mut hark(command)).exits(2).warns(expected);
     }
 }
+
+#[test]
+fn a_command_that_cannot_be_started_ends_the_worker_and_fails_no_job() {
+    let (directory, node) = node();
+    prepare(&node, "a\nb\n", "--max-attempts 1");
+    fs::write(directory.path().join("script"), "").unwrap();
+    for (command, cause) in [("./missing", "not found"), ("./script", "not executable")] {
+        run(&mut worker(&node, directory.path(), command, "--jobs 2"))
+            .exits(1)
+            .warns(cause);
+        let mut member = node.hark("sub jobs --group g --failed-topic dead --exec");
+        run(member.arg(command).current_dir(directory.path()))
+            .exits(1)
+            .warns(cause);
+    }
+    node.run("topic describe dead").exits(4);
+    let rest = drain(&node, directory.path(), "echo $(cat) $HARK_ATTEMPT");
+    assert_eq!(rest.stdout, "a 1\nb 1\n");
+}
+
+#[test]
+fn a_reset_is_previewed_and_a_queue_is_purged() {
+    let (_directory, node) = node();
+    prepare(&node, &lines(0..10), "");
+    node.ok("sub jobs --group g -n 4");
+    expect![[r#"
+        PARTITION  FROM  TO  EFFECT
+        0          4     5   skips 1 message
+    "#]]
+    .assert_eq(&node.ok("group reset g jobs --partition 0 --to 5 --dry-run"));
+    assert_eq!(node.json("group describe g")["lag"], 6);
+    assert_eq!(
+        node.json("group reset g jobs --partition 0 --to 5")["lag"],
+        5
+    );
+    assert_eq!(node.json("group purge q")["queue"]["backlog"], 0);
+}
+
+#[test]
+fn the_commands_of_a_killed_worker_end_with_it() {
+    let (directory, node) = node();
+    prepare(&node, "a\nb\nc\nd\n", "");
+    // The first job ends, so that the watchdog has to forget one of several commands.
+    let command = format!("touch started$HARK_OFFSET; [ $HARK_OFFSET = 0 ] || ({BLOCKED_JOB})");
+    let mut process = worker(&node, directory.path(), &command, "--jobs 3");
+    process.stdout(Stdio::piped());
+    let mut process = start(process, directory.path(), 4);
+    process.0.kill().unwrap();
+    // The commands have inherited the pipe, which ends with the last of them.
+    let output = process.0.stdout.take().unwrap();
+    let ended = std::thread::spawn(|| std::io::read_to_string(output));
+    until("the commands have ended", || ended.is_finished());
+}

@@ -8,6 +8,9 @@ use model::{LeaderEpoch, Offset, PartitionId, TopicId};
 
 use crate::insert::InsertAll;
 
+/// The memory of a commit, in B-tree nodes that are half full.
+const SLOT_BYTES: usize = 128;
+
 /// A group's committed position in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Commit {
@@ -17,6 +20,15 @@ pub struct Commit {
     pub leader_epoch: Option<LeaderEpoch>,
     /// Opaque client data of at most [`COMMIT_METADATA_BYTES_MAX`](model::limits::COMMIT_METADATA_BYTES_MAX) bytes.
     pub metadata: Arc<str>,
+}
+
+impl Commit {
+    fn heap_bytes(&self) -> usize {
+        match self.metadata.len() {
+            0 => 0,
+            bytes => bytes + 2 * size_of::<Arc<str>>(),
+        }
+    }
 }
 
 /// A persisted value, and the number of writes to it that are in flight.
@@ -64,30 +76,51 @@ impl<T> Slot<T> {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Commits(BTreeMap<PartitionId, Slot<Commit>>);
+pub(crate) struct Commits {
+    slots: BTreeMap<PartitionId, Slot<Commit>>,
+    /// The sum of [`Commit::heap_bytes`] over the persisted commits.
+    heap_bytes: usize,
+}
 
 impl Commits {
     pub(crate) fn restore(commits: BTreeMap<PartitionId, Commit>) -> Self {
         let slot = |(partition, commit)| (partition, Slot::new(Some(commit)));
-        Self(commits.into_iter().map(slot).insert_all())
+        Self {
+            heap_bytes: commits.values().map(Commit::heap_bytes).sum(),
+            slots: commits.into_iter().map(slot).insert_all(),
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.slots.len() * SLOT_BYTES + self.heap_bytes
+    }
+
+    /// Returns the memory that storing a commit would add.
+    pub(crate) fn growth(&self, partition: PartitionId, commit: &Commit) -> usize {
+        match self.slots.get(&partition) {
+            Some(slot) => commit
+                .heap_bytes()
+                .saturating_sub(slot.value().map_or(0, Commit::heap_bytes)),
+            None => SLOT_BYTES + commit.heap_bytes(),
+        }
     }
 
     pub(crate) fn get(&self, partition: PartitionId) -> Option<&Commit> {
-        self.0.get(&partition).and_then(Slot::value)
+        self.slots.get(&partition).and_then(Slot::value)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (PartitionId, &Commit)> {
-        self.0
+        self.slots
             .iter()
             .filter_map(|(partition, slot)| Some((*partition, slot.value()?)))
     }
 
     pub(crate) fn partitions(&self) -> Vec<PartitionId> {
-        self.0.keys().copied().collect()
+        self.slots.keys().copied().collect()
     }
 
     pub(crate) fn partitions_of(&self, topic: TopicId) -> Vec<PartitionId> {
-        self.0
+        self.slots
             .keys()
             .filter(|partition| partition.topic == topic)
             .copied()
@@ -95,27 +128,39 @@ impl Commits {
     }
 
     pub(crate) fn topics(&self) -> BTreeSet<TopicId> {
-        self.0.keys().map(|partition| partition.topic).insert_all()
+        self.slots
+            .keys()
+            .map(|partition| partition.topic)
+            .insert_all()
     }
 
     /// Returns true if the partition has a persisted or in-flight commit.
     pub(crate) fn contains(&self, partition: PartitionId) -> bool {
-        self.0.contains_key(&partition)
+        self.slots.contains_key(&partition)
     }
 
     pub(crate) fn has_room_for(&self, partition: PartitionId, limit: usize) -> bool {
-        self.0.len() < limit || self.contains(partition)
+        self.slots.len() < limit || self.contains(partition)
     }
 
     pub(crate) fn is_vacant(&self) -> bool {
-        self.0.is_empty()
+        self.slots.is_empty()
     }
 
     pub(crate) fn propose(&mut self, partition: PartitionId) {
-        self.0.entry(partition).or_insert(Slot::new(None)).propose();
+        self.slots
+            .entry(partition)
+            .or_insert(Slot::new(None))
+            .propose();
     }
 
-    pub(crate) fn confirm(&mut self, partition: PartitionId, value: Option<Commit>) {
+    pub(crate) fn confirm(&mut self, partition: PartitionId, mut value: Option<Commit>) {
+        if let Some(commit) = value.as_mut().filter(|it| it.metadata.is_empty()) {
+            // The default needs no allocation.
+            commit.metadata = Arc::default();
+        }
+        self.heap_bytes -= self.get(partition).map_or(0, Commit::heap_bytes);
+        self.heap_bytes += value.as_ref().map_or(0, Commit::heap_bytes);
         self.end(partition, |slot| slot.confirm(value));
     }
 
@@ -124,12 +169,12 @@ impl Commits {
     }
 
     fn end(&mut self, partition: PartitionId, end: impl FnOnce(&mut Slot<Commit>)) {
-        let Some(slot) = self.0.get_mut(&partition) else {
+        let Some(slot) = self.slots.get_mut(&partition) else {
             panic!("a commit write completed, but its slot is missing");
         };
         end(slot);
         if slot.is_vacant() {
-            self.0.remove(&partition);
+            self.slots.remove(&partition);
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Routes each input to its group, and manages the groups' timers.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
@@ -12,8 +13,11 @@ use crate::restore::StoredGroup;
 use crate::topics::Topics;
 use crate::{
     CallId, CommitRequest, Error, GroupName, GroupReply, Input, Join, Leave, Options, Output,
-    Request, StateRecord, WriteId,
+    Request, Room, StateRecord, WriteId,
 };
+
+/// Boxed, because the nodes of a B-tree may be half empty.
+type Groups = BTreeMap<GroupName, Box<Group>>;
 
 /// The coordinator of a node's groups. Created by [`CoordinatorLoader`](crate::CoordinatorLoader).
 ///
@@ -25,7 +29,10 @@ pub struct Coordinator {
     now: Instant,
     ids: MemberIds,
     topics: Topics,
-    groups: BTreeMap<GroupName, Group>,
+    groups: Groups,
+    /// The sum of [`Group::bytes`].
+    bytes: usize,
+    room: Room,
     timers: BTreeSet<(Instant, GroupName)>,
     out: Outbox,
 }
@@ -45,12 +52,14 @@ impl Coordinator {
             ids: MemberIds::new(seed),
             topics,
             groups: BTreeMap::new(),
+            bytes: 0,
+            room: Room::UNLIMITED,
             timers: BTreeSet::new(),
             out: Outbox::default(),
         };
         for (name, stored) in groups {
             let group = Group::restore(&this.context().1, name.clone(), stored);
-            this.groups.insert(name.clone(), group);
+            this.groups.insert(name.clone(), Box::new(group));
             this.with_group(&name, |group, cx| {
                 group.erase_lost_topics(cx, &is_lost);
                 group.on_topics_changed(cx);
@@ -93,10 +102,19 @@ impl Coordinator {
         self.groups.len()
     }
 
+    /// Returns the approximate memory of all groups.
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub const fn set_room(&mut self, room: Room) {
+        self.room = room;
+    }
+
     /// Returns all persisted state, for compacting the internal topic. In-flight writes are not included, and must be
     /// appended after it.
     pub fn live_records(&self) -> impl Iterator<Item = StateRecord> {
-        self.groups.values().flat_map(Group::live_records)
+        self.groups.values().flat_map(|it| it.live_records())
     }
 
     fn fire_due_timers(&mut self) {
@@ -144,18 +162,18 @@ impl Coordinator {
                 let answer = self
                     .groups
                     .get(&fetch.group)
-                    .unwrap_or(&nothing)
+                    .map_or(&nothing, |it| it)
                     .fetch(fetch);
                 self.out.reply(token, Ok(answer));
             }
             Request::Describe(name) => {
-                let described = self.groups.get(&name).map(Group::describe);
+                let described = self.groups.get(&name).map(|it| it.describe());
                 let described = described.ok_or(Error::GroupNotFound);
                 self.out
                     .reply(token, described.map(GroupReply::Description));
             }
             Request::List => {
-                let list = self.groups.values().map(Group::summary).collect();
+                let list = self.groups.values().map(|it| it.summary()).collect();
                 self.out.reply(token, Ok(GroupReply::List(list)));
             }
             Request::DeleteGroup(name) => {
@@ -253,11 +271,15 @@ impl Coordinator {
         if self.groups.contains_key(name) {
             return Ok(());
         }
-        if self.groups.len() >= self.options.groups_max {
-            return Err(Error::TooManyGroups);
-        }
-        self.groups
-            .insert(name.clone(), Group::new(name.clone(), self.now));
+        self.room.groups = self
+            .room
+            .groups
+            .checked_sub(1)
+            .ok_or(Error::TooManyGroups)?;
+        let group = Box::new(Group::new(name.clone(), self.now));
+        self.room.bytes = self.room.new_group_bytes;
+        self.room.take(group.bytes())?;
+        self.groups.insert(name.clone(), group);
         Ok(())
     }
 
@@ -286,6 +308,9 @@ impl Coordinator {
         let (before, is_vacant) = (group.armed, group.is_vacant());
         let wanted = if is_vacant { None } else { group.wake() };
         group.armed = wanted;
+        let bytes = if is_vacant { 0 } else { group.bytes() };
+        let counted = core::mem::replace(&mut group.counted_bytes, bytes);
+        self.bytes = self.bytes + bytes - counted;
         if is_vacant {
             self.groups.remove(name);
         }
@@ -304,13 +329,14 @@ impl Coordinator {
         }
     }
 
-    fn context(&mut self) -> (&mut BTreeMap<GroupName, Group>, Context<'_>) {
+    fn context(&mut self) -> (&mut Groups, Context<'_>) {
         let cx = Context {
             now: self.now,
             options: &self.options,
             topics: &self.topics,
             ids: &mut self.ids,
             out: &mut self.out,
+            room: &mut self.room,
         };
         (&mut self.groups, cx)
     }

@@ -48,6 +48,8 @@ pub enum Error {
     /// The group has reached its limit on partitions with commits. Reported per partition.
     #[error("the group has as many commits as it may")]
     TooManyCommits,
+    #[error("the node's memory for groups is full")]
+    OutOfMemory,
     /// The write failed. The change may or may not survive a restart.
     #[error("the change could not be stored")]
     NotPersisted,

@@ -17,15 +17,18 @@ use model::Instant;
 
 use self::expired::ExpiredMembers;
 use crate::commits::{Commits, Slot};
-use crate::member::{Member, Members};
+use crate::member::{MEMBER_BYTES, Member, Members};
 use crate::name::MemberIds;
 use crate::outbox::Outbox;
 use crate::record::{Assigner, Membership};
 use crate::topics::Topics;
 use crate::{
     Description, Error, FetchCommits, GroupName, GroupReply, HeartbeatReply, MemberFence, MemberId,
-    Options, StateName, Summary, WriteId,
+    Options, Room, StateName, Summary, WriteId,
 };
+
+/// The memory of a group with its first commits, and its entries in the coordinator's maps.
+const GROUP_BYTES: usize = 1280;
 
 /// The coordinator's state that a group needs to handle one input.
 pub(crate) struct Context<'a> {
@@ -34,6 +37,7 @@ pub(crate) struct Context<'a> {
     pub(crate) topics: &'a Topics,
     pub(crate) ids: &'a mut MemberIds,
     pub(crate) out: &'a mut Outbox,
+    pub(crate) room: &'a mut Room,
 }
 
 #[derive(Debug)]
@@ -57,6 +61,8 @@ pub(crate) struct Group {
     wake: Option<Instant>,
     /// This group's current entry in the coordinator's timer set.
     pub(crate) armed: Option<Instant>,
+    /// This group's part of the coordinator's total.
+    pub(crate) counted_bytes: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,6 +99,7 @@ impl Group {
             unwritten: None,
             wake: None,
             armed: None,
+            counted_bytes: 0,
         }
     }
 
@@ -100,6 +107,13 @@ impl Group {
     pub(crate) fn is_vacant(&self) -> bool {
         let has_no_members = self.members.is_empty() && self.reserved.is_empty();
         has_no_members && self.commits.is_vacant() && self.stored.is_vacant()
+    }
+
+    /// Returns the approximate memory of the group. The stored membership shares most of its bytes with the members.
+    pub(crate) fn bytes(&self) -> usize {
+        let members =
+            self.members.memory() + self.expired.memory() + self.reserved.len() * MEMBER_BYTES;
+        GROUP_BYTES + self.name.as_str().len() + self.commits.bytes() + members
     }
 
     pub(crate) const fn wake(&self) -> Option<Instant> {

@@ -68,6 +68,7 @@ mod outbox;
 mod output;
 mod record;
 mod restore;
+mod room;
 mod topics;
 
 pub use commits::Commit;
@@ -88,3 +89,4 @@ pub use output::{
 };
 pub use record::{Assigner, Membership, StateRecord, StoredMember};
 pub use restore::CoordinatorLoader;
+pub use room::Room;

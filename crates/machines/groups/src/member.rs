@@ -15,6 +15,9 @@ use crate::{
     StoredMember, WriteId,
 };
 
+/// The memory of a member apart from its subscription and assignment: its ids, and its entries in B-trees.
+pub(crate) const MEMBER_BYTES: usize = 1536;
+
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) id: MemberId,
@@ -133,6 +136,15 @@ impl Member {
     pub(crate) fn size(&self) -> usize {
         self.client.len() + self.host.len() + self.subscription.size()
     }
+
+    pub(crate) fn memory(&self) -> usize {
+        let assigned = match &self.assignment {
+            Assignment::None => 0,
+            Assignment::Opaque(bytes) => bytes.len(),
+            Assignment::Partitions(partitions) => size_of_val(&**partitions),
+        };
+        MEMBER_BYTES + self.size() + assigned
+    }
 }
 
 /// All members of a group. Every change goes through this type, which keeps the totals correct.
@@ -145,6 +157,8 @@ pub(crate) struct Members {
     by_client: usize,
     joining: usize,
     bytes: usize,
+    /// The sum of [`Member::memory`].
+    memory: usize,
 }
 
 impl Members {
@@ -177,6 +191,10 @@ impl Members {
 
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub(crate) const fn memory(&self) -> usize {
+        self.memory
     }
 
     pub(crate) const fn joining(&self) -> usize {
@@ -289,7 +307,9 @@ impl Members {
 
     pub(crate) fn set_assignment(&mut self, id: &MemberId, assignment: Assignment) {
         if let Some(member) = self.by_id.get_mut(id) {
+            self.memory -= member.memory();
             member.assignment = assignment;
+            self.memory += member.memory();
         }
     }
 
@@ -316,6 +336,7 @@ impl Members {
 
     fn count(&mut self, member: &Member) {
         self.bytes += member.size();
+        self.memory += member.memory();
         self.joining += usize::from(member.is_joining());
         self.by_client += usize::from(!member.subscription.is_by_server());
         for (name, _) in member.subscription.protocols() {
@@ -325,6 +346,7 @@ impl Members {
 
     fn discount(&mut self, member: &Member) {
         self.bytes -= member.size();
+        self.memory -= member.memory();
         self.joining -= usize::from(member.is_joining());
         self.by_client -= usize::from(!member.subscription.is_by_server());
         for (name, _) in member.subscription.protocols() {

@@ -14,7 +14,6 @@ pub struct Options {
     pub session_timeout_max: Duration,
     /// The time that an empty group keeps its commits.
     pub commit_retention: Duration,
-    pub groups_max: usize,
     pub members_max: usize,
 }
 
@@ -25,7 +24,6 @@ impl Default for Options {
             session_timeout_min: limits::SESSION_TIMEOUT_MIN,
             session_timeout_max: limits::SESSION_TIMEOUT_MAX,
             commit_retention: limits::COMMIT_RETENTION_DEFAULT,
-            groups_max: limits::GROUPS_MAX,
             members_max: limits::GROUP_MEMBERS_MAX,
         }
     }

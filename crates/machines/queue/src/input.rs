@@ -29,11 +29,12 @@ pub enum Input {
         to: Cursor,
         messages: Vec<Message>,
     },
-    /// Leases that never reached their worker. Their messages are ready after `delay`, and use no attempt.
-    Undelivered {
-        leases: Vec<Lease>,
-        delay: Duration,
-    },
+    /// This many records were deleted before the queue read them.
+    Skipped(u64),
+    /// The records of a partition cannot be read from this offset on, so takes pass over them. `None` ends that.
+    Unreadable(PartitionId, Option<Offset>),
+    /// Leases that never reached their worker. Their messages are ready again, and use no attempt.
+    Undelivered(Vec<Lease>),
     /// Leased or failed messages whose records no longer exist.
     Missing(Vec<Lease>),
     /// Retention has deleted the records before this offset.
@@ -80,6 +81,8 @@ pub enum Request {
     },
     /// Closes all messages, and continues at this cursor.
     Reset(Cursor),
+    /// Closes the messages before this cursor that are neither leased nor failed, and skips those that are not open yet.
+    Purge(Cursor),
     /// Replaces the whole state. Fails if the queue reads another topic.
     Restore(Box<SavedQueue>),
     /// Writes the whole state, which makes all earlier writes obsolete.

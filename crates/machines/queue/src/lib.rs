@@ -24,7 +24,8 @@
 //! **Durability.** Every reply waits until the state that it reports is on disk, so a lease is stored before its message
 //! leaves. One write is in flight at a time, and the next one carries all changes since. [`Loader`] replays the writes.
 //!
-//! **Time.** All deadlines are monotonic, so a restored queue starts each lease and each retry delay again in full.
+//! **Time.** All deadlines are monotonic. A restored queue starts each lease again in full, because its worker could not
+//! extend it meanwhile. A retry delay continues: the host [subtracts](Record::aged) the age of its record.
 
 #![no_std]
 

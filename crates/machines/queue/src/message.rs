@@ -45,7 +45,7 @@ pub(crate) struct Status {
     pub(crate) attempts: u32,
     /// The serial of the latest lease; 0 before the first.
     pub(crate) serial: u32,
-    /// The full duration of the current lease or retry delay.
+    /// The full duration of the current lease or retry delay. A record has the rest of the delay.
     pub(crate) period_ms: u32,
     /// The take that got the latest lease.
     pub(crate) holder: Option<Arc<Holder>>,

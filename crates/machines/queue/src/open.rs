@@ -40,7 +40,9 @@ pub(crate) struct OpenMessages {
 struct Index {
     key_order: bool,
     counts: StateCounts,
+    /// The ready messages, without those that are `unreadable`.
     ready: BTreeSet<MessageNumber>,
+    unreadable: BTreeMap<PartitionId, Offset>,
     ready_bytes: usize,
     /// The sum of [`Status::heap_bytes`].
     status_bytes: usize,
@@ -65,6 +67,14 @@ impl OpenMessages {
 
     pub(crate) const fn counts(&self) -> StateCounts {
         self.index.counts
+    }
+
+    pub(crate) fn deliverable(&self) -> usize {
+        self.index.ready.len()
+    }
+
+    pub(crate) fn counts_by_partition(&self) -> impl Iterator<Item = (PartitionId, usize)> {
+        self.positions.iter().map(|(id, it)| (*id, it.len()))
     }
 
     pub(crate) const fn ready_bytes(&self) -> usize {
@@ -113,7 +123,7 @@ impl OpenMessages {
         &self,
         partition: PartitionId,
         end: Offset,
-    ) -> impl Iterator<Item = MessageNumber> {
+    ) -> impl DoubleEndedIterator<Item = MessageNumber> {
         let offsets = self.positions.get(&partition).into_iter();
         offsets.flat_map(move |it| it.range(..(end, FIRST)).map(|(_, number)| *number))
     }
@@ -213,10 +223,28 @@ impl OpenMessages {
         }
         self.index = Index {
             key_order,
+            unreadable: core::mem::take(&mut self.index.unreadable),
             ..Index::default()
         };
         for (number, entry) in core::mem::take(&mut self.entries) {
             self.insert_entry(number, entry);
+        }
+    }
+
+    pub(crate) fn set_unreadable(&mut self, partition: PartitionId, from: Option<Offset>) {
+        match from {
+            Some(from) => self.index.unreadable.insert(partition, from),
+            None => self.index.unreadable.remove(&partition),
+        };
+        for (_, number) in self.positions.get(&partition).into_iter().flatten() {
+            if let Some(entry) = self
+                .entries
+                .get(number)
+                .filter(|it| it.status.state == State::Ready)
+            {
+                self.index.remove_state(*number, entry);
+                self.index.add_state(*number, entry);
+            }
         }
     }
 
@@ -302,8 +330,11 @@ impl Index {
         *self.counts.of_mut(entry.status.state) += 1;
         match entry.status.state {
             State::Ready => {
-                self.ready.insert(number);
-                self.ready_bytes += entry.message.bytes as usize;
+                let unreadable = self.unreadable.get(&entry.message.partition);
+                if unreadable.is_none_or(|from| entry.message.offset < *from) {
+                    self.ready.insert(number);
+                    self.ready_bytes += entry.message.bytes as usize;
+                }
             }
             State::Leased => drop(self.leased.insert((entry.status.take(), number))),
             State::Failed => drop(self.failed.insert(number)),
@@ -315,8 +346,9 @@ impl Index {
         *self.counts.of_mut(entry.status.state) -= 1;
         match entry.status.state {
             State::Ready => {
-                self.ready.remove(&number);
-                self.ready_bytes -= entry.message.bytes as usize;
+                if self.ready.remove(&number) {
+                    self.ready_bytes -= entry.message.bytes as usize;
+                }
             }
             State::Leased => drop(self.leased.remove(&(entry.status.take(), number))),
             State::Failed => drop(self.failed.remove(&number)),

@@ -86,7 +86,7 @@ pub struct Totals {
     /// Attempts whose lease expired.
     pub expired: u64,
     pub failed: u64,
-    /// Open messages whose records were deleted.
+    /// Messages whose records were deleted or damaged before they were done.
     pub lost: u64,
     /// A gauge of the copies in the failed topic that were neither redriven nor discarded.
     pub in_failed_topic: u64,

@@ -9,6 +9,7 @@ mod take;
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use model::{Instant, Offset, PartitionId};
 use wire::Cursor;
@@ -114,7 +115,12 @@ impl Queue {
                 self.move_cursor(to);
                 self.open_all(messages);
             }
-            Input::Undelivered { leases, delay } => self.give_back(&leases, delay),
+            Input::Skipped(count) => {
+                self.totals.lost += count;
+                self.storage.require_write();
+            }
+            Input::Unreadable(partition, from) => self.open.set_unreadable(partition, from),
+            Input::Undelivered(leases) => self.give_back(&leases, Duration::ZERO),
             Input::Missing(leases) => self.totals.lost += self.close_latest(&leases, |_| true),
             Input::Copied(leases) => {
                 self.totals.in_failed_topic += self.close_latest(&leases, |it| it == State::Failed);
@@ -161,6 +167,7 @@ impl Queue {
             } => self.redrive_copies(messages, cursor, is_at_end),
             Request::DiscardFailed { cursor } => self.discard_failed(cursor),
             Request::Reset(cursor) => self.reset(cursor)?,
+            Request::Purge(end) => self.purge(&end),
             Request::Restore(saved) => self.restore(*saved)?,
             Request::Snapshot => {
                 self.storage.require_snapshot();

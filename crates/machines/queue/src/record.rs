@@ -73,6 +73,19 @@ impl Record {
         Reader::new(bytes).version(VERSION)?.last()
     }
 
+    /// Shortens the retry delays in a record that was written `age` ago.
+    #[must_use]
+    pub fn aged(mut self, age: Duration) -> Self {
+        for change in &mut self.changes {
+            if let Change::Status(_, status) = change
+                && status.state == State::Waiting
+            {
+                status.set_period(status.period().saturating_sub(age));
+            }
+        }
+        self
+    }
+
     pub(crate) fn split(write: u64, is_snapshot: bool, changes: Vec<Change>) -> Vec<Self> {
         let (mut changes, mut records) = (changes.into_iter(), Vec::new());
         while changes.len() > 0 {

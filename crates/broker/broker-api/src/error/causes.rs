@@ -108,6 +108,10 @@ pub enum Limit {
     )]
     Groups,
     #[error(
+        "the node's memory for the commits and members of groups is full; delete groups that are no longer needed, shorten --commit-retention, or give the node more memory"
+    )]
+    GroupMemory,
+    #[error(
         "a group has at most {GROUP_MEMBERS_MAX} members, and {GROUP_BYTES_MAX} bytes of subscriptions; use several groups"
     )]
     GroupMembers,

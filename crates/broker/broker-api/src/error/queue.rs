@@ -1,6 +1,6 @@
 //! The errors that only queues have.
 
-use model::limits::{QUEUES_PER_COORDINATOR_MAX, TAKE_RECORDS_MAX};
+use model::limits::{QUEUES_PER_NODE_MAX, TAKE_RECORDS_MAX};
 use thiserror::Error;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -28,7 +28,7 @@ pub enum QueueError {
     )]
     TooManyLeases,
     #[error(
-        "a coordinator has at most {QUEUES_PER_COORDINATOR_MAX} queues (the limit is fixed); delete some, or try another name"
+        "a node coordinates at most {QUEUES_PER_NODE_MAX} queues (the limit is fixed); delete some, or add nodes"
     )]
     TooManyQueues,
     #[error("'after' must be the 'next' of an earlier page")]
@@ -39,12 +39,16 @@ pub enum QueueError {
         "the queue could not write its state to disk, so the request may have taken effect or not; try again, and check for a full disk or unreachable nodes"
     )]
     NotStored,
+    #[error(
+        "a queue cannot be reset in one partition; reset all partitions, or take and reject the message"
+    )]
+    PartitionReset,
 }
 codes!(QueueError {
     Self::IsQueue | Self::NotQueue => WrongGroupKind;
     Self::WrongTopic => WrongTopic;
     Self::Exists | Self::Setting(_) | Self::FailedTopic(_) | Self::FailedTopicInUse => InvalidSetting;
-    Self::TooManyLeases => InvalidRequest;
+    Self::TooManyLeases | Self::PartitionReset => InvalidRequest;
     Self::TooManyQueues => LimitReached;
     Self::InvalidPage => InvalidCursor;
     Self::InUse => GroupNotEmpty;

@@ -10,12 +10,17 @@ use model::{PartitionIndex, Timestamp, TopicName};
 use crate::message::survey::StalledPartition;
 use crate::queues;
 
+/// A consumer that chooses its own partitions never joins. Stream processors commit only at their checkpoints.
+const OUTSIDE_COMMIT_INTERVAL_MAX: Duration = Duration::from_secs(5 * 60);
+
 pub(super) struct Evidence<'a> {
     pub(super) group: &'a GroupDescription,
     pub(super) lagging: Vec<LaggingPartition<'a>>,
     /// May include partitions that the caller must not see, and records that were committed since.
     pub(super) stalls: Vec<StalledPartition>,
     pub(super) idle_members: usize,
+    /// The time of the last commit by a client that has not joined the group.
+    pub(super) outside_commit: Option<Timestamp>,
     pub(super) now: Timestamp,
 }
 
@@ -99,6 +104,9 @@ impl<'a> Evidence<'a> {
     }
 
     fn no_members(&self) -> Option<Finding> {
+        if self.outside_commit > Some(self.now.before(OUTSIDE_COMMIT_INTERVAL_MAX)) {
+            return None;
+        }
         let topics = HashSet::<_>::from_iter(self.lagging.iter().map(|it| &it.position.topic));
         let (topic, more) = (topics.iter().min()?, others(topics.len() - 1, "topic"));
         Some(Finding {

@@ -87,6 +87,7 @@ fn findings(change: fn(&mut Case)) -> Vec<Finding> {
         group: &report.group,
         lagging: lagging.collect(),
         stalls: case.stalls,
+        outside_commit: None,
         idle_members: report.idle_members,
         now: ago(0),
     };

@@ -23,6 +23,10 @@ pub enum QueueRequest {
     Discard {
         group: String,
     },
+    /// Supported from version 17 on.
+    Purge {
+        group: String,
+    },
 }
 
 /// Identifies a take across failovers, so that a retry gets the messages that were leased to an earlier attempt.
@@ -49,6 +53,7 @@ impl QueueRequest {
             | Self::Configure { group, .. }
             | Self::Messages(MessageQuery { group, .. })
             | Self::Redrive { group, .. }
+            | Self::Purge { group }
             | Self::Discard { group } => group,
         }
     }
@@ -63,6 +68,7 @@ wire::coded! { Rpc:
         5 => Messages(query),
         6 => Redrive { group, max },
         7 => Discard { group },
+        8 => Purge { group },
     }
     enum QueueResponse {
         1 => Taken(taken),

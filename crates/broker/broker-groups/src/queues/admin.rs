@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use broker_api::error::{FetchError, GroupError, Outage, QueueError};
 use broker_api::{
-    BlockingMessage, GroupCommit, GroupDescription, NewQueue, QueueDescription, ReadMode, Start,
-    Take, is_unresolved, map_of,
+    BlockingMessage, GroupCommit, GroupDescription, GroupReset, NewQueue, QueueDescription,
+    ReadMode, Start, Take, is_unresolved, map_of,
 };
 use broker_remote::version::VERSION_OF_QUEUES;
 use groups::GroupName;
-use model::limits::QUEUES_PER_COORDINATOR_MAX;
+use model::limits::QUEUES_PER_NODE_MAX;
 use model::{Offset, PartitionIndex, TopicName};
 use queue::{Queue, Request, Settings, SettingsChange};
 use wire::Cursor;
@@ -103,6 +104,7 @@ impl QueueService {
     ) -> Result<Arc<QueueHost>, GroupError> {
         let topic = new.topic.as_ref().map(|(topic, _)| topic);
         let settings = Settings::default().changed(&new.settings, topic)?;
+        self.check_failed_topic(settings.failed_topic.as_ref())?;
         let mut requests = Vec::new();
         if let Some((topic, start)) = new.topic {
             let start = self.resolve(&topic, start).await?;
@@ -134,9 +136,6 @@ impl QueueService {
         if coordinator.machine.lock().coordinator.has_group(&group) {
             return Err(QueueError::NotQueue.into());
         }
-        if queues.all().len() >= QUEUES_PER_COORDINATOR_MAX {
-            return Err(QueueError::TooManyQueues.into());
-        }
         if !queues.is_fallback() {
             let known = self.remote.require_version(VERSION_OF_QUEUES).await;
             known.map_err(FetchError::from)?;
@@ -145,6 +144,12 @@ impl QueueService {
         let machine = coordinator.machine.lock();
         if machine.coordinator.has_group(&group) {
             return Err(QueueError::NotQueue.into());
+        }
+        let _creation = self.usage.creation.lock();
+        if self.usage.queues.load(Ordering::Relaxed) >= QUEUES_PER_NODE_MAX
+            && queues.get(&group).is_none()
+        {
+            return Err(QueueError::TooManyQueues.into());
         }
         if self.progress.queue(&group).is_none() {
             // An expired consumer group of this name may have left offsets, which are not this queue's marks.
@@ -157,9 +162,12 @@ impl QueueService {
     pub(crate) async fn reset(
         &self,
         host: &QueueHost,
-        topic: &TopicName,
-        start: &Start,
+        reset: &GroupReset,
     ) -> Result<GroupDescription, GroupError> {
+        let (topic, start) = (&reset.topic, &reset.start);
+        if reset.partition.is_some() {
+            return Err(QueueError::PartitionReset.into());
+        }
         if host
             .state
             .lock()
@@ -172,6 +180,17 @@ impl QueueService {
         let found = self.topics.find_topic(topic).await;
         found.map_err(FetchError::from)?;
         let start = self.resolve(topic, start.clone()).await?;
+        if reset.is_dry_run {
+            let mut described = host.describe();
+            let positions = host.resolved_positions(&start).into_iter();
+            described.commits = positions
+                .map(|(index, at)| GroupCommit::new(topic.clone(), index, at))
+                .collect();
+            if let Some(queue) = &mut described.queue {
+                (queue.open, queue.oldest, queue.blocker, queue.is_full) = Default::default();
+            }
+            return Ok(described);
+        }
         let bind = Request::Bind {
             topic: topic.clone(),
             start: start.clone(),
@@ -184,6 +203,17 @@ impl QueueService {
             host.submit(state, Request::Reset(start))
         });
         stored_reply(&mut reply).await?;
+        Ok(host.describe())
+    }
+
+    /// Gives up all messages that are not leased and have not failed, and continues at the end of the topic.
+    pub(super) async fn purge(&self, host: &QueueHost) -> Result<GroupDescription, GroupError> {
+        let topic = host.state.lock().queue.topic().cloned();
+        if topic.is_some() {
+            let end = self.end_of(topic.as_ref()).await?;
+            host.call(Request::Purge(end)).await?;
+            host.interrupt_reader();
+        }
         Ok(host.describe())
     }
 
@@ -204,6 +234,8 @@ impl QueueHost {
         let after = before.changed(&change, topic.as_ref())?;
         let mut requests = vec![Request::Configure(change)];
         if after.failed_topic != before.failed_topic {
+            self.services
+                .check_failed_topic(after.failed_topic.as_ref())?;
             // A redrive reads only the current failed topic.
             let exists = |it| self.services.topics.by_name(&it).is_some();
             if self.state.lock().queue.totals().in_failed_topic > 0
@@ -281,7 +313,7 @@ impl QueueHost {
                 waiting_takes: summary.waiting_takes,
                 idle: self.services.node.now().since(state.reader.last_take),
                 oldest: summary.oldest,
-                is_full: self.room(&state) == 0,
+                is_full: state.room() == 0 || self.crowding(&state).is_some(),
                 blocker: summary.blocker.map(|it| BlockingMessage {
                     partition: it.message.partition.index,
                     offset: it.message.offset,

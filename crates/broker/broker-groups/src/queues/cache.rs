@@ -20,12 +20,13 @@ impl RecordCache {
         self.bytes
     }
 
+    pub(super) fn fits(record: &Record) -> bool {
+        cost(record) <= BYTES_MAX
+    }
+
     /// Stores a record, which must pin no read buffer. Evicts the oldest records: if a queue reads further, those
     /// are blocked.
     pub(super) fn insert(&mut self, number: MessageNumber, record: Record) {
-        if cost(&record) > BYTES_MAX {
-            return;
-        }
         self.bytes += cost(&record);
         self.records.insert(number, record);
         while self.bytes > BYTES_MAX

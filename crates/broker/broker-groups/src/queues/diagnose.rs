@@ -29,7 +29,7 @@ fn full(queue: &QueueDescription) -> Option<Finding> {
         return None;
     }
     let count = open.unfinished() + open.failed;
-    let limit = match count >= queue.settings.max_open.into() {
+    let limit = match count >= u64::from(queue.settings.max_open) * 3 / 4 {
         true => "max_open",
         false => "the node's memory",
     };
@@ -53,7 +53,7 @@ fn full(queue: &QueueDescription) -> Option<Finding> {
     Some(Finding {
         reason: "queue_full",
         message: format!(
-            "The queue reads no further, because {limit} allows no more than its {count} open messages.{cause}"
+            "The queue reads no further in some or all partitions, because {limit} allows no more than its {count} open messages.{cause}"
         ),
         advice: advice.to_owned(),
     })

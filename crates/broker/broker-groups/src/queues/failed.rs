@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use broker_access::Permit;
-use broker_api::error::{FetchError, GroupError, Outage, PublishError};
+use broker_api::error::{FetchError, GroupError, Outage, PublishError, QueueError};
 use broker_api::{Acks, Polled, Publish, Redriven, Start, is_unresolved};
 use model::limits::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
 use model::{Record, TopicName};
@@ -52,7 +52,7 @@ impl QueueHost {
         let until = Instant::now() + SEARCH_TIME_MAX;
         while Instant::now() < until {
             let (room, cursor) =
-                self.update(|state| (self.room(state), state.queue.failed_cursor().clone()));
+                self.update(|state| (state.room(), state.queue.failed_cursor().clone()));
             let wanted = room
                 .min(max.saturating_sub(count as usize))
                 .min(TAKE_RECORDS_MAX);
@@ -128,6 +128,9 @@ impl QueueHost {
         let (Some((own, target)), Some(last)) = (self.topics(), failed.last()) else {
             return (None, Ok(()));
         };
+        if let Err(error) = self.services.check_failed_topic(Some(&target)) {
+            return (None, Err(error.to_string()));
+        }
         let next = Some(MessageNumber(last.lease.number.0 + 1));
         // An empty answer waits until the failures are on disk. Otherwise a failover could deliver a copied message again.
         if let Err(error) = self.answer(&[], Verdict::Ack).await {
@@ -186,7 +189,20 @@ impl QueueHost {
 }
 
 impl QueueService {
-    /// Returns the current end of a failed topic. Fails unless all its leaders respond.
+    /// Rejects a compacted failed topic, which would keep only one failed message of each key.
+    pub(super) fn check_failed_topic(&self, topic: Option<&TopicName>) -> Result<(), QueueError> {
+        match topic.and_then(|it| self.topics.by_name(it)) {
+            Some(topic) if self.node.catalog().is_compacted(topic.id) => {
+                Err(QueueError::FailedTopic(format!(
+                    "'{}' is compacted, so it would keep only one failed message of each key",
+                    topic.name
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the current end of a topic. Fails unless all its leaders respond.
     pub(super) async fn end_of(&self, topic: Option<&TopicName>) -> Result<Cursor, FetchError> {
         let Some(topic) = topic else {
             return Ok(Cursor::awaiting());

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use broker_api::error::{GroupError, QueueError};
 use groups::GroupName;
+use memory::Share;
 use model::{Instant, Offset, PartitionId};
 use parking_lot::Mutex;
-use queue::{CallId, GrantedLease, Input, Output, Queue, QueueReply, Request};
+use queue::{CallId, GrantedLease, Input, Message, Output, Queue, QueueReply, Request};
 use tokio::sync::{Notify, SetOnce, oneshot};
 use tokio::time::timeout;
 
@@ -22,7 +23,7 @@ use crate::log::{Log, PendingBatch};
 /// The approximate memory of an open message, with its share of the indexes.
 const OPEN_MESSAGE_BYTES: usize = 256;
 /// The number of open messages that a queue may have even when the node's budget is used up.
-const OPEN_MESSAGES_MIN: usize = 100;
+pub(super) const OPEN_MESSAGES_MIN: usize = 100;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
 
 type Reply = Result<QueueReply, queue::Error>;
@@ -45,6 +46,7 @@ pub(super) struct Signals {
     pub(super) write_submitted: Notify,
     pub(super) deadline_moved: Notify,
     pub(super) message_failed: Notify,
+    pub(super) became_unreadable: Notify,
     pub(super) reader: ReaderSignals,
     pub(super) stopped: SetOnce<()>,
 }
@@ -63,8 +65,10 @@ pub(super) struct HostState {
     /// The progress in a gossip topic that this queue has shared or adopted.
     pub(super) marks: BTreeMap<PartitionId, Offset>,
     pub(super) copy_error: Option<String>,
-    /// This queue's part of [`QueueService::bytes`].
-    bytes: usize,
+    /// The first message that could not be read, in each partition that takes pass over.
+    pub(super) unreadable: BTreeMap<PartitionId, Message>,
+    /// The estimated memory of the open messages and cached records. `None` once the queue has stopped.
+    memory: Option<Share>,
 }
 
 #[derive(Debug)]
@@ -90,8 +94,10 @@ impl QueueHost {
             cache: RecordCache::default(),
             marks: BTreeMap::new(),
             copy_error: None,
-            bytes: 0,
+            unreadable: BTreeMap::new(),
+            memory: Some(services.node.budget.queues.share()),
         };
+        services.usage.queues.fetch_add(1, Ordering::Relaxed);
         Self {
             name,
             services,
@@ -111,9 +117,9 @@ impl QueueHost {
         let mut state = self.state.lock();
         let _ = self.signals.stopped.set(());
         state.replies.clear();
-        self.services
-            .bytes
-            .fetch_sub(std::mem::take(&mut state.bytes), Ordering::Relaxed);
+        if state.memory.take().is_some() {
+            self.services.usage.queues.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 
     /// Submits a request, and waits until its effect is on disk.
@@ -134,7 +140,7 @@ impl QueueHost {
             state.replies.clear();
         } else {
             self.carry_out(&mut state);
-            self.account(&mut state);
+            state.account();
             self.wake_task(&mut state);
         }
         result
@@ -153,25 +159,12 @@ impl QueueHost {
         state.queue.handle(self.log.clock.now(), input);
     }
 
-    /// Returns the number of further messages that the queue may open, within its own limit and the node's budget.
-    pub(super) fn room(&self, state: &HostState) -> usize {
-        let free = self.free_bytes() / OPEN_MESSAGE_BYTES;
-        let guaranteed = OPEN_MESSAGES_MIN.saturating_sub(state.queue.open_count());
-        state.queue.room().min(free.max(guaranteed))
-    }
-
-    pub(super) fn free_bytes(&self) -> usize {
-        let used = self.services.bytes.load(Ordering::Relaxed);
-        let budget = self.services.node.options.memory.queues;
-        budget.saturating_sub(used)
-    }
-
     fn carry_out(&self, state: &mut HostState) {
         while let Some(output) = state.queue.poll() {
             match output {
                 Output::Reply { token, result } => {
                     if let Some(Ok(QueueReply::Leased(grants))) = state.reply(token, result) {
-                        self.handle(state, undelivered(&grants, Duration::ZERO));
+                        self.handle(state, undelivered(&grants));
                     }
                 }
                 Output::Persist(records) => self.write(state, records.iter().map(Some), false),
@@ -193,15 +186,6 @@ impl QueueHost {
         self.signals.write_submitted.notify_one();
     }
 
-    fn account(&self, state: &mut HostState) {
-        let open = state.queue.open_count() * OPEN_MESSAGE_BYTES + state.queue.status_bytes();
-        let bytes = open + state.cache.bytes();
-        let before = std::mem::replace(&mut state.bytes, bytes);
-        self.services
-            .bytes
-            .fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
-    }
-
     fn wake_task(&self, state: &mut HostState) {
         if let Some(deadline) = state.queue.deadline()
             && state.armed.is_none_or(|armed| deadline < armed)
@@ -216,7 +200,27 @@ impl QueueHost {
     }
 }
 
+impl Drop for QueueHost {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
 impl HostState {
+    /// Returns the number of further messages that the queue may open, within its own limit and the node's budget.
+    pub(super) fn room(&self) -> usize {
+        let free = self.memory.as_ref().map_or(0, Share::room) / OPEN_MESSAGE_BYTES;
+        let guaranteed = OPEN_MESSAGES_MIN.saturating_sub(self.queue.open_count());
+        self.queue.room().min(free.max(guaranteed))
+    }
+
+    fn account(&mut self) {
+        let open = self.queue.open_count() * OPEN_MESSAGE_BYTES + self.queue.status_bytes();
+        if let Some(memory) = &mut self.memory {
+            memory.set(open + self.cache.bytes());
+        }
+    }
+
     /// Sends a reply. Returns it if its request was cancelled.
     pub(super) fn reply(&mut self, token: CallId, reply: Reply) -> Option<Reply> {
         match self.replies.remove(&token) {
@@ -246,7 +250,6 @@ pub(super) fn converted(
         })
 }
 
-pub(super) fn undelivered(grants: &[GrantedLease], delay: Duration) -> Input {
-    let leases = grants.iter().map(|it| it.lease).collect();
-    Input::Undelivered { leases, delay }
+pub(super) fn undelivered(grants: &[GrantedLease]) -> Input {
+    Input::Undelivered(grants.iter().map(|it| it.lease).collect())
 }

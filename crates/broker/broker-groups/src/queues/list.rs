@@ -2,14 +2,13 @@
 
 use broker_api::error::{GroupError, QueueError};
 use broker_api::{Delivered, MessagePage, MessageQuery, MessageState, QueueMessage};
-use broker_read::detached;
 use model::limits::TAKE_BYTES_MAX;
 use queue::{MessageNumber, OpenMessage};
 use tokio::time::Instant;
 use wire::Cursor;
 
 use super::failed::{SEARCH_TIME_MAX, first_page};
-use super::records::Lookup;
+use super::records::{Lookup, kept};
 use super::{QueueHost, copy};
 
 impl QueueHost {
@@ -72,7 +71,7 @@ impl QueueHost {
             for found in &copies.records {
                 bytes += found.record.size();
                 page.messages.push(copy::describe(Delivered {
-                    record: detached(&found.record),
+                    record: kept(&found.record),
                     ..*found
                 }));
             }

@@ -9,13 +9,14 @@ use broker_api::error::FetchError;
 use broker_api::{Delivered, Gap, Polled, Unavailable};
 use broker_partitions::revision::Revision;
 use broker_read::detached;
-use model::{Instant, PartitionId, Record, TopicId, TopicName};
+use model::{Instant, PartitionId, PartitionIndex, Record, TopicId, TopicName};
 use queue::{Input, KeyHash, Message};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use wire::Cursor;
 
 use super::QueueHost;
+use super::cache::RecordCache;
 use super::host::HostState;
 
 const POLL_WAIT: Duration = Duration::from_secs(30);
@@ -23,9 +24,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time after its last take for which a queue keeps reading ahead.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(10);
-const GAPS_MAX: usize = 100;
+/// The pause of a reader that may not enter a successor, because crowded partitions of the predecessor are unread.
+const CROWDED_INTERVAL: Duration = Duration::from_secs(1);
 /// Records are cached only while the node's budget for queues has this much room.
-const CACHE_HEADROOM_BYTES: usize = 16 << 20;
+const CACHE_HEADROOM_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct ReaderSignals {
@@ -38,6 +40,8 @@ pub(super) struct ReaderSignals {
 pub(super) struct ReaderState {
     /// True while the reader waits until the queue wants more messages.
     is_idle: bool,
+    /// The number of crowded partitions that the current read leaves out.
+    left_out: usize,
     catch_ups: u64,
     pub(super) running_takes: usize,
     /// The time at which a take last began or ended, or at which the queue was loaded.
@@ -52,6 +56,8 @@ pub(super) struct ReaderState {
 struct PlannedRead {
     topic: TopicName,
     cursor: Cursor,
+    /// `None` for all.
+    partitions: Option<Vec<PartitionIndex>>,
     max_records: usize,
     /// The catch-up requests that this read serves, if any.
     catch_up: Option<u64>,
@@ -60,8 +66,8 @@ struct PlannedRead {
 /// The result of a read. It is prepared outside the queue's lock, which all takes and answers need.
 struct Found {
     messages: Vec<Message>,
-    /// Copies of the messages' records for the cache, or none if memory is short.
-    records: Vec<Record>,
+    /// Copies of the messages' records for the cache, unless they are too large or memory is short.
+    records: Vec<Option<Record>>,
     gaps: Vec<Gap>,
     unavailable: Vec<Unavailable>,
     cursor: Cursor,
@@ -71,6 +77,7 @@ impl ReaderState {
     pub(super) const fn new(now: Instant) -> Self {
         Self {
             is_idle: false,
+            left_out: 0,
             catch_ups: 0,
             running_takes: 0,
             last_take: now,
@@ -83,11 +90,6 @@ impl ReaderState {
     pub(super) fn has_workers(&self, now: Instant) -> bool {
         self.running_takes > 0 || self.has_had_take && now.since(self.last_take) < WORKER_TIMEOUT
     }
-
-    pub(super) fn add_gaps(&mut self, gaps: impl IntoIterator<Item = Gap>) {
-        self.gaps.extend(gaps);
-        self.gaps.truncate(GAPS_MAX);
-    }
 }
 
 impl QueueHost {
@@ -99,18 +101,25 @@ impl QueueHost {
                 continue;
             };
             let wait = read.catch_up.map_or(POLL_WAIT, |_| Duration::ZERO);
-            let polled = tokio::select! {
+            let mut polled = tokio::select! {
                 biased;
-                polled = self.poll(&read.topic, &read.cursor, None, read.max_records, wait) => polled,
+                polled = self.poll(&read.topic, &read.cursor, read.partitions.clone(), read.max_records, wait) => polled,
                 () = wake, if read.catch_up.is_none() => continue,
             };
+            let mut pause = RETRY_INTERVAL;
+            if let Ok(polled) = &mut polled
+                && read.partitions.is_some()
+                && !complete_cursor(polled, &read.cursor)
+            {
+                pause = CROWDED_INTERVAL;
+            }
             let must_pause = polled.is_err()
                 || read.catch_up.is_none()
                     && polled.as_ref().is_ok_and(|it| it.cursor == read.cursor);
             let found = polled.map(|it| self.prepare(it));
             self.update(|state| self.on_read(state, read, found));
             match must_pause {
-                true => drop(timeout(RETRY_INTERVAL, self.signals.reader.wake.notified()).await),
+                true => drop(timeout(pause, self.signals.reader.wake.notified()).await),
                 false => tokio::task::yield_now().await,
             }
         }
@@ -137,15 +146,30 @@ impl QueueHost {
     }
 
     pub(super) fn wake_reader(&self, state: &mut HostState) {
-        if state.reader.is_idle && self.wanted(state, false) > 0 {
-            state.reader.is_idle = false;
+        let left_out = || self.crowding(state).map_or(0, |it| it.crowded.len());
+        let is_due = match state.reader.is_idle {
+            true => self.wanted(state, false) > 0,
+            false => state.reader.left_out > 0 && left_out() < state.reader.left_out,
+        };
+        if is_due {
+            (state.reader.is_idle, state.reader.left_out) = (false, 0);
             self.interrupt_reader();
         }
     }
 
     /// Returns the number of records to read. Without workers a queue opens only one, which shows the backlog's age.
     fn wanted(&self, state: &HostState, is_catching_up: bool) -> usize {
-        let wanted = state.queue.wanted(is_catching_up).min(self.room(state));
+        let wanted = match (
+            state.queue.wanted(is_catching_up),
+            self.unreserved_room(state),
+        ) {
+            (0, _) => 0,
+            (wanted, 0) => wanted.min(
+                self.crowding(state)
+                    .map_or_else(|| state.room(), |it| it.room),
+            ),
+            (wanted, room) => wanted.min(room),
+        };
         match is_catching_up || state.reader.has_workers(self.services.node.now()) {
             true => wanted,
             false => wanted.min((state.queue.counts().unfinished() == 0).into()),
@@ -165,11 +189,13 @@ impl QueueHost {
             self.end_catch_up(catch_up);
             return None;
         };
+        let crowding = self.crowding(state);
         state.reader.is_idle = false;
-        let cursor = state.queue.cursor().clone();
+        state.reader.left_out = crowding.as_ref().map_or(0, |it| it.crowded.len());
         Some(PlannedRead {
             topic,
-            cursor,
+            cursor: state.queue.cursor().clone(),
+            partitions: crowding.map(|it| it.others()),
             max_records,
             catch_up,
         })
@@ -179,8 +205,10 @@ impl QueueHost {
         let (topic, records) = (polled.cursor.topic(), polled.records.iter());
         Found {
             messages: records.clone().map(|it| message(topic, it)).collect(),
-            records: match self.free_bytes() > CACHE_HEADROOM_BYTES {
-                true => records.map(|it| detached(&it.record)).collect(),
+            records: match self.services.node.budget.queues.unreserved() > CACHE_HEADROOM_BYTES {
+                true => records
+                    .map(|it| RecordCache::fits(&it.record).then(|| detached(&it.record)))
+                    .collect(),
                 false => Vec::new(),
             },
             gaps: polled.gaps,
@@ -202,14 +230,16 @@ impl QueueHost {
         if *state.queue.cursor() != read.cursor {
             return;
         }
-        state.reader.add_gaps(found.gaps);
+        self.on_unread_gaps(state, found.gaps);
         for (number, record) in state.queue.next_numbers().zip(found.records) {
-            state.cache.insert(number, record);
+            if let Some(record) = record {
+                state.cache.insert(number, record);
+            }
         }
         let (from, to, messages) = (read.cursor, found.cursor, found.messages);
         let is_at_end = from == to;
         self.handle(state, Input::Found { from, to, messages });
-        if is_at_end || state.queue.counts().ready > 0 {
+        if is_at_end || state.queue.deliverable() > 0 {
             self.end_catch_up(read.catch_up);
         }
     }
@@ -219,6 +249,20 @@ impl QueueHost {
             self.signals.reader.caught_up.raise(requests);
         }
     }
+}
+
+/// Adds the positions that a read of some partitions has left out. If the read has entered a successor, although the other
+/// partitions are unread, discards it and returns false.
+fn complete_cursor(polled: &mut Polled, before: &Cursor) -> bool {
+    let after = std::mem::replace(&mut polled.cursor, before.clone());
+    if after.topic() != before.topic() {
+        (polled.records, polled.gaps) = (Vec::new(), Vec::new());
+        return false;
+    }
+    for (index, position) in after.positions() {
+        polled.cursor.set(*index, *position);
+    }
+    true
 }
 
 pub(super) fn message(topic: TopicId, delivered: &Delivered) -> Message {

@@ -4,18 +4,19 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{
-    Delivered, Gap, GapReason, Order, Polled, Positions, ReadAllowance, ReadRequest, Start,
-};
+use broker_api::{Delivered, Order, Polled, Positions, ReadAllowance, ReadRequest, Start};
 use broker_read::detached;
-use model::limits::TAKE_RECORDS_MAX;
-use model::{Offset, PartitionId, PartitionIndex, TopicName};
+use model::limits::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
+use model::{Offset, PartitionId, PartitionIndex, Record, TopicId, TopicName};
 use queue::{Input, Message};
 use wire::Cursor;
 
 use super::{QueueHost, copy};
 
 const READ_BYTES: usize = 1 << 20;
+pub(crate) const LOOKUP_BYTES_MAX: usize = 32 << 20;
+/// A lookup of up to this size does not wait for others. The limit on connections bounds those.
+const SMALL_LOOKUP_BYTES: usize = 16 << 10;
 
 #[derive(Debug, Clone)]
 pub(super) enum Lookup {
@@ -31,23 +32,16 @@ impl QueueHost {
         &self,
         topic: &TopicName,
         cursor: &Cursor,
-        partition: Option<PartitionIndex>,
+        partitions: Option<Vec<PartitionIndex>>,
         max_records: usize,
         wait: Duration,
     ) -> Result<Polled, FetchError> {
-        let positions = Positions::Start {
-            start: Start::Cursor(cursor.clone()),
-            partitions: partition.map(|it| vec![it]),
-        };
-        // Partitions that were added in place have taken over some keys, whose older records lie in other partitions.
-        let has_grown = self
-            .services
-            .node
-            .catalog()
-            .initial_partitions(cursor.topic())
-            .is_some();
-        let merges =
-            has_grown && partition.is_none() && self.state.lock().queue.settings().key_order;
+        let is_partial = partitions.is_some();
+        let merges = !is_partial
+            && self.has_grown(cursor.topic())
+            && self.state.lock().queue.settings().key_order;
+        let start = Start::Cursor(cursor.clone());
+        let positions = Positions::Start { start, partitions };
         let request = ReadRequest {
             order: if merges {
                 Order::StoredTime
@@ -59,11 +53,47 @@ impl QueueHost {
             is_repeated: true,
             ..ReadRequest::new(topic.clone(), positions, wait)
         };
-        Box::pin(self.services.read.poll(request)).await
+        let polled = Box::pin(self.services.read.poll(request)).await;
+        match (
+            polled,
+            self.services.node.catalog().succession(cursor.topic()),
+        ) {
+            // The read has finished these partitions, and the successor has fewer.
+            (Err(FetchError::Partition { .. }), Some(after)) if is_partial => Ok(Polled {
+                records: Vec::new(),
+                gaps: Vec::new(),
+                unavailable: Vec::new(),
+                cursor: Cursor::new(after.next, []),
+            }),
+            (polled, _) => polled,
+        }
+    }
+
+    /// Returns true if partitions were added in place. They have taken over some keys, whose older records lie in other
+    /// partitions.
+    pub(super) fn has_grown(&self, topic: TopicId) -> bool {
+        self.services
+            .node
+            .catalog()
+            .initial_partitions(topic)
+            .is_some()
     }
 
     /// Returns the record of each message, in order. A redriven copy is returned as its original.
     pub(super) async fn look_up(&self, messages: &[Message]) -> Vec<Lookup> {
+        let bytes: usize = messages.iter().map(|it| it.bytes as usize).sum();
+        let permits = bytes
+            .saturating_sub(SMALL_LOOKUP_BYTES)
+            .min(LOOKUP_BYTES_MAX / 2);
+        let _memory = match permits {
+            0 => None,
+            permits => self
+                .services
+                .lookups
+                .acquire_many(permits as u32)
+                .await
+                .ok(),
+        };
         let mut wanted = BTreeMap::<PartitionId, BTreeMap<Offset, Lookup>>::new();
         for message in messages {
             let of_partition = wanted.entry(message.partition).or_default();
@@ -104,7 +134,7 @@ impl QueueHost {
             let count = near.map_or(0, |(last, _)| last.since(first)) as usize + 1;
             let cursor = Cursor::new(id.topic, [(id.index, first)]);
             let mut polled = self
-                .poll(&name, &cursor, Some(id.index), count, Duration::ZERO)
+                .poll(&name, &cursor, Some(vec![id.index]), count, Duration::ZERO)
                 .await?;
             if polled.cursor.topic() == id.topic {
                 next = polled.cursor.position(id.index).unwrap_or(first);
@@ -120,8 +150,7 @@ impl QueueHost {
                 .for_each(|(_, it)| *it = Lookup::Missing);
             for found in &polled.records {
                 if let Some(slot) = wanted.get_mut(&found.offset) {
-                    // A copy releases the read buffer, so that the next read never waits for memory that this one holds.
-                    let record = detached(&found.record);
+                    let record = kept(&found.record);
                     let found = Delivered { record, ..*found };
                     *slot = Lookup::Found(match is_copy {
                         true => copy::original(found),
@@ -129,21 +158,17 @@ impl QueueHost {
                     });
                 }
             }
-            self.on_gaps(id, polled.gaps, is_copy);
+            self.on_open_gaps(id, polled.gaps, is_copy);
         }
         Ok(())
     }
+}
 
-    /// Closes all open messages that retention has deleted, instead of finding them missing one take at a time.
-    fn on_gaps(&self, id: PartitionId, gaps: Vec<Gap>, is_copy: bool) {
-        if gaps.is_empty() {
-            return;
-        }
-        self.update(|state| {
-            for gap in gaps.iter().filter(|it| it.reason == GapReason::Deleted) {
-                self.handle(state, Input::Trimmed(id, gap.to));
-            }
-            state.reader.add_gaps(gaps.into_iter().filter(|_| !is_copy));
-        });
+/// Returns a record to keep after its read. A copy releases the read buffer, so that the next read never waits for memory that
+/// this one holds. A record that fills a take stays in its buffer, where it counts towards a budget.
+pub(super) fn kept(record: &Record) -> Record {
+    match record.size() > TAKE_BYTES_MAX {
+        true => record.clone(),
+        false => detached(record),
     }
 }

@@ -44,6 +44,10 @@ impl QueueService {
                 Box::pin(host.configure(change)).await?;
                 return Ok(GroupResponse::Described(host.describe()));
             }
+            QueueRequest::Purge { group } => {
+                let host = existing(coordinator, &group)?;
+                return Ok(GroupResponse::Described(Box::pin(self.purge(&host)).await?));
+            }
             QueueRequest::Messages(mut query) => {
                 query.max = query.max.clamp(1, TAKE_RECORDS_MAX);
                 let host = existing(coordinator, &query.group)?;

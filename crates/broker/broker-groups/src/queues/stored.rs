@@ -2,9 +2,10 @@
 //! absent if the queue was deleted.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use groups::GroupName;
-use model::Record;
+use model::{Record, Timestamp};
 use queue::Loader;
 
 const KEY_TAG: u8 = 3;
@@ -25,14 +26,16 @@ pub(super) fn encode(name: &GroupName, record: Option<&queue::Record>) -> Record
 }
 
 impl QueueLoaders {
-    pub(crate) fn apply(&mut self, record: &Record) -> Result<(), String> {
+    pub(crate) fn apply(&mut self, record: &Record, now: Timestamp) -> Result<(), String> {
         let key = record.key.as_ref();
         let name = key.and_then(|key| str::from_utf8(key.get(1..)?).ok()?.parse().ok());
         let name: GroupName = name.ok_or("a record has an invalid queue name")?;
         match &record.value {
             Some(value) => {
                 let decoded = queue::Record::decode(value).map_err(|error| error.to_string())?;
-                self.0.entry(name).or_default().apply(decoded);
+                let age = now.as_millis() - record.timestamp.unwrap_or(now).min(now).as_millis();
+                let age = Duration::from_millis(age.unsigned_abs());
+                self.0.entry(name).or_default().apply(decoded.aged(age));
             }
             None => drop(self.0.remove(&name)),
         }

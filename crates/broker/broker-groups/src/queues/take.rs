@@ -17,8 +17,6 @@ use crate::message::wrong_response;
 
 /// A take with a shorter wait lets the reader catch up first.
 const SHORT_WAIT: Duration = Duration::from_secs(1);
-/// The delay before a message whose record could not be read is leased again.
-const UNREADABLE_DELAY: Duration = Duration::from_secs(1);
 const RECORD_OVERHEAD_BYTES: usize = 128;
 
 /// A take in progress. When dropped, it gives back the leases that it has not handed to its caller.
@@ -105,7 +103,7 @@ impl QueueHost {
             (state.reader.last_take, state.reader.has_had_take) = (now, true);
             !take.skips_catch_up
                 && (is_first || take.wait < SHORT_WAIT)
-                && state.queue.counts().ready < take.max_records as u64
+                && state.queue.deliverable() < take.max_records
         });
         let running = RunningTake {
             host: self,
@@ -223,7 +221,8 @@ impl RunningTake<'_> {
         if !missing.is_empty() || !unreadable.is_empty() {
             host.update(|state| {
                 host.handle(state, Input::Missing(missing));
-                host.handle(state, undelivered(&unreadable, UNREADABLE_DELAY));
+                host.pass_over(state, unreadable.iter().map(|it| it.message));
+                host.handle(state, undelivered(&unreadable));
             });
         }
         records
@@ -242,7 +241,7 @@ impl Drop for RunningTake<'_> {
                     self.grants = grants;
                 }
             }
-            host.handle(state, undelivered(&self.grants, Duration::ZERO));
+            host.handle(state, undelivered(&self.grants));
         });
     }
 }

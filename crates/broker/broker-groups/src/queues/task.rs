@@ -34,6 +34,8 @@ impl QueueHost {
             biased;
             _ = self.signals.stopped.wait() => {}
             () = self.read_ahead() => {}
+            () = self.probe_unreadable() => {}
+            () = self.check_for_losses() => {}
         }
         self
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use broker_api::environment::Liveness;
 use broker_api::{
     Acks, Assignment, Commit, Condition, Counters, Delivered, Extent, FetchedPartition, Gap,
-    GapReason, GroupCommit, GroupDescription, GroupMember, GroupPoll, GroupPolled, GroupSubscribe,
-    Lag, Link, MemberOptions, NodeHealth, NodeSet, NodeStats, Origin, Poll, Polled, Publisher,
-    Receipt, RpcCounters, ScheduledMessage, Start, TopicRecords, TopicSet, Traffic,
+    GapReason, GroupCommit, GroupDescription, GroupMember, GroupPoll, GroupPolled, GroupReset,
+    GroupSubscribe, Lag, Link, MemberOptions, NodeHealth, NodeSet, NodeStats, Origin, Poll, Polled,
+    Publisher, Receipt, RpcCounters, ScheduledMessage, Start, TopicRecords, TopicSet, Traffic,
 };
 use broker_partitions::metadata::provisional::AdoptionStage;
 use model::{Header, Mode, NodeId, Offset, PartitionIndex, Record};
@@ -42,6 +42,7 @@ coded! { Rpc:
     struct Extent { start, end, bytes }
     struct FetchedPartition { index, start, end, batches }
     struct GroupSubscribe { group, consumer, topics, session_timeout }
+    struct GroupReset { group, topic, start, partition, is_dry_run }
     struct GroupPoll { group, consumer, topic, done, start, auto_commit, max_records, wait, session_timeout }
     struct MemberOptions { after, prefer, never_commits, max_uncommitted }
     struct Poll { topic, partitions, start, max_records, wait }

@@ -50,6 +50,7 @@ wire::coded! { Rpc:
         15 => MetadataTooLarge,
         16 => TooManyCommits,
         17 => NotPersisted,
+        18 => OutOfMemory,
     }
 }
 

@@ -54,6 +54,7 @@ wire::coded! { Rpc:
         10 => InUse,
         11 => NotStored,
         12 => FailedTopicInUse,
+        13 => PartitionReset,
     }
     enum InvalidSetting { 1 => Lease, 2 => MaxAttempts, 3 => Delay, 4 => MaxOpen, 5 => FailedTopic }
 }

@@ -2,8 +2,8 @@
 
 use broker_api::error::GroupError;
 use broker_api::{
-    Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupSubscribe, MemberOptions,
-    Start,
+    Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupReset, GroupSubscribe,
+    MemberOptions, Start,
 };
 use broker_groups::message::GroupRequest;
 use model::TopicName;
@@ -94,12 +94,15 @@ impl Client {
         topic: &TopicName,
         start: &Start,
     ) -> GroupCall<'_, GroupDescription> {
-        let (visible, name) = (self.check(Describe, Topic(topic)), name.to_owned());
-        let request = GroupRequest::Reset {
-            group: name.clone(),
-            topic: topic.clone(),
-            start: start.clone(),
-        };
+        self.reset_group_with(GroupReset::new(name, topic, start.clone()))
+    }
+
+    pub fn reset_group_with(&self, reset: GroupReset) -> GroupCall<'_, GroupDescription> {
+        let (visible, name) = (
+            self.check(Describe, Topic(&reset.topic)),
+            reset.group.clone(),
+        );
+        let request = GroupRequest::reset(reset);
         call(visible, |()| async move {
             let services = self.authorize_confirmed(Alter, Group(&name)).await?;
             Ok(self.visible_group(services.groups.describe_in_full(request).await?))

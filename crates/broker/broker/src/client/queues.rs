@@ -93,6 +93,16 @@ impl Client {
         })
     }
 
+    /// Gives up the messages that are neither leased nor failed, while the workers continue.
+    pub fn purge_queue(&self, name: &str) -> QueueCall<'_, GroupDescription> {
+        let group = name.to_owned();
+        Box::pin(async move {
+            let services = self.authorize_confirmed(Alter, Group(&group)).await?;
+            self.changed_queue(services, QueueRequest::Purge { group })
+                .await
+        })
+    }
+
     fn clear_failed(&self, request: QueueRequest) -> QueueCall<'_, Redriven> {
         Box::pin(async move {
             let services = self

@@ -43,6 +43,8 @@ fn first(max: usize) -> GroupFilter {
 async fn pages_cover_the_groups_of_all_coordinators() {
     let (_hub, nodes) = Hub::of(3).await;
     let client = populate(&nodes).await;
+    // A group without members counts as abandoned only when its commits have stopped.
+    tokio::time::sleep(std::time::Duration::from_secs(301)).await;
     let (mut filter, mut seen) = (first(5), Vec::new());
     loop {
         let list = client.group_page(&filter).await;

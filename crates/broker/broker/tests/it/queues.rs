@@ -2,6 +2,7 @@
 
 mod cluster;
 mod failed;
+mod independence;
 mod rights;
 
 use std::sync::Arc;
@@ -190,7 +191,7 @@ async fn a_recreated_topic_is_read_from_its_start() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_purged_or_deleted_queue_refuses_its_old_leases() {
+async fn a_reset_or_deleted_queue_refuses_its_old_leases() {
     let node = Node::new(Engine::Log).await;
     let (broker, name) = (&node.broker, topic("t"));
     send(broker, &["a1", "a2"]).await;
@@ -287,4 +288,63 @@ async fn messages_blocked_by_one_key_are_limited_by_the_memory_budget() {
     }
     ack(&node.broker, &job).await;
     take(&node.broker, ["a", "b"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn deleted_messages_count_as_lost_although_no_worker_has_asked_for_them() {
+    let (node, name) = Node::with_topic(Engine::Log, 2).await;
+    create(&node.broker, QueueSettingsChange::default()).await;
+    for partition in 0..2 {
+        node.send_to(&name, partition, &["x"; 3_000]).await.unwrap();
+    }
+    until_queue(&node.broker, |it| it.open.ready > 0).await;
+    for partition in [0, 1].map(PartitionIndex) {
+        node.delete_before(&name, partition, offset(2_999)).await;
+    }
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    until_queue(&node.broker, |it| it.totals.lost == 2 * 2_999).await;
+    let taken = node.take(request(10, Duration::ZERO)).await.unwrap();
+    let reported: u64 = taken.gaps.iter().map(|it| it.to.since(it.from)).sum();
+    assert_eq!(reported, 2 * 2_999);
+    let node = node.reopen(Engine::Log).await;
+    until_queue(&node.broker, |it| it.totals.lost == 2 * 2_999).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_delay_continues_across_a_restart() {
+    let node = Node::new(Engine::Log).await;
+    send(&node.broker, &["a1", "b1"]).await;
+    for (job, hours) in take(&node.broker, ["a1", "b1"]).await.iter().zip([1, 3]) {
+        let delayed = Verdict::Nack {
+            delay: Some(HOUR * hours),
+            counts: true,
+            reason: None,
+        };
+        answer(&node.broker, job, delayed).await.unwrap();
+    }
+    let later = node.broker.now().after(HOUR * 2).as_millis();
+    let node = node
+        .reopen_at(Engine::Log, options(), later.try_into().unwrap())
+        .await;
+    let [a1] = take(&node.broker, ["a1"]).await;
+    ack(&node.broker, &a1).await;
+    node.clock.pass(HOUR);
+    take(&node.broker, ["b1"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_is_purged_while_a_worker_holds_a_lease() {
+    for mode in [Mode::Leader, Mode::Gossip] {
+        let node = Node::new(Engine::Log).await;
+        send(&node.broker, &["a1", "a2"]).await;
+        let [a1] = take(&node.broker, ["a1"]).await;
+        node.switch(&topic("t"), mode, None).await;
+        node.send(&topic("t"), &["x"; 3_000]).await;
+        node.purge_queue("q").await.unwrap();
+        send(&node.broker, &["a3"]).await;
+        take(&node.broker, []).await;
+        ack(&node.broker, &a1).await;
+        take(&node.broker, ["a3"]).await;
+        until_queue(&node.broker, |it| it.totals.lost == 0).await;
+    }
 }

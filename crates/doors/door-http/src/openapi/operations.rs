@@ -180,6 +180,8 @@ fn queues() -> Vec<Operation> {
             .query::<GroupQuery>().body::<QueueConfigRequest>().ok::<GroupAnswer>("The updated queue."),
         op("GET /admin/groups/{group}/messages", "listQueueMessages", "List the open or failed messages of a queue")
             .query::<MessagesQuery>().ok::<QueueMessagesAnswer<'_>>("One page of messages."),
+        op("POST /admin/groups/{group}/purge", "purgeQueue", "Give up the messages of a queue that are neither leased nor failed")
+            .query::<GroupQuery>().ok::<GroupAnswer>("The updated queue."),
         op("POST /admin/groups/{group}/redrive", "redrive", "Deliver failed messages again, to this queue only")
             .query::<GroupQuery>().body::<RedriveRequest>().body_is_optional().ok::<RedriveAnswer>("The counts."),
         op("DELETE /admin/groups/{group}/failed", "discardFailed", "Give up the failed messages of a queue")

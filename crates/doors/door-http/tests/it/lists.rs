@@ -66,6 +66,10 @@ async fn groups_are_paged_and_small_pages_include_a_diagnosis() {
     }
     let time = &node.get_ok("/poll?topic=t&from=1").await["records"][0]["timestamp"];
     assert!(time.is_i64(), "{time}");
+    // A client that commits without joining is at work until it has been silent for five minutes.
+    let working = node.get_ok("/admin/groups?max=100").await;
+    assert!(working["groups"][0]["diagnosis"][0].is_null(), "{working}");
+    tokio::time::sleep(std::time::Duration::from_secs(301)).await;
     let described = node.get_ok("/admin/groups/behind").await;
     assert_eq!(described["commits"][0]["oldest_unread"], *time);
     let short = node.get_ok("/admin/groups?max=100").await;

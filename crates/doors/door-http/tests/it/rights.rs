@@ -59,6 +59,7 @@ POST /extend | {"group":"g","leases":[]} | answer for leases
 POST /reject | {"group":"g","leases":[]} | answer for leases
 POST /admin/groups | {"name":"g","kind":"queue"} | configure a queue
 PATCH /admin/groups/{group} | {"paused":true} | configure a queue
+POST /admin/groups/{group}/purge | | configure a queue
 POST /admin/groups/{group}/redrive | | configure a queue
 DELETE /admin/groups/{group}/failed | | configure a queue
 GET /admin/groups/{group}/messages | | describe a group

@@ -199,3 +199,28 @@ async fn slow_clients_of_large_lists_are_cut_off_when_others_need_the_memory() {
     assert!((1..6).contains(&cut_off), "{cut_off}");
     assert_eq!(node.metric(CUT_OFF).await, cut_off);
 }
+
+#[tokio::test(start_paused = true)]
+async fn slow_workers_share_little_memory_and_get_their_leases() {
+    let node = node_with_room_for_one_response().await;
+    publish_large_messages(&node).await;
+    let mut workers = Vec::new();
+    for queue in 0..2 * CLIENTS {
+        let take =
+            json!({"topic": "t", "group": format!("q{queue}"), "max": 2, "lease_ms": 600_000});
+        workers.push(node.request(Method::POST, "/take").json(&take).send().await);
+    }
+    node.until_metric(READ_AGAIN, |count| count > 0).await;
+    for (queue, response) in workers.into_iter().enumerate() {
+        let taken: Value = response.json().await.unwrap();
+        for (offset, record) in taken["records"].as_array().unwrap().iter().enumerate() {
+            assert!(record["message"] == offset.to_string().repeat(MESSAGE_BYTES));
+            assert_eq!(
+                (&record["attempt"], &record["lease_ms"]),
+                (&json!(1), &json!(600_000))
+            );
+        }
+        let ack = json!({"group": format!("q{queue}"), "leases": [taken["records"][0]["lease"]]});
+        node.post_ok("/ack", ack).await;
+    }
+}

@@ -1,12 +1,50 @@
 //! Output tables of `hark group`.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use http_api::{GroupAnswer, GroupCommitAnswer};
 use pubsub::subscribe::OversubscribedTopic;
 use terminal::output::Table;
-use terminal::text::{joined, or_dash, or_unknown};
+use terminal::text::{counted, joined, or_dash, or_unknown};
 use terminal::time::{ago, now};
+
+/// Returns what a reset would do to each partition of a topic.
+pub(super) fn preview(topic: &str, now: &GroupAnswer, after: &GroupAnswer) -> Table {
+    let before = now
+        .commits
+        .iter()
+        .chain(&now.uncommitted)
+        .filter(|it| it.topic == topic);
+    let before: BTreeMap<_, _> = before.map(|it| (it.partition, it)).collect();
+    let mut table = Table::new(&["PARTITION", "FROM", "TO", "EFFECT"]);
+    for to in after.commits.iter().filter(|it| it.topic == topic) {
+        let from = before.get(&to.partition);
+        let effect = match from.map(|it| it.offset.cmp(&to.offset)) {
+            Some(Ordering::Equal) => "none".to_owned(),
+            Some(Ordering::Less) => format!("skips {}", messages_between(from.copied(), to)),
+            Some(Ordering::Greater) => format!("repeats {}", messages_between(from.copied(), to)),
+            None => "starts here".to_owned(),
+        };
+        let from = or_dash(from.map(|it| it.offset));
+        table.row([
+            to.partition.to_string(),
+            from,
+            to.offset.to_string(),
+            effect,
+        ]);
+    }
+    table
+}
+
+/// Compares the lags, because offsets may jump. The two descriptions may have seen different ends.
+fn messages_between(from: Option<&GroupCommitAnswer>, to: &GroupCommitAnswer) -> String {
+    let read = |it: &GroupCommitAnswer| Some(it.end?.saturating_sub(it.lag?));
+    match from.and_then(read).zip(read(to)) {
+        Some((from, to)) => counted(from.abs_diff(to), "message"),
+        None => "messages".to_owned(),
+    }
+}
 
 pub(super) fn list(groups: &[&GroupAnswer]) -> Table {
     let mut table = Table::new(&["GROUP", "STATE", "GENERATION", "MEMBERS", "TOPICS", "LAG"]);

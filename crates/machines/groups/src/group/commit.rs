@@ -61,6 +61,13 @@ impl Group {
         request.offsets.retain(|(partition, _)| is_new(partition));
         let room = GROUP_COMMITS_MAX.saturating_sub(known.len());
         request.offsets.truncate(room);
+        let growth = request
+            .offsets
+            .iter()
+            .map(|(id, commit)| self.commits.growth(*id, commit));
+        if let Err(error) = cx.room.take(growth.sum()) {
+            return cx.out.refuse(token, error);
+        }
         let mut records = Vec::with_capacity(request.offsets.len());
         let mut results = Vec::with_capacity(request.offsets.len());
         for (partition, commit) in request.offsets {
@@ -146,7 +153,7 @@ impl Group {
 
     fn check_commit(
         &self,
-        cx: &Context<'_>,
+        cx: &mut Context<'_>,
         fence: Option<&MemberFence>,
         partition: PartitionId,
         commit: &Commit,
@@ -158,7 +165,7 @@ impl Group {
         } else if !self.commits.has_room_for(partition, GROUP_COMMITS_MAX) {
             Err(Error::TooManyCommits)
         } else {
-            Ok(())
+            cx.room.take(self.commits.growth(partition, commit))
         }
     }
 

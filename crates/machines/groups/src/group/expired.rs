@@ -12,16 +12,24 @@ use crate::{MemberFence, MemberId};
 
 /// The expired members of the current assignment, each with its last generation.
 #[derive(Debug, Default)]
-pub(super) struct ExpiredMembers(BTreeMap<MemberId, (u32, Member)>);
+pub(super) struct ExpiredMembers {
+    members: BTreeMap<MemberId, (u32, Member)>,
+    memory: usize,
+}
 
 impl ExpiredMembers {
     pub(super) fn add(&mut self, generation: u32, member: Member) {
-        self.0.insert(member.id.clone(), (generation, member));
+        self.memory += member.memory();
+        self.members.insert(member.id.clone(), (generation, member));
+    }
+
+    pub(super) const fn memory(&self) -> usize {
+        self.memory
     }
 
     /// Forgets all expired members, after a reassignment or an offset reset.
     pub(super) fn forget(&mut self) {
-        self.0.clear();
+        *self = Self::default();
     }
 
     pub(super) fn has(&self, fence: &MemberFence) -> bool {
@@ -37,7 +45,7 @@ impl ExpiredMembers {
     }
 
     fn get(&self, fence: &MemberFence) -> Option<&Member> {
-        let (generation, member) = self.0.get(&fence.member)?;
+        let (generation, member) = self.members.get(&fence.member)?;
         let is_same = *generation == fence.generation
             && (fence.instance.is_none() || fence.instance == member.instance);
         is_same.then_some(member)

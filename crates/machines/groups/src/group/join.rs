@@ -4,7 +4,7 @@ use model::Instant;
 use model::limits::{GROUP_BYTES_MAX, GROUP_MEMBER_BYTES_MAX};
 
 use super::{Context, Group, State};
-use crate::member::{Member, Waiting};
+use crate::member::{MEMBER_BYTES, Member, Waiting};
 use crate::{CallId, CandidateMember, Error, GroupReply, Join, JoinReply, MemberId};
 
 impl Group {
@@ -32,7 +32,7 @@ impl Group {
             (None, Some(old)) => self.replace_static(cx, token, &old, join),
             (None, None) => self.join_new(cx, token, join),
             (Some(id), _) if self.reserved.contains_key(&id) => {
-                self.check_room(&join, None)?;
+                self.check_room(cx, &join, None)?;
                 self.reserved.remove(&id);
                 self.add(cx, token, id, join);
                 Ok(())
@@ -45,7 +45,7 @@ impl Group {
         if self.members.len() + self.reserved.len() >= cx.options.members_max {
             return Err(Error::GroupFull);
         }
-        self.check_room(&join, None)?;
+        self.check_room(cx, &join, None)?;
         let id = cx.ids.next(join.instance.as_ref(), &join.client);
         if join.member_id_required && join.instance.is_none() {
             let until = cx.now.after(join.session_timeout);
@@ -73,7 +73,7 @@ impl Group {
         join: Join,
     ) -> Result<(), Error> {
         self.members.check(id, join.instance.as_ref())?;
-        self.check_room(&join, Some(id))?;
+        self.check_room(cx, &join, Some(id))?;
         let unchanged = self
             .members
             .get(id)
@@ -105,7 +105,7 @@ impl Group {
         old: &MemberId,
         join: Join,
     ) -> Result<(), Error> {
-        self.check_room(&join, Some(old))?;
+        self.check_room(cx, &join, Some(old))?;
         let led = self.is_leading_client(old);
         let Some(before) = self.members.remove(old) else {
             return Err(Error::UnknownMember);
@@ -138,7 +138,12 @@ impl Group {
 
     /// Checks that the joining member's protocols are compatible and its metadata fits. `except` is the member it
     /// replaces.
-    fn check_room(&self, join: &Join, except: Option<&MemberId>) -> Result<(), Error> {
+    fn check_room(
+        &self,
+        cx: &mut Context<'_>,
+        join: &Join,
+        except: Option<&MemberId>,
+    ) -> Result<(), Error> {
         if !self.members.is_compatible(&join.subscription, except) {
             return Err(Error::InconsistentProtocol);
         }
@@ -147,10 +152,10 @@ impl Group {
             .map_or(0, Member::size);
         let bytes = self.members.bytes() - freed + join.size();
         if bytes > GROUP_BYTES_MAX {
-            Err(Error::GroupFull)
-        } else {
-            Ok(())
+            return Err(Error::GroupFull);
         }
+        cx.room
+            .take(join.size().saturating_sub(freed) + except.map_or(MEMBER_BYTES, |_| 0))
     }
 
     pub(super) fn joined(&self, id: &MemberId, skip_assignment: bool) -> GroupReply {

@@ -53,6 +53,9 @@ impl Group {
         if bytes > GROUP_BYTES_MAX {
             return Err(Error::TooLarge);
         }
+        // The members' earlier assignments, which these replace, are at most this large.
+        let replaced = self.members.memory() - self.members.bytes();
+        cx.room.take(bytes.saturating_sub(replaced))?;
         for id in self.members.ids_where(|_| true) {
             self.members
                 .set_assignment(&id, Assignment::Opaque(Bytes::new()));

@@ -30,6 +30,7 @@ scenarios! {
     disk_failure
     retention
     refusals
+    memory
     initial_delay
     topics_change
 }

@@ -11,7 +11,7 @@
 //! advance SECONDS       time passes, with a tick at each deadline
 //! disk ok|hold|fail     the outcome of writes; `disk ok` and `disk fail` also complete held writes
 //! restart               restarts the coordinator from the persisted records
-//! options delay=S|retention=S|members=N|groups=N   at the start
+//! options delay=S|retention=S|members=N|groups=N|memory=BYTES   at the start
 //! ```
 //!
 //! A new member joins under its client name. The trace and later commands refer to its successive member ids
@@ -55,6 +55,9 @@ enum Disk {
 
 struct Script {
     coordinator: Coordinator,
+    groups_max: usize,
+    /// The last quarter is reserved for existing groups.
+    memory: usize,
     options: Options,
     now: Instant,
     disk: Disk,
@@ -73,6 +76,8 @@ impl Script {
     fn new() -> Self {
         let options = Options::default();
         Self {
+            groups_max: usize::MAX,
+            memory: usize::MAX,
             coordinator: CoordinatorLoader::new().start(Instant::ZERO, options.clone(), 0, []),
             options,
             now: Instant::ZERO,
@@ -306,7 +311,8 @@ impl Script {
                 ("delay", seconds) => self.options.initial_rebalance_delay = duration(seconds),
                 ("retention", seconds) => self.options.commit_retention = duration(seconds),
                 ("members", count) => self.options.members_max = count.parse().unwrap(),
-                ("groups", count) => self.options.groups_max = count.parse().unwrap(),
+                ("groups", count) => self.groups_max = count.parse().unwrap(),
+                ("memory", bytes) => self.memory = bytes.parse().unwrap(),
                 _ => panic!("no such option: {pair}"),
             }
         }
@@ -331,6 +337,12 @@ impl Script {
     }
 
     fn handle(&mut self, input: Input) {
+        let (groups, bytes) = (self.coordinator.group_count(), self.coordinator.bytes());
+        self.coordinator.set_room(groups::Room {
+            groups: self.groups_max.saturating_sub(groups),
+            new_group_bytes: (self.memory / 4 * 3).saturating_sub(bytes),
+            bytes: self.memory.saturating_sub(bytes),
+        });
         self.coordinator.handle(self.now, input);
         self.drain();
     }

@@ -6,6 +6,7 @@ use model::{Offset, PartitionId, TopicId, TopicName};
 use wire::Cursor;
 
 use super::Queue;
+use crate::message::Status;
 use crate::{Error, Message, MessageNumber, QueueReply, SettingsChange, State};
 
 impl Queue {
@@ -84,6 +85,30 @@ impl Queue {
         self.cursors.topic = cursor;
         self.storage.require_snapshot();
         Ok(QueueReply::Done)
+    }
+
+    /// The queue may have read beyond `end` since the host looked it up. Those messages stay.
+    pub(super) fn purge(&mut self, end: &Cursor) -> QueueReply {
+        let is_pending = |status: &Status| !matches!(status.state, State::Leased | State::Failed);
+        for (id, _) in Vec::from_iter(self.open.first_offsets()) {
+            let before = match id.topic == end.topic() {
+                true => end.position(id.index).unwrap_or_default(),
+                false => Offset::MAX,
+            };
+            self.close_before_if(id, before, is_pending);
+        }
+        let before = core::mem::replace(&mut self.cursors.topic, end.clone());
+        for &(index, at) in before
+            .positions()
+            .iter()
+            .filter(|_| before.topic() == end.topic())
+        {
+            if at != Offset::MAX && Some(at) > end.position(index) {
+                self.cursors.topic.set(index, at);
+            }
+        }
+        self.storage.require_snapshot();
+        QueueReply::Done
     }
 
     pub(super) fn check_unused(&self) -> Result<(), Error> {

@@ -8,7 +8,7 @@ use wire::Cursor;
 use super::Queue;
 use crate::open::Entry;
 use crate::{
-    KeyBlocker, MessageNumber, OpenMessage, Settings, State, StateCounts, Summary, Totals,
+    KeyBlocker, Message, MessageNumber, OpenMessage, Settings, State, StateCounts, Summary, Totals,
 };
 
 /// The queue keeps this many messages ready, or this many bytes of them.
@@ -51,6 +51,30 @@ impl Queue {
         self.open.len()
     }
 
+    /// Returns the number of ready messages whose records can be read.
+    pub fn deliverable(&self) -> usize {
+        self.open.deliverable()
+    }
+
+    pub fn first_open(&self, partition: PartitionId) -> Option<Message> {
+        Some(
+            self.open
+                .starting_at(partition, Offset::ZERO)
+                .next()?
+                .message,
+        )
+    }
+
+    pub fn last_open_before(&self, partition: PartitionId, end: Offset) -> Option<Offset> {
+        let last = self.open.before(partition, end).next_back()?;
+        Some(self.open.get(last)?.message.offset)
+    }
+
+    /// Returns the number of open messages in each partition that has any.
+    pub fn open_by_partition(&self) -> impl Iterator<Item = (PartitionId, usize)> {
+        self.open.counts_by_partition()
+    }
+
     /// Returns an upper bound on the memory of the open messages' reasons and consumer names.
     pub const fn status_bytes(&self) -> usize {
         self.open.status_bytes()
@@ -67,7 +91,7 @@ impl Queue {
         let counts = self.open.counts();
         let has_demand =
             (expects_take || !self.takes.is_empty()) && !self.definition.settings.paused;
-        let has_enough = counts.ready >= READ_AHEAD as u64
+        let has_enough = self.deliverable() >= READ_AHEAD
             || self.open.ready_bytes() >= READ_AHEAD_BYTES
             || !has_demand && counts.blocked >= READ_AHEAD as u64;
         match has_enough || self.definition.topic.is_none() {
@@ -81,7 +105,7 @@ impl Queue {
 
     /// Returns the room that reading ahead leaves free, so that a backlog cannot keep redriven copies out.
     fn room_for_redrive(&self) -> usize {
-        let shared = match self.open.counts().ready {
+        let shared = match self.deliverable() {
             0 => self.room(),
             _ => self.definition.settings.max_open as usize,
         };

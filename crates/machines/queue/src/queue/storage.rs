@@ -12,7 +12,7 @@ use wire::Cursor;
 
 use super::{Cursors, Queue};
 use crate::record::{Change, Source};
-use crate::{CallId, Error, MessageNumber, Output, QueueReply, Record};
+use crate::{CallId, Error, MessageNumber, Output, QueueReply, Record, State};
 
 /// A snapshot costs time for each open message, so the one after a failed write waits 1 ms for this many of them.
 const MESSAGES_PER_RETRY_MS: u64 = 500;
@@ -177,7 +177,11 @@ impl Queue {
         changes.extend(opened.map(|(number, it)| Change::Opened(number, it.message)));
         for number in changed {
             if let Some(entry) = self.open.get(number) {
-                changes.push(Change::Status(number, entry.status.clone()));
+                let mut status = entry.status.clone();
+                if let Some(end) = entry.deadline.filter(|_| status.state == State::Waiting) {
+                    status.set_period(end.since(self.now));
+                }
+                changes.push(Change::Status(number, status));
             } else {
                 changes.push(Change::Closed(number));
                 changes.extend(

@@ -37,7 +37,7 @@ impl Queue {
 
     pub(super) fn serve_takes(&mut self) {
         while !self.definition.settings.paused
-            && self.open.counts().ready > 0
+            && self.open.deliverable() > 0
             && let Some((token, take)) = self.takes.pop_first()
         {
             let grants = self.lease_ready(&take);

@@ -24,6 +24,9 @@ pub(crate) struct Host {
     pub(crate) now: Instant,
     pub(crate) topic: Vec<Message>,
     pub(crate) log: Vec<Vec<u8>>,
+    /// The timestamp of each record in the log.
+    pub(crate) written_at: Vec<Instant>,
+    write_began: Instant,
     /// The write in flight. An erasure has no records.
     pub(crate) write: Option<Vec<Record>>,
     pub(crate) replies: Vec<Reply>,
@@ -42,6 +45,8 @@ impl Host {
             now: Instant::ZERO,
             topic: Vec::new(),
             log: Vec::new(),
+            written_at: Vec::new(),
+            write_began: Instant::ZERO,
             write: None,
             replies: Vec::new(),
             tokens: 0,
@@ -81,7 +86,10 @@ impl Host {
         while let Some(output) = self.queue.poll() {
             match output {
                 Output::Reply { token, result } => self.replies.push((token, result)),
-                Output::Persist(records) => assert!(self.write.replace(records).is_none()),
+                Output::Persist(records) => {
+                    self.write_began = self.now;
+                    assert!(self.write.replace(records).is_none());
+                }
                 Output::Erase => assert!(self.write.replace(Vec::new()).is_none()),
             }
         }
@@ -93,8 +101,10 @@ impl Host {
         if records.is_empty() && parts > 0 {
             self.log.clear();
         }
+        self.written_at.truncate(self.log.len());
         self.log
             .extend(records.iter().take(parts).map(Record::encode));
+        self.written_at.resize(self.log.len(), self.write_began);
         parts >= records.len()
     }
 
@@ -138,8 +148,8 @@ impl Host {
     pub(crate) fn restart(&mut self) -> bool {
         self.write = None;
         let mut loader = Loader::default();
-        for bytes in &self.log {
-            loader.apply(Record::decode(bytes).unwrap());
+        for (bytes, at) in self.log.iter().zip(&self.written_at) {
+            loader.apply(Record::decode(bytes).unwrap().aged(self.now.since(*at)));
         }
         let loaded = loader.start(self.now, ID_AFTER_GAP);
         loaded.map(|queue| self.queue = queue).is_some()

@@ -32,6 +32,8 @@ scenarios! {
     takes
     unknown_leases
     lost_records
+    unreadable
+    purge
     shared_progress
     reset_and_delete
     disk

@@ -6,9 +6,9 @@
 //! ack LEASE…                     nack LEASE… [delay=S] [count=false] [reason=R]
 //! extend LEASE… [lease=S]        reject LEASE… [reason=R]
 //! set NAME=VALUE…                changes settings; the value `default` restores one
-//! bind TOPIC    redrive [max=N]    redrive-copies KEY…    discard    reset OFFSET    snapshot    delete
-//! undelivered LEASE… [delay=S]   missing LEASE…    copied LEASE…                 reports of the host
-//! trim OFFSET    done-before OFFSET    delete-topic
+//! bind TOPIC    redrive [max=N]    redrive-copies KEY…    discard    reset OFFSET    purge OFFSET    snapshot    delete
+//! undelivered LEASE…    missing LEASE…    copied LEASE…                          reports of the host
+//! trim OFFSET    done-before OFFSET    delete-topic    unreadable OFFSET    readable
 //! advance SECONDS                time passes, with a tick at each deadline
 //! disk ok|hold|fail              the outcome of writes; `disk ok` and `disk fail` also end a held write
 //! restart                        loads the queue from its log
@@ -85,10 +85,9 @@ impl Script {
             "publish" => command.keys().for_each(|key| host.publish(key)),
             "take" | "retry" => self.take(command),
             "cancel" => host.feed(Input::EndWait(self.takes[command.words[0]].0)),
-            "undelivered" => host.feed(Input::Undelivered {
-                leases: command.leases(),
-                delay: command.duration("delay").unwrap_or_default(),
-            }),
+            "undelivered" => host.feed(Input::Undelivered(command.leases())),
+            "unreadable" => host.feed(Input::Unreadable(PARTITION, Some(offset()))),
+            "readable" => host.feed(Input::Unreadable(PARTITION, None)),
             "missing" => host.feed(Input::Missing(command.leases())),
             "copied" => host.feed(Input::Copied(command.leases())),
             "trim" => host.feed(Input::Trimmed(PARTITION, offset())),
@@ -105,7 +104,11 @@ impl Script {
                     _ => Disk::Fail,
                 }
             }
-            "damage" => drop(host.log.remove(host.log.len() - command.number() as usize)),
+            "damage" => {
+                let at = host.log.len() - command.number() as usize;
+                host.log.remove(at);
+                host.written_at.remove(at);
+            }
             "restart" if host.restart() => host.feed(Input::Tick),
             "restart" => self.print("the log has no queue"),
             "list" => print::list(&host.queue)
@@ -206,6 +209,7 @@ impl<'a> Command<'a> {
                 cursor: Cursor::new(FAILED_TOPIC, []),
             },
             "reset" => Request::Reset(cursor(self.number())),
+            "purge" => Request::Purge(cursor(self.number())),
             "snapshot" => Request::Snapshot,
             "delete" => Request::Delete,
             _ => Request::Answer {

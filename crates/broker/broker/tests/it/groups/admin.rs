@@ -80,3 +80,70 @@ async fn groups_are_described_reset_and_deleted(engine: Engine) {
     let _ = node.delete_group("g").await;
     assert_eq!(node.groups().await.groups, []);
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_partition_is_reset_after_a_preview_also_into_a_predecessor() {
+    let (node, name) = Node::with_topic(Engine::Log, 2).await;
+    for partitions in [3, 2] {
+        for partition in 0..2 {
+            node.send_to(&name, partition, &["x"; 5]).await.unwrap();
+        }
+        node.switch(&name, model::Mode::Leader, Some(partitions))
+            .await;
+    }
+    for partition in 0..2 {
+        node.send_to(&name, partition, &["x"; 5]).await.unwrap();
+    }
+    node.commit_for("g", node.resolve(&name, &Start::Latest).await.unwrap())
+        .await;
+    let lags = |group: broker::GroupDescription| {
+        Vec::from_iter(group.commits.iter().take(2).map(|it| it.lag.unwrap()))
+    };
+    let reset = |partition, offset, is_dry_run| {
+        node.reset_group_with(broker::GroupReset {
+            partition: Some(PartitionIndex(partition)),
+            is_dry_run,
+            ..broker::GroupReset::new("g", &name, Start::Offset(Offset::new(offset).unwrap()))
+        })
+    };
+    assert_eq!(lags(reset(1, 3, true).await.unwrap()), [0, 12]);
+    assert_eq!(lags(node.group("g").await.unwrap()), [0, 0]);
+    assert_eq!(lags(reset(1, 3, false).await.unwrap()), [0, 12]);
+    assert_eq!(lags(reset(0, 14, false).await.unwrap()), [1, 12]);
+    crate::fixtures::assert_code!(reset(3, 0, false).await, "unknown_partition");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flood_of_groups_is_refused_while_existing_ones_continue() {
+    let mut options = test_broker::options();
+    options.memory.groups = 64 << 10;
+    let node = Node::new(Engine::Log)
+        .await
+        .reopen_at(Engine::Log, options.clone(), 1_000_000)
+        .await;
+    let name = node.add_topic("t", 1).await;
+    node.send(&name, &["a"]).await;
+    let cursor = node.poll_from(&name, Start::Earliest).await.cursor;
+    node.commit_for("g", cursor.clone()).await;
+    let mut refusals = Vec::new();
+    for number in 0..500 {
+        refusals.extend(
+            node.try_commit(&format!("g{number}"), None, cursor.clone())
+                .await
+                .err(),
+        );
+    }
+    assert!((450..480).contains(&refusals.len()), "{}", refusals.len());
+    crate::fixtures::assert_mentions(&refusals[0], "memory for the commits and members");
+
+    let node = node.reopen_at(Engine::Log, options, 2_000_000).await;
+    assert_eq!(node.groups().await.groups.len(), 501 - refusals.len());
+    node.group_subscribe(subscription("g", &[&name]))
+        .await
+        .unwrap();
+    assert!(node.try_commit("new", None, cursor.clone()).await.is_err());
+    for number in 0..3 {
+        node.delete_group(&format!("g{number}")).await.unwrap();
+    }
+    node.commit_for("new", cursor).await;
+}

@@ -158,3 +158,26 @@ async fn a_backlog_leaves_room_for_a_redrive() {
     until_queue(&node.broker, |it| it.open.ready > 0).await;
     assert_eq!(node.redrive("q", None).await.unwrap().count, 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_compacted_topic_gets_no_failed_messages() {
+    let node = Node::new(Engine::Log).await;
+    let (broker, dead) = (&node.broker, node.add_topic("dead", 1).await);
+    send(broker, &["a1"]).await;
+    let [job] = take(broker, ["a1"]).await;
+    broker.set_compaction(&dead, true).await.unwrap();
+    assert_code!(
+        broker.configure_queue("q", with_failed_topic()).await,
+        "invalid_setting"
+    );
+
+    broker.set_compaction(&dead, false).await.unwrap();
+    broker
+        .configure_queue("q", with_failed_topic())
+        .await
+        .unwrap();
+    broker.set_compaction(&dead, true).await.unwrap();
+    answer(broker, &job, REJECT).await.unwrap();
+    until_queue(broker, |it| it.open.failed == 1 && it.copy_error.is_some()).await;
+    assert_eq!(node.read_all(&dead).await, []);
+}

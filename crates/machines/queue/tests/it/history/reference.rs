@@ -190,9 +190,8 @@ impl Reference {
     }
 
     pub(super) fn restart_timers(&mut self, now: Instant) {
-        for job in &mut self.jobs {
-            let is_timed = matches!(job.phase, Phase::Leased | Phase::Waiting);
-            job.deadline = is_timed.then(|| now.after(job.period));
+        for job in self.jobs.iter_mut().filter(|it| it.phase == Phase::Leased) {
+            job.deadline = Some(now.after(job.period));
         }
     }
 

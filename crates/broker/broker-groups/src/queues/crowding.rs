@@ -1,0 +1,71 @@
+//! Keeps a queue from filling up with the messages of one partition, such as those behind a busy key.
+//!
+//! The last quarter of its room is for the partitions that have few open messages. The others are *crowded*, and are not read
+//! until there is more room.
+
+use model::PartitionIndex;
+
+use super::QueueHost;
+use super::host::{HostState, OPEN_MESSAGES_MIN};
+
+const RESERVE_DIVISOR: usize = 4;
+
+#[derive(Debug)]
+pub(super) struct Crowding {
+    pub(super) crowded: Vec<PartitionIndex>,
+    pub(super) partitions: u32,
+    /// The number of messages that may be opened in the other partitions.
+    pub(super) room: usize,
+}
+
+impl Crowding {
+    pub(super) fn others(&self) -> Vec<PartitionIndex> {
+        let all = (0..self.partitions).map(PartitionIndex);
+        all.filter(|it| self.crowded.binary_search(it).is_err())
+            .collect()
+    }
+}
+
+impl QueueHost {
+    /// Returns the number of messages that any partition may open.
+    pub(super) fn unreserved_room(&self, state: &HostState) -> usize {
+        state.room().saturating_sub(reserve(state))
+    }
+
+    /// Returns `None` unless some partitions are crowded, and others are not.
+    pub(super) fn crowding(&self, state: &HostState) -> Option<Crowding> {
+        if self.unreserved_room(state) > 0 {
+            return None;
+        }
+        let id = state.queue.cursor().topic();
+        // To keep the order of keys, such a topic must be read in all its partitions.
+        if self.has_grown(id) && state.queue.settings().key_order {
+            return None;
+        }
+        let partitions = self.services.topics.by_id(id)?.partition_count();
+        let few = reserve(state) / partitions.max(1) as usize;
+        let counts = state.queue.open_by_partition();
+        let counts =
+            Vec::from_iter(counts.filter(|(partition, open)| partition.topic == id && *open > few));
+        let elsewhere =
+            state.queue.open_count() - counts.iter().map(|(_, open)| open).sum::<usize>();
+        // Other queues may have used up the node's memory.
+        let guaranteed = OPEN_MESSAGES_MIN
+            .saturating_sub(elsewhere)
+            .min(state.queue.room());
+        (1..partitions as usize)
+            .contains(&counts.len())
+            .then(|| Crowding {
+                crowded: counts
+                    .iter()
+                    .map(|(partition, _)| partition.index)
+                    .collect(),
+                partitions,
+                room: state.room().max(guaranteed),
+            })
+    }
+}
+
+fn reserve(state: &HostState) -> usize {
+    (state.queue.open_count() + state.room()) / RESERVE_DIVISOR
+}

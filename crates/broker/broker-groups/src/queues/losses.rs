@@ -1,0 +1,99 @@
+//! Counts the messages that are deleted before they are done, and reports their ranges to a worker.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use broker_api::{Gap, GapReason, Start, is_unresolved};
+use model::{OFFSETS_PER_EPOCH, PartitionId, PartitionIndex, TopicId};
+use queue::Input;
+use tokio::time::sleep;
+
+use super::QueueHost;
+use super::host::HostState;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+const GAPS_MAX: usize = 100;
+/// A gap of this size contains a jump of the offsets.
+const JUMP_MIN: u64 = 1 << 27;
+
+impl QueueHost {
+    /// Handles the gaps that the reader has found after the queue's cursor.
+    pub(super) fn on_unread_gaps(&self, state: &mut HostState, gaps: Vec<Gap>) {
+        if !gaps.is_empty() {
+            self.handle(state, Input::Skipped(gaps.iter().map(records_in).sum()));
+            report(state, gaps);
+        }
+    }
+
+    /// Closes all open messages that retention has deleted, instead of finding them missing one take at a time.
+    pub(super) fn on_open_gaps(&self, id: PartitionId, gaps: Vec<Gap>, is_copy: bool) {
+        if gaps.is_empty() {
+            return;
+        }
+        self.update(|state| {
+            for mut gap in gaps {
+                // The reader reports the part that the queue has not opened.
+                let last = state.queue.last_open_before(id, gap.to);
+                if gap.reason == GapReason::Deleted {
+                    self.handle(state, Input::Trimmed(id, gap.to));
+                }
+                gap.to = last.map_or(gap.from, |it| it.saturating_add(1));
+                if !is_copy && gap.from < gap.to {
+                    report(state, [gap]);
+                }
+            }
+        });
+    }
+
+    /// Finds the losses of a queue that has no workers, or cannot deliver, so that its count does not wait for them.
+    pub(super) async fn check_for_losses(&self) {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            let mut partitions = BTreeMap::<TopicId, Vec<PartitionIndex>>::new();
+            let done = {
+                let queue = &self.state.lock().queue;
+                (queue.open_count() > 0)
+                    .then(|| queue.done_before())
+                    .unwrap_or_default()
+            };
+            for id in done.keys() {
+                partitions.entry(id.topic).or_default().push(id.index);
+            }
+            for (topic, indexes) in partitions {
+                let Some(link) = self.services.topics.by_id(topic) else {
+                    continue;
+                };
+                let starts = self
+                    .services
+                    .read
+                    .all_positions(&link, &indexes, &Start::Earliest);
+                for (index, start) in Box::pin(starts).await.unwrap_or_default() {
+                    let id = PartitionId { topic, index };
+                    if !is_unresolved(start) && done.get(&id).is_some_and(|done| *done < start) {
+                        Box::pin(self.on_trimmed(id)).await;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Reads the first open message of a partition, and then at the cursor, as a take would.
+    async fn on_trimmed(&self, id: PartitionId) {
+        let first = self.state.lock().queue.first_open(id);
+        self.look_up(first.as_slice()).await;
+        self.catch_up().await;
+    }
+}
+
+fn report(state: &mut HostState, gaps: impl IntoIterator<Item = Gap>) {
+    state.reader.gaps.extend(gaps);
+    state.reader.gaps.truncate(GAPS_MAX);
+}
+
+/// Returns the number of records in a gap. Across a jump, only those after it are known.
+fn records_in(gap: &Gap) -> u64 {
+    match gap.to.since(gap.from) {
+        size if size < JUMP_MIN => size,
+        _ => (gap.to.get() % OFFSETS_PER_EPOCH).max(1),
+    }
+}

@@ -1,0 +1,53 @@
+//! Keeps the messages of an unavailable partition away from takes, so that they delay no others.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use queue::{Input, Message};
+use tokio::time::sleep;
+
+use super::QueueHost;
+use super::host::HostState;
+use super::records::Lookup;
+
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+
+impl QueueHost {
+    /// Makes takes pass over these messages, and over the later ones of their partitions.
+    pub(super) fn pass_over(&self, state: &mut HostState, messages: impl Iterator<Item = Message>) {
+        for message in messages {
+            let first = state.unreadable.get(&message.partition);
+            if first.is_none_or(|first| message.offset < first.offset) {
+                state.unreadable.insert(message.partition, message);
+                self.handle(
+                    state,
+                    Input::Unreadable(message.partition, Some(message.offset)),
+                );
+                self.signals.became_unreadable.notify_one();
+            }
+        }
+    }
+
+    pub(super) async fn probe_unreadable(&self) {
+        loop {
+            let messages = Vec::from_iter(self.state.lock().unreadable.values().copied());
+            if messages.is_empty() {
+                self.signals.became_unreadable.notified().await;
+            }
+            sleep(PROBE_INTERVAL).await;
+            join_all(messages.into_iter().map(|it| self.probe(it))).await;
+        }
+    }
+
+    async fn probe(&self, message: Message) {
+        if !matches!(
+            self.look_up(&[message]).await.first(),
+            Some(Lookup::Unavailable)
+        ) {
+            self.update(|state| {
+                state.unreadable.remove(&message.partition);
+                self.handle(state, Input::Unreadable(message.partition, None));
+            });
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! The limits that the coordinators of a node share.
+
+use crate::Error;
+
+/// The amounts by which a coordinator may grow. The host renews them before each request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Room {
+    pub groups: usize,
+    /// The bytes for a group that does not exist yet.
+    pub new_group_bytes: usize,
+    /// The bytes for an existing group. They are more, so that a flood of new groups does not stop the others.
+    pub bytes: usize,
+}
+
+impl Room {
+    pub(crate) const UNLIMITED: Self = Self {
+        groups: usize::MAX,
+        new_group_bytes: usize::MAX,
+        bytes: usize::MAX,
+    };
+
+    pub(crate) fn take(&mut self, bytes: usize) -> Result<(), Error> {
+        self.bytes = self.bytes.checked_sub(bytes).ok_or(Error::OutOfMemory)?;
+        Ok(())
+    }
+}
