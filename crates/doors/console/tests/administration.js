@@ -54,6 +54,14 @@ scenario(
 		await sees(page, "Saved the settings");
 		assert.deepEqual((await api("GET /admin/topics/orders")).config, { retention_ms: 36e5, retention_bytes: 2 ** 31 });
 
+		const status = { ...(await api("GET /status")), shared_settings: ["retention=7d"] };
+		await page.route("**/status", (route) => route.fulfill({ json: status }));
+		await fill(page, { Retention: "No Limit" });
+		await press(page, "Save");
+		await eventually(async () => assert.equal(await field(page, "Retention").inputValue(), "no limit"));
+		await page.getByPlaceholder("default: 7d").fill("");
+		await sees(page, "Retention drops from no limit to the default of 7d.");
+
 		await press(page, "Delete topic");
 		const dialog = page.getByRole("dialog");
 		await press(dialog, "Delete topic");

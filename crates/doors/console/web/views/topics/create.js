@@ -1,14 +1,16 @@
 // The form for a new topic.
 
 import { createTopic } from "../../api/calls/topics.js";
+import { useShared } from "../../app/context.js";
 import { href, navigate } from "../../app/router.js";
-import { parseCount, parseDuration } from "../../text/units.js";
+import { parseCount } from "../../text/units.js";
 import { box, muted } from "../../ui/elements.js";
 import { Input, Segments, Select, useFields } from "../../ui/fields.js";
 import { form, required } from "../../ui/form.js";
 import { h } from "../../vendor/preact.js";
+import { defaultText, parseLimit } from "./limits.js";
 import { MODES } from "./mode.js";
-import { CLEANUPS } from "./settings.js";
+import { CLEANUPS, CLEANUP_HINT, RETENTION_HINT } from "./settings.js";
 
 export function CreateTopic() {
 	const [values, bind] = useFields({
@@ -24,7 +26,7 @@ export function CreateTopic() {
 	function call() {
 		/** @type {Api.NewTopic["config"]} */
 		const config = {
-			retention_ms: parseDuration(values.retention, "Retention"),
+			retention_ms: parseLimit("retention_ms", values.retention, "Retention"),
 			cleanup: values.cleanup === "compact" ? "compact" : undefined,
 			integrity: mode === "gossip" && values.integrity === "signed" ? "signed" : undefined,
 		};
@@ -37,6 +39,7 @@ export function CreateTopic() {
 		});
 	}
 	const name = values.name.trim();
+	const placeholder = defaultText("retention_ms", useShared().status);
 	return form(
 		{ verb: "Create topic", call, done: `Created ${name}`, onDone: () => navigate(href(["topics", name])) },
 		h(Input, { label: "Name", hint: "Letters, digits, dots, underscores and hyphens.", ...bind("name") }),
@@ -58,8 +61,8 @@ export function CreateTopic() {
 		),
 		box(
 			"row",
-			h(Input, { label: "Retention", placeholder: "default", hint: "Such as 12h or 7d.", ...bind("retention") }),
-			h(Select, { label: "Cleanup", options: CLEANUPS, ...bind("cleanup") }),
+			h(Input, { label: "Retention", placeholder, hint: RETENTION_HINT, ...bind("retention") }),
+			h(Select, { label: "Cleanup", options: CLEANUPS, hint: CLEANUP_HINT, ...bind("cleanup") }),
 		),
 	);
 }

@@ -1,20 +1,10 @@
 // The settings of a topic, its publishers, and its deletion.
 
 import { configureTopic, deleteTopic } from "../../api/calls/topics.js";
-import { denial } from "../../app/context.js";
+import { denial, useShared } from "../../app/context.js";
 import { href, navigate } from "../../app/router.js";
 import { localTime } from "../../text/time.js";
-import {
-	DURATIONS,
-	InputError,
-	SIZES,
-	count,
-	counted,
-	exact,
-	parseCount,
-	parseDuration,
-	parseSize,
-} from "../../text/units.js";
+import { InputError, count, counted, parseCount } from "../../text/units.js";
 import { Button } from "../../ui/button.js";
 import { openDialog } from "../../ui/dialog.js";
 import { age, box, card, definitions, muted, notice, plain } from "../../ui/elements.js";
@@ -23,32 +13,24 @@ import { form } from "../../ui/form.js";
 import { table } from "../../ui/table.js";
 import { useState } from "../../vendor/hooks.js";
 import { h } from "../../vendor/preact.js";
+import { defaultText, isLimit, limitText, lossesOf, parseLimit } from "./limits.js";
 
-export const CLEANUPS = { delete: "Keep every message", compact: "Keep the newest of each key" };
+export const CLEANUPS = { delete: "Retention only", compact: "Retention and compaction" };
+export const CLEANUP_HINT = "Compaction keeps the newest message of each key.";
+export const RETENTION_HINT = 'Such as 12h, 7d or "no limit".';
 
-/**
- * @typedef {Exclude<keyof Api.Settings, "cleanup">} Name
- * @typedef {{name: Name, label: string, hint: string, unset: string, units?: import("../../text/units.js").Units}} Setting
- * @type {Setting[]}
- */
+/** @type {{name: Exclude<keyof Api.Settings, "cleanup">, label: string, hint: string}[]} */
 const SETTINGS = [
-	{ name: "retention_ms", label: "Retention", hint: "Such as 12h or 7d.", unset: "forever", units: DURATIONS },
-	{
-		name: "retention_bytes",
-		label: "Retained size",
-		hint: "Per partition, such as 10GiB.",
-		unset: "unlimited",
-		units: SIZES,
-	},
-	{ name: "max_message_bytes", label: "Largest message", hint: "Applies to a whole batch.", unset: "", units: SIZES },
-	{ name: "segment_bytes", label: "Segment size", hint: "Retention deletes whole segments.", unset: "", units: SIZES },
-	{ name: "replication_factor", label: "Replicas", hint: "The nodes that store each message.", unset: "" },
-	{ name: "min_isr", label: "Minimum in-sync replicas", hint: "With fewer, publishes fail.", unset: "" },
+	{ name: "retention_ms", label: "Retention", hint: RETENTION_HINT },
+	{ name: "retention_bytes", label: "Retained size", hint: 'Per partition, such as 10GiB or "no limit".' },
+	{ name: "max_message_bytes", label: "Largest message", hint: "Applies to a whole batch." },
+	{ name: "segment_bytes", label: "Segment size", hint: "Retention deletes whole segments." },
+	{ name: "replication_factor", label: "Replicas", hint: "The nodes that store each message." },
+	{ name: "min_isr", label: "Minimum in-sync replicas", hint: "With fewer, publishes fail." },
 	{
 		name: "partitions",
 		label: "Partitions",
 		hint: "Each key keeps its order after a change, except for Kafka consumers that are behind.",
-		unset: "",
 	},
 ];
 const LEADER_ONLY = ["min_isr", "partitions"];
@@ -86,14 +68,15 @@ export function Settings({ topic }) {
 /** Sends only the edited settings, to avoid overwriting concurrent changes. @param {{topic: Api.Topic}} props */
 function SettingsForm({ topic }) {
 	const [edits, setEdits] = useState(/** @type {Record<string, string | undefined>} */ ({}));
+	const { status } = useShared();
 	const layout = { replication_factor: topic.replication_factor, partitions: topic.partitions.length };
 	const [own, effective] = [
 		{ ...topic.config, ...layout },
 		{ ...topic.effective, ...layout },
 	];
 	const settings = SETTINGS.filter(({ name }) => topic.mode === "leader" || !LEADER_ONLY.includes(name));
-	/** @param {Setting} setting @param {number | undefined} value */
-	const written = ({ units }, value) => (value === undefined ? "" : units ? exact(value, units) : String(value));
+	/** @param {string} name @param {number | undefined} value */
+	const written = (name, value) => (value === undefined ? "" : isLimit(name) ? limitText(name, value) : String(value));
 	/** @param {string} name @param {string} stored */
 	const bind = (name, stored) => ({
 		value: edits[name] ?? stored,
@@ -103,9 +86,10 @@ function SettingsForm({ topic }) {
 	function call() {
 		/** @type {Record<string, Scalar>} */
 		const changes = {};
-		for (const { name, label, units } of settings) {
-			const parse = units === DURATIONS ? parseDuration : units ? parseSize : parseCount;
-			const value = edits[name] === undefined ? own[name] : parse(edits[name], label);
+		for (const { name, label } of settings) {
+			const edit = edits[name];
+			if (edit === undefined) continue;
+			const value = isLimit(name) ? parseLimit(name, edit, label) : parseCount(edit, label);
 			if (value !== own[name]) changes[name] = value ?? null;
 		}
 		if (changes.partitions === null) throw new InputError("Enter the number of partitions.");
@@ -113,28 +97,34 @@ function SettingsForm({ topic }) {
 		if (Object.keys(changes).length === 0) throw new InputError("Change a setting first.");
 		return configureTopic(topic.name, changes);
 	}
-	const fields = settings.map((setting) => {
-		const { name, label, hint, unset } = setting;
-		const inherited = own[name] === undefined && (written(setting, effective[name]) || unset);
+	const fields = settings.map(({ name, label, hint }) => {
+		const inherited = own[name] === undefined && written(name, effective[name]);
 		const readOnly = Boolean(denial(topic, NEEDS_ALTER.includes(name) ? "alter" : "alter-configs", "this topic"));
-		const placeholder = inherited ? `default: ${inherited}` : "default";
-		return h(Input, { key: name, label, hint, placeholder, readOnly, ...bind(name, written(setting, own[name])) });
+		const placeholder = isLimit(name)
+			? defaultText(name, status, topic)
+			: inherited
+				? `default: ${inherited}`
+				: "default";
+		return h(Input, { key: name, label, hint, placeholder, readOnly, ...bind(name, written(name, own[name])) });
 	});
 	const denied = denial(topic, "alter-configs", "this topic");
-	const mayDelete = Boolean(edits.retention_ms || edits.retention_bytes || edits.cleanup === "compact");
+	const losses = lossesOf(topic, edits, status);
+	const isDangerous = losses.length > 0;
 	return form(
-		{ verb: "Save", call, done: "Saved the settings", onDone: () => setEdits({}), denied },
+		{ verb: "Save", call, done: "Saved the settings", onDone: () => setEdits({}), denied, isDangerous },
 		box(
 			"row",
 			fields,
 			h(Select, {
 				label: "Cleanup",
 				options: CLEANUPS,
+				hint: CLEANUP_HINT,
 				disabled: Boolean(denied),
 				...bind("cleanup", own.cleanup ?? "delete"),
 			}),
 		),
-		mayDelete && notice("warn", "This also applies to stored messages.", "Those outside the new limits are deleted."),
+		isDangerous &&
+			notice("warn", "Saving permanently deletes the stored messages outside the new limits.", losses.join(" ")),
 	);
 }
 
