@@ -39,7 +39,15 @@ scenario(
 		assert.doesNotMatch(await page.evaluate(() => JSON.stringify(sessionStorage)), /Basic|pässword/);
 		assert.deepEqual(await page.context().storageState({ indexedDB: true }), { cookies: [], origins: [] });
 		await page.reload();
-		await press(page, "Log out");
+		await sees(page, "Log out");
+		const tab = await page.context().newPage();
+		await tab.goto("/ui/#/access");
+		await seesColumn(tab, "Users", "Name", ["root (you)"]);
+		assert.equal((await tokensOf("root")).length, 1);
+		await Promise.all([page.waitForEvent("load"), tab.waitForEvent("load"), press(tab, "Log out")]);
+		await tab.getByRole("dialog", { name: "Log in" }).waitFor();
+		assert.equal(await page.evaluate(() => sessionStorage.length), 0);
+		await tab.close();
 		await logIn(page, "root", "wrong");
 		await page.getByRole("alert").waitFor();
 		await audit(page);

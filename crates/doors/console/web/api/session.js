@@ -1,7 +1,8 @@
 // The login, and the heartbeat that notices when the login expires or the node stops responding.
 //
 // A password is traded for a token that expires, and only tokens are stored, in sessionStorage. Creating a token needs a
-// majority of the voters; until that succeeds, the password stays in memory.
+// majority of the voters; until that succeeds, the password stays in memory. A new tab asks the open ones
+// for their token.
 
 import { toBase64, utf8 } from "../text/bytes.js";
 import { addToken, listUsers, revokeToken, whoami } from "./calls/access.js";
@@ -20,6 +21,13 @@ export const TOKEN_PREFIX = "console-";
 const TOKEN_LIFETIME_MS = 8 * 3600_000;
 const HEARTBEAT_MS = 3000;
 const TRADE_RETRY_MS = 10_000;
+/** A frozen tab replies when it wakes, which may be after a logout. Such late replies are ignored. */
+const TAB_REPLY_MS_MAX = 10_000;
+
+/**
+ * @typedef {{kind: "request", id: number} | {kind: "reply", id: number, stored: string} | {kind: "logout", token?: string}} TabMessage
+ *   `token` is the name of a token that the sender revokes.
+ */
 
 export const session = new Store(/** @type {Session} */ ({}));
 
@@ -27,6 +35,8 @@ export const session = new Store(/** @type {Session} */ ({}));
 let ownToken;
 let clockOffsetMs = 0;
 let isChecking = false;
+/** Reaches the other tabs of this node's console. @type {BroadcastChannel | undefined} */
+let tabs;
 
 /** Returns the cluster's time. The browser's clock may be wrong. */
 export const now = () => Date.now() + clockOffsetMs;
@@ -42,6 +52,7 @@ export const askForLogin = () => session.set({ ...session.value, form: "optional
 export function startSession() {
 	const stored = JSON.parse(storage()?.getItem(STORAGE_KEY) ?? "null");
 	if (stored) adopt(stored.login, stored.name);
+	joinTabs();
 	doubts.subscribe(check);
 	document.addEventListener("visibilitychange", check);
 	setInterval(check, HEARTBEAT_MS);
@@ -61,8 +72,38 @@ export async function logIn(user, secret) {
 	confirm(identity);
 }
 
+/** Logs out in all tabs. Otherwise this one would get the login back from another. */
+export function logOut() {
+	postToTabs({ kind: "logout", token: ownToken });
+	return endLogin();
+}
+
+/** Shares the stored token with new tabs, and asks for one if this tab has none. */
+function joinTabs() {
+	const [id, started] = [Math.random(), Date.now()];
+	tabs = new BroadcastChannel(STORAGE_KEY);
+	tabs.onmessage = (/** @type {MessageEvent<TabMessage>} */ { data }) => {
+		if (data.kind === "request") {
+			const stored = storage()?.getItem(STORAGE_KEY);
+			if (stored) postToTabs({ kind: "reply", id: data.id, stored });
+		} else if (data.kind === "logout") {
+			if (data.token === ownToken) ownToken = undefined;
+			if (authorization.value) void endLogin();
+		} else if (data.id === id && !authorization.value && Date.now() - started < TAB_REPLY_MS_MAX) {
+			const { login, name } = JSON.parse(data.stored);
+			adopt(login, name);
+			session.set({});
+			void check();
+		}
+	};
+	if (!authorization.value) postToTabs({ kind: "request", id });
+}
+
+/** @param {TabMessage} message */
+const postToTabs = (message) => tabs?.postMessage(message);
+
 /** Revokes the console's own token and reloads the page, so that nothing of the user's stays in memory. */
-export async function logOut() {
+async function endLogin() {
 	const user = session.value.identity?.user;
 	storage()?.removeItem(STORAGE_KEY);
 	// If this fails, the token is still forgotten, and expires.
@@ -88,6 +129,7 @@ async function check() {
 		}
 	} finally {
 		isChecking = false;
+		if (login !== authorization.value) void check();
 	}
 }
 

@@ -44,7 +44,12 @@ export function Login({ reason }) {
 						h(Input, { label: "User", required: true, autofocus: true, autocomplete: "username", ...bind("user") }),
 						h(Input, { label: "Password", ...secret, autocomplete: "current-password", ...bind("password") }),
 					]
-				: h(Input, { label: "Token", ...secret, hint: "Kept until this tab is closed.", ...bind("token") }),
+				: h(Input, {
+						label: "Token",
+						...secret,
+						hint: "Kept until the console's last tab is closed.",
+						...bind("token"),
+					}),
 			!isSecureContext && [
 				notice("warn", "This connection is not encrypted.", "Others on the network can read what you enter."),
 				h(Checkbox, { label: "I trust this network", value: trustsNetwork, onValue: setTrustsNetwork }),
