@@ -83,6 +83,12 @@ scenario("a filter on a later page starts again at the first", async (page) => {
 	await audit(page);
 	await fill(page, { "Filter by name": "LIST.11" });
 	await seesColumn(page, "Topics", "Name", ["list.11"]);
+
+	const long = "shop-analytics-KSTREAM-AGGREGATE-STATE-STORE-0000000003-repartition";
+	await api("POST /admin/topics", { name: long, partitions: 1 });
+	await page.setViewportSize({ width: 360, height: 740 });
+	await fill(page, { "Filter by name": "shop" });
+	assert(await page.getByRole("cell", { name: long }).evaluate((cell) => cell.scrollWidth <= cell.clientWidth));
 });
 
 scenario("the keyboard alone creates a topic, publishes, and opens the message", async (page) => {

@@ -45,7 +45,7 @@ function Table({ label, rows, keyOf, columns, empty, classes, pageRows = PAGE_RO
 			{ class: "scroller", tabIndex: 0, role: "group", "aria-label": label },
 			h(
 				"table",
-				{ class: classes, "aria-label": label },
+				{ class: classes, "aria-label": label, onMouseOver: titleClippedCell },
 				h("thead", null, h("tr", null, titles)),
 				h("tbody", null, body),
 			),
@@ -58,6 +58,12 @@ function Table({ label, rows, keyOf, columns, empty, classes, pageRows = PAGE_RO
 				page < pages - 1 && h(Button, { onClick: () => setPage(page + 1) }, "Next"),
 			),
 	);
+}
+
+/** Gives the cell under the pointer its text as a tooltip, if the text does not fit. @param {MouseEvent} event */
+function titleClippedCell({ target }) {
+	const cell = /** @type {Element} */ (target).closest("td");
+	if (cell) cell.title = cell.scrollWidth > cell.clientWidth ? cell.innerText : "";
 }
 
 /** The address from which each page was reached. Cursors only lead forward. @type {Map<string, string>} */
