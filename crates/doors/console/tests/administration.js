@@ -69,6 +69,7 @@ scenario(
 		await fill(dialog, { "Type the name to confirm": "orders" });
 		await press(dialog, "Delete topic");
 		await seesColumn(page, "Topics", "Name", ["twin"]);
+		await sees(page.getByRole("columnheader"), "before compaction");
 	},
 	{ provoked: /status of 400|404 .*topics\/orders$/ },
 );

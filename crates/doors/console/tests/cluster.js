@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { audit, command, field, fill, follow, press, scenario, sees, seesColumn } from "./support/browser.js";
-import { api, createEverywhere, eventually, fault, publishMany, shell } from "./support/nodes.js";
+import { api, createEverywhere, eventually, fault, login, publishMany, shell } from "./support/nodes.js";
 
 const OUTAGES = { provoked: /ERR_CONNECTION|ERR_EMPTY_RESPONSE|ERR_SOCKET|status of (401|50\d)/ };
 
@@ -123,6 +123,8 @@ scenario(
 	"a password works without a majority, and is not stored",
 	async (page) => {
 		await eventually(() => api("POST /admin/users", { name: "root", password: "a long password", admin: true }));
+		login.value = "root:a long password";
+		await createEverywhere({ name: "spread", partitions: 3, replication_factor: 1 });
 		await fault("kill 1");
 		await fault("kill 2");
 		await page.goto("/ui/");
@@ -130,6 +132,8 @@ scenario(
 		await press(page, "Log in");
 		await sees(page, "This node reaches no majority of the voters.");
 		assert.equal(await page.evaluate(() => sessionStorage.length + localStorage.length), 0);
+		await page.goto("/ui/#/topics/spread/settings");
+		await sees(page, /^≥ 0 messages · ≥ /);
 	},
 	OUTAGES,
 );

@@ -14,6 +14,7 @@ import { Page, loaded } from "../../ui/page.js";
 import { PAGE_ROWS, Pager, table } from "../../ui/table.js";
 import { h } from "../../vendor/preact.js";
 import { CreateTopic } from "./create.js";
+import { atLeast } from "./totals.js";
 
 /** @param {Api.Topic["health"]} health */
 export const healthBadge = (health) =>
@@ -81,8 +82,6 @@ export function TopicsPage() {
 
 /** @param {Api.TopicSummary[]} rows @param {Child} none */
 function topicTable(rows, none) {
-	/** Totals leave out unavailable partitions. @param {Api.TopicSummary} topic */
-	const atLeast = (topic) => (topic.unavailable?.length ? "≥ " : "");
 	return table({
 		label: "Topics",
 		rows,
@@ -94,7 +93,7 @@ function topicTable(rows, none) {
 			["Health", (it) => healthBadge(it.health)],
 			["Partitions", (it) => (it.mode === "leader" ? count(it.partitions) : "per node"), "number minor"],
 			["Replicas", (it) => it.replication_factor, "number minor"],
-			["Messages", (it) => atLeast(it) + count(it.records), "number minor"],
+			[["Messages", h("small", null, "before compaction")], (it) => atLeast(it) + count(it.records), "number minor"],
 			["Size", (it) => atLeast(it) + size(it.bytes), "number minor"],
 		],
 	});

@@ -20,6 +20,7 @@ import { healthBadge } from "./list.js";
 import { ModeSwitch } from "./mode.js";
 import { Replicas } from "./replicas.js";
 import { Settings } from "./settings.js";
+import { atLeast, isCompacted } from "./totals.js";
 
 /** @type {Map<string, {label: string, view: (props: {topic: Api.Topic}) => Child, calls: (name: string) => Call[]}>} */
 const TABS = new Map([
@@ -73,11 +74,10 @@ export function TopicPage({ name, tab = "messages" }) {
 }
 
 /** @param {Api.Topic} topic */
-const summaryOf = ({ mode, effective, records = 0, bytes, partitions, replication_factor: replicas }) =>
+const summaryOf = (topic) =>
 	[
-		// The count includes what compaction has removed.
-		(effective.cleanup === "compact" ? "Compacted from " : "") + counted(records, "message"),
-		size(bytes),
-		counted(partitions.length, mode === "leader" ? "partition" : "origin log"),
-		counted(replicas, "replica"),
+		(isCompacted(topic) ? "Compacted from " : "") + atLeast(topic) + counted(topic.records ?? 0, "message"),
+		atLeast(topic) + size(topic.bytes),
+		counted(topic.partitions.length, topic.mode === "leader" ? "partition" : "origin log"),
+		counted(topic.replication_factor, "replica"),
 	].join(" · ");

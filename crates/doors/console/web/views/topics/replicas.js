@@ -14,6 +14,7 @@ import { loaded } from "../../ui/page.js";
 import { table } from "../../ui/table.js";
 import { Fragment, h } from "../../vendor/preact.js";
 import { SubscriptionButton } from "./subscription.js";
+import { isCompacted } from "./totals.js";
 
 export const PROGRESS_MS = 1000;
 
@@ -45,7 +46,7 @@ export function Replicas({ topic }) {
 			),
 			card(
 				{ title: topic.mode === "gossip" ? "Origin logs on each node" : "Partitions on each node" },
-				grid(progress, label, status),
+				grid(topic, progress, label, status),
 			),
 			topic.mode === "leader" && card({ title: "Partitions" }, partitions(topic, label)),
 		),
@@ -72,8 +73,8 @@ function verdict(progress, label) {
 	);
 }
 
-/** @param {Api.Progress} progress @param {Labels} label @param {Api.Status | undefined} status */
-function grid({ logs, nodes, mode }, label, status) {
+/** @param {Api.Topic} topic @param {Api.Progress} progress @param {Labels} label @param {Api.Status | undefined} status */
+function grid(topic, { logs, nodes, mode }, label, status) {
 	/** @param {Api.Progress["nodes"][number]} node @returns {import("../../ui/table.js").Column<Api.Progress["logs"][number]>} */
 	function column({ node, reachable, heard, logs: held }) {
 		const lags = new Map(held.map((log) => [log.partition, log.behind]));
@@ -108,7 +109,11 @@ function grid({ logs, nodes, mode }, label, status) {
 			mode === "gossip"
 				? ["Written by", (log) => (log.writer === null ? muted("a removed node") : plain(label(log.writer)))]
 				: ["Partition", (log) => log.partition],
-			["Messages", (log) => count(log.records), "number"],
+			[
+				["Messages", isCompacted(topic) && h("small", null, "before compaction")],
+				(log) => count(log.records),
+				"number",
+			],
 			...nodes.map(column),
 		],
 	});

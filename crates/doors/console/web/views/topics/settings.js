@@ -4,7 +4,7 @@ import { configureTopic, deleteTopic } from "../../api/calls/topics.js";
 import { denial, useShared } from "../../app/context.js";
 import { href, navigate } from "../../app/router.js";
 import { localTime } from "../../text/time.js";
-import { InputError, count, counted, parseCount } from "../../text/units.js";
+import { InputError, count, parseCount } from "../../text/units.js";
 import { Button } from "../../ui/button.js";
 import { openDialog } from "../../ui/dialog.js";
 import { age, box, card, definitions, muted, notice, plain } from "../../ui/elements.js";
@@ -14,6 +14,7 @@ import { table } from "../../ui/table.js";
 import { useState } from "../../vendor/hooks.js";
 import { h } from "../../vendor/preact.js";
 import { defaultText, isLimit, limitText, lossesOf, parseLimit } from "./limits.js";
+import { storedMessages } from "./totals.js";
 
 export const CLEANUPS = { delete: "Retention only", compact: "Retention and compaction" };
 export const CLEANUP_HINT = "Compaction keeps the newest message of each key.";
@@ -145,15 +146,15 @@ const publishers = (topic) =>
 	});
 
 /** @param {Api.Topic} topic */
-const deletion = ({ name, records = 0 }) =>
+const deletion = (topic) =>
 	form(
 		{
 			verb: "Delete topic",
-			call: () => deleteTopic(name),
-			done: `Deleted ${name}`,
+			call: () => deleteTopic(topic.name),
+			done: `Deleted ${topic.name}`,
 			onDone: () => navigate(href(["topics"])),
 			isDangerous: true,
-			typedName: name,
+			typedName: topic.name,
 		},
-		h("p", null, `This deletes ${counted(records, "message")} from every node, and cannot be undone.`),
+		h("p", null, `This deletes ${storedMessages(topic)} from every node, and cannot be undone.`),
 	);
