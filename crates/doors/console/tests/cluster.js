@@ -103,6 +103,10 @@ scenario(
 		await sees(page, /partitions are under-replicated/);
 		await seesMarked(page, "unreachable", ["oslo"]);
 		await audit(page);
+		await page.goto("/ui/#/topics/payments/replicas");
+		await sees(page.getByRole("table", { name: "Progress" }).getByRole("columnheader").nth(2), "oslo");
+		await follow(page, "Overview");
+		await sees(page, "Node oslo is unreachable.");
 		await fault("start 2");
 		await seesMarked(page, "unreachable", []);
 

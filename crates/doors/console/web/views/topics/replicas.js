@@ -17,6 +17,8 @@ import { SubscriptionButton } from "./subscription.js";
 import { isCompacted } from "./totals.js";
 
 export const PROGRESS_MS = 1000;
+/** A node counts as lagging once it is behind in this many samples in a row. Under load, all are behind now and then. */
+const LAGGING_SAMPLES = 5;
 
 /** @typedef {(id: number) => string} Labels */
 
@@ -25,7 +27,9 @@ export function Replicas({ topic }) {
 	const query = useQuery(getProgress(topic.name), PROGRESS_MS);
 	const label = useLabels(topic.node_names);
 	const { status } = useShared();
-	const samples = useSamples(query.data && { time: query.data.time, lacking: lacking(query.data) });
+	const samples = useSamples(
+		query.data && { time: query.data.time, lacking: lacking(query.data), late: lateNodes(query.data) },
+	);
 	const series = [{ label: "Copies still missing", values: samples.map((sample) => sample.lacking) }];
 	return loaded(query, (progress) =>
 		h(
@@ -46,7 +50,7 @@ export function Replicas({ topic }) {
 			),
 			card(
 				{ title: topic.mode === "gossip" ? "Origin logs on each node" : "Partitions on each node" },
-				grid(topic, progress, label, status),
+				grid(topic, { ...progress, nodes: worstFirst(progress.nodes, samples) }, label, status),
 			),
 			topic.mode === "leader" && card({ title: "Partitions" }, partitions(topic, label)),
 		),
@@ -55,6 +59,17 @@ export function Replicas({ topic }) {
 
 /** @param {Api.Progress} progress */
 const lacking = (progress) => progress.nodes.reduce((sum, node) => sum + behind(node), 0);
+
+/** @param {Api.Progress} progress */
+const lateNodes = ({ nodes }) => nodes.filter(({ logs }) => logs.some((log) => log.behind !== 0)).map((it) => it.node);
+
+/** Puts unreachable and lagging nodes first, because the last columns may be out of sight. @param {Api.Progress["nodes"]} nodes @param {{late: number[]}[]} samples */
+function worstFirst(nodes, samples) {
+	const recent = samples.slice(-LAGGING_SAMPLES);
+	/** @param {Api.Progress["nodes"][number]} node */
+	const rank = ({ node, reachable }) => (!reachable ? 0 : recent.every(({ late }) => late.includes(node)) ? 1 : 2);
+	return [...nodes].sort((a, b) => rank(a) - rank(b));
+}
 
 /** @param {Api.Progress} progress @param {Labels} label */
 function verdict(progress, label) {
