@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { audit, command, field, fill, follow, press, scenario, sees, seesColumn } from "./support/browser.js";
-import { api, createEverywhere, eventually, fault, login, publishMany, shell } from "./support/nodes.js";
+import { NODES, api, createEverywhere, eventually, fault, login, publishMany, shell } from "./support/nodes.js";
 
 const OUTAGES = { provoked: /ERR_CONNECTION|ERR_EMPTY_RESPONSE|ERR_SOCKET|status of (401|50\d)/ };
 
@@ -114,13 +114,20 @@ scenario(
 		await sees(page, "No messages yet");
 		await fault("kill 0");
 		await sees(page.getByRole("alert"), "The node does not respond.");
+		const others = await page.getByRole("alert").getByRole("link").allInnerTexts();
+		assert.deepEqual(
+			others.sort(),
+			NODES.slice(1)
+				.map((url) => new URL(url).host)
+				.sort(),
+		);
 		await audit(page);
 		await eventually(() => api("POST /publish", { topic: "payments", message: "meanwhile", partition: 0 }, 1));
 		await fault("start 0");
 		await sees(page, /^meanwhile$/);
 		await page.getByRole("alert").waitFor({ state: "detached" });
 	},
-	OUTAGES,
+	{ ...OUTAGES, baseURL: NODES[0]?.replace("127.0.0.1", "localhost") },
 );
 
 scenario(
