@@ -259,7 +259,7 @@ scenario(
 	async (page) => {
 		await publishMany("long-jobs", 1, () => ({ message: `${"long ".repeat(1000)}the last words` }));
 		const { records } = await api("POST /take", { topic: "long-jobs", group: "drained" });
-		await api("POST /reject", { group: "drained", leases: [records[0].lease] });
+		await api("POST /reject", { group: "drained", leases: [records[0].lease], reason: "Failed\r\n\tat a\n" });
 		await page.goto("/ui/#/");
 		await sees(page, "Queue drained has 1 failed message.");
 		const listed = page.waitForResponse(/drained\/messages/);
@@ -267,5 +267,7 @@ scenario(
 		assert.equal((await (await listed).json()).messages[0].truncated, true);
 		await page.getByRole("button", { name: "0:0" }).press("Enter");
 		await sees(page.getByRole("dialog"), "the last words");
+		assert.equal(await page.locator("dd .lines").first().innerText(), "Failed\n\tat a");
+		await seesColumn(page, "Messages", "Reason", ["Failed …"]);
 	},
 );

@@ -8,7 +8,7 @@ import { REFRESH_MS, denial } from "../../app/context.js";
 import { route } from "../../app/router.js";
 import { TIME_ZONE, localTime } from "../../text/time.js";
 import { count, counted, duration } from "../../text/units.js";
-import { empty, muted, notice, plain, sentence } from "../../ui/elements.js";
+import { empty, lines, muted, notice, plain, sentence } from "../../ui/elements.js";
 import { loaded } from "../../ui/page.js";
 import { Pager, table } from "../../ui/table.js";
 import { useState } from "../../vendor/hooks.js";
@@ -97,16 +97,19 @@ function columnsOf(state, open) {
 		["Worker", (it) => plain(it.consumer ?? "–"), state === "leased" ? "key" : "key minor"],
 		hasTimer && ["Time left", (it) => (it.remaining_ms === undefined ? "–" : duration(it.remaining_ms)), "number"],
 		["Attempts", (it) => count(it.attempts), "number minor"],
-		(state === "failed" || state === "waiting") && ["Reason", (it) => plain(it.reason ?? "–"), "key"],
+		(state === "failed" || state === "waiting") && ["Reason", (it) => plain(firstLine(it.reason ?? "–")), "key"],
 		...contentColumns((/** @type {Api.QueueMessage} */ it) => it.record),
 	];
 	return columns.filter((column) => column !== false);
 }
 
+/** @param {string} text */
+const firstLine = (text) => text.trim().replace(/\r?\n.*/s, " …");
+
 /** @param {Api.QueueMessage} message @returns {import("../messages/contents.js").Facts} */
 const factsOf = ({ partition, offset, state, attempts, consumer, reason, in_failed_topic: isCopied, record }) => [
 	["State", isCopied ? "failed, and moved to the failed topic" : state],
-	reason !== undefined && ["Reason", plain(reason)],
+	reason !== undefined && ["Reason", lines(reason.trimEnd())],
 	["Attempts", count(attempts)],
 	consumer !== undefined && ["Worker", plain(consumer)],
 	record && ["Time", [localTime(record.timestamp), " ", muted(TIME_ZONE)]],
