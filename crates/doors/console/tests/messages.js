@@ -117,7 +117,7 @@ scenario("JSON is indented but not altered, and binary data shows as hex", async
 	await createTopic("formats");
 	const large = Buffer.alloc(900_000, "\xff\x00z", "latin1");
 	for (const record of [
-		{ message: '{"id":9007199254740993,"price":2.0,"id":"\\u6771","tags":[]}' },
+		{ message: '{"id":9007199254740993,"price":2.0,"id":"\\u6771","tags":[]}', key: "\0\0\0*" },
 		{ message: "Yf/+Yg==", message_encoding: "base64" },
 		{ message: "" },
 		{ message: null, key: "k" },
@@ -131,6 +131,10 @@ scenario("JSON is indented but not altered, and binary data shows as hex", async
 		await body.innerText(),
 		'{\n  "id": 9007199254740993,\n  "price": 2.0,\n  "id": "\\u6771",\n  "tags": []\n}',
 	);
+	await sees(page.getByRole("dialog"), "hex 00 00 00 2a");
+	await press(page, "Show key as text");
+	await sees(page.getByRole("dialog"), "\\u0000\\u0000\\u0000*");
+	await seesColumn(page, "Messages", "Key", ["", "k", "", "", "hex 00 00 00 2a"]);
 	await audit(page);
 	await page.keyboard.press("Escape");
 	await eventually(async () =>

@@ -51,3 +51,9 @@ export function hexDump(bytes) {
 	}
 	return lines.join("\n");
 }
+
+/** Guesses whether valid UTF-8 is binary data, such as a small integer: it has a NUL, or many control characters. @param {string} text */
+export function looksBinary(text) {
+	const start = text.slice(0, 400);
+	return start.includes("\0") || 4 * (start.match(/[^\P{Cc}\t\n\r]/gu)?.length ?? 0) > start.length;
+}

@@ -1,6 +1,6 @@
 // Shows the body of a message as indented JSON, as text or as hexadecimal.
 
-import { bytesOf, hexDump, toHex } from "../../text/bytes.js";
+import { bytesOf, hexDump, looksBinary, toHex } from "../../text/bytes.js";
 import { visibleLines } from "../../text/escapes.js";
 import { indentJson } from "../../text/json.js";
 import { Button, CopyButton } from "../../ui/button.js";
@@ -22,7 +22,7 @@ export function Body({ record: { message, message_encoding: encoding } }) {
 	const text = encoding === "base64" ? null : message;
 	const tokens = useMemo(() => text && indentJson(text), [text]);
 	const options = { ...(tokens && { json: "JSON" }), ...(text && { text: "Text" }), hex: "Hex" };
-	const [view, setView] = useState(Object.keys(options)[0] ?? "hex");
+	const [view, setView] = useState(text && !looksBinary(text) ? (tokens ? "json" : "text") : "hex");
 	const [parts, setParts] = useState(1);
 	const [content, isCut] = useMemo(() => {
 		const length = parts * PART_CHARACTERS;
@@ -34,7 +34,10 @@ export function Body({ record: { message, message_encoding: encoding } }) {
 		}
 		return [tokens.map((token) => span(`json-${token.kind}`, visibleLines(token.text))), false];
 	}, [view, message, parts]);
-	const copied = useMemo(() => text ?? toHex(bytes), [message]);
+	const copied = useMemo(
+		() => (text === null || (view === "hex" && looksBinary(text)) ? toHex(bytes) : text),
+		[view, message],
+	);
 
 	if (message === null) return notice("info", "The message is null.", "In a compacted topic, this deletes the key.");
 	if (message === "") return notice("info", "The message is empty.");

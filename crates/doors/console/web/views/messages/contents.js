@@ -1,8 +1,11 @@
 // The key, headers and body of a message.
 
+import { looksBinary, toHex, utf8 } from "../../text/bytes.js";
 import { size } from "../../text/units.js";
+import { Button } from "../../ui/button.js";
 import { Dialog } from "../../ui/dialog.js";
-import { box, definitions, muted, notice, plain } from "../../ui/elements.js";
+import { badge, box, definitions, lines, muted, notice, plain } from "../../ui/elements.js";
+import { useState } from "../../vendor/hooks.js";
 import { Fragment, h } from "../../vendor/preact.js";
 import { Body } from "./body.js";
 import { headerPairs } from "./draft.js";
@@ -15,7 +18,7 @@ export const SHOWN_BYTES_MAX = 2 ** 20;
 /** @param {Facts} facts @param {Api.Content} record @param {Child} [remark] Stands before the body. */
 export function contents(facts, record, remark) {
 	const headers = headerPairs(record.headers);
-	const key = record.key === null ? muted("none") : h("code", null, preview(record.key, record.key_encoding));
+	const key = record.key === null ? muted("none") : value("key", record.key, record.key_encoding);
 	return h(
 		Fragment,
 		null,
@@ -24,11 +27,32 @@ export function contents(facts, record, remark) {
 			h("h3", null, "Headers"),
 			definitions(
 				"facts mono",
-				headers.map(({ name, data, encoding }) => [plain(name), preview(data, encoding)]),
+				headers.map(({ name, data, encoding }) => [plain(name), value("header", data, encoding)]),
 			),
 		],
 		remark,
 		h(Body, { record }),
+	);
+}
+
+/** @param {"key" | "header"} part @param {string | null} data @param {string} [encoding] */
+const value = (part, data, encoding) =>
+	data && encoding !== "base64" ? h(TextValue, { part, text: data }) : h("code", null, preview(data, encoding));
+
+/** Shows a value that is valid UTF-8 as text or as hexadecimal, because it may be either. @param {{part: "key" | "header", text: string}} props */
+function TextValue({ part, text }) {
+	const [isHex, setHex] = useState(looksBinary(text));
+	const other = isHex ? "text" : "hex";
+	return h(
+		Fragment,
+		null,
+		h(
+			"code",
+			null,
+			isHex ? [badge("plain", "hex"), " ", toHex(utf8(text))] : part === "key" ? plain(text) : lines(text),
+		),
+		" ",
+		h(Button, { kind: "quiet", label: `Show ${part} as ${other}`, onClick: () => setHex(!isHex) }, `as ${other}`),
 	);
 }
 

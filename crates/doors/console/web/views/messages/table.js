@@ -1,6 +1,6 @@
 // The table of messages, with a preview of each.
 
-import { bytesOf, toHex } from "../../text/bytes.js";
+import { bytesOf, looksBinary, toHex } from "../../text/bytes.js";
 import { visible } from "../../text/escapes.js";
 import { localTime } from "../../text/time.js";
 import { size } from "../../text/units.js";
@@ -70,7 +70,8 @@ export function timeOf(ms, isCompact) {
 /** Shows a key, message or header value on one line. @param {string | null} data @param {string} [encoding] @param {string} [search] */
 export function preview(data, encoding, search) {
 	if (!data) return badge("plain", data === null ? "null" : "empty");
-	if (encoding !== "base64") return h("bdi", null, highlighted(data, search));
+	const isMatch = search && data.toLowerCase().includes(search.toLowerCase());
+	if (encoding !== "base64" && (isMatch || !looksBinary(data))) return h("bdi", null, highlighted(data, search));
 	const bytes = bytesOf(data, encoding);
 	return isSealed(bytes) ? badge("plain", "sealed") : [badge("plain", "hex"), " ", toHex(bytes)];
 }
