@@ -111,6 +111,10 @@ scenario("a jump lands on the displayed time, or on an offset", async (page) => 
 	await fill(page, { Position: "4" });
 	await press(page, "Jump");
 	await seesColumn(page, "Messages", "Message", range(4, 9));
+	await press(page, "Jump to…");
+	await fill(page, { Position: `${Date.UTC(2026, 0, 31, 9, 8) / 1000}` });
+	await press(page, "Jump");
+	await seesColumn(page, "Messages", "Message", range(8, 9));
 });
 
 scenario("JSON is indented but not altered, and binary data shows as hex", async (page) => {

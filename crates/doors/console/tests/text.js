@@ -106,6 +106,9 @@ test("an edit warns exactly if the topic may then keep fewer messages", () => {
 
 test("a position is an offset, an age or an existing time", () => {
 	assert.equal(parsePosition(" 42 ", 0), "42");
+	for (const offset of ["1769850000", "100000000000000"]) assert.equal(parsePosition(offset, 0, 2e14), offset);
+	for (const time of ["1769850000", "1769850000000", "1769850000000999"])
+		assert.equal(parsePosition(time, 0, 100), "2026-01-31T09:00:00.000Z");
 	assert.equal(parsePosition("15m", 36e5), "1970-01-01T00:45:00.000Z");
 	assert.equal(parsePosition("2026-01-31t14:30+05:30", 0), "2026-01-31T09:00:00.000Z");
 	for (const wrong of ["", "2026-02-31", "2026-13-01", "2026-01-31 25:00"])

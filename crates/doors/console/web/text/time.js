@@ -15,16 +15,25 @@ export const clockTime = (ms) => localTime(ms).slice(11, 19);
 
 /**
  * Turns a typed offset, age or time into a `from` position that means the same tomorrow and in every time zone.
- * @param {string} typed @param {number} now
+ * @param {string} typed @param {number} now @param {number} [end] The topic's highest offset, if known.
  */
-export function parsePosition(typed, now) {
+export function parsePosition(typed, now, end = Infinity) {
 	const text = typed.trim();
+	if (isUnixTime(text, end)) return new Date(Number(text.padEnd(13, "0").slice(0, 13))).toISOString();
 	if (/^(@?\d+|earliest|latest)$/i.test(text)) return text.toLowerCase();
 	const error = "Enter an offset, an age such as 15m, or a time such as 2026-01-31 14:30.";
 	const ms = /^\d{4}-/.test(text) ? parseTime(text, error) : now - parseScaled(text, DURATIONS, error);
 	if (ms < 0) throw new InputError(error);
 	return new Date(ms).toISOString();
 }
+
+/**
+ * No log reaches an offset of 13 digits, and jumped offsets have more, so such a number is a time in milliseconds.
+ * Seconds, microseconds and nanoseconds look like offsets, unless they are past the end.
+ * @param {string} text @param {number} end
+ */
+const isUnixTime = (text, end) =>
+	/^[1-9]\d*$/.test(text) && (text.length === 13 || ([10, 16, 19].includes(text.length) && Number(text) > end));
 
 /** Returns the milliseconds of a date with an optional time. @param {string} text @param {string} error */
 export function parseTime(text, error) {

@@ -93,7 +93,7 @@ function toolbar(topic, follow) {
 		h(Select, { label: "Search in", options: parts, ...bind("in") }),
 		h(Select, { label: "Partition", options: { "": "All partitions", ...partitions }, ...bind("partition") }),
 		h(Select, { label: "Order", options: { "": "Newest first", oldest: "Oldest first" }, ...bind("order") }),
-		h(Button, { onClick: () => openDialog("Jump to a time or offset", h(Jump, null)) }, "Jump to…"),
+		h(Button, { onClick: () => openDialog("Jump to a time or offset", h(Jump, { topic })) }, "Jump to…"),
 		box("buttons end", follow),
 	);
 }

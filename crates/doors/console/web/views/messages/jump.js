@@ -10,12 +10,17 @@ import { useSubmit } from "../../ui/form.js";
 import { useState } from "../../vendor/hooks.js";
 import { h } from "../../vendor/preact.js";
 
-export const POSITION_HINT = `An offset, an age such as 15m, or a time in ${TIME_ZONE} such as 2026-01-31 14:30.`;
+export const POSITION_HINT = `An offset, an age such as 15m, a Unix timestamp, or a time in ${TIME_ZONE} such as 2026-01-31 14:30.`;
 
-export function Jump() {
+/** Returns the highest offset of a topic, or infinity if it is unknown. @param {Api.Topic | undefined} topic */
+export const endOf = (topic) =>
+	topic?.partitions.reduce((max, { end }) => Math.max(max, end ?? Infinity), 0) ?? Infinity;
+
+/** @param {{topic: Api.Topic}} props */
+export function Jump({ topic }) {
 	const [value, onValue] = useState(positionText(route.value.query.from ?? ""));
 	const { onSubmit, failure } = useSubmit(async () =>
-		navigate(hrefWith({ from: parsePosition(value, now()), order: "oldest", cursor: null })),
+		navigate(hrefWith({ from: parsePosition(value, now(), endOf(topic)), order: "oldest", cursor: null })),
 	);
 	return h(
 		"form",
