@@ -19,6 +19,8 @@ scenario("the hypercube shows names, voters, and where a topic lives", async (pa
 	await page.goto("/ui/#/cluster");
 	await sees(page, "3 nodes · 3 voters · majority reachable");
 	await seesColumn(page, "Links", "Link to", ["lisbon", "oslo"]);
+	await eventually(async () => assert.equal(await page.locator(".cube line.up").count(), 3));
+	assert.equal(await page.locator(".cube li.free").count(), 1);
 	await fill(page, { "Show where a topic lives": "single" });
 	await seesMarked(page, "leads 1 of 1", [names[partitions[0].leader]]);
 	await audit(page);

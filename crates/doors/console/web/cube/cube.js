@@ -9,6 +9,8 @@ import { labelOf, linksOf, roundTrip, stateOf } from "./nodes.js";
 
 /** A site in the grid is all ids that differ only in this many last bits. */
 const SITE_BITS = 3;
+/** Up to this many nodes, there is room to draw every link. */
+const FULL_MESH_NODES_MAX = 4;
 
 /**
  * @typedef {import("./layout.js").Corner} Corner
@@ -28,21 +30,13 @@ export function Cube(props) {
 	if (!layout) return sites(status.nodes, props);
 
 	const nodes = new Map(status.nodes.map((node) => [node.id, node]));
-	const corners = new Map(layout.corners.map((corner) => [corner.id, corner]));
 	const links = linksOf(stats);
-	const edges = layout.edges.map(([from, to]) => {
+	const edges = [...layout.edges, ...diagonals(layout, status.nodes, links)].map(([from, to]) => {
 		const link = links.get(`${from.id} ${to.id}`);
 		const isLit = link?.state === "up" && props.marks?.has(from.id) && props.marks.has(to.id);
 		const state = nodes.has(from.id) && nodes.has(to.id) ? (isLit ? "lit" : (link?.state ?? "unknown")) : "free";
 		return { from, to, state, text: link?.state === "up" ? roundTrip(link.roundTripUs) : link?.state };
 	});
-	// Nodes also talk across diagonals. Those are drawn only if they need a relay.
-	for (const link of links.values()) {
-		const [from, to] = [corners.get(link.from), corners.get(link.to)];
-		const isDrawn = edges.some((edge) => edge.from.id === link.from && edge.to.id === link.to);
-		if (link.state === "relayed" && from && to && !isDrawn)
-			edges.push({ from, to, state: link.state, text: link.state });
-	}
 	const lines = edges.map(({ from, to, state }) =>
 		h("line", { class: state, x1: `${from.x}%`, y1: `${from.y}%`, x2: `${to.x}%`, y2: `${to.y}%` }),
 	);
@@ -68,6 +62,23 @@ export function Cube(props) {
 		),
 		props.isDetailed && legend(),
 	);
+}
+
+/**
+ * Nodes also talk across diagonals. Returns those to draw: all in a small cluster, and otherwise those that need a relay
+ * or belong to a node without a neighbour.
+ * @param {NonNullable<ReturnType<typeof layOut>>} layout @param {Api.Node[]} nodes @param {ReturnType<typeof linksOf>} links
+ * @returns {[Corner, Corner][]}
+ */
+function diagonals({ corners, edges }, nodes, links) {
+	const ids = new Set(nodes.map((node) => node.id));
+	const joined = new Set(edges.filter((ends) => ends.every(({ id }) => ids.has(id))).flatMap(([a, b]) => [a.id, b.id]));
+	return [...links.values()].flatMap((link) => {
+		const [from, to] = [link.from, link.to].map((id) => corners.find((corner) => corner.id === id));
+		if (!from || !to || edges.some(([a, b]) => a.id === from.id && b.id === to.id)) return [];
+		const isNeeded = link.state === "relayed" || !joined.has(from.id) || !joined.has(to.id);
+		return isNeeded || ids.size <= FULL_MESH_NODES_MAX ? [[from, to]] : [];
+	});
 }
 
 /** @param {{x: number, y: number}} point */

@@ -2,6 +2,11 @@
 
 /** The direction of each dimension. Four dimensions are drawn as two cubes side by side. @type {Record<number, [number, number][]>} */
 const AXES = {
+	1: [[50, 0]],
+	2: [
+		[50, 0],
+		[0, 58],
+	],
 	3: [
 		[54, 0],
 		[0, 50],
@@ -15,12 +20,12 @@ const AXES = {
 	],
 };
 /** The position of the first corner. @type {Record<number, [number, number]>} */
-const ORIGINS = { 3: [10.5, 33], 4: [6.5, 28] };
+const ORIGINS = { 1: [25, 36], 2: [25, 14], 3: [10.5, 33], 4: [6.5, 28] };
 
 /** @typedef {{id: number, x: number, y: number}} Corner The coordinates are percentages. */
 
 /**
- * Returns the smallest cube of three or four dimensions that holds all ids, or null if there is none. Bits that are the
+ * Returns the smallest cube of one to four dimensions that holds all ids, or null if there is none. Bits that are the
  * same in all ids need no dimension.
  * @param {number[]} ids
  */
@@ -29,7 +34,7 @@ export function layOut(ids) {
 	const varying = ids.reduce((mask, id) => mask | (id ^ first), 0);
 	const all = Array.from({ length: 16 }, (_, at) => 1 << at);
 	const needed = all.filter((bit) => varying & bit);
-	const padding = all.filter((bit) => !(varying & bit)).slice(0, Math.max(0, 3 - needed.length));
+	const padding = all.filter((bit) => !(varying & bit)).slice(0, Math.max(0, 1 - needed.length));
 	const bits = [...needed, ...padding].sort((a, b) => a - b);
 	const [axes, origin] = [AXES[bits.length], ORIGINS[bits.length]];
 	if (!axes || !origin) return null;
