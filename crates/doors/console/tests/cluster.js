@@ -78,6 +78,8 @@ scenario("a mode switch waits for a group, and following continues across it", a
 	await press(page, "Publish");
 	await seesMarked(page, "on disk", ["berlin"]);
 	await seesColumn(follower, "Messages", "Message", ["gossiped", "unread 1", "unread 0", "first"]);
+	await follow(page, "Settings");
+	assert(await page.getByRole("button", { name: "Empty topic" }).isDisabled());
 	await api("DELETE /admin/groups/billing");
 });
 

@@ -267,3 +267,24 @@ scenario("markup stays text in the page and in both commands", async (page) => {
 	await seesColumn(page, "Messages", "Key", Array(3).fill(`-${MARKUP}`));
 	assert.equal(await page.locator("main :is(img, b, i)").count(), 0);
 });
+
+scenario(
+	"emptying a topic deletes the counted messages, also of a removed partition, and no later ones",
+	async (page) => {
+		await createTopic("emptied", 3);
+		await publishMany("emptied", 9, (n) => ({ message: `${n}`, partition: n % 3 }));
+		await api("PATCH /admin/topics/emptied", { partitions: 2 });
+		await api("POST /publish", { topic: "emptied", message: "counted", partition: 0 });
+		await page.goto("/ui/#/topics/emptied/settings");
+		await press(page, "Empty topic");
+		await sees(page, "This deletes 10 messages");
+		await api("POST /publish", { topic: "emptied", message: "later", partition: 0 });
+		await fill(page, { "Type the name to confirm": "emptied" });
+		await press(page, "Delete messages");
+		await sees(page, "Deleted the messages of emptied");
+		assert.deepEqual(
+			(await stored("emptied")).map((it) => it.message),
+			["later"],
+		);
+	},
+);

@@ -18,6 +18,7 @@ import { toast } from "./toasts.js";
  * @typedef {object} Action
  * @property {string} verb The text of the button.
  * @property {() => Call<T>} call Throws an `InputError` while the input is wrong.
+ * @property {() => Promise<T>} [run] Replaces the sending of `call`, for an action of several requests.
  * @property {string} [done] The confirmation.
  * @property {(response: T) => unknown} [onDone]
  * @property {string} [denied] The reason why the user may not do this.
@@ -30,13 +31,13 @@ import { toast } from "./toasts.js";
 export const form = (action, ...fields) => h(Form, /** @type {Action<unknown>} */ (action), ...fields);
 
 /** @param {Action<unknown> & {children?: Child}} props */
-function Form({ verb, call, done, onDone, denied, isDangerous, typedName, needsPassword, children }) {
+function Form({ verb, call, run, done, onDone, denied, isDangerous, typedName, needsPassword, children }) {
 	const [typed, setTyped] = useState("");
 	const [password, setPassword] = useState("");
 	const { onSubmit, isBusy, failure } = useSubmit(async () => {
 		if (typedName !== undefined && typed.trim() !== typedName.trim()) throw new InputError("The name does not match.");
 		const login = needsPassword ? basic(session.value.identity?.user ?? "", password) : undefined;
-		const response = await send(call(), { login, onWarning: (text) => toast("warn", text) });
+		const response = await (run?.() ?? send(call(), { login, onWarning: (text) => toast("warn", text) }));
 		closeDialog();
 		if (done) toast("good", done);
 		await onDone?.(response);

@@ -69,6 +69,14 @@ export const deleteTopic = (topic) => ({
 	hark: { name: "topic delete", args: [topic] },
 });
 
+/** @param {string} topic @param {number} partition @param {number} before @returns {Call} */
+export const deleteRecords = (topic, partition, before) => ({
+	method: "POST",
+	path: `${topicPath(topic)}/delete-records`,
+	body: { partition, before },
+	hark: "hark topic has no command that deletes messages.",
+});
+
 /** @param {string} topic @param {number} node @param {"subscribe" | "unsubscribe"} verb @returns {Call} */
 export const changeSubscription = (topic, node, verb) => ({
 	method: "POST",

@@ -13,6 +13,7 @@ import { form } from "../../ui/form.js";
 import { table } from "../../ui/table.js";
 import { useState } from "../../vendor/hooks.js";
 import { h } from "../../vendor/preact.js";
+import { EmptyTopic, emptyDenial } from "./empty.js";
 import { defaultText, isLimit, limitText, lossesOf, parseLimit } from "./limits.js";
 import { storedMessages } from "./totals.js";
 
@@ -39,7 +40,9 @@ const NEEDS_ALTER = ["replication_factor", "partitions"];
 
 /** @param {{topic: Api.Topic}} props */
 export function Settings({ topic }) {
-	const onClick = () => openDialog(["Delete ", plain(topic.name)], deletion(topic));
+	const empty = () => openDialog(["Empty ", plain(topic.name)], h(EmptyTopic, { name: topic.name }));
+	const remove = () => openDialog(["Delete ", plain(topic.name)], deletion(topic));
+	const denied = denial(topic, "delete", "this topic");
 	return box(
 		"columns top",
 		card({ title: "Settings" }, h(SettingsForm, { topic })),
@@ -55,11 +58,15 @@ export function Settings({ topic }) {
 			),
 			card({ title: "Publishers" }, publishers(topic)),
 			card(
-				{ title: "Delete this topic" },
+				{ title: "Empty or delete this topic" },
 				box(
 					"buttons spread",
 					muted("Its messages cannot be restored."),
-					h(Button, { kind: "danger", denied: denial(topic, "delete", "this topic"), onClick }, "Delete topic"),
+					box(
+						"buttons",
+						h(Button, { kind: "danger", denied: denied ?? emptyDenial(topic), onClick: empty }, "Empty topic"),
+						h(Button, { kind: "danger", denied, onClick: remove }, "Delete topic"),
+					),
 				),
 			),
 		),
