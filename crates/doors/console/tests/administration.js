@@ -74,7 +74,7 @@ scenario(
 	{ provoked: /status of 400|404 .*topics\/orders$/ },
 );
 
-scenario("a filter on a later page starts again at the first", async (page) => {
+scenario("a sort covers all pages, a filter starts again at the first, and long names wrap", async (page) => {
 	const names = Array.from({ length: 60 }, (_, n) => `list.${n + 10}`);
 	await Promise.all(names.map((name) => api("POST /admin/topics", { name, partitions: 1 })));
 	await page.goto("/ui/#/topics?q=list");
@@ -84,6 +84,17 @@ scenario("a filter on a later page starts again at the first", async (page) => {
 	await audit(page);
 	await fill(page, { "Filter by name": "LIST.11" });
 	await seesColumn(page, "Topics", "Name", ["list.11"]);
+
+	await api("POST /publish", { topic: "list.69", message: "large" });
+	await fill(page, { "Filter by name": "list" });
+	await press(page, "Size");
+	await seesColumn(page, "Topics", "Name", ["list.69", ...names.slice(0, 49)]);
+	await press(page, "Size");
+	await seesColumn(page, "Topics", "Name", names.slice(0, 50));
+	const json = { ...(await api("GET /admin/topics?max=50")), total: 1001 };
+	await page.route(/contains=many/, (route) => route.fulfill({ json }));
+	await fill(page, { "Filter by name": "many" });
+	await sees(page, "The list is too long to sort.");
 
 	const long = "shop-analytics-KSTREAM-AGGREGATE-STATE-STORE-0000000003-repartition";
 	await api("POST /admin/topics", { name: long, partitions: 1 });
@@ -187,6 +198,8 @@ scenario(
 			await press(page, "Delete group");
 			await seesColumn(page, "Groups", "Name", ["chatters", "workers"]);
 		}
+		await press(page, "Name");
+		await seesColumn(page, "Groups", "Name", ["workers", "chatters"]);
 	},
 	{ provoked: /404 .*admin\/groups\// },
 );

@@ -11,29 +11,37 @@ export const PAGE_ROWS = 50;
 
 /**
  * @template T
- * @typedef {[title: Child, cell: (row: T) => Child, classes?: string]} Column
+ * @typedef {[title: Child, cell: (row: T) => Child, classes?: string, sortKey?: string]} Column
  *   The class `number` aligns right, `wide` takes the spare width, `minor` is left out on phones, and `actions` hides
  *   the title.
  */
 /**
  * @template T
  * @typedef {{label: string, rows: T[], keyOf: (row: T) => string | number, columns: Column<T>[], empty?: Child,
- *   classes?: string, pageRows?: number}} Props
+ *   classes?: string, pageRows?: number, sorting?: Sorting}} Props
  */
+/** @typedef {{by?: string, isDescending: boolean, onSort: (sortKey: string) => void}} Sorting */
 
 /** @template T @param {Props<T>} props */
 export const table = (props) => h(Table, /** @type {Props<unknown>} */ (props));
 
 /** @param {Props<unknown>} props */
-function Table({ label, rows, keyOf, columns, empty, classes, pageRows = PAGE_ROWS }) {
+function Table({ label, rows, keyOf, columns, empty, classes, sorting, pageRows = PAGE_ROWS }) {
 	const [wanted, setPage] = useState(0);
 	if (rows.length === 0) return h(Fragment, null, empty);
 	const pages = Math.ceil(rows.length / pageRows);
 	const page = Math.min(wanted, pages - 1);
 	const shown = rows.slice(page * pageRows, (page + 1) * pageRows);
-	const titles = columns.map(([title, , kind]) =>
-		h("th", { scope: "col", class: kind }, kind === "actions" ? span("unseen", title) : title),
-	);
+	const titles = columns.map(([title, , kind, sortKey]) => {
+		const attributes = { scope: "col", class: kind };
+		if (!sorting || !sortKey) return h("th", attributes, kind === "actions" ? span("unseen", title) : title);
+		const onClick = () => {
+			setPage(0);
+			sorting.onSort(sortKey);
+		};
+		const order = sortKey !== sorting.by ? undefined : sorting.isDescending ? "descending" : "ascending";
+		return h("th", { ...attributes, "aria-sort": order }, h("button", { class: "sort", onClick }, title));
+	});
 	/** @param {unknown} row */
 	const cells = (row) => columns.map(([, cell, kind]) => h("td", { class: kind }, cell(row)));
 	const body = shown.map((row) => h("tr", { key: keyOf(row) }, cells(row)));

@@ -1,20 +1,34 @@
 // The list of topics.
 
 import { listTopics } from "../../api/calls/topics.js";
-import { useQuery } from "../../api/query.js";
 import { useStore } from "../../api/store.js";
-import { REFRESH_MS, useShared } from "../../app/context.js";
+import { useShared } from "../../app/context.js";
 import { href, replaceQuery, route } from "../../app/router.js";
 import { count, counted, size } from "../../text/units.js";
 import { Button } from "../../ui/button.js";
 import { openDialog } from "../../ui/dialog.js";
-import { badge, box, empty, link, modeBadge, plain } from "../../ui/elements.js";
+import { badge, box, empty, link, modeBadge, notice, plain } from "../../ui/elements.js";
 import { Filter, Segments } from "../../ui/fields.js";
 import { Page, loaded } from "../../ui/page.js";
+import { useSortedList } from "../../ui/sorting.js";
 import { PAGE_ROWS, Pager, table } from "../../ui/table.js";
 import { h } from "../../vendor/preact.js";
 import { CreateTopic } from "./create.js";
 import { atLeast } from "./totals.js";
+
+/** The largest page that the node returns. */
+const SORTED_ROWS_MAX = 1000;
+
+/** @type {import("../../ui/sorting.js").Keys<Api.TopicSummary>} */
+const SORT_KEYS = {
+	name: (it) => it.name,
+	mode: (it) => it.mode,
+	health: (it) => it.health && ["ok", "under_replicated", "unavailable"].indexOf(it.health),
+	partitions: (it) => (it.mode === "leader" ? it.partitions : null),
+	replicas: (it) => it.replication_factor,
+	messages: (it) => it.records,
+	size: (it) => it.bytes,
+};
 
 /** @param {Api.Topic["health"]} health */
 export const healthBadge = (health) =>
@@ -26,14 +40,15 @@ export function TopicsPage() {
 	const { q = "", show = "", after } = useStore(route).query;
 	const { identity } = useShared();
 	const mode = show === "leader" || show === "gossip" ? show : undefined;
-	const call = listTopics({
-		contains: q.trim() || undefined,
-		mode,
-		degraded: show === "degraded" || undefined,
-		after,
-		max: PAGE_ROWS,
+	/** @param {Api.TopicFilter} page */
+	const callOf = (page) =>
+		listTopics({ contains: q.trim() || undefined, mode, degraded: show === "degraded" || undefined, ...page });
+	const { query, rows, sorting, isTooLong } = useSortedList({
+		callOf,
+		rowsOf: (it) => it.topics,
+		keys: SORT_KEYS,
+		rowsMax: SORTED_ROWS_MAX,
 	});
-	const query = useQuery(call, REFRESH_MS);
 	const create = h(
 		Button,
 		{
@@ -54,7 +69,7 @@ export function TopicsPage() {
 				);
 	return h(
 		Page,
-		{ title: "Topics", calls: [call], actions: create },
+		{ title: "Topics", calls: [callOf({ after, max: PAGE_ROWS })], actions: create },
 		box(
 			"card",
 			box(
@@ -67,9 +82,16 @@ export function TopicsPage() {
 					onValue: (value) => replaceQuery({ show: value, after: null }),
 				}),
 			),
-			loaded(query, ({ topics, total = 0, next }) => [
-				topicTable(topics, none),
+			loaded(query, ({ total = 0, next }) => [
+				isTooLong &&
+					notice(
+						"info",
+						"The list is too long to sort.",
+						`Filter it to ${counted(SORTED_ROWS_MAX, "topic")} or fewer.`,
+					),
+				topicTable(rows, none, sorting),
 				total > 0 &&
+					rows.length <= PAGE_ROWS &&
 					h(Pager, {
 						summary: counted(total, "topic"),
 						name: "after",
@@ -80,21 +102,27 @@ export function TopicsPage() {
 	);
 }
 
-/** @param {Api.TopicSummary[]} rows @param {Child} none */
-function topicTable(rows, none) {
+/** @param {Api.TopicSummary[]} rows @param {Child} none @param {import("../../ui/table.js").Sorting} sorting */
+function topicTable(rows, none, sorting) {
 	return table({
 		label: "Topics",
 		rows,
 		empty: none,
+		sorting,
 		keyOf: (it) => it.name,
 		columns: [
-			["Name", (it) => link(href(["topics", it.name]), plain(it.name)), "wide name"],
-			["Mode", (it) => modeBadge(it.mode), "minor"],
-			["Health", (it) => healthBadge(it.health)],
-			["Partitions", (it) => (it.mode === "leader" ? count(it.partitions) : "per node"), "number minor"],
-			["Replicas", (it) => it.replication_factor, "number minor"],
-			[["Messages", h("small", null, "before compaction")], (it) => atLeast(it) + count(it.records), "number minor"],
-			["Size", (it) => atLeast(it) + size(it.bytes), "number minor"],
+			["Name", (it) => link(href(["topics", it.name]), plain(it.name)), "wide name", "name"],
+			["Mode", (it) => modeBadge(it.mode), "minor", "mode"],
+			["Health", (it) => healthBadge(it.health), "", "health"],
+			["Partitions", (it) => (it.mode === "leader" ? count(it.partitions) : "per node"), "number minor", "partitions"],
+			["Replicas", (it) => it.replication_factor, "number minor", "replicas"],
+			[
+				["Messages", h("small", null, "before compaction")],
+				(it) => atLeast(it) + count(it.records),
+				"number minor",
+				"messages",
+			],
+			["Size", (it) => atLeast(it) + size(it.bytes), "number minor", "size"],
 		],
 	});
 }
