@@ -284,3 +284,25 @@ scenario(
 		await seesColumn(page, "Messages", "Reason", ["Failed …"]);
 	},
 );
+
+scenario("a reset is previewed and moves one partition, and one message is skipped", async (page) => {
+	await api("POST /admin/topics", { name: "parted", partitions: 2 });
+	await publishMany("parted", 20, (n) => ({ message: `${n}`, partition: n % 2 }));
+	await consume("picky", "parted", 1);
+	await api("POST /admin/groups/picky/reset", { topic: "parted", from: "2" });
+	await api("POST /admin/groups/picky/reset", { topic: "parted", from: "8", partition: 1 });
+	await page.goto("/ui/#/groups/picky");
+	await press(page, "Reset");
+	await page.getByRole("radio", { name: "Time or offset" }).check();
+	await fill(page, { Position: "5" });
+	await seesColumn(page, "Preview", "Messages", ["3 skipped", "3 repeated"]);
+	await fill(page, { Partition: "Partition 1" });
+	await seesColumn(page, "Preview", "From", ["8"]);
+	assert.match(await command(page, "hark"), / --from 5 --partition 1/);
+	await press(page, "Reset group");
+	await seesColumn(page, "Partitions", "Next offset", ["2", "5"]);
+	await press(page, "Skip one message: parted, partition 0");
+	await sees(page, "Skips 1 message and repeats 0.");
+	await press(page, "Skip message");
+	await seesColumn(page, "Partitions", "Next offset", ["3", "5"]);
+});

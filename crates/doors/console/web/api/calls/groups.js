@@ -25,12 +25,14 @@ export const getGroup = (group) => ({
 	hark: { name: "group describe", args: [group] },
 });
 
-/** @param {string} group @param {string} topic @param {string} from @returns {Call} */
-export const resetGroup = (group, topic, from) => ({
+/** @typedef {{topic: string, from: string, partition?: number, dry_run?: boolean}} Reset */
+
+/** @param {string} group @param {Reset} reset @returns {Call<Api.Group>} */
+export const resetGroup = (group, { topic, from, partition, dry_run }) => ({
 	method: "POST",
 	...locate(group, "/reset"),
-	body: { topic, from },
-	hark: { name: "group reset", args: [group, topic], options: { from } },
+	body: { topic, from, partition, dry_run },
+	hark: { name: "group reset", args: [group, topic], options: { from, partition, "dry-run": dry_run } },
 });
 
 /** @param {string} group @returns {Call} */

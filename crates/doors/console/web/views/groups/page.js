@@ -16,6 +16,7 @@ import { Fragment, h } from "../../vendor/preact.js";
 import { QUEUE_TABS, QueueDetails, queueCalls, queueSummary } from "../queues/page.js";
 import { groupActions } from "./actions.js";
 import { queueBadge, stateBadge } from "./list.js";
+import { skipButton } from "./reset.js";
 
 /** @param {{name: string, tab?: string}} props */
 export function GroupPage({ name, tab = "overview" }) {
@@ -108,6 +109,8 @@ function commits(group) {
 	/** @param {Api.Group["commits"][number]} commit */
 	const unread = ({ topic, partition, offset }) =>
 		href(["topics", topic], { partition, from: offset, order: "oldest" });
+	/** @type {import("../../ui/table.js").Column<Api.Group["commits"][number]>} */
+	const skip = ["Actions", (it) => Boolean(it.lag) && skipButton(group, it), "actions"];
 	return table({
 		label: "Partitions",
 		rows: [...group.commits, ...uncommitted].sort(
@@ -128,6 +131,7 @@ function commits(group) {
 				"number",
 			],
 			["Oldest unread", (it) => age(it.oldest_unread), "number minor"],
+			...(group.members.length === 0 && group.lag !== 0 ? [skip] : []),
 		],
 	});
 }
