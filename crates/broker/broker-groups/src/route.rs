@@ -370,7 +370,7 @@ impl Groups {
         let (node, coordinator, revision) = (location.node, location.partition, location.revision);
         match &request {
             GroupRequest::ResetWith(_) => {
-                self.remote.check_announced(node, VERSION_OF_REPAIR_TOOLS)?
+                self.remote.check_announced(node, VERSION_OF_REPAIR_TOOLS)?;
             }
             GroupRequest::Queue(request) if matches!(**request, QueueRequest::Purge { .. }) => {
                 self.remote.check_announced(node, VERSION_OF_REPAIR_TOOLS)?;

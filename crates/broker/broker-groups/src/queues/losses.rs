@@ -50,11 +50,9 @@ impl QueueHost {
         loop {
             sleep(CHECK_INTERVAL).await;
             let mut partitions = BTreeMap::<TopicId, Vec<PartitionIndex>>::new();
-            let done = {
-                let queue = &self.state.lock().queue;
-                (queue.open_count() > 0)
-                    .then(|| queue.done_before())
-                    .unwrap_or_default()
+            let done = match &self.state.lock().queue {
+                queue if queue.open_count() > 0 => queue.done_before(),
+                _ => continue,
             };
             for id in done.keys() {
                 partitions.entry(id.topic).or_default().push(id.index);
@@ -77,9 +75,9 @@ impl QueueHost {
         }
     }
 
-    /// Reads the first open message of a partition, and then at the cursor, as a take would.
+    /// Reads the first unleased message of a partition, and then at the cursor, as a take would.
     async fn on_trimmed(&self, id: PartitionId) {
-        let first = self.state.lock().queue.first_open(id);
+        let first = self.state.lock().queue.first_unleased(id);
         self.look_up(first.as_slice()).await;
         self.catch_up().await;
     }

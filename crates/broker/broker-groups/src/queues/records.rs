@@ -27,7 +27,7 @@ pub(super) enum Lookup {
 }
 
 impl QueueHost {
-    /// Reads at a cursor, without counting the records as delivered.
+    /// Reads some or all partitions at a cursor, without counting the records as delivered.
     pub(super) async fn poll(
         &self,
         topic: &TopicName,

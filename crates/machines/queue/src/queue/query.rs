@@ -56,13 +56,9 @@ impl Queue {
         self.open.deliverable()
     }
 
-    pub fn first_open(&self, partition: PartitionId) -> Option<Message> {
-        Some(
-            self.open
-                .starting_at(partition, Offset::ZERO)
-                .next()?
-                .message,
-        )
+    pub fn first_unleased(&self, partition: PartitionId) -> Option<Message> {
+        let mut open = self.open.starting_at(partition, Offset::ZERO);
+        Some(open.find(|it| it.status.state != State::Leased)?.message)
     }
 
     pub fn last_open_before(&self, partition: PartitionId, end: Offset) -> Option<Offset> {
