@@ -320,7 +320,7 @@ fn door(plan: &NodePlan, address: SocketAddr, broker: &Broker, kafka: &KafkaPort
     let client = broker.client(plan.access.login_options(&plan.data));
     let listener = Listener::new(limits, plan.access.tls.clone());
     let counted = listener.clone();
-    broker.count_connections_with(move || counted.connections());
+    broker.list_connections_with(door::ListenerConnections(counted));
     let proxies = plan.trusted_proxies.clone();
     Door::behind(proxies, plan.name.clone(), address, client, listener)
         .with_extra_ports(kafka.summary())

@@ -69,10 +69,15 @@ pub struct TopicConfig {
     /// nodes cannot alter it. Responses omit the default, `link`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub integrity: Option<IntegrityName>,
+    /// With `consumed`, messages are deleted once all groups and queues have finished them. While there is room, they stay for
+    /// `retention_ms`. A partition refuses publishes at `retention_bytes`. Responses omit the default, `limits`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention_policy: Option<RetentionPolicyName>,
 }
 
 /// The field names of [`TopicConfig`].
-const SETTINGS: [&str; 7] = [
+const SETTINGS: [&str; 8] = [
+    "retention_policy",
     "retention_ms",
     "retention_bytes",
     "segment_bytes",
@@ -123,6 +128,18 @@ pub enum IntegrityName {
     Signed,
 }
 
+/// The rule by which a topic deletes messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline, transform = crate::schema::plain_enum))]
+pub enum RetentionPolicyName {
+    /// Deletes the messages that exceed the limits of age and size, whether or not they were read.
+    Limits,
+    /// Deletes the messages that all groups and queues have finished, and no others.
+    Consumed,
+}
+
 /// The cleanup policy of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -171,6 +188,11 @@ pub struct ConfigRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(transform = crate::schema::nullable))]
     pub cleanup: Option<Option<CleanupName>>,
+    /// With `consumed`, messages are deleted once all groups and queues have finished them, and no earlier.
+    #[serde(default, deserialize_with = "present")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::nullable))]
+    pub retention_policy: Option<Option<RetentionPolicyName>>,
     /// The new number of partitions. Readers finish the old partitions first, so each key stays in order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
@@ -205,6 +227,23 @@ pub struct DeleteRecordsRequest {
     pub partition: u32,
     /// The first offset to retain.
     pub before: u64,
+}
+
+/// The response to `POST /admin/topics/{topic}/preview`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct PreviewAnswer {
+    /// The ways in which the change would delete stored messages, as sentences. Empty if it deletes none.
+    pub warnings: Vec<String>,
+}
+
+/// The response to `POST /admin/topics/{topic}/empty`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct EmptiedAnswer {
+    pub topic: String,
+    /// The number of records that the topic had just before.
+    pub records: u64,
 }
 
 /// Deserializes a present field as `Some`, so that `null` can be told apart from an omitted field.

@@ -193,6 +193,33 @@ pub struct RedriveRequest {
     /// The maximum number of messages, oldest first. Defaults to all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<u64>,
+    /// Up to 1000 failed or waiting messages to redrive, instead of the oldest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub messages: Option<ChosenMessages>,
+}
+
+/// The body of `POST /admin/groups/{group}/discard`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct DiscardRequest {
+    /// Up to 1000 open or failed messages. Leased ones stay.
+    pub messages: ChosenMessages,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
+pub struct ChosenMessages(
+    #[serde(deserialize_with = "list::<Messages, _, _>")] pub Vec<MessagePosition>,
+);
+
+/// A message of a queue, as its list shows it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
+pub struct MessagePosition {
+    pub partition: u32,
+    pub offset: u64,
 }
 
 /// The response to a redrive, or to discarding failed messages.

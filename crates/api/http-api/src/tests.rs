@@ -148,6 +148,7 @@ fn a_config_change_distinguishes_absent_from_null() {
 #[test]
 fn unknown_settings_in_a_response_are_ignored() {
     let all = TopicConfig {
+        retention_policy: Some(RetentionPolicyName::Consumed),
         retention_ms: Some(1),
         retention_bytes: Some(2),
         segment_bytes: Some(3),

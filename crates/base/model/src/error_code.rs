@@ -119,6 +119,7 @@ error_codes! {
     TooManyTopics = "too_many_topics": Transient,
     TopicChanged = "topic_changed": Conflict,
     TopicExists = "topic_exists": Conflict,
+    TopicFull = "topic_full": Transient,
     TopicReplaced = "topic_replaced": Conflict,
     Undecodable = "undecodable": Invalid,
     UnknownGroup = "unknown_group": Missing,

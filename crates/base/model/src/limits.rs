@@ -150,8 +150,6 @@ pub const LEASE_MAX: Duration = Duration::from_secs(12 * 3600);
 pub const RETRY_DELAY_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The reason of a nack or a rejection is truncated to this length.
 pub const REASON_BYTES_MAX: usize = 512;
-/// The highest value of a queue's `max_open`.
-pub const QUEUE_OPEN_MAX: u32 = 1_000_000;
 /// Maximum memory for the open messages of all queues of a node.
 pub const QUEUE_BYTES_MAX: usize = 384 * MIB;
 

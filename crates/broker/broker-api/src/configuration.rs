@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub use catalog::Properties;
+pub use catalog::{CONSUMED, Properties, RETENTION_POLICY};
 use model::{Mode, NodeId, PartitionIndex, TopicId, TopicName};
 use seglog::DiskSpace;
 

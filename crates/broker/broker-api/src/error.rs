@@ -165,6 +165,10 @@ pub enum PublishError {
         "the node's memory for idempotent producers is full, and this one is new to the partition; nothing was stored; try again when others have been silent for five minutes, reuse producers, or give the node more memory"
     )]
     TooManyProducers,
+    #[error(
+        "the partition has reached the topic's retention_bytes of {bytes_max} with messages that a group or queue has not finished; try again when they have, raise the limit, or delete the group (`hark group list` shows the lags)"
+    )]
+    TopicFull { bytes_max: u64 },
     #[error("only {acknowledged} of {of} records are on disk: {cause}")]
     Partial {
         acknowledged: usize,
@@ -199,6 +203,7 @@ codes!(PublishError, Self::Topic(inner) => inner {
     Self::InvalidId => InvalidRequest;
     Self::IdReused => IdReused;
     Self::TooManyIds | Self::TooManyProducers => Busy;
+    Self::TopicFull { .. } => TopicFull;
     Self::Partial { .. } => PartlyPublished;
     Self::LeaderUnavailable(_) | Self::Superseded => LeaderUnavailable;
     Self::OutcomeUnknown(_) => OutcomeUnknown;

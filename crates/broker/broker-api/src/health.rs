@@ -3,6 +3,14 @@
 use model::Timestamp;
 use seglog::{DiskSpace, Health};
 
+const HEADROOM_BYTES_MAX: u64 = 128 << 20;
+const HEADROOM_SHARE: u64 = 8;
+
+/// Returns the free space at which a node stops accepting users' records.
+pub fn headroom_of(disk: DiskSpace) -> u64 {
+    (disk.used_bytes.saturating_add(disk.free_bytes) / HEADROOM_SHARE).min(HEADROOM_BYTES_MAX)
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
     Ok,
@@ -42,7 +50,17 @@ impl NodeHealth {
     /// Returns true if other nodes must be notified immediately: the condition changed, or the disk usage was measured
     /// for the first time.
     pub fn is_urgent_after(&self, reported: Self) -> bool {
-        self.condition != reported.condition || self.disk.is_some() && reported.disk.is_none()
+        self.condition != reported.condition
+            || self.is_in_headroom() != reported.is_in_headroom()
+            || self.disk.is_some() && reported.disk.is_none()
+    }
+
+    /// Returns true if the disk counts as full only because of its [headroom](headroom_of), so that the node still
+    /// replicates the internal topics. With more free space than that, a quota must have stopped all its writes.
+    pub fn is_in_headroom(&self) -> bool {
+        let has_some =
+            |it: DiskSpace| (headroom_of(it) / 8..headroom_of(it) * 2).contains(&it.free_bytes);
+        self.condition == Condition::DiskFull && self.disk.is_some_and(has_some)
     }
 }
 

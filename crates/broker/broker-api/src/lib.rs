@@ -16,6 +16,7 @@ mod ids;
 mod lists;
 mod multi_topic;
 mod node_set;
+mod preview;
 mod progress;
 mod queues;
 mod read;
@@ -50,7 +51,7 @@ pub use self::configuration::*;
 pub use self::diagnosis::{Finding, GroupReport};
 pub use self::failed_copies::{CopySource, FAILURE_PREFIX, FailedCopies, failure_fact};
 pub use self::groups::*;
-pub use self::health::{Condition, EdgeReport, NodeHealth, RepairStats};
+pub use self::health::{Condition, EdgeReport, NodeHealth, RepairStats, headroom_of};
 pub use self::ids::{
     GENERATED_ID_PREFIX, ID_HEADER, ID_WINDOW, check_id, has_id, id_of, is_generated_id, is_id,
     set_id,
@@ -58,6 +59,7 @@ pub use self::ids::{
 pub use self::lists::*;
 pub use self::multi_topic::*;
 pub use self::node_set::NodeSet;
+pub use self::preview::Deletion;
 pub use self::progress::*;
 pub use self::queues::*;
 pub use self::read::*;
@@ -66,7 +68,7 @@ pub use self::scheduled::*;
 pub use self::search::{Search, SearchFields};
 pub use self::settings::check_settings;
 pub use self::share::ReadAllowance;
-pub use self::stats::{ClusterStats, Link, NodeStats};
+pub use self::stats::*;
 pub use self::timestamps::*;
 pub use self::totals::{Predecessor, Totals};
 use crate::error::{InvalidSetting, PublishError, TopicError};
@@ -146,6 +148,8 @@ pub struct NewTopic {
     pub in_sync_min: Option<u16>,
     pub settings: TopicSettings,
     pub kind: TopicKind,
+    /// True to delete records once all groups and queues have finished them, and no earlier.
+    pub deletes_consumed: bool,
 }
 
 /// A request to change a topic. Fields that are `None` or default stay unchanged.
@@ -154,6 +158,7 @@ pub struct Reconfiguration {
     pub partitions: Option<u32>,
     pub copies: ReplicationChanges,
     pub is_compacted: Option<bool>,
+    pub deletes_consumed: Option<bool>,
     pub settings: TopicChanges,
 }
 
@@ -189,6 +194,7 @@ impl NewTopic {
             in_sync_min: None,
             settings: TopicSettings::default(),
             kind: TopicKind::Plain,
+            deletes_consumed: false,
         }
     }
 }
@@ -208,6 +214,7 @@ pub struct TopicDescription {
     pub is_compacted: bool,
     /// Applies only while the topic is in gossip mode.
     pub is_signed: bool,
+    pub deletes_consumed: bool,
     /// The number of replicas that the settings ask for, capped by the nodes that can hold one. In gossip mode these are
     /// the assigned replicas, which store the topic even without a subscription.
     pub homes: usize,

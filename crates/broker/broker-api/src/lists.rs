@@ -105,3 +105,11 @@ pub fn name_matcher(text: Option<&str>) -> impl Fn(&str) -> bool + use<> {
     let text = text.map(fold);
     move |name| text.as_ref().is_none_or(|text| fold(name).contains(text))
 }
+
+/// A list whose memory grows with the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ListOf {
+    Topics,
+    Groups,
+    GroupNames,
+}

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::{Offset, PartitionIndex, Record, Timestamp, TopicName};
 pub use queue::{
-    Lease, LeaseError, Settings as QueueSettings, SettingsChange as QueueSettingsChange,
+    Disposal, Lease, LeaseError, Settings as QueueSettings, SettingsChange as QueueSettingsChange,
     State as MessageState, StateCounts as QueueCounts, Totals as QueueTotals, Verdict,
 };
 

@@ -1,10 +1,10 @@
-//! The counters of all nodes, and their views of each other.
+//! The counters of all nodes, their views of each other, their recent history and their connections.
 
 use std::time::Duration;
 
-use model::NodeId;
+use model::{NodeId, Timestamp, TopicName};
 
-use super::Counters;
+use super::{Counters, Traffic};
 use crate::environment::Liveness;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -35,4 +35,63 @@ pub struct Link {
     pub round_trip: Option<Duration>,
     /// True if the direct link is cut, and a third node relays the calls.
     pub is_relayed: bool,
+}
+
+/// The interval of the samples in a history.
+pub const HISTORY_STEP: Duration = Duration::from_secs(5);
+/// The length of a history: 15 minutes.
+pub const HISTORY_STEPS: usize = 180;
+
+/// The thing whose recent figures a node remembers.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Subject {
+    Cluster,
+    Topic(TopicName),
+    Group(String),
+}
+
+/// The figures of one step of a history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Sample {
+    /// The end of the step.
+    pub time: Timestamp,
+    pub figures: Figures,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Figures {
+    /// The records of the step, and a node's disk usage in thousandths.
+    Traffic {
+        published: Traffic,
+        delivered: Traffic,
+        disk_used: Option<u16>,
+    },
+    /// A group's lag or a queue's backlog, and a queue's totals of acknowledged and failed messages.
+    Progress {
+        lag: Option<u64>,
+        acked: u64,
+        failed: u64,
+    },
+}
+
+/// An open connection of a client.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClientConnection {
+    pub client: String,
+    /// Empty before the first request.
+    pub protocol: String,
+    /// The user and the program of the latest request.
+    pub user: Option<String>,
+    pub agent: Option<String>,
+    pub is_encrypted: bool,
+    pub age: Duration,
+    pub bytes_received: u64,
+    pub bytes_sent: u64,
+}
+
+/// The source of the client connections, which only the doors know.
+pub trait ClientConnections: Send + Sync + std::fmt::Debug {
+    fn count(&self) -> u64;
+    /// Returns up to `max` connections, those with the most bytes first.
+    fn busiest(&self, max: usize) -> Vec<ClientConnection>;
 }

@@ -96,7 +96,7 @@ impl Gossip {
     }
 
     /// Records that another node has a log up to `end`. Only this node's own logs matter.
-    pub(crate) fn note_replicated(&self, log: PartitionId, end: Offset) {
+    pub fn note_replicated(&self, log: PartitionId, end: Offset) {
         if self.node.own_slot() == Some(log.index)
             && let Some(topic) = self.topics.gossip_by_id(log.topic)
         {

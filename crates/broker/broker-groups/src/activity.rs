@@ -3,19 +3,24 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use broker_api::error::GroupError;
 use broker_api::{
     Commit, GroupDescription, GroupPoll, GroupPolled, MemberOptions, MultiGroupPoll, Start,
 };
 use futures_util::future::join_all;
-use model::limits::SESSION_TIMEOUT_MAX;
+use model::limits::{GROUP_TOPICS_PER_MEMBER_MAX, SESSION_TIMEOUT_MAX};
 use model::{Timestamp, TopicName};
 use parking_lot::Mutex;
 
 use super::Groups;
 use crate::message::{ActivityReport, GroupRequest};
 use crate::rpc;
+
+/// The memory of a consumer with the longest names, which is alone in its group.
+const CONSUMER_BYTES_MAX: usize = 1536;
+const CLIENT_ID_BYTES_MAX: usize = 128;
 
 #[derive(Debug, Default)]
 struct ConsumerState {
@@ -29,10 +34,25 @@ struct ConsumerState {
     subscribed_early: BTreeSet<TopicName>,
 }
 
-#[derive(Debug, Default)]
-pub struct ConsumerActivity(Mutex<BTreeMap<String, BTreeMap<String, ConsumerState>>>);
+/// Beyond its limit, the table forgets the half that has been silent for longest.
+#[derive(Debug)]
+pub struct ConsumerActivity {
+    groups: Mutex<BTreeMap<String, BTreeMap<String, Box<ConsumerState>>>>,
+    /// Changed under the lock.
+    count: AtomicUsize,
+    count_max: usize,
+}
 
 impl ConsumerActivity {
+    /// Takes at most a quarter of `group_bytes`, the budget for groups.
+    pub(crate) fn new(group_bytes: usize) -> Self {
+        Self {
+            groups: Mutex::default(),
+            count: AtomicUsize::new(0),
+            count_max: group_bytes / 4 / CONSUMER_BYTES_MAX,
+        }
+    }
+
     fn update(
         &self,
         group: &str,
@@ -40,7 +60,7 @@ impl ConsumerActivity {
         may_create: bool,
         change: impl FnOnce(&mut ConsumerState),
     ) {
-        let mut groups = self.0.lock();
+        let mut groups = self.groups.lock();
         if let Some(known) = groups.get_mut(group).and_then(|it| it.get_mut(consumer)) {
             return change(known);
         }
@@ -49,24 +69,36 @@ impl ConsumerActivity {
             consumer.clone_into(&mut known.visit.consumer);
             change(&mut known);
             let consumers = groups.entry(group.to_owned()).or_default();
-            consumers.insert(consumer.to_owned(), known);
+            consumers.insert(consumer.to_owned(), Box::new(known));
+            if self.count.fetch_add(1, Relaxed) >= self.count_max {
+                let all = groups.values().flat_map(BTreeMap::values);
+                let mut times = Vec::from_iter(all.map(|it| it.visit.heard.as_millis()));
+                times.sort_unstable();
+                drop(groups);
+                self.forget_before(times.get(times.len() / 2).map_or(i64::MAX, |it| it + 1));
+            }
         }
     }
 
     pub(crate) fn of(&self, group: &str) -> Vec<ActivityReport> {
-        let groups = self.0.lock();
+        let groups = self.groups.lock();
         let consumers = groups.get(group).into_iter().flatten();
         consumers.map(|(_, known)| known.visit.clone()).collect()
     }
 
     pub fn forget_silent(&self, now: Timestamp) {
         let session = i64::try_from(SESSION_TIMEOUT_MAX.as_millis()).unwrap_or(i64::MAX);
-        let oldest = now.as_millis().saturating_sub(session);
-        let mut groups = self.0.lock();
+        self.forget_before(now.as_millis().saturating_sub(session));
+    }
+
+    fn forget_before(&self, oldest: i64) {
+        let mut groups = self.groups.lock();
         groups.retain(|_, consumers| {
             consumers.retain(|_, known| known.visit.heard.as_millis() >= oldest);
             !consumers.is_empty()
         });
+        self.count
+            .store(groups.values().map(BTreeMap::len).sum(), Relaxed);
     }
 }
 
@@ -135,7 +167,7 @@ impl Groups {
                 visit.committed = Some(now);
             }
             known.has_records = has_records;
-            if is_early {
+            if is_early && known.subscribed_early.len() < GROUP_TOPICS_PER_MEMBER_MAX {
                 known.subscribed_early.insert(topic);
             }
         });
@@ -202,7 +234,10 @@ impl Groups {
             let address = address.map(broker_partitions::address::describe);
             visit.client = address.map(|address| match client_id {
                 None | Some("") => address,
-                Some(id) => format!("{address} ({id})"),
+                Some(id) => format!(
+                    "{address} ({})",
+                    id.split_at(id.floor_char_boundary(CLIENT_ID_BYTES_MAX)).0
+                ),
             });
         });
     }
@@ -277,5 +312,23 @@ impl Groups {
                 member.heard = Some(visit.heard);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_of_consumer_names_evicts_the_silent_ones() {
+        let activity = ConsumerActivity::new(4 * 100 * CONSUMER_BYTES_MAX);
+        for number in 0..1_000 {
+            let now = Timestamp::from_millis(number).unwrap();
+            for (group, consumer) in [("flood", &*number.to_string()), ("steady", "c")] {
+                activity.update(group, consumer, true, |it| it.visit.heard = now);
+            }
+            assert!(activity.of("flood").len() <= 100);
+        }
+        assert_eq!(activity.of("steady").len(), 1);
     }
 }

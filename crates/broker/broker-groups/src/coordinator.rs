@@ -158,10 +158,12 @@ impl Coordinator {
     }
 
     pub(crate) fn forget_silent(&self) {
-        self.slots.forget_silent(self.node.now());
         let catalog = self.node.catalog();
         self.ledgers
             .prune(self.log.clock.now(), |topic| catalog.is_deleted(topic));
+        // The slots index the ledgers' consumers, so that their eviction bounds both.
+        self.slots
+            .forget_silent(self.node.now(), |slot| self.ledgers.knows(slot));
         self.duplicate_names.forget();
     }
 

@@ -142,7 +142,8 @@ impl Groups {
         // The local catalog may be stale, so drop commits only for topics that it lists as deleted.
         let (now, topics) = (log.clock.now(), self.known_topics(inventory));
         let is_deleted = |topic| catalog.is_deleted(topic);
-        let coordinator = records.start_keeping(now, options, seed, topics, is_deleted);
+        let mut coordinator = records.start_keeping(now, options, seed, topics, is_deleted);
+        coordinator.set_waiting_topics(self.waiting_topics());
         let log = Arc::new(log);
         let queues = QueueTable::restored(Arc::clone(&self.queues), Arc::clone(&log), queues);
         let (node, progress) = (Arc::clone(&self.node), Arc::clone(&self.progress));

@@ -108,6 +108,10 @@ impl Groups {
                 Outage::CoordinatorRestored,
             ));
         }
+        if self.coordinators.get(FALLBACK_PARTITION).is_none() {
+            // A node that has just started may not have read it yet.
+            Box::pin(self.exchange.read_progress()).await;
+        }
         let inventory = self.topics.applied.inventory.lock().await;
         if let Some(known) = self.coordinators.get(FALLBACK_PARTITION) {
             return Ok(known);

@@ -43,6 +43,26 @@ impl Ledgers {
         self.0.lock().get(group).cloned().unwrap_or_default()
     }
 
+    pub(super) fn knows(&self, slot: &ConsumerSlot) -> bool {
+        self.of(&slot.group)
+            .deliveries
+            .lock()
+            .is_known(&slot.consumer)
+    }
+
+    /// Forgets a consumer, which can no longer commit late, and its group if it was the last.
+    pub(super) fn forget(&self, slot: &ConsumerSlot) {
+        let mut ledgers = self.0.lock();
+        let is_unused = ledgers.get(&slot.group).is_some_and(|ledger| {
+            let mut deliveries = ledger.deliveries.lock();
+            deliveries.leave(&slot.consumer);
+            deliveries.is_empty() && Arc::strong_count(ledger) == 1
+        });
+        if is_unused {
+            ledgers.remove(&slot.group);
+        }
+    }
+
     /// Forgets inactive consumers, deleted topics, and groups without consumers.
     pub(super) fn prune(&self, now: Instant, is_deleted: impl Fn(TopicId) -> bool) {
         self.0.lock().retain(|_, ledger| {

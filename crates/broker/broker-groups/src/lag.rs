@@ -53,6 +53,13 @@ impl Groups {
         groups
     }
 
+    /// Like [`Self::groups_of_this_node`], but stops after about `bytes_max` of descriptions.
+    pub async fn first_groups_of_this_node(&self, bytes_max: usize) -> Vec<GroupDescription> {
+        let (mut groups, _) = self.groups_of(&self.coordinators.all(), None, bytes_max);
+        self.add_offsets_and_lags(&mut groups).await;
+        groups
+    }
+
     pub fn running_groups(&self) -> Vec<GroupDescription> {
         self.groups_of(&self.coordinators.all(), None, usize::MAX).0
     }

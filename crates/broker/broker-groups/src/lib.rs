@@ -12,6 +12,7 @@ mod classic;
 mod clock;
 mod commit;
 mod compat;
+mod consumption;
 mod coordinator;
 mod coordinators;
 mod diagnose;
@@ -128,7 +129,7 @@ impl Groups {
             pauses: Arc::default(),
             exchange,
             progress,
-            visits: ConsumerActivity::default(),
+            visits: ConsumerActivity::new(node.budget.groups.capacity()),
             node,
             remote,
             topics,

@@ -21,6 +21,9 @@ use super::coordinator::Coordinator;
 use super::error::stopping;
 use super::slot::{ConsumerSlot, Membership};
 
+/// Each of a node's 32 coordinators remembers one ended session, of up to 5 KiB, for this much of the budget for groups.
+const BYTES_PER_ENDED_SESSION: usize = 512 << 10;
+
 impl Coordinator {
     /// Validates the names, and returns the consumer's slot, or a temporary one if the consumer is unknown.
     pub(super) fn known_slot(
@@ -40,7 +43,14 @@ impl Coordinator {
     ) -> Result<Arc<ConsumerSlot>, GroupError> {
         let group = new_name::<GroupName>(group)?;
         let consumer = new_name::<InstanceId>(consumer)?;
-        Ok(self.slots.slot(&group, &consumer, self.node.now()))
+        let (slot, kept) = (
+            self.slots.slot(&group, &consumer, self.node.now()),
+            self.node.budget.groups.capacity() / BYTES_PER_ENDED_SESSION,
+        );
+        for ended in self.slots.evict(self.node.now(), kept) {
+            self.ledgers.forget(&ended);
+        }
+        Ok(slot)
     }
 
     /// Sends a heartbeat. Returns the current membership, or `None` if the consumer must rejoin.

@@ -242,7 +242,10 @@ impl Groups {
                 .await?;
         }
         if !is_forwarded {
-            self.read.count_delivery((records, bytes));
+            self.read.count_delivery(
+                self.topics.by_id(polled.cursor.topic()).as_deref(),
+                (records, bytes),
+            );
         }
         Ok(Some(polled))
     }

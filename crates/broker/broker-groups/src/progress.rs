@@ -4,12 +4,15 @@
 //! stores. So a node that is partitioned from the coordinator can resume the group at its last known offsets. When the
 //! partition heals, the higher commit wins: one side or the other has processed all records before it.
 
+mod budget;
 mod catch_up;
 mod queues;
+mod ranges;
 mod record;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use broker_api::TopicSettings;
@@ -27,9 +30,11 @@ use groups::GroupName;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, Record};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use wire::Batch;
 
+use self::budget::{OFFSET_BYTES, name_bytes};
+use self::ranges::FinishedRange;
 pub use self::record::reread_progress;
 use super::Groups;
 use super::commit::Positions;
@@ -44,6 +49,7 @@ const SETTINGS: TopicSettings = TopicSettings {
 };
 /// The delay during which commits are collected into one write.
 const LINGER: Duration = Duration::from_millis(100);
+const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A group's offset in one origin log. In a conflict, the greater value wins.
@@ -60,6 +66,7 @@ type GroupOffsets = BTreeMap<PartitionId, GroupOffset>;
 pub(crate) struct Progress {
     groups: Mutex<BTreeMap<GroupName, GroupOffsets>>,
     queues: Mutex<BTreeMap<GroupName, SharedQueue>>,
+    ranges: Mutex<BTreeMap<GroupName, Vec<FinishedRange>>>,
     /// Groups with local changes that are not written to `__progress` yet.
     unwritten: Mutex<BTreeSet<GroupName>>,
     /// The next offset to read in each log of `__progress`.
@@ -67,6 +74,11 @@ pub(crate) struct Progress {
     /// Nodes whose progress has been pulled since they last became reachable.
     pulled_from: Mutex<BTreeSet<NodeId>>,
     changed: Arc<Notify>,
+    /// The approximate memory of `groups` and `queues`.
+    bytes: AtomicUsize,
+    has_refused: AtomicBool,
+    /// The revision of the catalog whose deleted topics were last removed.
+    pruned_at: AtomicU64,
 }
 
 impl Progress {
@@ -132,6 +144,7 @@ impl Progress {
             progress.offset = None;
         }
         drop(groups);
+        self.ranges.lock().remove(group);
         self.write_soon(group);
     }
 
@@ -162,6 +175,13 @@ impl Progress {
         let mut groups = self.groups.lock();
         let mut is_changed = false;
         for (partition, offset) in positions {
+            let growth = match groups.get(group) {
+                Some(logs) => usize::from(!logs.contains_key(partition)) * OFFSET_BYTES,
+                None => name_bytes(group) + OFFSET_BYTES,
+            };
+            if growth > 0 && !self.admit(growth) {
+                continue;
+            }
             let logs = groups.entry(group.clone()).or_default();
             let progress = logs.entry(*partition).or_default();
             let changed = change(*progress, *offset);
@@ -182,7 +202,11 @@ impl Progress {
         let records = compress::records(batch).into_iter().flatten();
         let records = records.filter_map(|item| Some(item.ok()?.1));
         for record in records {
-            if self.learn_queue(&record).is_some() {
+            if self
+                .learn_queue(&record)
+                .or_else(|| self.learn_ranges(&record))
+                .is_some()
+            {
                 continue;
             }
             let key = record.key.as_deref();
@@ -192,11 +216,17 @@ impl Progress {
                 continue;
             };
             let mut groups = self.groups.lock();
+            let of_name = usize::from(!groups.contains_key(&group)) * name_bytes(&group);
             let known = groups.entry(group).or_default();
+            let before = known.len();
             for (partition, progress) in logs {
                 let known = known.entry(partition).or_default();
                 *known = progress.max(*known);
             }
+            self.bytes.fetch_add(
+                of_name + (known.len() - before) * OFFSET_BYTES,
+                Ordering::Relaxed,
+            );
         }
     }
 }
@@ -204,6 +234,15 @@ impl Progress {
 impl Groups {
     pub async fn exchange_progress(self: Arc<Self>, stopped: RevisionWatcher) {
         self.exchange.run(stopped).await;
+    }
+
+    /// Writes the latest progress before a shutdown, so that a node which restarts alone repeats nothing.
+    pub async fn share_last_progress(&self) {
+        self.coordinators
+            .all()
+            .iter()
+            .for_each(|it| it.queues.share_progress());
+        let _ = timeout(LAST_WRITE_TIMEOUT, Box::pin(self.exchange.publish())).await;
     }
 
     pub(super) fn in_gossip_topics(&self, positions: &Positions) -> Positions {
@@ -228,6 +267,7 @@ impl ProgressExchange {
         loop {
             self.track_down_nodes();
             self.read_progress().await;
+            self.progress.prune(&self.node.catalog());
             self.publish().await;
             tokio::select! {
                 biased;
@@ -239,7 +279,7 @@ impl ProgressExchange {
         }
     }
 
-    async fn read_progress(&self) {
+    pub(super) async fn read_progress(&self) {
         let Some(topic) = self.topics.gossip_by_id(PROGRESS_ID) else {
             return;
         };
@@ -296,7 +336,11 @@ impl ProgressExchange {
                 ..Record::default()
             };
             // The definition comes first: a node that has only offsets takes the group for a consumer group.
-            for record in self.progress.queue_record(group).iter().chain([&record]) {
+            let (definition, ranges) = (
+                self.progress.queue_record(group),
+                self.progress.ranges_record(group),
+            );
+            for record in definition.iter().chain([&record]).chain(&ranges) {
                 let appended = self.gossip.append_internal(&topic, record).await;
                 appended.map_err(|error| error.to_string())?;
             }

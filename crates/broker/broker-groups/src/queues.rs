@@ -13,7 +13,9 @@
 mod admin;
 mod backup;
 mod cache;
+mod chosen;
 mod client;
+mod consumption;
 mod copy;
 mod crowding;
 mod diagnose;
@@ -22,6 +24,7 @@ mod gossip;
 mod host;
 mod list;
 mod losses;
+mod parking;
 mod reader;
 mod records;
 mod requests;
@@ -148,6 +151,12 @@ impl QueueTable {
     pub(super) fn on_topic_deleted(&self, topic: TopicId) {
         for host in self.all() {
             host.feed(Input::TopicDeleted(topic));
+        }
+    }
+
+    pub(super) fn share_progress(&self) {
+        for host in self.all() {
+            host.update(|state| host.exchange_marks(state));
         }
     }
 

@@ -372,7 +372,12 @@ impl Groups {
             GroupRequest::ResetWith(_) => {
                 self.remote.check_announced(node, VERSION_OF_REPAIR_TOOLS)?;
             }
-            GroupRequest::Queue(request) if matches!(**request, QueueRequest::Purge { .. }) => {
+            GroupRequest::Queue(request)
+                if matches!(
+                    **request,
+                    QueueRequest::Purge { .. } | QueueRequest::Dispose(_)
+                ) =>
+            {
                 self.remote.check_announced(node, VERSION_OF_REPAIR_TOOLS)?;
             }
             GroupRequest::Classic(_) => self.remote.check_announced(node, VERSION_OF_KAFKA)?,

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use broker_api::Origin;
@@ -18,7 +19,11 @@ use tokio::sync::Notify;
 use super::error::refused;
 
 #[derive(Debug, Default)]
-pub(super) struct ConsumerSlots(Mutex<BTreeMap<GroupName, GroupSlots>>);
+pub(super) struct ConsumerSlots {
+    groups: Mutex<BTreeMap<GroupName, GroupSlots>>,
+    /// The number of slots that may be added before the next eviction. Changed under the lock.
+    until_eviction: AtomicUsize,
+}
 
 #[derive(Debug, Default)]
 struct GroupSlots {
@@ -86,7 +91,7 @@ impl ConsumerSlots {
         consumer: &InstanceId,
         now: Instant,
     ) -> Arc<ConsumerSlot> {
-        let groups = self.0.lock();
+        let groups = self.groups.lock();
         let slots = groups.get(group);
         match slots.and_then(|slots| slots.consumers.get(consumer)) {
             Some(slot) => Arc::clone(slot),
@@ -103,10 +108,14 @@ impl ConsumerSlots {
         consumer: &InstanceId,
         now: Instant,
     ) -> Arc<ConsumerSlot> {
-        let mut groups = self.0.lock();
+        let mut groups = self.groups.lock();
         let slots = groups.entry(group.clone()).or_default();
         let shared = slots.shared();
-        let new = || Arc::new(ConsumerSlot::new(group, consumer, shared, now));
+        let new = || {
+            self.until_eviction
+                .store(self.until_eviction.load(Relaxed).saturating_sub(1), Relaxed);
+            Arc::new(ConsumerSlot::new(group, consumer, shared, now))
+        };
         let slot = slots.consumers.entry(consumer.clone()).or_insert_with(new);
         slot.state.lock().last_active = now;
         Arc::clone(slot)
@@ -114,7 +123,7 @@ impl ConsumerSlots {
 
     /// Records that a consumer began at `origin`. Returns the earliest origin since the group last had no consumers.
     pub(super) fn earliest_origin(&self, group: &GroupName, origin: Origin) -> Origin {
-        let mut groups = self.0.lock();
+        let mut groups = self.groups.lock();
         let Some(slots) = groups.get_mut(group) else {
             return origin;
         };
@@ -125,13 +134,13 @@ impl ConsumerSlots {
 
     /// Wakes the waiting polls of a group, so that they notice a rebalance at once.
     pub(super) fn notify(&self, group: &GroupName) {
-        if let Some(slots) = self.0.lock().get(group) {
+        if let Some(slots) = self.groups.lock().get(group) {
             slots.changed.notify_waiters();
         }
     }
 
     pub(super) fn notify_all(&self) {
-        let groups = self.0.lock();
+        let groups = self.groups.lock();
         groups
             .values()
             .for_each(|slots| slots.changed.notify_waiters());
@@ -139,7 +148,7 @@ impl ConsumerSlots {
 
     pub(super) fn remove(&self, slot: &ConsumerSlot) {
         slot.state.lock().membership = None;
-        let mut groups = self.0.lock();
+        let mut groups = self.groups.lock();
         let Some(slots) = groups.get_mut(&slot.group) else {
             return;
         };
@@ -154,19 +163,53 @@ impl ConsumerSlots {
 
     #[cfg(feature = "testing")]
     pub(super) fn count(&self) -> usize {
-        let groups = self.0.lock();
+        let groups = self.groups.lock();
         groups.values().map(|slots| slots.consumers.len()).sum()
     }
 
-    /// Drops unused slots that have been idle for longer than the maximum session timeout.
-    pub(super) fn forget_silent(&self, now: Instant) {
+    /// Removes and returns all but the latest `kept` of the slots whose sessions have ended. Does nothing until enough slots
+    /// were added to pay for the scan.
+    pub(super) fn evict(&self, now: Instant, kept: usize) -> Vec<Arc<ConsumerSlot>> {
+        if self.until_eviction.load(Relaxed) > 0 {
+            return Vec::new();
+        }
+        let groups = self.groups.lock();
+        let all = || groups.values().flat_map(|it| it.consumers.values());
+        let ended = all()
+            .filter(|it| Arc::strong_count(it) == 1)
+            .filter_map(|slot| {
+                let state = slot.state.lock();
+                let session = state
+                    .membership
+                    .as_ref()
+                    .map_or(Duration::ZERO, |it| it.session_timeout);
+                (now.since(state.last_active) >= session)
+                    .then(|| (state.last_active, Arc::clone(slot)))
+            });
+        let mut ended = Vec::from_iter(ended);
+        broker_api::sort_by(&mut ended, |a, b| a.0.cmp(&b.0));
+        ended.truncate(ended.len().saturating_sub(kept));
+        self.until_eviction
+            .store(kept.max(all().count() - ended.len()) / 4, Relaxed);
+        drop(groups);
+        ended
+            .into_iter()
+            .map(|(_, slot)| slot)
+            .inspect(|it| self.remove(it))
+            .collect()
+    }
+
+    /// Drops unused slots that have been idle for longer than the maximum session timeout, unless they are `needed`.
+    pub(super) fn forget_silent(&self, now: Instant, needed: impl Fn(&ConsumerSlot) -> bool) {
         let is_recent = |slot: &Arc<ConsumerSlot>| {
             Arc::strong_count(slot) > 1
                 || now.since(slot.state.lock().last_active) < SESSION_TIMEOUT_MAX
         };
-        let mut groups = self.0.lock();
+        let mut groups = self.groups.lock();
         groups.retain(|_, slots| {
-            slots.consumers.retain(|_, slot| is_recent(slot));
+            slots
+                .consumers
+                .retain(|_, slot| is_recent(slot) || needed(slot));
             !slots.consumers.is_empty()
         });
     }

@@ -62,6 +62,9 @@ impl Groups {
             SurveyRequest::Timestamps { positions } => {
                 SurveyResponse::Timestamps(self.local_timestamps(positions).await)
             }
+            SurveyRequest::Consumption { topics } => {
+                Box::pin(self.local_consumption(&topics)).await
+            }
             SurveyRequest::Stalls { groups } => {
                 let groups = groups.iter().filter_map(|name| name.parse().ok());
                 SurveyResponse::Stalls(groups.flat_map(|it| self.local_stalls(&it)).collect())

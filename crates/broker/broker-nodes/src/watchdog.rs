@@ -94,8 +94,8 @@ impl Watchdog {
             if timeout(CHECK_INTERVAL, &mut sampling).await.is_ok() {
                 sampling.set(self.sample_disk());
             }
-            self.on_disk_speed(detector.check(self.node.now(), self.node.write_progress()));
-            self.node.set_disk_stalled(detector.is_stalled());
+            let is_slow = detector.check(self.node.now(), self.node.write_progress());
+            self.on_disk_speed(is_slow, detector.is_stalled());
             let mine = self.own_health();
             self.list_sick_nodes(mine.condition);
             match events.next(mine.condition, self.node.now()) {
@@ -127,7 +127,7 @@ impl Watchdog {
         }
     }
 
-    fn on_disk_speed(&self, is_slow: bool) {
+    fn on_disk_speed(&self, is_slow: bool, is_stalled: bool) {
         match (self.node.condition(), is_slow) {
             (Condition::Ok, true) => tracing::warn!(
                 "the disk of the data directory hangs or is very slow: this node leaves its work to nodes with better \
@@ -137,7 +137,7 @@ impl Watchdog {
             _ => {}
         }
         let steps_aside = is_slow && self.can_be_relieved(self.node.id());
-        self.node.set_disk_slow(is_slow, steps_aside);
+        self.node.set_disk_speed(is_slow, is_stalled, steps_aside);
     }
 
     fn list_sick_nodes(&self, own: Condition) {
@@ -209,8 +209,11 @@ impl Watchdog {
 
     /// Caches the disk usage, so that no other caller has to wait for a slow disk.
     async fn sample_disk(&self) {
-        let store = Arc::clone(&self.node.store);
-        if let Ok(space) = unblock(move || store.space()).await {
+        let (store, headroom) = (
+            Arc::clone(&self.node.store),
+            Arc::clone(&self.node.headroom),
+        );
+        if let Ok(space) = unblock(move || headroom.measure(&*store)).await {
             *self.disk.lock() = space;
         }
     }

@@ -3,6 +3,7 @@
 
 pub mod budget;
 pub mod counts;
+pub mod headroom;
 pub mod provisional;
 pub mod rebuild;
 pub mod registration;
@@ -23,6 +24,7 @@ use tokio::time::timeout;
 
 use self::budget::Budget;
 use self::counts::Counts;
+use self::headroom::Headroom;
 use self::provisional::ProvisionalTopics;
 use self::rebuild::Rebuild;
 use self::registration::Registration;
@@ -44,6 +46,7 @@ pub struct Node {
     pub provisional: ProvisionalTopics,
     pub budget: Budget,
     pub counts: Arc<Counts>,
+    pub headroom: Arc<Headroom>,
     pub rebuild: Rebuild,
     state: State,
 }
@@ -83,6 +86,7 @@ impl Node {
             budget: Budget::new(&options.memory),
             provisional: ProvisionalTopics::default(),
             counts: Arc::default(),
+            headroom: Arc::default(),
             rebuild: Rebuild::new(options.rebuild_rate),
             state: State::default(),
             metadata,
@@ -166,12 +170,18 @@ impl Node {
         self.state.leaving.store(true, Ordering::SeqCst);
     }
 
+    /// Returns whether the node can store users' records.
     pub fn health(&self) -> Health {
-        if self.is_closed() {
-            Health::Failed("the node was stopped".to_owned())
-        } else {
-            self.store.health()
+        match self.store.health() {
+            _ if self.is_closed() => Health::Failed("the node was stopped".to_owned()),
+            Health::Ok if self.headroom.is_reached() => Health::Full,
+            health => health,
         }
+    }
+
+    /// Returns true if the node can write to its internal topics, which may use the [`Headroom`].
+    pub fn can_write_state(&self) -> bool {
+        !self.is_closed() && self.store.health() == Health::Ok
     }
 
     pub fn condition(&self) -> Condition {
@@ -200,14 +210,11 @@ impl Node {
         self.state.is_disk_stalled.load(Ordering::Relaxed)
     }
 
-    pub fn set_disk_stalled(&self, is_stalled: bool) {
+    pub fn set_disk_speed(&self, is_slow: bool, is_stalled: bool, steps_aside: bool) {
+        self.state.is_disk_slow.store(is_slow, Ordering::Relaxed);
         self.state
             .is_disk_stalled
             .store(is_stalled, Ordering::Relaxed);
-    }
-
-    pub fn set_disk_slow(&self, is_slow: bool, steps_aside: bool) {
-        self.state.is_disk_slow.store(is_slow, Ordering::Relaxed);
         self.state.steps_aside.store(steps_aside, Ordering::Relaxed);
     }
 

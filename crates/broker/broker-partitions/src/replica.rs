@@ -48,7 +48,8 @@ use self::producers::{ProducerTable, Producers};
 pub use self::skipped::SkippedOffsets;
 use self::tail::TailCache;
 use crate::ages::AgeMarks;
-use crate::node::counts::Counts;
+use crate::node::counts::{Counts, TopicCounts};
+use crate::node::headroom::{Admission, Headroom};
 use crate::waiters::Waiters;
 
 #[derive(Debug)]
@@ -122,7 +123,12 @@ pub struct ReplicaContext {
     pub me: NodeId,
     pub waiters: Arc<Waiters>,
     pub counts: Arc<Counts>,
+    pub topic_counts: Arc<TopicCounts>,
     pub producer_memory: Arc<memory::FairPool>,
+    /// `None` for the internal topics, which may use the headroom.
+    pub headroom: Option<Arc<Headroom>>,
+    /// The size from which the partition refuses publishes.
+    pub bytes_max: Arc<AtomicU64>,
     /// Notified when followers have new batches to fetch.
     pub replication: Arc<Notify>,
     pub mode: Mode,
@@ -227,6 +233,10 @@ impl Replica {
     /// Returns true once the topic is superseded.
     pub fn is_closed(&self) -> bool {
         self.context.closed.load(Ordering::SeqCst)
+    }
+
+    pub const fn is_internal(&self) -> bool {
+        self.context.headroom.is_none()
     }
 
     pub const fn is_origin_log(&self) -> bool {
@@ -367,6 +377,11 @@ impl Replica {
                     None => continue,
                 }
             }
+            let bytes_max = self.context.bytes_max.load(Ordering::Relaxed);
+            // An empty log accepts a batch under any limit.
+            if self.bytes() >= bytes_max && self.start() < log.next {
+                return Err(PublishError::TopicFull { bytes_max });
+            }
             if id.is_some() && !log.ids.has_room() {
                 return Err(PublishError::TooManyIds);
             }
@@ -409,13 +424,14 @@ impl Replica {
             Some(signer) => signer.sign(self.id, batch),
             None => batch,
         };
+        let admission = self.admit(&batch)?;
         let (reply, receiver) = oneshot::channel();
         let header = batch.header();
         let (this, kept, attempt) = (Arc::clone(self), batch.clone(), log.attempt);
         let done = Box::new(move |result| {
             this.context.counts.appends.finish();
             this.finish(attempt, (kept, acks), result, reply);
-            drop(budget);
+            drop((budget, admission));
         });
         store.append(self.id, batch, done)?;
         self.context.counts.appends.start();
@@ -424,6 +440,13 @@ impl Replica {
         log.producers
             .record(&header, self.end(), self.context.follows_others);
         Ok(receiver)
+    }
+
+    fn admit(&self, batch: &Batch) -> Result<Option<Admission>, AppendError> {
+        let headroom = self.context.headroom.as_ref();
+        headroom
+            .map(|it| it.admit(batch.bytes().len() as u64))
+            .transpose()
     }
 }
 

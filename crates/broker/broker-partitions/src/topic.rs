@@ -19,6 +19,7 @@ use wire::RoundRobinPartitioner;
 
 pub use self::gossiped::GossipTopic;
 use self::mode::TopicKind;
+use crate::node::counts::TopicCounts;
 use crate::partition::Partition;
 use crate::partition::list::Partitions;
 use crate::replica::Replica;
@@ -44,8 +45,11 @@ pub struct State {
     deleted: AtomicBool,
     /// True once a successor has taken over the name, so that this topic accepts no new records.
     pub superseded: Arc<AtomicBool>,
+    /// The size from which a partition refuses publishes, instead of deleting records.
+    pub bytes_max: Arc<AtomicU64>,
     /// True once the topic accepts records, which requires its predecessor to be closed.
     is_open: AtomicBool,
+    pub counts: Arc<TopicCounts>,
     /// Counts publishes, to spread keyless records over the partitions.
     publishes: AtomicU64,
     /// Counts reads, to vary the partition that is read first.
@@ -77,6 +81,8 @@ impl Topic {
             partition.agree(state, me, Instant::ZERO);
             partition
         });
+        let counts = Arc::<TopicCounts>::default();
+        counts.name.get_or_init(|| name.clone());
         Self {
             id: agreed.id,
             name,
@@ -94,6 +100,8 @@ impl Topic {
             },
             state: State {
                 superseded,
+                counts,
+                bytes_max: Arc::new(u64::MAX.into()),
                 ..State::default()
             },
         }
@@ -195,6 +203,14 @@ impl Topic {
         *self.config.timestamps.write() = rules;
     }
 
+    /// Makes the size limit refuse publishes, or else lets retention enforce it.
+    pub fn set_deletes_consumed(&self, is_on: bool) {
+        let limit = self.effective().retention_bytes.filter(|_| is_on);
+        self.state
+            .bytes_max
+            .store(limit.unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
     pub fn effective(&self) -> EffectiveSettings {
         effective(&self.config.agreed.read().settings, &self.config.defaults)
     }
@@ -266,6 +282,7 @@ impl Topic {
             homes: 0,
             is_compacted: false,
             is_signed: false,
+            deletes_consumed: false,
             partitions: self.known_partitions().map(Partition::describe).collect(),
             predecessors: Vec::new(),
             publishers: Vec::new(),

@@ -46,12 +46,13 @@ impl ReadService {
             if let Some(topic) = request.cursor.topic {
                 self.topics.refresh_if_unknown(topic).await?;
             }
+            let topic = self.topics.by_name(&request.topic);
             let browsed = match request.cursor.kind {
                 BrowseKind::Head => self.follow(request).await?,
                 BrowseKind::Newest | BrowseKind::Oldest => self.page(&request).await?,
             };
             let bytes = browsed.records.iter().map(|it| it.delivered.record.size());
-            self.count_delivery((browsed.records.len(), bytes.sum()));
+            self.count_delivery(topic.as_deref(), (browsed.records.len(), bytes.sum()));
             Ok(browsed)
         })
     }

@@ -205,16 +205,17 @@ impl ReadService {
         let logs = readers.iter().filter_map(PartitionReader::last_open_log);
         let logs = logs.collect();
         self.find_bounds(logs, &mut bounds).await;
-        let parts: Vec<_> = readers
-            .into_iter()
-            .map(|it| it.into_part(&bounds))
-            .collect();
-        let batches = parts.iter().flatten().flat_map(|part| &part.batches);
-        self.count_delivery(batches.fold((0, 0), |(records, bytes), batch| {
-            let header = batch.header();
-            (records + header.record_count as usize, bytes + header.size)
-        }));
-        parts
+        let into_counted_part = |reader: PartitionReader| {
+            let topic = reader.log().map(|log| Arc::clone(&log.topic));
+            let part = reader.into_part(&bounds)?;
+            let headers = part.batches.iter().map(|it| it.header());
+            let size = headers.fold((0, 0), |(records, bytes), header| {
+                (records + header.record_count as usize, bytes + header.size)
+            });
+            self.count_delivery(topic.as_deref(), size);
+            Ok(part)
+        };
+        readers.into_iter().map(into_counted_part).collect()
     }
 }
 

@@ -50,7 +50,7 @@ impl ReadService {
         let remote = rpc::last(&self.remote, topic.id, remote);
         let (local, remote) = join(self.last_local(topic, local), remote).await;
         let found = newest(local?.into_iter().chain(remote?));
-        Ok(found.inspect(|it| self.count_delivery((1, it.record.size()))))
+        Ok(found.inspect(|it| self.count_delivery(Some(topic), (1, it.record.size()))))
     }
 
     /// Returns the newest record among partitions that this node serves.

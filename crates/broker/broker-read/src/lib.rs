@@ -37,6 +37,7 @@ use broker_api::{Batches, Polled, Positions, ReadMode, ReadRequest, deadline};
 use broker_gossip::Gossip;
 use broker_partitions::node::Node;
 use broker_partitions::node::budget::ResponseMemory;
+use broker_partitions::topic::Topic;
 use broker_remote::Remote;
 use broker_replication::Replication;
 use broker_topics::Topics;
@@ -102,7 +103,7 @@ impl ReadService {
                 return Ok(Batches::before_topic());
             };
             if !request.is_repeated {
-                self.count_delivery(read.scan.output.size());
+                self.count_delivery(Some(&read.scan.topic), read.scan.output.size());
             }
             let mut parts = read.take_parts();
             for part in &mut parts {
@@ -133,7 +134,7 @@ impl ReadService {
                 return Ok(Polled::before_topic());
             };
             if !request.is_repeated {
-                self.count_delivery(read.scan.output.size());
+                self.count_delivery(Some(&read.scan.topic), read.scan.output.size());
             }
             Ok(read.into_polled(request.positions.cursor()))
         })
@@ -149,8 +150,11 @@ impl ReadService {
         Box::pin(self.wait(read, memory, interrupt))
     }
 
-    pub fn count_delivery(&self, (records, bytes): (usize, usize)) {
-        self.node.counts.delivered.add(records as u64, bytes as u64);
+    pub fn count_delivery(&self, topic: Option<&Topic>, (records, bytes): (usize, usize)) {
+        let topic = topic.map(|it| &it.state.counts);
+        self.node
+            .counts
+            .add_delivered(topic, records as u64, bytes as u64);
     }
 
     /// Runs a read by topic name, following the name when the topic is recreated or changes its mode. Returns `None` if

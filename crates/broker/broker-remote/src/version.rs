@@ -49,6 +49,12 @@ pub const VERSION_OF_ELECTIONS: u8 = 17;
 pub const VERSION_OF_FINDING_MESSAGES: u8 = 17;
 /// Adds resetting one partition, previews of resets, and purging queues. The cluster version is not raised for them.
 pub const VERSION_OF_REPAIR_TOOLS: u8 = 17;
+/// Adds retention by consumption, and emptying gossip topics.
+pub const VERSION_OF_CONSUMPTION: u8 = 17;
+/// Adds parked messages and chosen copies to the records of queues.
+pub const VERSION_OF_PARKING: u8 = 17;
+/// Adds the histories and the connections of a node. The cluster version is not raised for them.
+pub const VERSION_OF_HISTORY: u8 = 17;
 pub const VERSION_OF_CLOCKS: u8 = 8;
 
 pub const VERSION_OF_AGES: u8 = 8;

@@ -4,6 +4,7 @@
 //! replicas, and one for replicas that are catching up. The batches of all partitions in a response are written
 //! together, so one sync makes them durable and the next request acknowledges them all.
 
+mod extents;
 mod ids;
 mod pacing;
 mod producers;
@@ -17,18 +18,15 @@ use broker_partitions::replica::Replica;
 use broker_partitions::replica::ids::marker::is_marked;
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
-use broker_remote::PartitionEpoch;
-use model::{LeaderEpoch, NodeId, Offset, PartitionId};
-use replica::LogEnd;
-use seglog::{Health, ReadError, StoreError};
+use model::{LeaderEpoch, NodeId, Offset};
+use seglog::StoreError;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use self::extents::{listed, moved};
 use super::Replication;
-use crate::message::{
-    ChangedReplica, FollowedReplica, FollowerLog, Lane, NextStep, ReplicaUpdate, Session,
-};
+use crate::message::{Lane, NextStep, ReplicaUpdate, Session};
 use crate::rpc;
 
 const RESPONSE_BYTES: u32 = 4 << 20;
@@ -44,7 +42,7 @@ const LIST_INTERVAL_MIN: Duration = Duration::from_millis(2);
 /// The longest pause between two large catch-up fetches.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct FollowerReplica {
     replica: Arc<Replica>,
     epoch: LeaderEpoch,
@@ -102,6 +100,12 @@ fn source_of(partition: &Partition, me: NodeId) -> Option<((NodeId, Lane), Leade
     })
 }
 
+/// Returns the replicas that can be appended to. A disk that is full has room only for the internal topics.
+fn writable(mut replicas: Vec<FollowerReplica>, is_full: bool) -> Vec<FollowerReplica> {
+    replicas.retain(|it| !is_full || it.replica.is_internal());
+    replicas
+}
+
 fn are_same(some: &[FollowerReplica], others: &[FollowerReplica]) -> bool {
     let is_same = |(a, b): (&FollowerReplica, &FollowerReplica)| {
         Arc::ptr_eq(&a.replica, &b.replica) && a.epoch == b.epoch
@@ -142,14 +146,16 @@ impl Replication {
         let mut news = self.topics.applied.replica_watcher();
         let mut changed = None;
         loop {
-            let replicas = Arc::new(changed.take().unwrap_or_else(|| {
+            let replicas = changed.take().unwrap_or_else(|| {
                 news.mark_seen();
                 self.replicas_led_by(leader, lane)
-            }));
+            });
             if replicas.is_empty() {
                 return;
             }
-            if self.node.health() != Health::Ok {
+            let is_full = self.node.headroom.is_reached();
+            let replicas = Arc::new(writable(replicas, is_full));
+            if replicas.is_empty() || !self.node.can_write_state() {
                 // Stop fetching, so as to leave the ISR: a node that cannot write must not be elected leader.
                 sleep(FULL_RETRY_INTERVAL).await;
                 continue;
@@ -163,15 +169,16 @@ impl Replication {
                     () = async { news.changed().await; until(pace.next()).await } => {
                         news.mark_seen();
                         let listed = self.replicas_led_by(leader, lane);
-                        if !are_same(&replicas, &listed) {
+                        if !are_same(&replicas, &writable(listed.clone(), is_full)) {
                             changed = Some(listed);
                             break;
                         }
                         pace = ListingPacer::new(replicas.len());
                     }
+                    () = self.until_headroom_is_free(), if is_full => break,
                     why = &mut fetching => {
                         tracing::debug!(%leader, catching_up = lane == Lane::CatchUp, why, "replication fetch failed");
-                        if self.node.health() == Health::Ok {
+                        if self.node.can_write_state() {
                             self.watchdog.check_alive(leader).await;
                             let ids = replicas.iter().map(|copy| copy.replica.id);
                             self.watchdog.replace_if_fenced(leader, ids).await;
@@ -181,6 +188,12 @@ impl Replication {
                     }
                 }
             }
+        }
+    }
+
+    async fn until_headroom_is_free(&self) {
+        while self.node.headroom.is_reached() {
+            sleep(FULL_RETRY_INTERVAL).await;
         }
     }
 
@@ -241,8 +254,10 @@ impl Replication {
         self.until_written(replicas).await;
         let mut changed: BTreeSet<usize> = (0..replicas.len()).collect();
         let (mut begins, mut backlogs) = (true, BTreeMap::new());
+        let mut reported_starts = BTreeMap::new();
         loop {
             let extents = self.extents_of(replicas, &changed).await?;
+            reported_starts.extend(extents.iter().map(|(place, log)| (*place, log.start)));
             let listing = if begins {
                 (listed(replicas, &extents), Vec::new())
             } else {
@@ -263,7 +278,9 @@ impl Replication {
             if lane == Lane::CatchUp {
                 self.pace_rebuild(replicas, &parts, &mut backlogs).await;
             }
-            let brought = self.apply_response((leader, lane), replicas, parts).await?;
+            let brought = self
+                .apply_response((leader, lane), replicas, parts, &reported_starts)
+                .await?;
             changed = brought.changed;
             // Throttle catch-up to half of the time, to leave room for other traffic. On a slow link, small responses
             // leave that room.
@@ -312,6 +329,7 @@ impl Replication {
         from: (NodeId, Lane),
         replicas: &Arc<Vec<FollowerReplica>>,
         parts: Vec<ReplicaUpdate>,
+        reported_starts: &BTreeMap<usize, Offset>,
     ) -> Result<AppliedResponse, String> {
         let mut brought = AppliedResponse::default();
         let mut copied = Vec::new();
@@ -325,7 +343,8 @@ impl Replication {
                 committed.push((copy, part.committed));
             }
             let is_commit = part.next == NextStep::Batches(Vec::new());
-            if !is_commit || part.start > copy.replica.start() {
+            // The leader waits for a report of the new start, even if this node has deleted the records by itself.
+            if !is_commit || Some(&part.start) > reported_starts.get(&place) {
                 brought.changed.insert(place);
             }
             brought.bytes += part.bytes();
@@ -340,65 +359,6 @@ impl Replication {
             copy.replica.heard_committed(copy.epoch, committed);
         }
         Ok(brought)
-    }
-
-    /// Returns the log bounds of the replicas at these session indexes. Repairs an unreadable log end first.
-    async fn extents_of(
-        &self,
-        replicas: &Arc<Vec<FollowerReplica>>,
-        places: &BTreeSet<usize>,
-    ) -> Result<Vec<(usize, FollowerLog)>, String> {
-        let extent = |copy: &FollowerReplica, LogEnd { end, epoch }| FollowerLog {
-            start: copy.replica.start(),
-            end,
-            last_epoch: epoch,
-        };
-        let known = places.iter().map(|place| {
-            let copy = replicas.get(*place)?;
-            Some((*place, extent(copy, copy.replica.known_tip()?)))
-        });
-        if let Some(known) = known.collect::<Option<Vec<_>>>() {
-            return Ok(known);
-        }
-        loop {
-            let (replicas, places) = (Arc::clone(replicas), places.clone());
-            let read = self.node.on_disk(move |store| {
-                let known = places.into_iter();
-                let known = known.filter_map(|place| Some((place, replicas.get(place)?)));
-                let extents = known.map(|(place, copy)| match copy.replica.tip(store) {
-                    Ok(tip) => Ok((place, extent(copy, tip))),
-                    Err(error) => Err((Arc::clone(&copy.replica), error)),
-                });
-                extents.collect::<Result<Vec<_>, _>>()
-            });
-            match read.await.map_err(|error| error.to_string())? {
-                Ok(extents) => return Ok(extents),
-                Err((replica, ReadError::Damaged { at, .. })) => {
-                    self.repair_end(replica, at).await?;
-                }
-                Err((_, error)) => return Err(error.to_string()),
-            }
-        }
-    }
-
-    /// Repairs the damaged end of a replica. If no other replica has the records, truncates the log before them, but
-    /// only outside the ISR: an in-sync replica could be elected leader.
-    async fn repair_end(&self, replica: Arc<Replica>, at: Offset) -> Result<(), String> {
-        if self.repair(replica.id, at).await {
-            return Ok(());
-        }
-        let catalog = self.node.catalog();
-        let state = catalog.partition(replica.id);
-        if state.is_none_or(|state| state.isr.contains(&self.node.id())) {
-            return Err(format!("the end of {} is damaged", replica.id));
-        }
-        self.node
-            .try_on_disk(move |store| {
-                let damage = store.damage_around(replica.id, at);
-                let damage = damage.map_err(|error| StoreError::Damaged(error.to_string()))?;
-                replica.truncate_before(store, damage.start)
-            })
-            .await
     }
 
     /// Applies the update for one replica. Returns a receiver if batches were passed to the store.
@@ -464,27 +424,4 @@ impl Replication {
             }
         }
     }
-}
-
-fn listed(replicas: &[FollowerReplica], extents: &[(usize, FollowerLog)]) -> Vec<FollowedReplica> {
-    let following = |(copy, (_, extent)): (&FollowerReplica, &(usize, FollowerLog))| {
-        let PartitionId { topic, index } = copy.replica.id;
-        let epoch = copy.epoch;
-        FollowedReplica {
-            topic,
-            partition: PartitionEpoch { index, epoch },
-            extent: *extent,
-        }
-    };
-    replicas.iter().zip(extents).map(following).collect()
-}
-
-fn moved(extents: &[(usize, FollowerLog)]) -> Vec<ChangedReplica> {
-    let moved = extents.iter().filter_map(|(place, extent)| {
-        Some(ChangedReplica {
-            place: u32::try_from(*place).ok()?,
-            extent: *extent,
-        })
-    });
-    moved.collect()
 }

@@ -79,6 +79,7 @@ impl Replication {
             must_leave: self.node.health() != Health::Ok || self.node.steps_aside(),
             ..PendingActions::default()
         };
+        let must_leave_all = !self.node.can_write_state() || self.node.steps_aside();
         let mut interim_leaders = InterimLeaders::default();
         let is_fenced = |node| catalog.node(node).is_none_or(|node| node.fenced);
         let sick = SickFollowers::reported(&self.watchdog);
@@ -88,7 +89,7 @@ impl Replication {
         };
         for (_, replica, agreed) in self.led_replicas() {
             due.partitions += 1;
-            if due.must_leave
+            if (must_leave_all || due.must_leave && !replica.is_internal())
                 && let Some(next) = interim_leaders.leader(&catalog, replica.id, &agreed, &is_unfit)
             {
                 let others = agreed.isr.iter().filter(|node| **node != self.node.id());

@@ -57,7 +57,7 @@ impl Log {
         if self.node.is_closed() || !self.stored.is_current() {
             return Err(deposed());
         }
-        match (self.node.store.health(), self.stored.replica()) {
+        match (self.node.health(), self.stored.replica()) {
             (Health::Full, _) => Err(PublishError::Full),
             (Health::Failed(why), _) => Err(PublishError::store_failed(why)),
             (Health::Ok, None) => Ok(self.node.registration.check_not_replaced()?),

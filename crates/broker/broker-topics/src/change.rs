@@ -13,12 +13,12 @@ use broker_api::{
 };
 use broker_partitions::topic::Topic;
 use broker_remote::version::{
-    VERSION_OF_COMPACTION, VERSION_OF_GOSSIP, VERSION_OF_KAFKA, VERSION_OF_REPLICA_SETTINGS,
-    VERSION_OF_SIGNING, VERSION_OF_UNDERSCORES,
+    VERSION_OF_COMPACTION, VERSION_OF_CONSUMPTION, VERSION_OF_GOSSIP, VERSION_OF_KAFKA,
+    VERSION_OF_REPLICA_SETTINGS, VERSION_OF_SIGNING, VERSION_OF_UNDERSCORES,
 };
 use catalog::{
-    Command, Outcome, Refusal, ReplicationChanges, ReplicationSettings, TopicDefinition,
-    TopicUpdate,
+    CONSUMED, Command, Outcome, RETENTION_POLICY, Refusal, ReplicationChanges, ReplicationSettings,
+    TopicDefinition, TopicUpdate, check_retention_policy,
 };
 use futures_util::future::BoxFuture;
 use model::{Mode, NodeId, Timestamp, TopicId, TopicName};
@@ -96,11 +96,17 @@ impl Topics {
         &self,
         id: TopicId,
         new: NewTopic,
-        properties: Option<Properties>,
+        mut properties: Option<Properties>,
         assignment: &[Vec<NodeId>],
         permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
         let partitions = settings::check_new(&new, self.node.options.default_partitions)?;
+        if new.deletes_consumed {
+            self.remote.require_version(VERSION_OF_CONSUMPTION).await?;
+            properties
+                .get_or_insert_default()
+                .insert(RETENTION_POLICY.into(), CONSUMED.into());
+        }
         if properties.is_some() {
             self.remote.require_version(VERSION_OF_KAFKA).await?;
         }
@@ -315,6 +321,8 @@ impl Topics {
     ) -> Result<TopicDescription, TopicError> {
         let topic = self.find_topic(name).await?;
         if is_on {
+            check_retention_policy(self.node.catalog().properties_of(topic.id), true)
+                .map_err(|it| refused(ProposeError::Refused(it), name))?;
             self.remote.require_version(VERSION_OF_COMPACTION).await?;
         }
         let id = topic.id;

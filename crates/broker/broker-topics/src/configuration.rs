@@ -9,13 +9,17 @@ use broker_access::Permit;
 use broker_api::environment::ProposeError;
 use broker_api::error::{InvalidGrowth, InvalidSetting, TopicError};
 use broker_api::{
-    ChangeMode, ConfigurationEdit, ConfiguredTopic, NewTopic, Properties, REQUESTED_MIN_ISR,
+    ChangeMode, ConfigurationEdit, ConfiguredTopic, NewTopic, REQUESTED_MIN_ISR, Reconfiguration,
     ReplicationChanges, TopicChanges, TopicConfiguration, TopicDefinition, TopicKind,
     check_settings, settings,
 };
 use broker_partitions::topic::Topic;
-use broker_remote::version::{VERSION_OF_KAFKA, VERSION_OF_REPLICA_SETTINGS};
-use catalog::{Command, TopicUpdate};
+use broker_remote::version::{
+    VERSION_OF_CONSUMPTION, VERSION_OF_KAFKA, VERSION_OF_REPLICA_SETTINGS,
+};
+use catalog::{
+    CONSUMED, Command, RETENTION_POLICY, TopicUpdate, check_retention_policy, has_consumed_policy,
+};
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{Mode, NodeId, PartitionIndex, TopicId, TopicName};
 use wire::cursor::Cursor;
@@ -30,6 +34,12 @@ use super::restore::public_properties;
 pub struct UpdatePlan {
     pub new_mode: Option<Mode>,
     update: TopicUpdate,
+}
+
+impl UpdatePlan {
+    pub fn starts_compaction(&self) -> bool {
+        self.update.is_compacted == Some(true)
+    }
 }
 
 impl Topics {
@@ -103,11 +113,12 @@ impl Topics {
             in_sync_min: configuration.in_sync_min,
             settings: configuration.settings.clone(),
             kind: TopicKind::of(configuration.is_compacted, false)?,
+            deletes_consumed: has_consumed_policy(&configuration.properties),
         };
         let partitions = settings::check_new(&new, options.default_partitions)?;
         let copies = new.replication_factor;
         copies.map_or(Ok(()), |copies| self.check_replication_factor(copies))?;
-        self.check_properties(id, &new.name, &configuration.properties)?;
+        self.check_properties(id, &new.name, &configuration)?;
         let expected = ConfiguredTopic {
             id: None,
             partitions: logs.unwrap_or(partitions),
@@ -146,7 +157,7 @@ impl Topics {
         let update = difference(topic.id, &before, &after);
         check_settings(&after.settings)?;
         TopicKind::of(after.is_compacted, self.node.catalog().is_signed(topic.id))?;
-        self.check_properties(topic.id, name, &after.properties)?;
+        self.check_properties(topic.id, name, &after)?;
         let new_mode = changed(before.mode, after.mode);
         Ok(UpdatePlan { new_mode, update })
     }
@@ -163,6 +174,13 @@ impl Topics {
             update.id = self.topic(name)?.id;
         }
         let id = update.id;
+        if update
+            .properties
+            .iter()
+            .any(|(name, _)| name == RETENTION_POLICY)
+        {
+            self.remote.require_version(VERSION_OF_CONSUMPTION).await?;
+        }
         if update.is_compacted.is_some()
             || !update.properties.is_empty()
             || self.node.catalog().version() >= VERSION_OF_KAFKA
@@ -184,6 +202,49 @@ impl Topics {
         self.agree(name, Command::ConfigureTopic { id, changes }, permit)
             .await?;
         self.applied.failure(id).map_or(Ok(()), Err)
+    }
+
+    /// Plans a change of the retention policy and of compaction, together with the settings whose meaning depends on them.
+    pub async fn plan_cleanup(
+        &self,
+        name: &TopicName,
+        changes: &Reconfiguration,
+    ) -> Result<UpdatePlan, TopicError> {
+        let edit = move |topic: &ConfiguredTopic| {
+            let mut new = topic.configuration.clone();
+            new.settings = new.settings.with(&changes.settings);
+            new.is_compacted = changes.is_compacted.unwrap_or(new.is_compacted);
+            match changes.deletes_consumed {
+                Some(true) => drop(
+                    new.properties
+                        .insert(RETENTION_POLICY.into(), CONSUMED.into()),
+                ),
+                Some(false) => drop(new.properties.remove(RETENTION_POLICY)),
+                None => {}
+            }
+            Ok(new)
+        };
+        self.plan_update(name, Box::new(edit)).await
+    }
+
+    /// Sets a property that clients cannot see.
+    pub async fn set_own_property(
+        &self,
+        topic: &Topic,
+        name: &str,
+        value: String,
+    ) -> Result<(), TopicError> {
+        let update = TopicUpdate {
+            id: topic.id,
+            settings: TopicChanges::default(),
+            replication: ReplicationChanges::default(),
+            is_compacted: None,
+            properties: vec![(name.to_owned(), Some(value))],
+        };
+        let command = Command::UpdateTopic(Box::new(update));
+        self.agree(&topic.name, command, Permit::Node)
+            .await
+            .map(drop)
     }
 
     /// Grows a topic to `count` partitions without a successor. `count` must exceed that of every predecessor too.
@@ -251,9 +312,12 @@ impl Topics {
         &self,
         id: TopicId,
         name: &TopicName,
-        properties: &Properties,
+        configuration: &TopicConfiguration,
     ) -> Result<(), TopicError> {
+        let properties = &configuration.properties;
         let checked = self.node.catalog().check_properties(id, properties);
+        let checked =
+            checked.and_then(|()| check_retention_policy(properties, configuration.is_compacted));
         checked.map_err(|refusal| refused(ProposeError::Refused(refusal), name))
     }
 }

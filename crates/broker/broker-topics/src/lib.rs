@@ -259,6 +259,7 @@ impl Topics {
         let created = self.predecessors_of(topic).into_iter().map(|it| it.created);
         described.created = created.fold(described.created, Ord::min);
         described.is_compacted = self.node.catalog().is_compacted(topic.id);
+        described.deletes_consumed = self.node.catalog().deletes_consumed(topic.id);
         described.homes = self.assigned_replicas(topic).len();
         if !topic.needs_leaders() {
             described.is_signed = self.node.catalog().is_signed(topic.id);

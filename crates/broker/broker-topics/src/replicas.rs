@@ -225,6 +225,12 @@ impl Topics {
                 false => Arc::clone(&shared.counts),
             },
             producer_memory: Arc::clone(&self.node.budget.producers),
+            topic_counts: Arc::clone(&topic.state.counts),
+            headroom: topic
+                .name
+                .holds_user_records()
+                .then(|| Arc::clone(&self.node.headroom)),
+            bytes_max: Arc::clone(&topic.state.bytes_max),
             replication: Arc::clone(&shared.replication),
             grown: is_own.then(|| Arc::clone(&shared.grown)),
             closed: Arc::clone(&topic.state.superseded),

@@ -117,6 +117,7 @@ impl Retention {
         // Internal topics have no time-based retention.
         for topic in topics.iter().filter(|topic| !topic.name.is_internal()) {
             let limits = self.limits_of(topic, now());
+            let deletes_consumed = self.node.catalog().deletes_consumed(topic.id);
             for partition in topic.partitions.iter() {
                 let Some(log) = partition.replica() else {
                     continue;
@@ -134,15 +135,22 @@ impl Retention {
                 }
                 let unsaved = marks.unsaved(now, limits.spacing);
                 scan.unsaved.extend(unsaved.map(|it| (log.id, it)));
-                if let Some(ending) = limits.roll {
-                    let too_old = match limits.expiry.filter(|_| is_leader) {
-                        Some(expiry) => marks.before(expiry).min(log.end()),
-                        // A follower does not expire by age; it only frees the records that its leader has deleted.
-                        None => log.start(),
-                    };
-                    let ending = marks.before(ending);
-                    scan.ages
-                        .insert(log.id, RetentionCutoff { too_old, ending });
+                let too_old = match limits.expiry.filter(|_| is_leader && !deletes_consumed) {
+                    Some(expiry) => marks.before(expiry).min(log.end()),
+                    // A follower does not expire by age; it only frees the records that its leader has deleted.
+                    None => Offset::ZERO,
+                };
+                let cutoff = RetentionCutoff {
+                    too_old: too_old.max(log.start()),
+                    // A segment that is partly deleted receives no more records, so that it can be removed soon.
+                    ending: limits
+                        .roll
+                        .map_or(Offset::ZERO, |it| marks.before(it))
+                        .max(log.start()),
+                    ignores_size: deletes_consumed,
+                };
+                if cutoff != RetentionCutoff::default() {
+                    scan.ages.insert(log.id, cutoff);
                 }
             }
         }
@@ -225,7 +233,7 @@ impl Retention {
     }
 
     /// Returns the offset before which all records of a log are older than `age`.
-    pub(crate) fn older_than(&self, log: &Replica, age: Duration) -> Offset {
+    pub fn older_than(&self, log: &Replica, age: Duration) -> Offset {
         let lifetime = self.topics.ages.lifetime.lock();
         let oldest = lifetime.before(millis_of(age), lifetime.at(self.node.now()));
         log.marks.lock().before(oldest)

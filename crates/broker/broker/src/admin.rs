@@ -1,7 +1,9 @@
 //! Operations for administrators: topic descriptions, node status, cluster membership and record deletion.
 
 mod describe;
+mod empty;
 mod health;
+mod history;
 mod list;
 mod logs;
 pub(crate) mod nodes;
@@ -10,12 +12,13 @@ mod rpc;
 mod stats;
 mod switch_progress;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage, StoreFailure, TopicRef};
 use broker_api::{
-    Extent, NodeStatus, PartitionCounts, PartitionDescription, ReadMode, StoreStatus,
+    ClientConnections, Extent, NodeStatus, PartitionCounts, PartitionDescription, ReadMode,
+    StoreStatus,
 };
 use broker_gossip::Gossip;
 use broker_groups::Groups;
@@ -48,7 +51,9 @@ pub(crate) struct Admin {
     pub(crate) publish: Arc<PublishService>,
     pub(crate) read: Arc<ReadService>,
     pub(crate) groups: Arc<Groups>,
-    pub(crate) connections: stats::ConnectionGauge,
+    pub(crate) trimmer: Arc<crate::trimming::Trimmer>,
+    pub(crate) connections: OnceLock<Box<dyn ClientConnections>>,
+    pub(crate) history: history::History,
     pub(crate) started: (Timestamp, model::Instant),
 }
 

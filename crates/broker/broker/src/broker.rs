@@ -7,7 +7,7 @@ use std::sync::Arc;
 use broker_access::Principal;
 use broker_api::environment::{Clock, Cluster, Entropy};
 use broker_api::error::OpenError;
-use broker_api::{BrokerOptions, LoginOptions};
+use broker_api::{BrokerOptions, ClientConnections, LoginOptions};
 use broker_partitions::metadata::Metadata;
 use broker_partitions::node::Environment;
 use broker_partitions::tasks::Tasks;
@@ -65,8 +65,12 @@ impl Broker {
     pub fn leave(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             let Services {
-                node, replication, ..
+                node,
+                replication,
+                groups,
+                ..
             } = &*self.services;
+            groups.share_last_progress().await;
             let (me, catalog) = (node.id(), node.catalog());
             let is_shared = catalog
                 .held_by(me)
@@ -101,6 +105,7 @@ impl Broker {
                 retention,
                 ..
             } = &*self.services;
+            groups.share_last_progress().await;
             node.begin_close();
             topics.applied.stop();
             groups.stop_coordinators();
@@ -142,13 +147,12 @@ impl Broker {
         Client::new(Arc::clone(&self.services), Arc::new(login))
     }
 
-    /// Sets the source of the number of client connections in this node's statistics. Only the first call has an effect.
-    pub fn count_connections_with(&self, count: impl Fn() -> u64 + Send + Sync + 'static) {
+    /// Sets the source of the client connections in this node's statistics. Only the first call has an effect.
+    pub fn list_connections_with(&self, source: impl ClientConnections + 'static) {
         self.services
             .admin
             .connections
-            .0
-            .get_or_init(|| Box::new(count));
+            .get_or_init(|| Box::new(source));
     }
 
     /// Sets the advertised `host:port` of each extra client port, which other nodes fetch once. Call it once, even if the

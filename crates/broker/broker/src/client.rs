@@ -11,6 +11,7 @@ mod configuration;
 mod failed_copies;
 mod gate;
 mod groups;
+mod history;
 mod multi_topic;
 mod publish;
 mod queues;

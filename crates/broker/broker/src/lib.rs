@@ -18,6 +18,7 @@ mod rpc;
 mod services;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod trimming;
 
 pub use admin::nodes::NodeChange;
 pub use broker::Broker;

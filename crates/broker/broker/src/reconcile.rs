@@ -282,6 +282,7 @@ impl Reconciler {
             self.node.catalog().properties_of(agreed.id),
         ));
         topic.agree(Arc::clone(agreed), copies, me, now);
+        topic.set_deletes_consumed(self.node.catalog().deletes_consumed(agreed.id));
         if known.is_some() {
             self.topics.index_replicas(&topic);
         }

@@ -32,6 +32,7 @@ use tokio::time::Instant;
 use crate::admin::Admin;
 use crate::open::restore;
 use crate::reconcile::Reconciler;
+use crate::trimming::Trimmer;
 
 #[derive(Debug)]
 pub(crate) struct Services {
@@ -149,7 +150,16 @@ impl Services {
             gossip: gossip.clone(),
             groups: groups.clone(),
         });
+        let trimmer = Arc::new(Trimmer {
+            node: node.clone(),
+            topics: topics.clone(),
+            retention: retention.clone(),
+            gossip: gossip.clone(),
+            read: read.clone(),
+            groups: groups.clone(),
+        });
         let admin = Arc::new(Admin {
+            trimmer,
             node: node.clone(),
             directory: directory.clone(),
             topics: topics.clone(),
@@ -160,6 +170,7 @@ impl Services {
             groups: groups.clone(),
             remote: remote.clone(),
             connections: Default::default(),
+            history: Default::default(),
             started: (node.clock.wall(), node.now()),
         });
         reconciler.open_topics().await?;
@@ -198,6 +209,7 @@ impl Services {
         tasks.spawn(&self.watchdog, Watchdog::watch_clocks);
         tasks.spawn(&self.topics, Topics::save_regularly);
         tasks.spawn(&self.retention, Retention::compact_regularly);
+        tasks.spawn(&self.admin.trimmer, Trimmer::trim_regularly);
         tasks.spawn(self, Self::compact_predecessors_regularly);
         tasks.spawn(reconciler, Reconciler::follow_catalog);
         tasks.spawn(&self.publish, PublishService::refill_producer_ids);
@@ -220,6 +232,7 @@ impl Services {
         tasks.spawn(&self.groups, Groups::run_coordinators);
         tasks.spawn(&self.groups, Groups::exchange_progress);
         tasks.spawn(&self.scheduler, Scheduler::run_shards);
+        tasks.spawn(&self.admin, Admin::record_history);
         tasks.spawn(&self.backups, Backups::check_copy);
         tasks
     }

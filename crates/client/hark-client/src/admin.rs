@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use http_api::{DeletedAnswer, TopicsAnswer};
+use http_api::{DeletedAnswer, EmptiedAnswer, TopicsAnswer};
 use serde::de::DeserializeOwned;
 
 use crate::error::topic_name;
@@ -46,6 +46,12 @@ impl Client {
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
         let request = topic_request(Request::delete, name)?;
         self.administer::<DeletedAnswer>(request).await.map(drop)
+    }
+
+    /// Deletes all messages of a topic, and returns their number.
+    pub async fn empty_topic(&self, name: &str) -> Result<u64, Error> {
+        let request = Request::post(&["admin", "topics", topic_name(name)?.as_str(), "empty"]);
+        Ok(self.administer::<EmptiedAnswer>(request).await?.records)
     }
 
     /// Returns how many records each node lacks of a topic, and how far its latest change of mode has come.

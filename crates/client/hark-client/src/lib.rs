@@ -79,9 +79,10 @@ pub use error::Error;
 pub use http_api::{
     BrowseAnswer as BrowsePage, CleanupName as Cleanup, ConfigRequest as TopicUpdate,
     CreateTopicRequest as NewTopic, GapAnswer as Gap, GroupAnswer as GroupDescription,
-    ModeName as Mode, PartitionAnswer as PartitionDescription, ProgressAnswer as TopicProgress,
-    QueueConfigRequest as QueueSettings, QueueMessagesAnswer as QueueMessagePage, Receipt,
-    RedriveAnswer as Redriven, ScheduleReceipt, ScheduledAnswer as ScheduledPage,
+    MessagePosition, ModeName as Mode, PartitionAnswer as PartitionDescription,
+    ProgressAnswer as TopicProgress, QueueConfigRequest as QueueSettings,
+    QueueMessagesAnswer as QueueMessagePage, Receipt, RedriveAnswer as Redriven,
+    RetentionPolicyName as RetentionPolicy, ScheduleReceipt, ScheduledAnswer as ScheduledPage,
     StatsAnswer as ClusterStats, TopicAnswer as TopicDescription, TopicConfig, TopicSummary,
 };
 pub use message::{Message, ReceivedMessage};

@@ -1,6 +1,9 @@
 //! The administration of queues and consumer groups.
 
-use http_api::{CreateGroupRequest, DeletedAnswer, GroupKind, RedriveRequest};
+use http_api::{
+    ChosenMessages, CreateGroupRequest, DeletedAnswer, DiscardRequest, GroupKind, MessagePosition,
+    RedriveRequest,
+};
 
 use crate::{
     Client, Error, GroupDescription, QueueMessagePage, QueueSettings, Redriven, Request, Start,
@@ -66,7 +69,35 @@ impl Client {
     /// few seconds.
     pub async fn redrive(&self, name: &str, max: Option<u64>) -> Result<Redriven, Error> {
         let request = Request::group(name, Request::post, &["redrive"]);
-        self.administer(request.json(&RedriveRequest { max })).await
+        self.administer(request.json(&RedriveRequest {
+            max,
+            messages: None,
+        }))
+        .await
+    }
+
+    /// Delivers up to 1,000 chosen failed or waiting messages again.
+    pub async fn redrive_messages(
+        &self,
+        name: &str,
+        messages: &[MessagePosition],
+    ) -> Result<Redriven, Error> {
+        let (max, messages) = (None, Some(ChosenMessages(messages.to_vec())));
+        let request = Request::group(name, Request::post, &["redrive"]);
+        self.administer(request.json(&RedriveRequest { max, messages }))
+            .await
+    }
+
+    /// Gives up as many as 1,000 chosen messages that are open or failed, and not leased.
+    pub async fn discard_messages(
+        &self,
+        name: &str,
+        messages: &[MessagePosition],
+    ) -> Result<Redriven, Error> {
+        let messages = ChosenMessages(messages.to_vec());
+        let request = Request::group(name, Request::post, &["discard"]);
+        self.administer(request.json(&DiscardRequest { messages }))
+            .await
     }
 
     /// Gives up all failed messages of a queue. Their records are not deleted.

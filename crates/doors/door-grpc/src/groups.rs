@@ -1,6 +1,6 @@
 //! The methods for consumer groups: commit, leave and administration.
 
-use broker::{GroupCommit, GroupDescription, GroupMember};
+use broker::{GroupCommit, GroupDescription, GroupMember, ListOf};
 use door::Door;
 use grpc_api::{
     CommitRequest, Done, Group, GroupRequest, ListGroupsRequest, ListGroupsResponse, Member,
@@ -30,6 +30,7 @@ pub(crate) async fn list(
     door: &Door,
     _: ListGroupsRequest,
 ) -> Result<ListGroupsResponse, GrpcError> {
+    let _memory = door.client().reserve_list(ListOf::Groups).await;
     let list = door.client().groups().await;
     let silent = list.silent.into_iter().map(|it| SilentCoordinator {
         node: it.node.map(fields::node),

@@ -132,6 +132,7 @@ impl Handler for Methods {
         let (door, calls) = (self.door.clone(), Arc::clone(&self.calls));
         let headers = request.headers();
         let (proof, agent) = (proof(headers), user_agent(headers));
+        from.activity.set_protocol("grpc");
         let visitor = door.visitor(from, proof, agent, forwarded_for(headers));
         Box::pin(async move {
             let answered = match found {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::{
-    NewTopic, PartitionDescription, Reconfiguration, ReplicationChanges, TopicChanges,
+    ListOf, NewTopic, PartitionDescription, Reconfiguration, ReplicationChanges, TopicChanges,
     TopicDescription, TopicKind, TopicSettings,
 };
 use door::{Door, millis};
@@ -17,6 +17,7 @@ use crate::error::GrpcError;
 use crate::fields::{self, narrow_to_u16, non_empty, topic_name};
 
 const CLEANUP: [&str; 2] = ["delete", "compact"];
+const RETENTION_POLICY: [&str; 2] = ["limits", "consumed"];
 const INTEGRITY: [&str; 2] = ["link", "signed"];
 
 pub(crate) async fn create(door: &Door, request: CreateTopicRequest) -> Result<Topic, GrpcError> {
@@ -31,6 +32,11 @@ pub(crate) async fn create(door: &Door, request: CreateTopicRequest) -> Result<T
         in_sync_min: narrow_to_u16("min_isr", config.min_isr)?,
         settings: TopicSettings::default().with(&settings(&config)),
         kind: TopicKind::of(is_compacted, is_signed)?,
+        deletes_consumed: choice(
+            "retention_policy",
+            &config.retention_policy,
+            RETENTION_POLICY,
+        )? == Some(true),
     };
     Ok(topic(door, &client.create_topic(new).await?))
 }
@@ -39,6 +45,7 @@ pub(crate) async fn list(
     door: &Door,
     _: ListTopicsRequest,
 ) -> Result<ListTopicsResponse, GrpcError> {
+    let _memory = door.client().reserve_list(ListOf::Topics).await;
     let topics = door.client().topics_detailed().await;
     let topics = topics.iter().map(summary).collect();
     Ok(ListTopicsResponse {
@@ -85,6 +92,11 @@ pub(crate) async fn configure(
             in_sync_min: narrow_to_u16("min_isr", config.min_isr)?.map(Some),
         },
         is_compacted: choice("cleanup", &config.cleanup, CLEANUP)?,
+        deletes_consumed: choice(
+            "retention_policy",
+            &config.retention_policy,
+            RETENTION_POLICY,
+        )?,
         settings: settings(&config),
     };
     for field in &request.reset {
@@ -143,6 +155,7 @@ fn reset(changes: &mut Reconfiguration, field: &str) -> Result<(), GrpcError> {
         "min_isr" => copies.in_sync_min.replace(None).is_some(),
         "replication_factor" => copies.copies.replace(None).is_some(),
         "cleanup" => changes.is_compacted.replace(false).is_some(),
+        "retention_policy" => changes.deletes_consumed.replace(false).is_some(),
         _ => return fields::check_reset(field, None),
     };
     fields::check_reset(field, Some(is_set_too))
@@ -159,6 +172,7 @@ fn topic(door: &Door, topic: &TopicDescription) -> Topic {
         min_isr: topic.copies.in_sync_min.map(u32::from),
         cleanup: word(CLEANUP, topic.is_compacted),
         integrity: word(INTEGRITY, topic.is_signed),
+        retention_policy: word(RETENTION_POLICY, topic.deletes_consumed),
     };
     let effective = TopicConfig {
         retention_ms: effective.retention.map(millis),

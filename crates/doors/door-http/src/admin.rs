@@ -1,9 +1,10 @@
 //! The routes that create, describe, change and delete topics, and that show their last record and their replicas.
 
 use axum::extract::{FromRequest, Request};
+use broker::Deletion;
 use http_api::{
-    ConfigRequest, CreateTopicRequest, DeleteRecordsRequest, DeletedAnswer, LastAnswer, ModeName,
-    ModeRequest, ReplicaAnswer, ReplicasAnswer, record_answer,
+    ConfigRequest, CreateTopicRequest, DeleteRecordsRequest, DeletedAnswer, EmptiedAnswer,
+    LastAnswer, ModeName, ModeRequest, PreviewAnswer, ReplicaAnswer, ReplicasAnswer, record_answer,
 };
 use listener::UNCOUNTED_BYTES;
 use model::{Offset, PartitionIndex};
@@ -87,6 +88,46 @@ pub(crate) async fn configure(
 ) -> Reply {
     let topic = door.client().reconfigure(&topic, changes(&request)).await?;
     reply::ok(&client.shown(topic_answer(&topic, door.client())))
+}
+
+pub(crate) async fn preview(
+    door: Door,
+    Topic(topic): Topic,
+    _: NoQuery,
+    Json(request, _memory): Json<ConfigRequest>,
+) -> Reply {
+    let deletions = door.client().preview(&topic, changes(&request)).await?;
+    let warning = |deletion| match deletion {
+        Deletion::Expired => {
+            "Messages that are older than the new retention time will be deleted, even unread ones."
+        }
+        Deletion::Excess => {
+            "The oldest messages of each partition above the new size limit will be deleted, even unread ones."
+        }
+        Deletion::Superseded => {
+            "Every message will be deleted that has a newer one with the same key."
+        }
+        Deletion::Consumed => "Messages that all groups and queues have finished will be deleted.",
+    };
+    reply::ok(&PreviewAnswer {
+        warnings: deletions
+            .into_iter()
+            .map(|it| warning(it).to_owned())
+            .collect(),
+    })
+}
+
+pub(crate) async fn empty(door: Door, Topic(topic): Topic, _: NoQuery, request: Request) -> Reply {
+    // A body that names a partition or an offset must not delete everything.
+    let why = "this route takes no body, and deletes all records; 'delete-records' deletes some";
+    refuse_body(&door, request)
+        .await
+        .map_err(|_| HttpError::invalid_request(why))?;
+    let records = door.client().empty_topic(&topic).await?;
+    reply::ok(&EmptiedAnswer {
+        topic: topic.to_string(),
+        records,
+    })
 }
 
 pub(crate) async fn switch_mode(

@@ -21,6 +21,7 @@ mod event_source;
 mod fetch;
 mod follow;
 mod groups;
+mod history;
 mod hosts;
 mod input;
 mod leases;

@@ -1,6 +1,6 @@
 //! The routes that list topics and groups, with filters and pages.
 
-use broker::{GroupFilter, NameFilter, TopicFilter};
+use broker::{GroupFilter, ListOf, NameFilter, TopicFilter};
 use http_api::{ModeName, TopicNamesAnswer, TopicsAnswer};
 use model::limits::LIST_ENTRIES_MAX;
 use serde::Deserialize;
@@ -72,6 +72,10 @@ enum GroupOrder {
 }
 
 pub(crate) async fn topics(door: Door, Query(query): Query<TopicsQuery>) -> Reply {
+    let _memory = match query.max {
+        None => door.client().reserve_list(ListOf::Topics).await,
+        Some(_) => None,
+    };
     let (topics, total, next) = if query == TopicsQuery::default() {
         (door.client().topics_detailed().await, None, None)
     } else {
@@ -104,6 +108,16 @@ pub(crate) async fn topic_names(door: Door, Query(query): Query<NamesQuery>) -> 
 }
 
 pub(crate) async fn groups(door: Door, Query(query): Query<GroupsQuery>) -> Reply {
+    let is_page =
+        query.max.is_some() && query.failed != Some(true) && query.sort != Some(GroupOrder::Lag);
+    let _memory = door
+        .client()
+        .reserve_list(if is_page {
+            ListOf::GroupNames
+        } else {
+            ListOf::Groups
+        })
+        .await;
     if query == GroupsQuery::default() {
         let list = door.client().groups().await;
         let reports = list.groups.into_iter().map(Into::into).collect();

@@ -1,12 +1,15 @@
 //! The routes that create and configure queues, and list, redrive and discard their messages.
 
 use axum::extract::{FromRequest as _, Request};
-use broker::{Delivered, MessageQuery, MessageState, NewQueue, Redriven, Start, truncated_copy};
+use broker::{
+    Delivered, Disposal, MessageQuery, MessageState, NewQueue, Redriven, Start, truncated_copy,
+};
 use http_api::{
-    CreateGroupRequest, GroupKind, QueueConfigRequest, QueueMessagesAnswer, RedriveAnswer,
-    RedriveRequest,
+    ChosenMessages, CreateGroupRequest, DiscardRequest, GroupKind, QueueConfigRequest,
+    QueueMessagesAnswer, RedriveAnswer, RedriveRequest,
 };
 use model::limits::BROWSE_RECORDS_DEFAULT;
+use model::{Offset, PartitionIndex};
 use serde::Deserialize;
 
 use crate::convert::{group_answer, queue_message, settings_change};
@@ -126,11 +129,37 @@ pub(crate) async fn messages(
 }
 
 pub(crate) async fn redrive(door: Door, Group(group): Group, request: Request) -> Reply {
-    let RedriveRequest { max } = match axum::body::HttpBody::is_end_stream(request.body()) {
+    let RedriveRequest { max, messages } = match axum::body::HttpBody::is_end_stream(request.body())
+    {
         true => RedriveRequest::default(),
         false => Json::from_request(request, &()).await?.0,
     };
-    redriven(door.client().redrive(&group, max).await?)
+    match (max, messages) {
+        (Some(_), Some(_)) => Err(HttpError::invalid_request(
+            "give 'max' or 'messages', not both",
+        )),
+        (_, Some(messages)) => dispose(&door, &group, Disposal::Redrive, messages).await,
+        (max, None) => redriven(door.client().redrive(&group, max).await?),
+    }
+}
+
+pub(crate) async fn discard_chosen(
+    door: Door,
+    Group(group): Group,
+    Json(request, _memory): Json<DiscardRequest>,
+) -> Reply {
+    dispose(&door, &group, Disposal::Discard, request.messages).await
+}
+
+async fn dispose(door: &Door, group: &str, disposal: Disposal, messages: ChosenMessages) -> Reply {
+    let positions = messages
+        .0
+        .iter()
+        .map(|it| Some((PartitionIndex(it.partition), Offset::new(it.offset)?)));
+    let positions = positions.collect::<Option<_>>();
+    let positions =
+        positions.ok_or_else(|| HttpError::invalid_request("an 'offset' is past every offset"))?;
+    redriven(door.client().dispose(group, disposal, positions).await?)
 }
 
 pub(crate) async fn purge(door: Door, Group(group): Group) -> Reply {

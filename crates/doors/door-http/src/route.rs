@@ -11,8 +11,9 @@ use crate::error::HttpError;
 use crate::hosts::Hosts;
 use crate::input::{check_path, check_query, check_transfer};
 use crate::{
-    access, admin, backup, batches, brokers, browse, cors, fetch, groups, leases, lists, metrics,
-    nodes, poll, progress, publish, queues, scheduled, stats, status, stream, subscriptions, ws,
+    access, admin, backup, batches, brokers, browse, cors, fetch, groups, history, leases, lists,
+    metrics, nodes, poll, progress, publish, queues, scheduled, stats, status, stream,
+    subscriptions, ws,
 };
 
 pub(crate) struct Route {
@@ -69,6 +70,10 @@ pub(crate) const ROUTES: &[Route] = &[
     route("POST", "/admin/topics/{topic}/delete-records", || {
         post(admin::delete_records)
     }),
+    route("POST", "/admin/topics/{topic}/empty", || post(admin::empty)),
+    route("POST", "/admin/topics/{topic}/preview", || {
+        post(admin::preview)
+    }),
     route("GET", "/admin/groups", || get(lists::groups)),
     route("GET", "/admin/groups/{group}", || get(groups::describe)),
     route("DELETE", "/admin/groups/{group}", || delete(groups::delete)),
@@ -88,6 +93,9 @@ pub(crate) const ROUTES: &[Route] = &[
     route("POST", "/admin/groups/{group}/redrive", || {
         post(queues::redrive)
     }),
+    route("POST", "/admin/groups/{group}/discard", || {
+        post(queues::discard_chosen)
+    }),
     route("DELETE", "/admin/groups/{group}/failed", || {
         delete(queues::discard)
     }),
@@ -101,6 +109,9 @@ pub(crate) const ROUTES: &[Route] = &[
         post(nodes::replace)
     }),
     route("GET", "/admin/stats", || get(stats::stats)),
+    route("GET", "/admin/history", || get(history::history)),
+    route("GET", "/admin/rates", || get(history::rates)),
+    route("GET", "/admin/connections", || get(history::connections)),
     route("POST", "/admin/backup", || post(backup::call)),
     route("GET", "/admin/users", || get(access::users)),
     route("POST", "/admin/users", || post(access::add_user)),

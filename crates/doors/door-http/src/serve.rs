@@ -81,6 +81,7 @@ impl Handler for Routes {
     fn handle(&self, request: Request, from: &Arc<Connection>) -> BoxFuture<'static, Response> {
         let (mut parts, body) = request.into_parts();
         let label = route::label(parts.uri.path());
+        from.activity.set_protocol("http");
         // TLS needs no host check: the browser has already matched the name against the certificate.
         let hosts = Some(&self.hosts).filter(|_| !from.is_encrypted);
         if let Err(refusal) = route::check(&parts, hosts, &self.door.options().origins) {

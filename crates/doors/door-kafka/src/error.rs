@@ -133,7 +133,7 @@ const fn response_error(code: ErrorCode) -> ResponseError {
         ClusterUnavailable | NotRegistered => Kafka::LeaderNotAvailable,
         LeaderUnavailable | ShuttingDown => Kafka::NotLeaderOrFollower,
         Busy | OutcomeUnknown | PartlyPublished | TooManyConnections => Kafka::RequestTimedOut,
-        DiskFull | StoreStopped | ReadFailed | Damaged => Kafka::KafkaStorageError,
+        DiskFull | TopicFull | StoreStopped | ReadFailed | Damaged => Kafka::KafkaStorageError,
         MessageTooLarge | BodyTooLarge => Kafka::MessageTooLarge,
         InvalidBatch | Undecodable | EmptyPublish | IdReused => Kafka::InvalidRecord,
         OutOfOrderSequence => Kafka::OutOfOrderSequenceNumber,

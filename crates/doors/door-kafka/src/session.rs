@@ -62,6 +62,7 @@ impl Session {
         used_address: UsedAddress,
     ) -> Arc<Self> {
         let door = &service.kafka.door;
+        connection.activity.set_protocol("kafka");
         let visitor = door.visitor(&connection, None, None, std::iter::empty());
         let logged_in = door.authenticate_now(&visitor);
         let door = logged_in.unwrap_or_else(|| door.anonymous(&visitor));
@@ -94,6 +95,7 @@ impl Session {
         if identity.client_id != *client_id {
             let printable = client_id.chars().filter(|it| !it.is_control());
             let agent: String = printable.take(CLIENT_ID_CHARS_MAX).collect();
+            self.connection.activity.set_agent(&agent);
             identity.door = identity.door.with_agent(Some(agent.into()));
             // Copied, because a slice would keep the request's frame alive.
             identity.client_id = client_id.to_owned().into();

@@ -3,6 +3,7 @@
 //! A door turns a request into a [`IncomingClient`], authenticates it, and gets a [`Door`] with that client's rights. It
 //! reports failures as a [`Refusal`].
 
+mod connections;
 mod counters;
 mod fields;
 mod forwarded;
@@ -27,6 +28,7 @@ use parking_lot::Mutex;
 use tls::CertificateReport;
 use tokio::net::TcpListener;
 
+pub use connections::ListenerConnections;
 pub use counters::RequestCounter;
 pub use fields::{millis, parse_cursor, parse_start, session_timeout, take_limit, wait_time};
 pub use forwarded::{TrustedProxy, forwarded_client};
@@ -300,6 +302,9 @@ impl Door {
     }
 
     fn of(&self, visitor: &IncomingClient, principal: Principal) -> Self {
+        visitor
+            .activity
+            .set_sender(principal.user(), visitor.agent.as_deref());
         self.for_caller(Caller {
             principal,
             address: Some(visitor.address),

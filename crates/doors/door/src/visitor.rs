@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use listener::Connection;
+use listener::{Activity, Connection};
 use login::LoginProof;
 
 use crate::Door;
@@ -15,6 +15,7 @@ pub struct IncomingClient {
     pub proof: LoginProof,
     pub(crate) address: SocketAddr,
     pub(crate) agent: Option<Arc<str>>,
+    pub(crate) activity: Arc<Activity>,
 }
 
 impl Door {
@@ -44,6 +45,7 @@ impl Door {
             proof,
             address: forwarded_client(trusted, peer.ip(), forwarded_for).unwrap_or(peer),
             agent: agent.map(Arc::from),
+            activity: Arc::clone(&connection.activity),
         }
     }
 }

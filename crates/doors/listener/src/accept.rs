@@ -15,6 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::refusal::Refuser;
+use crate::registry::{Activity, Registry};
 use crate::transport::Transport;
 use crate::{Connection, LimitError, Limits, Service, Stream, Tls};
 
@@ -38,6 +39,7 @@ struct ListenerState {
     slots: Arc<Semaphore>,
     /// Extra slots in which the service can refuse connections beyond the limit, or respond to their health checks.
     reserve: Arc<Semaphore>,
+    registry: Registry,
     closing: watch::Sender<bool>,
     cut_off: AtomicU64,
     certificates_refused: AtomicU64,
@@ -58,6 +60,7 @@ impl Listener {
             tls,
             slots: Arc::new(Semaphore::new(limits.connections_max)),
             reserve: Arc::new(Semaphore::new(HTTP_CONNECTIONS_RESERVED)),
+            registry: Registry::default(),
             closing: watch::Sender::new(false),
             cut_off: AtomicU64::new(0),
             certificates_refused: AtomicU64::new(0),
@@ -134,6 +137,14 @@ impl Listener {
 
     pub fn connections(&self) -> u64 {
         (self.limits().connections_max - self.0.slots.available_permits()) as u64
+    }
+
+    pub fn activities(&self) -> Vec<Arc<Activity>> {
+        self.0.registry.all()
+    }
+
+    pub(crate) fn forget(&self, activity: &Activity) {
+        self.0.registry.remove(activity);
     }
 
     /// Returns the number of clients that were disconnected for reading too slowly.
@@ -214,7 +225,9 @@ impl Listener {
             },
             (transport, _) => transport,
         };
+        let activity = self.0.registry.add(client, transport.is_encrypted());
         let connection = Connection {
+            activity: Arc::clone(&activity),
             listener: self.clone(),
             client,
             opened: Instant::now(),
@@ -222,7 +235,7 @@ impl Listener {
             certificate: transport.certificate(),
             _slot: slot,
         };
-        Some((Stream::new(transport, self), connection))
+        Some((Stream::new(transport, self, activity), connection))
     }
 }
 

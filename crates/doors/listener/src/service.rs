@@ -9,7 +9,7 @@ use tls::Subject;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-use crate::{LimitError, Listener, Stream};
+use crate::{Activity, LimitError, Listener, Stream};
 
 /// A protocol that a [`Listener`] serves. The listener runs each connection in its own task.
 ///
@@ -58,11 +58,18 @@ pub struct Connection {
     pub is_encrypted: bool,
     /// The subject of the client certificate, verified in the TLS handshake.
     pub certificate: Option<Subject>,
+    pub activity: Arc<Activity>,
     pub(crate) _slot: OwnedSemaphorePermit,
 }
 
 impl Connection {
     pub fn lacks_required_tls(&self) -> bool {
         !self.is_encrypted && self.listener.tls().is_some_and(|tls| tls.is_required)
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.listener.forget(&self.activity);
     }
 }

@@ -8,6 +8,8 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::os::fd::AsFd as _;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -17,7 +19,7 @@ use tokio::net::TcpStream;
 use tokio::time::Sleep;
 
 use crate::transport::{Io, Transport};
-use crate::{Listener, Timer};
+use crate::{Activity, Listener, Timer};
 
 /// Limits on the time and the bytes that a closing connection discards. Many clients read an error response only after
 /// they have sent their whole request.
@@ -30,6 +32,7 @@ const LINGER_READ_BYTES: usize = 4096;
 pub struct Stream {
     transport: Transport,
     listener: Listener,
+    activity: Arc<Activity>,
     write_timer: Timer,
     linger: Option<Box<Linger>>,
 }
@@ -41,7 +44,7 @@ struct Linger {
 }
 
 impl Stream {
-    pub(crate) fn new(transport: Transport, listener: Listener) -> Self {
+    pub(crate) fn new(transport: Transport, listener: Listener, activity: Arc<Activity>) -> Self {
         // Otherwise the kernel buffers megabytes for a slow client. Bytes in flight do not count towards this limit.
         let unsent = u32::try_from(listener.limits().memory.unsent).unwrap_or(u32::MAX);
         if let Some(tcp) = transport.tcp() {
@@ -50,6 +53,7 @@ impl Stream {
         Self {
             transport,
             listener,
+            activity,
             write_timer: Timer::default(),
             linger: None,
         }
@@ -122,6 +126,12 @@ impl Stream {
         }
     }
 
+    fn count_sent(&self, written: &Poll<io::Result<usize>>) {
+        if let Poll::Ready(Ok(bytes)) = written {
+            self.activity.sent.fetch_add(*bytes as u64, Relaxed);
+        }
+    }
+
     fn with_timeout<T: Default>(
         &mut self,
         cx: &mut Context<'_>,
@@ -151,7 +161,12 @@ impl AsyncRead for Stream {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.transport.io().poll_read(cx, buf)
+        let before = buf.filled().len();
+        ready!(self.transport.io().poll_read(cx, buf))?;
+        self.activity
+            .received
+            .fetch_add((buf.filled().len() - before) as u64, Relaxed);
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -162,6 +177,7 @@ impl AsyncWrite for Stream {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = self.transport.io().poll_write(cx, buf);
+        self.count_sent(&written);
         self.with_timeout(cx, written)
     }
 
@@ -171,6 +187,7 @@ impl AsyncWrite for Stream {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = self.transport.io().poll_write_vectored(cx, bufs);
+        self.count_sent(&written);
         self.with_timeout(cx, written)
     }
 

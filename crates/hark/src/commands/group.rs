@@ -6,7 +6,7 @@ mod table;
 
 use clap::Subcommand;
 use hark_client::Request;
-use http_api::{DeletedAnswer, GroupAnswer, GroupsAnswer, ResetRequest};
+use http_api::{DeletedAnswer, GroupAnswer, GroupsAnswer, MessagePosition, ResetRequest};
 use model::TopicName;
 use pubsub::group_request;
 use terminal::context::Context;
@@ -73,16 +73,22 @@ pub(crate) enum GroupCommand {
         /// Maximum number of messages, oldest first [default: all].
         #[arg(long, env = "HARK_GROUP_REDRIVE_MAX", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
         max: Option<u64>,
+        /// Only these failed or waiting messages, each as PARTITION:OFFSET.
+        #[arg(value_name = "MESSAGE", value_parser = queue::position, conflicts_with = "max")]
+        messages: Vec<MessagePosition>,
     },
     /// Give up the backlog of a queue while its workers run. Leased and failed messages stay, and no record is deleted.
     Purge {
         /// The queue.
         name: String,
     },
-    /// Give up the failed messages of a queue. Their records are not deleted.
+    /// Give up the failed messages of a queue, or chosen ones. Their records are not deleted.
     Discard {
         /// The queue.
         name: String,
+        /// Only these open or failed messages, each as PARTITION:OFFSET.
+        #[arg(value_name = "MESSAGE", value_parser = queue::position)]
+        messages: Vec<MessagePosition>,
     },
 }
 
@@ -137,8 +143,20 @@ pub(crate) async fn run(command: GroupCommand, mut context: Context) -> Outcome 
         GroupCommand::Create(args) => queue::create(args, &mut context).await?,
         GroupCommand::Config(args) => queue::config(args, &mut context).await?,
         GroupCommand::Messages(args) => queue::messages(args, &mut context).await?,
-        GroupCommand::Redrive { name, max } => queue::redrive(&name, max, &mut context).await?,
-        GroupCommand::Discard { name } => queue::discard(&name, &mut context).await?,
+        GroupCommand::Redrive {
+            name,
+            max,
+            messages,
+        } => match messages.is_empty() {
+            true => queue::redrive(&name, max, &mut context).await?,
+            false => queue::dispose(&name, ("redrive", "redrove"), messages, &mut context).await?,
+        },
+        GroupCommand::Discard { name, messages } => match messages.is_empty() {
+            true => queue::discard(&name, &mut context).await?,
+            false => {
+                queue::dispose(&name, ("discard", "discarded"), messages, &mut context).await?;
+            }
+        },
     }
     context.out.flush()
 }

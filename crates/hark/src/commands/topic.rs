@@ -1,5 +1,6 @@
 //! `hark topic`: create, list, describe, configure and delete topics.
 
+mod deletion;
 mod progress;
 mod scheduled;
 mod table;
@@ -7,16 +8,15 @@ mod table;
 use clap::{Args, Subcommand, ValueEnum};
 use hark_client::Request;
 use http_api::{
-    CleanupName, ClusterAnswer, ConfigRequest, CreateTopicRequest, DeletedAnswer, IntegrityName,
-    ModeName, ModeRequest, TopicAnswer, TopicConfig, TopicsAnswer,
+    CleanupName, ClusterAnswer, ConfigRequest, CreateTopicRequest, IntegrityName, ModeName,
+    ModeRequest, RetentionPolicyName, TopicAnswer, TopicConfig, TopicsAnswer,
 };
 use model::TopicName;
 use pubsub::unavailable;
-use terminal::context::{Context, delete_command};
-use terminal::exit::{Failure, Outcome};
+use terminal::context::Context;
+use terminal::exit::Outcome;
 use terminal::mode::ModeArg;
 use terminal::output::{Format, note};
-use terminal::prompt::{is_interactive, prompt};
 use terminal::time::millis;
 use terminal::units::{Size, Span};
 
@@ -58,8 +58,10 @@ pub(crate) enum TopicCommand {
         /// The id of the message.
         id: String,
     },
+    /// Delete all records of a topic permanently, and keep the topic.
+    Empty(deletion::DeleteArgs),
     /// Delete a topic and all its records permanently.
-    Delete(DeleteArgs),
+    Delete(deletion::DeleteArgs),
 }
 
 #[derive(Debug, Args)]
@@ -98,6 +100,13 @@ pub(crate) struct CreateArgs {
     /// Maximum size of each partition [default: no limit].
     #[arg(long, env = "HARK_TOPIC_CREATE_RETENTION_BYTES", value_name = "SIZE")]
     retention_bytes: Option<Size>,
+    /// When messages are deleted [default: limits].
+    #[arg(
+        long,
+        env = "HARK_TOPIC_CREATE_RETENTION_POLICY",
+        value_name = "POLICY"
+    )]
+    retention_policy: Option<PolicyArg>,
     /// Size of a segment file [default: 256MiB].
     #[arg(long, env = "HARK_TOPIC_CREATE_SEGMENT_BYTES", value_name = "SIZE")]
     segment_bytes: Option<Size>,
@@ -129,6 +138,13 @@ pub(crate) struct ConfigArgs {
     /// Maximum size of each partition, or `default`.
     #[arg(long, env = "HARK_TOPIC_CONFIG_RETENTION_BYTES", value_name = "SIZE")]
     retention_bytes: Option<OrDefault<Size>>,
+    /// When messages are deleted.
+    #[arg(
+        long,
+        env = "HARK_TOPIC_CONFIG_RETENTION_POLICY",
+        value_name = "POLICY"
+    )]
+    retention_policy: Option<PolicyArg>,
     /// Size of a segment file, or `default`.
     #[arg(long, env = "HARK_TOPIC_CONFIG_SEGMENT_BYTES", value_name = "SIZE")]
     segment_bytes: Option<OrDefault<Size>>,
@@ -149,15 +165,28 @@ pub(crate) struct ConfigArgs {
     /// `compact` keeps only the newest message of each key; `delete` keeps all messages until retention removes them.
     #[arg(long, env = "HARK_TOPIC_CONFIG_CLEANUP", value_name = "POLICY")]
     cleanup: Option<CleanupArg>,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct DeleteArgs {
-    /// The topic, by its exact name.
-    name: TopicName,
-    /// Do not ask for confirmation; needed in scripts.
+    /// Do not ask at a terminal before a change that deletes messages.
     #[arg(long)]
     yes: bool,
+    /// Say whether the change would delete messages, and change nothing.
+    #[arg(long, env = "HARK_TOPIC_CONFIG_DRY_RUN")]
+    dry_run: bool,
+}
+
+/// A value of `--retention-policy`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum PolicyArg {
+    /// Delete messages at the limits of age and size, whether or not they were read
+    Limits,
+    /// Delete what all groups and queues have finished, and refuse publishes at the size limit
+    Consumed,
+}
+
+impl PolicyArg {
+    /// Returns `None` for the default, which an older server may not understand.
+    fn name(self) -> Option<RetentionPolicyName> {
+        (self == Self::Consumed).then_some(RetentionPolicyName::Consumed)
+    }
 }
 
 /// A value of `--cleanup`.
@@ -211,7 +240,8 @@ pub(crate) async fn run(command: TopicCommand, mut context: Context) -> Outcome 
         TopicCommand::Progress { name } => progress::show(&name, &mut context).await?,
         TopicCommand::Scheduled(args) => scheduled::list(&args, &mut context).await?,
         TopicCommand::Cancel { name, id } => scheduled::cancel(&name, &id, &mut context).await?,
-        TopicCommand::Delete(args) => delete(&args, &mut context).await?,
+        TopicCommand::Empty(args) => deletion::empty(&args, &mut context).await?,
+        TopicCommand::Delete(args) => deletion::delete(&args, &mut context).await?,
     }
     context.out.flush()
 }
@@ -228,6 +258,7 @@ async fn create(args: CreateArgs, context: &mut Context) -> Outcome {
             segment_bytes: args.segment_bytes.map(|size| size.0),
             max_message_bytes: args.max_message_bytes.map(|size| size.0),
             min_isr: args.min_isr,
+            retention_policy: args.retention_policy.and_then(PolicyArg::name),
             // Omit default values, which an older server may not understand.
             cleanup: (args.cleanup == Some(CleanupArg::Compact)).then_some(CleanupName::Compact),
             integrity: (args.integrity == Some(IntegrityArg::Signed))
@@ -276,7 +307,12 @@ async fn config(args: ConfigArgs, context: &mut Context) -> Outcome {
         replication_factor: args.replication_factor.map(|copies| copies.0),
         min_isr: args.min_isr.map(|copies| copies.0),
         cleanup: args.cleanup.map(|policy| Some(policy.name())),
+        retention_policy: args.retention_policy.map(PolicyArg::name),
     };
+    if args.dry_run {
+        return deletion::show_preview(&args.name, &changes, context).await;
+    }
+    deletion::confirm_change(&args.name, &changes, args.yes, context).await?;
     if changes.partitions.is_some()
         && let Ok(before) = fetch(&args.name, context).await
         && before.mode == ModeName::Leader
@@ -344,53 +380,7 @@ async fn note_down_nodes(context: &Context) {
     }
 }
 
-async fn delete(args: &DeleteArgs, context: &mut Context) -> Outcome {
-    confirm(args, &context.program)?;
-    let path = ["admin", "topics", args.name.as_str()];
-    let answer: DeletedAnswer = context.client.call(&Request::delete(&path)).await?;
-    let line = format!("deleted {}", answer.deleted);
-    context.out.show_line(&answer, &line)
-}
-
-/// Requires confirmation: either `--yes`, or the topic's name typed at a terminal.
-fn confirm(args: &DeleteArgs, program: &str) -> Outcome {
-    if args.yes {
-        return Ok(());
-    }
-    if !is_interactive() {
-        return Err(Failure::usage(format!(
-            "this deletes all records of '{}' permanently; to confirm, run: {program} {}",
-            args.name,
-            delete_command(args.name.as_str())
-        )));
-    }
-    let question = format!(
-        "This deletes all records of '{}' permanently. Type its name to confirm:",
-        args.name
-    );
-    let typed = prompt(&question)?;
-    if typed.trim() == args.name.as_str() {
-        return Ok(());
-    }
-    Err(Failure::refused(
-        "the name does not match; nothing was deleted",
-    ))
-}
-
 async fn fetch(name: &TopicName, context: &Context) -> Outcome<TopicAnswer> {
     let request = Request::get(&["admin", "topics", name.as_str()]);
     Ok(context.client.call(&request).await?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cli::printed::assert_works;
-
-    #[test]
-    fn the_suggested_delete_command_works_for_any_name() {
-        for name in ["precious", "-x", "--yes"] {
-            assert_works(&format!("hark {}", delete_command(name)));
-        }
-    }
 }

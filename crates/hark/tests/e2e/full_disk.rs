@@ -37,6 +37,43 @@ fn a_node_with_sqlite_recovers_on_btrfs() {
     check_full_disk(FileSystem::Btrfs, "sqlite");
 }
 
+#[test]
+fn workers_drain_a_full_disk() {
+    on_small_disk(FileSystem::Ext4, &test_name(), |root| {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().build().unwrap().block_on(drain(root));
+    });
+}
+
+/// Checks that jobs can be taken and acknowledged on a disk that their topic has filled, and that this makes room.
+async fn drain(root: &Path) {
+    let mut node = crate::fixtures::node(&root.join("data"));
+    node.up().await.unwrap();
+    let topic =
+        json!({"name": "jobs", "partitions": 1, "config": {"retention_policy": "consumed"}});
+    node.post("/admin/topics", Some(topic)).await.unwrap();
+    let (client, job) = (http(), Bytes::from(vec![b'x'; 900_000]));
+    let url = node.url() + "/topics/jobs/records";
+    let send = async || {
+        let answer = client.post(&url).body(job.clone()).send().await;
+        answer.is_ok_and(|it| it.status().is_success())
+    };
+    let mut published = 0;
+    while send().await {
+        published += 1;
+    }
+    assert!(published > 0);
+
+    for _ in 0..published {
+        let take = json!({"topic": "jobs", "group": "workers", "max": 1, "timeout_ms": 30_000});
+        let taken = node.post("/take", Some(take)).await.unwrap();
+        let ack = json!({"group": "workers", "leases": [taken["records"][0]["lease"]]});
+        node.post("/ack", Some(ack)).await.unwrap();
+    }
+    until("jobs are accepted again", send).await;
+    node.stop().await.unwrap();
+}
+
 fn check_full_disk(file_system: FileSystem, store: &str) {
     on_small_disk(file_system, &test_name(), |root| {
         let mut runtime = tokio::runtime::Builder::new_current_thread();

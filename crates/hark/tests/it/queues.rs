@@ -321,6 +321,35 @@ fn a_reset_is_previewed_and_a_queue_is_purged() {
 }
 
 #[test]
+fn chosen_jobs_are_discarded_and_a_topic_is_emptied_after_a_warning() {
+    let (_directory, node) = node();
+    prepare(&node, &lines(0..10), "");
+    node.ok("sub jobs --queue q -n 1");
+    until("the queue has opened its jobs", || {
+        node.json("group messages q")["messages"][8].is_object()
+    });
+    node.ok("group discard q 0:3 0:4");
+    assert_eq!(queue(&node)["backlog"], 7);
+    node.run("group discard q 0:3")
+        .exits(5)
+        .warns("could not discard 1 message");
+
+    node.run("topic config jobs --cleanup compact --dry-run")
+        .exits(0)
+        .warns("nothing was changed");
+    node.run("topic config jobs --retention 1h")
+        .exits(0)
+        .warns("older");
+    node.run("topic empty jobs")
+        .exits(2)
+        .warns("topic empty jobs --yes");
+    assert_eq!(
+        node.ok("topic empty jobs --yes"),
+        "deleted 10 records of jobs\n"
+    );
+}
+
+#[test]
 fn the_commands_of_a_killed_worker_end_with_it() {
     let (directory, node) = node();
     prepare(&node, "a\nb\nc\nd\n", "");

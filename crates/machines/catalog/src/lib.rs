@@ -14,6 +14,7 @@ mod admit;
 mod apply;
 mod codec;
 mod command;
+mod deletions;
 mod edge;
 mod encryption;
 mod guard;
@@ -44,6 +45,9 @@ pub use access::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Resource, Us
 pub use admit::PeerIdentity;
 pub use codec::{decode_result, encode_result};
 pub use command::{Command, Outcome, PartitionChange, Registration, TopicDefinition, TopicUpdate};
+pub use deletions::{
+    CONSUMED, EMPTIED_PROPERTY, RETENTION_POLICY, check_retention_policy, has_consumed_policy,
+};
 pub use edge::{VERSION_OF_EDGES, edge_boot_id, is_edge_boot, knows_edges};
 pub use encryption::{Encryption, EncryptionRequired, UnencryptedNodes};
 pub use guard::{AuthorizationBasis, GuardedCommand};

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use model::{Instant, TopicId, TopicName};
 
 use crate::group::{Context, Group};
+use crate::insert::InsertAll;
 use crate::name::MemberIds;
 use crate::outbox::Outbox;
 use crate::restore::StoredGroup;
@@ -109,6 +110,27 @@ impl Coordinator {
 
     pub const fn set_room(&mut self, room: Room) {
         self.room = room;
+    }
+
+    /// Sets the topics that keep records for their groups. A group with commits in one of them does not expire.
+    pub fn set_waiting_topics(&mut self, topics: BTreeSet<TopicId>) {
+        self.topics.waiting_for_groups = topics;
+    }
+
+    /// Returns the groups that have a commit in one of these topics or its predecessors, or a member that subscribes to it.
+    pub fn readers_of(&self, wanted: &BTreeSet<TopicId>) -> Vec<(GroupName, TopicId)> {
+        let mut readers = Vec::new();
+        for (name, group) in &self.groups {
+            let (committed, subscribed) = group.topics();
+            let subscribed = subscribed.filter_map(|it| Some(self.topics.get(it)?.0));
+            let topics = committed
+                .into_iter()
+                .chain(subscribed)
+                .map(|it| self.topics.newest(it));
+            let topics: BTreeSet<TopicId> = topics.filter(|it| wanted.contains(it)).insert_all();
+            readers.extend(topics.into_iter().map(|it| (name.clone(), it)));
+        }
+        readers
     }
 
     /// Returns all persisted state, for compacting the internal topic. In-flight writes are not included, and must be

@@ -255,6 +255,10 @@ impl DeliveryTracker {
         self.consumers.contains_key(name)
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.consumers.is_empty()
+    }
+
     pub fn is_displaced(&self, name: &InstanceId) -> bool {
         self.consumers.get(name).is_some_and(|it| it.is_displaced)
     }

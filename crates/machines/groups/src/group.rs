@@ -10,10 +10,10 @@ mod session;
 mod storage;
 mod sync;
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 
-use model::Instant;
+use model::{Instant, TopicId, TopicName};
 
 use self::expired::ExpiredMembers;
 use crate::commits::{Commits, Slot};
@@ -145,6 +145,12 @@ impl Group {
                 .collect(),
             commits: self.commits.iter().count(),
         }
+    }
+
+    /// Returns the topics in which the group has commits, and the names to which its members subscribe.
+    pub(crate) fn topics(&self) -> (BTreeSet<TopicId>, impl Iterator<Item = &TopicName>) {
+        let names = self.members.iter().flat_map(|it| it.subscription.topics());
+        (self.commits.topics(), names)
     }
 
     pub(crate) fn fetch(&self, request: FetchCommits) -> GroupReply {

@@ -1,6 +1,6 @@
 //! Resolves subscribed topic names to ids and partition counts, and links each topic to its predecessors.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use core::iter::successors;
 
 use model::{PartitionId, TopicId, TopicName};
@@ -12,6 +12,8 @@ pub(crate) struct Topics {
     counts: BTreeMap<TopicId, u32>,
     successors: BTreeMap<TopicId, TopicId>,
     predecessors: BTreeMap<TopicId, TopicId>,
+    /// The topics that keep records for their groups. A group with commits in one of them does not expire.
+    pub(crate) waiting_for_groups: BTreeSet<TopicId>,
 }
 
 impl Topics {

@@ -3,12 +3,16 @@
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::ops::Range;
 use core::time::Duration;
 
 use model::{Offset, PartitionId, TopicId, TopicName};
 use wire::Cursor;
 
-use crate::{Lease, Message, SavedQueue, SettingsChange};
+use crate::{Lease, Message, MessageNumber, SavedQueue, SettingsChange};
+
+/// Maximum copies in a failed topic that were redriven or discarded singly while older ones remain.
+pub const CHOSEN_COPIES_MAX: usize = 10_000;
 
 /// Matches a reply to its request. Waiting takes are served in the order of their tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,6 +33,12 @@ pub enum Input {
         to: Cursor,
         messages: Vec<Message>,
     },
+    /// The messages of a [parked range](crate::Queue::due_ranges) in `offsets`. Ignored unless the range still starts there.
+    Unparked {
+        range: MessageNumber,
+        offsets: Range<Offset>,
+        messages: Vec<Message>,
+    },
     /// This many records were deleted before the queue read them.
     Skipped(u64),
     /// The records of a partition cannot be read from this offset on, so takes pass over them. `None` ends that.
@@ -44,6 +54,8 @@ pub enum Input {
     Copied(Vec<Lease>),
     /// Another coordinator has finished the messages before these offsets, except those that this queue has delivered.
     DoneBefore(Vec<(PartitionId, Offset)>),
+    /// Like `DoneBefore`, for ranges of open messages.
+    DoneWithin(Vec<(PartitionId, Range<Offset>)>),
     /// The latest write is on disk.
     Persisted,
     /// The latest write failed, or its outcome is unknown.
@@ -79,6 +91,12 @@ pub enum Request {
     DiscardFailed {
         cursor: Cursor,
     },
+    /// Redrives or discards single messages: open ones that are not leased, and copies in the failed topic.
+    Dispose {
+        disposal: Disposal,
+        open: Vec<MessageNumber>,
+        copies: Vec<Message>,
+    },
     /// Closes all messages, and continues at this cursor.
     Reset(Cursor),
     /// Closes the messages before this cursor that are neither leased nor failed, and skips those that are not open yet.
@@ -88,6 +106,14 @@ pub enum Request {
     /// Writes the whole state, which makes all earlier writes obsolete.
     Snapshot,
     Delete,
+}
+
+/// An operator's decision about chosen messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Disposal {
+    /// Makes a failed message ready with all its attempts, and ends the retry delay of a waiting one.
+    Redrive,
+    Discard,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

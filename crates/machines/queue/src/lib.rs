@@ -19,7 +19,8 @@
 //! A lease that expires makes its message ready at once.
 //!
 //! **Order by key.** Only the oldest unfinished message of a key can be ready, and only while the key has no lease. No
-//! key belongs to a worker, so nothing is ever rebalanced.
+//! key belongs to a worker, so nothing is ever rebalanced. A busy key does not fill the queue: its further messages are
+//! [parked](Parking), and read again when their turn is near.
 //!
 //! **Durability.** Every reply waits until the state that it reports is on disk, so a lease is stored before its message
 //! leaves. One write is in flight at a time, and the next one carries all changes since. [`Loader`] replays the writes.
@@ -41,10 +42,11 @@ mod queue;
 mod record;
 mod settings;
 
-pub use input::{CallId, Input, Request, Take, Verdict};
+pub use input::{CHOSEN_COPIES_MAX, CallId, Disposal, Input, Request, Take, Verdict};
 pub use lease::{Lease, LeaseError};
 pub use loader::Loader;
 pub use message::{KeyHash, Message, MessageNumber, State};
+pub use open::{ParkedRange, Parking};
 pub use output::{
     Error, GrantedLease, KeyBlocker, OpenMessage, Output, QueueReply, StateCounts, Summary, Totals,
 };

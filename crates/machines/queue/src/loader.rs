@@ -8,9 +8,9 @@ use model::Instant;
 use wire::Cursor;
 
 use crate::message::Status;
-use crate::queue::{Cursors, Superseded};
+use crate::queue::{ChosenCopies, Cursors, Superseded};
 use crate::record::{Change, Definition};
-use crate::{Message, MessageNumber, Queue, Record, Totals};
+use crate::{Message, MessageNumber, ParkedRange, Queue, Record, Totals};
 
 /// Replays the records of one queue in log order.
 ///
@@ -32,6 +32,8 @@ pub(crate) struct Stored {
     pub(crate) totals: Totals,
     pub(crate) cursors: Cursors,
     pub(crate) messages: BTreeMap<MessageNumber, (Message, Status)>,
+    pub(crate) parked: BTreeMap<MessageNumber, ParkedRange>,
+    pub(crate) chosen: ChosenCopies,
     pub(crate) superseded: Superseded,
 }
 
@@ -97,6 +99,9 @@ impl Stored {
             }
             Change::Closed(number) => drop(self.messages.remove(&number)),
             Change::Superseded(number, serial) => self.superseded.insert(number, serial),
+            Change::Parked(number, Some(range)) => drop(self.parked.insert(number, range)),
+            Change::Parked(number, None) => drop(self.parked.remove(&number)),
+            Change::Chosen(partition, offset) => drop(self.chosen.insert((partition, offset))),
             Change::Topic(source, topic) => *self.cursors.of_mut(source) = Cursor::new(topic, []),
             Change::Position(source, partition, offset) => {
                 self.cursors.of_mut(source).set(partition, offset);

@@ -4,13 +4,17 @@
 //! the others by age. Only the head of a line can be ready. `Ready` and `Blocked` thus follow from the other states, and
 //! a switch between them needs no write.
 
+mod parked;
+
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use core::ops::RangeInclusive;
+use core::ops::{Range, RangeInclusive};
 
 use model::{Instant, Offset, PartitionId};
 
+pub(crate) use self::parked::BLOCK;
+pub use self::parked::{ParkedRange, Parking};
 use crate::message::Status;
 use crate::{KeyHash, Message, MessageNumber, State, StateCounts};
 
@@ -33,6 +37,10 @@ pub(crate) struct OpenMessages {
     positions: BTreeMap<PartitionId, BTreeSet<(Offset, MessageNumber)>>,
     /// The messages whose status changed, or that were closed, since [`Self::take_changed`].
     changed: Vec<MessageNumber>,
+    parked: BTreeMap<MessageNumber, ParkedRange>,
+    parked_keys: BTreeSet<(KeyHash, MessageNumber)>,
+    changed_ranges: BTreeSet<MessageNumber>,
+    unparked: Vec<MessageNumber>,
 }
 
 /// The indexes that depend on the status of a message.
@@ -48,6 +56,8 @@ struct Index {
     status_bytes: usize,
     /// Empty without `key_order`.
     lines: BTreeSet<(KeyHash, Rank, MessageNumber)>,
+    /// The number of blocked messages of each key that has any. Parked messages count as blocked.
+    blocked: BTreeMap<KeyHash, u64>,
     /// The leased messages, by the take that holds them.
     leased: BTreeSet<(u64, MessageNumber)>,
     failed: BTreeSet<MessageNumber>,
@@ -61,8 +71,9 @@ enum Rank {
 }
 
 impl OpenMessages {
+    /// Returns the number of open messages. A parked range counts as one.
     pub(crate) fn len(&self) -> usize {
-        self.entries.len()
+        self.entries.len() + self.parked.len()
     }
 
     pub(crate) const fn counts(&self) -> StateCounts {
@@ -128,6 +139,22 @@ impl OpenMessages {
         offsets.flat_map(move |it| it.range(..(end, FIRST)).map(|(_, number)| *number))
     }
 
+    pub(crate) fn within(
+        &self,
+        partition: PartitionId,
+        offsets: &Range<Offset>,
+    ) -> impl Iterator<Item = MessageNumber> {
+        let range = (offsets.start, FIRST)..(offsets.end.max(offsets.start), FIRST);
+        let offsets = self.positions.get(&partition).into_iter();
+        offsets.flat_map(move |it| it.range(range.clone()).map(|(_, number)| *number))
+    }
+
+    /// Returns the partitions that have open or parked messages.
+    pub(crate) fn partitions(&self) -> BTreeSet<PartitionId> {
+        let parked = self.parked.values().map(|it| it.partition);
+        self.positions.keys().copied().chain(parked).collect()
+    }
+
     /// Returns the messages of a partition from `start` on, in the order of their offsets.
     pub(crate) fn starting_at(
         &self,
@@ -151,17 +178,13 @@ impl OpenMessages {
 
     /// Returns the head of the longest line, and the number of messages behind it.
     pub(crate) fn worst_blocker(&self) -> Option<(&Entry, u64)> {
-        if self.index.counts.blocked == 0 {
-            return None;
-        }
-        let mut places = self.index.lines.iter().peekable();
-        let lines = core::iter::from_fn(|| {
-            let (key, _, head) = places.next()?;
-            let behind = core::iter::from_fn(|| places.next_if(|it| it.0 == *key)).count();
-            Some((behind as u64, *head))
-        });
-        let (behind, head) = lines.max()?;
-        Some((self.get(head)?, behind))
+        let (key, behind) = self.index.blocked.iter().max_by_key(|(_, count)| **count)?;
+        let (_, _, head) = self
+            .index
+            .lines
+            .range((*key, Rank::Leased, FIRST)..)
+            .next()?;
+        Some((self.get(*head)?, *behind))
     }
 
     pub(crate) fn insert(&mut self, number: MessageNumber, message: Message, status: Status) {
@@ -226,6 +249,9 @@ impl OpenMessages {
             unreadable: core::mem::take(&mut self.index.unreadable),
             ..Index::default()
         };
+        for (number, range) in &self.parked {
+            self.index.add_parked(*number, range);
+        }
         for (number, entry) in core::mem::take(&mut self.entries) {
             self.insert_entry(number, entry);
         }
@@ -312,6 +338,28 @@ impl Index {
         self.remove_state(number, entry);
     }
 
+    fn add_parked(&mut self, number: MessageNumber, range: &ParkedRange) {
+        self.lines
+            .extend(self.key_order.then_some((range.key, Rank::Queued, number)));
+        self.counts.blocked += range.count;
+        self.block(range.key, range.count);
+    }
+
+    fn block(&mut self, key: KeyHash, count: u64) {
+        if count > 0 {
+            *self.blocked.entry(key).or_default() += count;
+        }
+    }
+
+    fn unblock(&mut self, key: KeyHash, count: u64) {
+        if let Some(blocked) = self.blocked.get_mut(&key) {
+            *blocked -= count;
+            if *blocked == 0 {
+                self.blocked.remove(&key);
+            }
+        }
+    }
+
     /// Returns the place of a message in the line of its key, if it belongs in one.
     fn place(
         &self,
@@ -338,7 +386,12 @@ impl Index {
             }
             State::Leased => drop(self.leased.insert((entry.status.take(), number))),
             State::Failed => drop(self.failed.insert(number)),
-            State::Blocked | State::Waiting => {}
+            State::Blocked => entry
+                .message
+                .key
+                .into_iter()
+                .for_each(|key| self.block(key, 1)),
+            State::Waiting => {}
         }
     }
 
@@ -352,7 +405,12 @@ impl Index {
             }
             State::Leased => drop(self.leased.remove(&(entry.status.take(), number))),
             State::Failed => drop(self.failed.remove(&number)),
-            State::Blocked | State::Waiting => {}
+            State::Blocked => entry
+                .message
+                .key
+                .into_iter()
+                .for_each(|key| self.unblock(key, 1)),
+            State::Waiting => {}
         }
     }
 }

@@ -39,6 +39,8 @@ pub enum Error {
     WrongTopic,
     /// The queue has leases or waiting takes.
     InUse,
+    /// Too many copies were redriven or discarded ahead of older ones.
+    TooManyChosen,
     /// The queue is being deleted.
     Deleted,
     /// The request may still take effect, with the next write that succeeds.

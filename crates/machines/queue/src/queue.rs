@@ -7,7 +7,7 @@ mod query;
 mod storage;
 mod take;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -21,8 +21,8 @@ use crate::message::Status;
 use crate::open::OpenMessages;
 use crate::record::{Definition, Source};
 use crate::{
-    CallId, Error, Input, Lease, Message, MessageNumber, Output, QueueReply, Request, Settings,
-    State, Take, Totals,
+    CallId, Error, Input, Lease, Message, MessageNumber, Output, Parking, QueueReply, Request,
+    Settings, State, Take, Totals,
 };
 
 /// Beyond this, the oldest message is forgotten, and an ack with any of its leases counts as a repeat.
@@ -38,6 +38,8 @@ pub struct Queue {
     /// The number of the next message to open.
     next: MessageNumber,
     open: OpenMessages,
+    parking: Parking,
+    chosen: ChosenCopies,
     superseded: Superseded,
     totals: Totals,
     takes: BTreeMap<CallId, Take>,
@@ -51,6 +53,9 @@ pub(crate) struct Cursors {
     /// The position after the copies that were redriven or discarded.
     failed_topic: Cursor,
 }
+
+/// The copies beyond the cursor in the failed topic that were redriven or discarded singly.
+pub(crate) type ChosenCopies = BTreeSet<(PartitionId, Offset)>;
 
 /// The lowest valid serial of recently closed messages. It distinguishes a repeated ack from a late one.
 #[derive(Debug, Default)]
@@ -74,6 +79,9 @@ impl Queue {
     pub(crate) fn restored(now: Instant, stored: Stored, needs_snapshot: bool) -> Self {
         let mut open = OpenMessages::default();
         open.set_key_order(stored.definition.settings.key_order);
+        for (number, range) in stored.parked {
+            open.set_parked(number, Some(range));
+        }
         for (number, (message, status)) in stored.messages {
             let is_timed = matches!(status.state, State::Leased | State::Waiting);
             open.insert(number, message, status);
@@ -93,6 +101,8 @@ impl Queue {
             cursors: stored.cursors,
             next: stored.next,
             open,
+            parking: Parking::OFF,
+            chosen: stored.chosen,
             superseded: stored.superseded,
             totals: stored.totals,
             takes: BTreeMap::new(),
@@ -113,7 +123,18 @@ impl Queue {
             Input::EndWait(token) => self.end_wait(token),
             Input::Found { from, to, messages } if from == self.cursors.topic => {
                 self.move_cursor(to);
-                self.open_all(messages);
+                for message in messages {
+                    if !self.open.park(&message, self.parking, &mut self.next) {
+                        self.open_one(message);
+                    }
+                }
+            }
+            Input::Unparked {
+                range,
+                offsets,
+                messages,
+            } => {
+                self.totals.lost += self.open.unpark(range, offsets, messages);
             }
             Input::Skipped(count) => {
                 self.totals.lost += count;
@@ -130,10 +151,16 @@ impl Queue {
             }
             Input::TopicDeleted(topic) => self.on_topic_deleted(topic),
             Input::DoneBefore(marks) => self.skip_done(marks),
+            Input::DoneWithin(ranges) => self.skip_done_ranges(ranges),
             Input::Persisted => self.on_write_ended(true),
             Input::PersistFailed => self.on_write_ended(false),
             Input::Found { .. } | Input::Tick => {}
         }
+    }
+
+    /// Applies to the messages that are found from now on.
+    pub const fn set_parking(&mut self, parking: Parking) {
+        self.parking = parking;
     }
 
     pub fn poll(&mut self) -> Option<Output> {
@@ -166,6 +193,11 @@ impl Queue {
                 is_at_end,
             } => self.redrive_copies(messages, cursor, is_at_end),
             Request::DiscardFailed { cursor } => self.discard_failed(cursor),
+            Request::Dispose {
+                disposal,
+                open,
+                copies,
+            } => self.dispose(disposal, &open, copies)?,
             Request::Reset(cursor) => self.reset(cursor)?,
             Request::Purge(end) => self.purge(&end),
             Request::Restore(saved) => self.restore(*saved)?,
@@ -203,11 +235,9 @@ impl Queue {
         self.cursors.topic = to;
     }
 
-    fn open_all(&mut self, messages: Vec<Message>) {
-        for message in messages {
-            self.open.insert(self.next, message, Status::default());
-            self.next.0 += 1;
-        }
+    fn open_one(&mut self, message: Message) {
+        self.open.insert(self.next, message, Status::default());
+        self.next.0 += 1;
     }
 
     /// Closes a message. Afterwards only its latest lease counts as acknowledged, and only if `is_acked`.
@@ -236,7 +266,8 @@ impl Queue {
     /// Closes a partition's messages below `end`, and returns their number. Leased ones stay, because they must keep
     /// their keys.
     fn close_before(&mut self, partition: PartitionId, end: Offset) -> u64 {
-        self.close_before_if(partition, end, |status| status.state != State::Leased)
+        self.open.cut_parked(partition, end, true)
+            + self.close_before_if(partition, end, |status| status.state != State::Leased)
     }
 
     fn close_before_if(
@@ -254,9 +285,7 @@ impl Queue {
 
     /// Closes the unleased messages of the matching partitions, and returns their number.
     fn close_partitions(&mut self, matches: impl Fn(&PartitionId) -> bool) -> u64 {
-        let partitions = self.open.first_offsets().map(|(partition, _)| partition);
-        let partitions = Vec::from_iter(partitions.filter(matches));
-        let closed = partitions.into_iter();
+        let closed = self.open.partitions().into_iter().filter(matches);
         closed.map(|it| self.close_before(it, Offset::MAX)).sum()
     }
 }
@@ -287,6 +316,10 @@ impl Cursors {
 }
 
 impl Superseded {
+    fn len(&self) -> usize {
+        self.0.len()
+    }
+
     pub(crate) fn insert(&mut self, number: MessageNumber, serial: u32) {
         // Evict first: the newest entry may have the lowest number.
         if self.0.len() >= SUPERSEDED_MAX {

@@ -9,11 +9,12 @@ use alloc::vec::Vec;
 use core::num::NonZeroU64;
 use core::time::Duration;
 
-use model::{Offset, PartitionIndex, TopicId, TopicName};
+use model::{Offset, PartitionId, PartitionIndex, TopicId, TopicName};
 use wire::codec::{Coded, DecodeError, Format};
 
 use crate::message::{Holder, Status};
-use crate::{KeyHash, Message, MessageNumber, Settings, State, Totals};
+use crate::open::BLOCK;
+use crate::{KeyHash, Message, MessageNumber, ParkedRange, Settings, State, Totals};
 
 const VERSION: u8 = 1;
 /// Keeps a record below 1 MiB, even with the longest names and reasons.
@@ -45,6 +46,10 @@ pub(crate) enum Change {
     /// Moves a cursor to the start of a topic.
     Topic(Source, TopicId),
     Position(Source, PartitionIndex, Offset),
+    /// Replaces or removes a parked range. From command version 17 on, like the next one.
+    Parked(MessageNumber, Option<ParkedRange>),
+    /// A copy in the failed topic was redriven or discarded.
+    Chosen(PartitionId, Offset),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -148,6 +153,12 @@ wire::coded! { RecordFormat:
         6 => Superseded(number, serial),
         7 => Topic(source, topic),
         8 => Position(source, partition, offset),
+        9 => Parked(number, range),
+        10 => Chosen(partition, offset),
+    }
+    struct ParkedRange {
+        key, partition, from, to, count, is_count_exact, next
+        => |it| it.from < it.to && it.count < BLOCK
     }
     struct Definition { id, topic, settings }
     struct Settings {

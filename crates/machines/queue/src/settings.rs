@@ -2,11 +2,14 @@
 
 use core::time::Duration;
 
-use model::limits::{LEASE_MAX, LEASE_MIN, QUEUE_OPEN_MAX, RETRY_DELAY_MAX};
+use model::limits::{LEASE_MAX, LEASE_MIN, RETRY_DELAY_MAX};
 use model::{TopicName, mix};
 use thiserror::Error;
 
 use crate::MessageNumber;
+
+/// The highest value of a queue's `max_open`.
+const QUEUE_OPEN_MAX: u32 = 1_000_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {

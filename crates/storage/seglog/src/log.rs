@@ -97,6 +97,8 @@ pub struct Log {
     making: Mutex<Option<Preallocation>>,
     /// A copy of [`Journal::bytes_due_ahead`], because a busy commit step nearly always holds the journal lock.
     preallocation_due: AtomicU64,
+    /// The most that a segment may allocate beyond its end, so that it does not take the last free space.
+    segment_ahead_max: AtomicU64,
     journal: Mutex<Journal>,
     backlog: Mutex<Backlog>,
     flushing: Mutex<FlushState>,
@@ -159,7 +161,7 @@ impl Log {
     }
 
     pub fn size(&self, partition: PartitionId) -> Result<u64, ReadError> {
-        Ok(self.readable(partition)?.state.lock().size())
+        Ok(self.readable(partition)?.state.lock().retained_size())
     }
 
     pub fn partitions(&self) -> Vec<PartitionId> {

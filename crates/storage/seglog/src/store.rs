@@ -102,6 +102,7 @@ pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Returns the stored size of a partition's records. It is an estimate if the start offset lies inside a segment.
     fn size(&self, partition: PartitionId) -> Result<u64, ReadError>;
 
     /// Returns the engine's name, `log` or `sqlite`.
@@ -113,6 +114,11 @@ pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
     /// Returns the disk usage, or `None` if it is unknown. May block on the disk.
     fn space(&self) -> Option<DiskSpace> {
         None
+    }
+
+    /// Returns the bytes of durable batches that have yet to take their space on the disk.
+    fn unflushed_bytes(&self) -> u64 {
+        0
     }
 
     /// Returns the time that appends have spent waiting since the store was opened.
@@ -198,6 +204,8 @@ pub struct RetentionCutoff {
     /// The active segment is rolled if it starts before this offset, so that retention can remove its oldest records
     /// soon after they expire.
     pub ending: Offset,
+    /// True if retention by size must not remove records.
+    pub ignores_size: bool,
 }
 
 /// A range of a partition that receives no more appends: the unit of compaction.

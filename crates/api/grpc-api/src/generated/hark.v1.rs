@@ -512,6 +512,9 @@ pub struct TopicConfig {
     /// "link" or "signed". It can be set only when a gossip topic is created.
     #[prost(string, tag = "7")]
     pub integrity: ::prost::alloc::string::String,
+    /// "limits", or "consumed" to delete records once all groups and queues have finished them, and no earlier.
+    #[prost(string, tag = "8")]
+    pub retention_policy: ::prost::alloc::string::String,
 }
 /// Unset fields stay unchanged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

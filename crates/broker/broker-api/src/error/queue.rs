@@ -1,6 +1,7 @@
 //! The errors that only queues have.
 
 use model::limits::{QUEUES_PER_NODE_MAX, TAKE_RECORDS_MAX};
+use queue::CHOSEN_COPIES_MAX;
 use thiserror::Error;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -43,13 +44,19 @@ pub enum QueueError {
         "a queue cannot be reset in one partition; reset all partitions, or take and reject the message"
     )]
     PartitionReset,
+    #[error("a request chooses 1 to {TAKE_RECORDS_MAX} messages (the limit is fixed)")]
+    InvalidChoice,
+    #[error(
+        "at most {CHOSEN_COPIES_MAX} messages of a failed topic can be chosen while older ones remain (the limit is fixed); redrive or discard the oldest"
+    )]
+    TooManyChosen,
 }
 codes!(QueueError {
     Self::IsQueue | Self::NotQueue => WrongGroupKind;
     Self::WrongTopic => WrongTopic;
     Self::Exists | Self::Setting(_) | Self::FailedTopic(_) | Self::FailedTopicInUse => InvalidSetting;
-    Self::TooManyLeases | Self::PartitionReset => InvalidRequest;
-    Self::TooManyQueues => LimitReached;
+    Self::TooManyLeases | Self::PartitionReset | Self::InvalidChoice => InvalidRequest;
+    Self::TooManyQueues | Self::TooManyChosen => LimitReached;
     Self::InvalidPage => InvalidCursor;
     Self::InUse => GroupNotEmpty;
     Self::NotStored => CommitFailed;

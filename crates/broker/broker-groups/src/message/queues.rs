@@ -1,10 +1,11 @@
 //! The messages between a queue's coordinator and the nodes that its clients connect to.
 
 use broker_api::{
-    LeaseAnswer, LeaseResult, MessagePage, MessageQuery, NewQueue, QueueSettingsChange, Redriven,
-    Take, Taken,
+    Disposal, LeaseAnswer, LeaseResult, MessagePage, MessageQuery, NewQueue, QueueSettingsChange,
+    Redriven, Take, Taken,
 };
 use broker_remote::codec::Rpc;
+use model::{Offset, PartitionIndex};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum QueueRequest {
@@ -27,6 +28,25 @@ pub enum QueueRequest {
     Purge {
         group: String,
     },
+    /// Supported from version 17 on.
+    Dispose(Choice),
+}
+
+/// The messages that an operator redrives or discards, by their positions in the queue's topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Choice {
+    pub group: String,
+    pub disposal: Disposal,
+    pub messages: Vec<(PartitionIndex, Offset)>,
+    /// The cursor in the failed topic at which an earlier request has stopped searching.
+    pub after: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChoiceOutcome {
+    pub done: Redriven,
+    /// The request that continues the search.
+    pub rest: Option<Choice>,
 }
 
 /// Identifies a take across failovers, so that a retry gets the messages that were leased to an earlier attempt.
@@ -42,6 +62,7 @@ pub enum QueueResponse {
     Answered(Vec<LeaseResult>),
     Messages(MessagePage),
     Redriven(Redriven),
+    Disposed(ChoiceOutcome),
 }
 
 impl QueueRequest {
@@ -54,6 +75,7 @@ impl QueueRequest {
             | Self::Messages(MessageQuery { group, .. })
             | Self::Redrive { group, .. }
             | Self::Purge { group }
+            | Self::Dispose(Choice { group, .. })
             | Self::Discard { group } => group,
         }
     }
@@ -69,12 +91,16 @@ wire::coded! { Rpc:
         6 => Redrive { group, max },
         7 => Discard { group },
         8 => Purge { group },
+        9 => Dispose(choice),
     }
     enum QueueResponse {
         1 => Taken(taken),
         2 => Answered(results),
         3 => Messages(page),
         4 => Redriven(redriven),
+        5 => Disposed(outcome),
     }
+    struct Choice { group, disposal, messages, after }
+    struct ChoiceOutcome { done, rest }
     struct TakeId { random, retries }
 }

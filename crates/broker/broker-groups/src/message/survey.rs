@@ -25,6 +25,8 @@ pub enum SurveyRequest {
     },
     /// Returns the stalled partitions of those of these groups that the receiver coordinates.
     Stalls { groups: Vec<String> },
+    /// Returns how far the receiver's groups and queues have come in these topics. Supported from version 17 on.
+    Consumption { topics: Vec<TopicId> },
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -45,6 +47,21 @@ pub enum SurveyResponse {
     /// One entry per requested position, until the receiver's time limit.
     Timestamps(Vec<Option<Timestamp>>),
     Stalls(Vec<StalledPartition>),
+    Consumption {
+        /// The partitions of `__groups` whose groups are included.
+        coordinators: Vec<PartitionIndex>,
+        /// One entry per requested topic.
+        topics: Vec<Consumption>,
+    },
+}
+
+/// The progress of all groups and queues in a topic and its predecessors.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Consumption {
+    /// The offset before which all have finished a partition, where there is one. `None` if none reads the topic.
+    pub finished: Option<Vec<(PartitionIndex, Offset)>>,
+    /// True if a queue copies its failed messages to the topic.
+    pub is_failed_topic: bool,
 }
 
 /// A partition in which a group has not committed a record that it received a while ago.
@@ -70,6 +87,7 @@ wire::coded! { Rpc:
         3 => Extents { topics },
         4 => Timestamps { positions },
         5 => Stalls { groups },
+        6 => Consumption { topics },
     }
     enum SurveyResponse {
         1 => GroupNames { names, more, is_loading },
@@ -77,5 +95,7 @@ wire::coded! { Rpc:
         3 => Extents(extents),
         4 => Timestamps(timestamps),
         5 => Stalls(stalls),
+        6 => Consumption { coordinators, topics },
     }
+    struct Consumption { finished, is_failed_topic }
 }

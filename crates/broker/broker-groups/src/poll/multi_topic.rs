@@ -198,7 +198,7 @@ impl Groups {
             }
             lane.positions = positions;
             if round.take(&lane.topic.name, &mut polled) && !is_forwarded {
-                self.read.count_delivery(size);
+                self.read.count_delivery(Some(&lane.topic), size);
             }
         }
     }

@@ -21,7 +21,9 @@ impl Groups {
         let (granted, after) = (&attempt.grant.partitions, attempt.claim.after);
         let never_commits = attempt.options.never_commits;
         let mut commits = coordinator.commits(&slot.group, Some(granted.clone()));
-        if poll.start != Start::Earliest && commits.len() < granted.len() && !never_commits {
+        let needs_commits = poll.start != Start::Earliest
+            || commits.is_empty() && self.keeps_records_for_groups(topic);
+        if needs_commits && commits.len() < granted.len() && !never_commits {
             let start = &poll.start;
             let begun =
                 self.commit_initial_offsets(coordinator, slot, membership, topic, granted, start);

@@ -1,10 +1,13 @@
 //! The definitions of queues in `__progress`. The key is the queue's name and a zero byte, which no name contains.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use groups::GroupName;
 use model::{Record, TopicName};
 use queue::Settings;
 
 use super::Progress;
+use super::budget::name_bytes;
 use crate::queues::SharedQueue;
 
 impl Progress {
@@ -24,6 +27,9 @@ impl Progress {
             return;
         }
         let mut queues = self.queues.lock();
+        if !queues.contains_key(name) && !self.admit(name_bytes(name)) {
+            return;
+        }
         let known = queues.entry(name.clone()).or_default();
         *known = known.revised(definition);
         drop(queues);
@@ -43,7 +49,14 @@ impl Progress {
         let key = str::from_utf8(record.key.as_deref()?).ok()?;
         let name = key.strip_suffix('\0')?.parse().ok()?;
         let shared = SharedQueue::parse(record.value.as_deref()?)?;
+        if shared.definition().is_none() {
+            self.ranges.lock().remove(&name);
+        }
         let mut queues = self.queues.lock();
+        self.bytes.fetch_add(
+            usize::from(!queues.contains_key(&name)) * name_bytes(&name),
+            Relaxed,
+        );
         let known = queues.entry(name).or_default();
         *known = shared.max(std::mem::take(known));
         Some(())

@@ -54,8 +54,11 @@ pub(super) fn decode(bytes: &[u8]) -> Option<BTreeMap<PartitionId, GroupOffset>>
     rest.is_empty().then(|| map_of(logs))
 }
 
-/// Decodes offsets or a queue's definition, and encodes the result. For fuzzing.
+/// Decodes offsets, or a queue's definition or ranges, and encodes the result. For fuzzing.
 pub fn reread_progress(bytes: &[u8]) -> Option<Bytes> {
+    if let Some(ranges) = super::ranges::decode(bytes) {
+        return Some(super::ranges::encode(&ranges));
+    }
     let Some(shared) = SharedQueue::parse(bytes) else {
         return decode(bytes).map(|logs| encode(&logs));
     };

@@ -263,7 +263,7 @@ impl QueueHost {
 
     /// Returns a cursor's positions as offsets. A queue that has entered a successor is past all its predecessors, even in
     /// the partitions that it has not read yet.
-    fn resolved_positions(&self, cursor: &Cursor) -> BTreeMap<PartitionIndex, Offset> {
+    pub(super) fn resolved_positions(&self, cursor: &Cursor) -> BTreeMap<PartitionIndex, Offset> {
         let known = cursor
             .positions()
             .iter()

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use broker_api::error::GroupError;
+use broker_api::error::{FetchError, GroupError};
+use broker_remote::version::VERSION_OF_PARKING;
 use groups::GroupName;
 use queue::{CallId, Input, Queue, Request, SavedQueue};
 use wire::Cursor;
@@ -44,6 +45,10 @@ impl QueueService {
         name: GroupName,
         saved: Box<SavedQueue>,
     ) -> Result<(), GroupError> {
+        if saved.has_newer_state() {
+            let known = self.remote.require_version(VERSION_OF_PARKING).await;
+            known.map_err(FetchError::from)?;
+        }
         let host = self
             .add_queue(coordinator, name, saved.settings.clone())
             .await?;

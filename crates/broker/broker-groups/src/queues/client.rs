@@ -14,7 +14,7 @@ use queue::{LeaseError, Verdict, check_delay, check_lease};
 use crate::Groups;
 use crate::error::is_failover;
 use crate::member::{name, new_name};
-use crate::message::queues::{QueueRequest, QueueResponse, TakeId};
+use crate::message::queues::{Choice, QueueRequest, QueueResponse, TakeId};
 use crate::message::{GroupRequest, GroupResponse, wrong_response};
 
 /// The operations on queues, for clients of any node.
@@ -85,6 +85,29 @@ impl QueueClient {
         match self.call(request).await? {
             QueueResponse::Redriven(redriven) => Ok(redriven),
             _ => Err(wrong_response()),
+        }
+    }
+
+    pub async fn dispose(&self, mut choice: Choice) -> Result<Redriven, GroupError> {
+        if !(1..=TAKE_RECORDS_MAX).contains(&choice.messages.len()) {
+            return Err(QueueError::InvalidChoice.into());
+        }
+        let mut count = 0;
+        loop {
+            let QueueResponse::Disposed(outcome) = self.call(QueueRequest::Dispose(choice)).await?
+            else {
+                return Err(wrong_response());
+            };
+            count += outcome.done.count;
+            match outcome.rest {
+                Some(rest) => choice = rest,
+                None => {
+                    return Ok(Redriven {
+                        count,
+                        ..outcome.done
+                    });
+                }
+            }
         }
     }
 

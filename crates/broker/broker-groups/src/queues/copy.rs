@@ -46,11 +46,15 @@ pub(super) fn is_of(queue: &str, topic: &TopicName, copy: &Record) -> bool {
     CopySource::of(copy).is_some_and(|it| it.queue == queue && it.topic == *topic)
 }
 
+pub(super) fn original_position(copy: &Delivered) -> (PartitionIndex, Offset) {
+    let partition = failure_fact(&copy.record, "partition").map_or(copy.partition, PartitionIndex);
+    let offset = failure_fact(&copy.record, "offset").and_then(Offset::new);
+    (partition, offset.unwrap_or(copy.offset))
+}
+
 pub(super) fn original(mut copy: Delivered) -> Delivered {
+    (copy.partition, copy.offset) = original_position(&copy);
     let record = &mut copy.record;
-    copy.partition = failure_fact(record, "partition").map_or(copy.partition, PartitionIndex);
-    let offset = failure_fact(record, "offset").and_then(Offset::new);
-    copy.offset = offset.unwrap_or(copy.offset);
     let timestamp = failure_fact(record, "timestamp").and_then(Timestamp::from_millis);
     record.timestamp = timestamp.or(record.timestamp);
     record.headers.retain(|it| it.name != ID_HEADER);

@@ -1,4 +1,4 @@
-//! Keeps a queue from filling up with the messages of one partition, such as those behind a busy key.
+//! Keeps a queue from filling up with the messages of one partition, such as those behind its busy keys.
 //!
 //! The last quarter of its room is for the partitions that have few open messages. The others are *crowded*, and are not read
 //! until there is more room.

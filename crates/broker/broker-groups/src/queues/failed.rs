@@ -9,7 +9,7 @@ use broker_access::Permit;
 use broker_api::error::{FetchError, GroupError, Outage, PublishError, QueueError};
 use broker_api::{Acks, Polled, Publish, Redriven, Start, is_unresolved};
 use model::limits::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
-use model::{Record, TopicName};
+use model::{PartitionId, Record, TopicName};
 use queue::{Input, Lease, MessageNumber, OpenMessage, QueueReply, Request, Verdict};
 use tokio::time::{Instant, sleep};
 use wire::Cursor;
@@ -82,7 +82,7 @@ impl QueueHost {
         Ok(self.redriven(count_of(&reply)))
     }
 
-    /// Reads up to `max` records of the failed topic, and keeps this queue's copies. Also returns whether the topic has
+    /// Reads up to `max` records of the failed topic, and keeps this queue's remaining copies. Also returns whether the topic has
     /// ended. `None` if there is nothing to read from.
     pub(super) async fn read_copies(
         &self,
@@ -106,6 +106,16 @@ impl QueueHost {
         polled
             .records
             .retain(|it| copy::is_of(self.name.as_str(), &own, &it.record));
+        let (state, topic) = (self.state.lock(), polled.cursor.topic());
+        polled.records.retain(|it| {
+            !state.queue.is_chosen(
+                PartitionId {
+                    topic,
+                    index: it.partition,
+                },
+                it.offset,
+            )
+        });
         Ok(Some((polled, is_at_end)))
     }
 
@@ -116,7 +126,7 @@ impl QueueHost {
         queue.topic().cloned().zip(failed)
     }
 
-    fn redriven(&self, count: u64) -> Redriven {
+    pub(super) fn redriven(&self, count: u64) -> Redriven {
         let summary = self.state.lock().queue.summary();
         let remaining = summary.open.failed + summary.totals.in_failed_topic;
         Redriven { count, remaining }
@@ -229,7 +239,7 @@ pub(super) fn first_page(
     messages.take(max).take_while(fits).collect()
 }
 
-const fn count_of(answer: &QueueReply) -> u64 {
+pub(super) const fn count_of(answer: &QueueReply) -> u64 {
     match answer {
         QueueReply::Count(count) => *count,
         _ => 0,

@@ -2,10 +2,11 @@
 //!
 //! The shared *mark* in each origin log is an offset. All messages before the highest mark are done, or the regular
 //! coordinator has them on disk for a retry or as failed. A fallback coordinator starts a queue of its own at the marks, and
-//! the regular one skips to them when the network heals. Messages after a mark may run on both sides.
+//! the regular one skips to them when the network heals. The ranges of finished messages after the marks are
+//! shared too, so that one long job does not make another coordinator repeat all later ones.
 
 use broker_api::is_unresolved;
-use model::TopicName;
+use model::{PartitionId, TopicName};
 use queue::{Input, Lease, Settings};
 
 use super::QueueHost;
@@ -78,14 +79,21 @@ impl QueueHost {
             true => state.queue.done_before(),
             false => state.queue.attempted_before(&state.marks),
         });
-        marks.retain(|(id, at)| {
-            let is_own = topics.is_or_became_gossip(id.topic)
+        let is_own = |id: &PartitionId| {
+            topics.is_or_became_gossip(id.topic)
                 && topics
                     .by_id(id.topic)
-                    .is_some_and(|it| Some(&it.name) == state.queue.topic());
-            is_own && !is_unresolved(*at) && state.marks.get(id) < Some(at)
-        });
+                    .is_some_and(|it| Some(&it.name) == state.queue.topic())
+        };
+        marks
+            .retain(|(id, at)| is_own(id) && !is_unresolved(*at) && state.marks.get(id) < Some(at));
         progress.advance(&self.name, &marks);
+        if state.shared_totals != state.queue.totals() {
+            let mut ranges = state.queue.done_ranges();
+            ranges.retain(|(id, _)| is_own(id));
+            progress.finish_ranges(&self.name, ranges);
+            state.shared_totals = state.queue.totals();
+        }
         state.marks.extend(marks);
         true
     }
@@ -98,6 +106,15 @@ impl QueueHost {
             self.handle(state, Input::DoneBefore(done));
             state.marks = marks;
             self.interrupt_reader();
+        }
+        self.skip_shared_ranges(state);
+    }
+
+    /// Closes the open messages that another coordinator has finished.
+    pub(super) fn skip_shared_ranges(&self, state: &mut HostState) {
+        let ranges = self.services.progress.finished_ranges(&self.name);
+        if !ranges.is_empty() {
+            self.handle(state, Input::DoneWithin(ranges));
         }
     }
 }

@@ -10,7 +10,7 @@ use groups::GroupName;
 use memory::Share;
 use model::{Instant, Offset, PartitionId};
 use parking_lot::Mutex;
-use queue::{CallId, GrantedLease, Input, Message, Output, Queue, QueueReply, Request};
+use queue::{CallId, GrantedLease, Input, Message, Output, Queue, QueueReply, Request, Totals};
 use tokio::sync::{Notify, SetOnce, oneshot};
 use tokio::time::timeout;
 
@@ -47,6 +47,7 @@ pub(super) struct Signals {
     pub(super) deadline_moved: Notify,
     pub(super) message_failed: Notify,
     pub(super) became_unreadable: Notify,
+    pub(super) range_due: Notify,
     pub(super) reader: ReaderSignals,
     pub(super) stopped: SetOnce<()>,
 }
@@ -64,6 +65,8 @@ pub(super) struct HostState {
     pub(super) cache: RecordCache,
     /// The progress in a gossip topic that this queue has shared or adopted.
     pub(super) marks: BTreeMap<PartitionId, Offset>,
+    /// The totals at the time when the queue last shared its finished ranges.
+    pub(super) shared_totals: Totals,
     pub(super) copy_error: Option<String>,
     /// The first message that could not be read, in each partition that takes pass over.
     pub(super) unreadable: BTreeMap<PartitionId, Message>,
@@ -93,6 +96,7 @@ impl QueueHost {
             reader: ReaderState::new(services.node.now()),
             cache: RecordCache::default(),
             marks: BTreeMap::new(),
+            shared_totals: Totals::default(),
             copy_error: None,
             unreadable: BTreeMap::new(),
             memory: Some(services.node.budget.queues.share()),
@@ -196,6 +200,9 @@ impl QueueHost {
         if state.queue.counts().failed > 0 && state.queue.settings().failed_topic.is_some() {
             self.signals.message_failed.notify_one();
         }
+        if state.queue.due_ranges().next().is_some() {
+            self.signals.range_due.notify_one();
+        }
         self.wake_reader(state);
     }
 }
@@ -245,6 +252,7 @@ pub(super) fn converted(
             queue::Error::Setting(why) => why.into(),
             queue::Error::WrongTopic => QueueError::WrongTopic.into(),
             queue::Error::InUse => QueueError::InUse.into(),
+            queue::Error::TooManyChosen => QueueError::TooManyChosen.into(),
             queue::Error::Deleted => stopping(),
             queue::Error::NotPersisted => QueueError::NotStored.into(),
         })

@@ -10,7 +10,7 @@ use broker_api::{Delivered, Gap, Polled, Unavailable};
 use broker_partitions::revision::Revision;
 use broker_read::detached;
 use model::{Instant, PartitionId, PartitionIndex, Record, TopicId, TopicName};
-use queue::{Input, KeyHash, Message};
+use queue::{Input, KeyHash, Message, Parking};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use wire::Cursor;
@@ -19,6 +19,7 @@ use super::QueueHost;
 use super::cache::RecordCache;
 use super::host::HostState;
 
+const READ_RECORDS_MIN: usize = 32;
 const POLL_WAIT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -61,6 +62,7 @@ struct PlannedRead {
     max_records: usize,
     /// The catch-up requests that this read serves, if any.
     catch_up: Option<u64>,
+    parking: Option<Parking>,
 }
 
 /// The result of a read. It is prepared outside the queue's lock, which all takes and answers need.
@@ -117,7 +119,14 @@ impl QueueHost {
                 || read.catch_up.is_none()
                     && polled.as_ref().is_ok_and(|it| it.cursor == read.cursor);
             let found = polled.map(|it| self.prepare(it));
-            self.update(|state| self.on_read(state, read, found));
+            let parking = match read.parking {
+                Some(parking) if self.may_park().await => parking,
+                _ => Parking::OFF,
+            };
+            self.update(|state| {
+                state.queue.set_parking(parking);
+                self.on_read(state, read, found);
+            });
             match must_pause {
                 true => drop(timeout(pause, self.signals.reader.wake.notified()).await),
                 false => tokio::task::yield_now().await,
@@ -132,9 +141,13 @@ impl QueueHost {
             self.interrupt_reader();
             state.reader.catch_ups
         });
+        let caught_up = async {
+            self.unpark_for_take().await;
+            self.signals.reader.caught_up.reached(request).await;
+        };
         tokio::select! {
             biased;
-            () = self.signals.reader.caught_up.reached(request) => {}
+            () = caught_up => {}
             _ = self.signals.stopped.wait() => {}
             () = sleep(CATCH_UP_TIMEOUT) => {}
         }
@@ -170,6 +183,8 @@ impl QueueHost {
             ),
             (wanted, room) => wanted.min(room),
         };
+        // A single read must not fill the queue with one key before its messages can be parked.
+        let wanted = wanted.min(state.room().div_ceil(2).max(READ_RECORDS_MIN));
         match is_catching_up || state.reader.has_workers(self.services.node.now()) {
             true => wanted,
             false => wanted.min((state.queue.counts().unfinished() == 0).into()),
@@ -198,6 +213,7 @@ impl QueueHost {
             partitions: crowding.map(|it| it.others()),
             max_records,
             catch_up,
+            parking: self.wanted_parking(state),
         })
     }
 
@@ -205,16 +221,18 @@ impl QueueHost {
         let (topic, records) = (polled.cursor.topic(), polled.records.iter());
         Found {
             messages: records.clone().map(|it| message(topic, it)).collect(),
-            records: match self.services.node.budget.queues.unreserved() > CACHE_HEADROOM_BYTES {
-                true => records
-                    .map(|it| RecordCache::fits(&it.record).then(|| detached(&it.record)))
-                    .collect(),
-                false => Vec::new(),
-            },
+            records: records
+                .map(|it| self.may_cache(&it.record).then(|| detached(&it.record)))
+                .collect(),
             gaps: polled.gaps,
             unavailable: polled.unavailable,
             cursor: polled.cursor,
         }
+    }
+
+    pub(super) fn may_cache(&self, record: &Record) -> bool {
+        RecordCache::fits(record)
+            && self.services.node.budget.queues.unreserved() > CACHE_HEADROOM_BYTES
     }
 
     fn on_read(&self, state: &mut HostState, read: PlannedRead, found: Result<Found, FetchError>) {
@@ -231,14 +249,17 @@ impl QueueHost {
             return;
         }
         self.on_unread_gaps(state, found.gaps);
-        for (number, record) in state.queue.next_numbers().zip(found.records) {
-            if let Some(record) = record {
+        let (from, to, first) = (read.cursor, found.cursor, state.queue.next_number());
+        let (is_at_end, messages) = (from == to, found.messages.clone());
+        self.handle(state, Input::Found { from, to, messages });
+        self.skip_shared_ranges(state);
+        // Some messages were parked or are done.
+        let mut records = found.messages.iter().zip(found.records);
+        for (number, opened) in state.queue.positions_since(first) {
+            if let Some((_, Some(record))) = records.find(|(it, _)| *it == opened) {
                 state.cache.insert(number, record);
             }
         }
-        let (from, to, messages) = (read.cursor, found.cursor, found.messages);
-        let is_at_end = from == to;
-        self.handle(state, Input::Found { from, to, messages });
         if is_at_end || state.queue.deliverable() > 0 {
             self.end_catch_up(read.catch_up);
         }

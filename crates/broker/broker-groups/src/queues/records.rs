@@ -111,17 +111,24 @@ impl QueueHost {
             .collect()
     }
 
+    /// Returns the name under which a topic is read. Closes its messages if it was deleted.
+    pub(super) async fn name_of(&self, topic: TopicId) -> Result<Option<TopicName>, FetchError> {
+        self.services.topics.refresh_if_unknown(topic).await?;
+        let name = self.services.topics.by_id(topic).map(|it| it.name.clone());
+        if name.is_none() && self.services.node.catalog().is_deleted(topic) {
+            self.feed(Input::TopicDeleted(topic));
+        }
+        Ok(name)
+    }
+
     async fn read_partition(
         &self,
         id: PartitionId,
         wanted: &mut BTreeMap<Offset, Lookup>,
     ) -> Result<(), FetchError> {
-        let topics = &self.services.topics;
-        topics.refresh_if_unknown(id.topic).await?;
-        let Some(name) = topics.by_id(id.topic).map(|it| it.name.clone()) else {
+        let Some(name) = self.name_of(id.topic).await? else {
             if self.services.node.catalog().is_deleted(id.topic) {
                 wanted.values_mut().for_each(|it| *it = Lookup::Missing);
-                self.feed(Input::TopicDeleted(id.topic));
             }
             return Ok(());
         };

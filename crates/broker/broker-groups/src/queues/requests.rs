@@ -56,6 +56,10 @@ impl QueueService {
             QueueRequest::Redrive { group, max } => QueueResponse::Redriven(
                 Box::pin(existing(coordinator, &group)?.redrive(max)).await?,
             ),
+            QueueRequest::Dispose(choice) => {
+                let host = existing(coordinator, &choice.group)?;
+                QueueResponse::Disposed(Box::pin(host.dispose(choice)).await?)
+            }
             QueueRequest::Discard { group } => QueueResponse::Redriven(
                 Box::pin(existing(coordinator, &group)?.discard_failed()).await?,
             ),

@@ -123,10 +123,14 @@ impl QueueHost {
             Err(_) => {}
         }
         taken.gaps = std::mem::take(&mut state.reader.gaps);
+        let topic = state
+            .queue
+            .topic()
+            .and_then(|it| self.services.topics.by_name(it));
         drop(state);
         let sizes = taken.records.iter().map(|it| it.delivered.record.size());
         let size = (taken.records.len(), sizes.sum());
-        self.services.read.count_delivery(size);
+        self.services.read.count_delivery(topic.as_deref(), size);
         Ok(taken)
     }
 

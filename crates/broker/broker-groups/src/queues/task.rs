@@ -34,6 +34,7 @@ impl QueueHost {
             biased;
             _ = self.signals.stopped.wait() => {}
             () = self.read_ahead() => {}
+            () = self.unpark_regularly() => {}
             () = self.probe_unreadable() => {}
             () = self.check_for_losses() => {}
         }

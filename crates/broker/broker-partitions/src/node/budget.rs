@@ -24,6 +24,8 @@ pub struct Budget {
     pub(super) disk_reads: Arc<Semaphore>,
     /// One permit for each page that is being built, because a page holds the batches of several reads at once.
     pub browses: Semaphore,
+    lists: Arc<Semaphore>,
+    list_bytes: usize,
     pub producers: Arc<FairPool>,
     pub duplicates: Arc<FairPool>,
     pub queues: Arc<FairPool>,
@@ -59,6 +61,8 @@ impl Budget {
             local_bytes: plan.appends,
             disk_reads: Arc::new(Semaphore::new(plan.disk_reads)),
             browses: Semaphore::new(plan.disk_reads.div_ceil(DISK_READS_PER_BROWSE)),
+            lists: Arc::new(Semaphore::new(plan.groups / 2)),
+            list_bytes: plan.groups / 2,
             producers: FairPool::new(plan.producers),
             duplicates: FairPool::new(plan.duplicates),
             queues: FairPool::new(plan.queues),
@@ -86,6 +90,11 @@ impl Budget {
     /// reservation: a holder then waits only for the peer, which rules out deadlock.
     pub async fn reserve_response(&self, to: NodeId, bytes: usize) -> Option<PeerPermit> {
         self.answers.take(to, bytes).await
+    }
+
+    /// Reserves memory for building a list. One that exceeds the budget is built alone.
+    pub async fn reserve_list(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        take(&self.lists, bytes, self.list_bytes).await
     }
 
     /// Returns the pools for state, with their names in the metrics.

@@ -1,8 +1,11 @@
 //! The atomic counters behind [`Counters`].
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use broker_api::{Counters, RpcCounters, Traffic};
+use model::TopicName;
+use parking_lot::Mutex;
 
 use crate::writes::WriteCounter;
 
@@ -25,9 +28,9 @@ impl Count {
 
 #[derive(Debug, Default)]
 pub struct Counts {
-    pub(crate) published: TrafficCount,
+    published: TrafficCount,
     pub publishes_failed: Count,
-    pub delivered: TrafficCount,
+    delivered: TrafficCount,
     pub(crate) polls_waiting: Count,
     pub commits: Count,
     pub logins_failed: Count,
@@ -40,10 +43,21 @@ pub struct Counts {
     pub(crate) bytes_copied: Count,
     pub(crate) bytes_copied_again: Count,
     pub(crate) appends: WriteCounter,
+    /// The topics with traffic since [`Self::take_active_topics`], so that idle ones need no scan.
+    active_topics: Mutex<Vec<Arc<TopicCounts>>>,
+}
+
+/// A topic's traffic on this node since it was last taken.
+#[derive(Debug, Default)]
+pub struct TopicCounts {
+    pub(crate) name: OnceLock<TopicName>,
+    published: TrafficCount,
+    delivered: TrafficCount,
+    is_active: AtomicBool,
 }
 
 #[derive(Debug, Default)]
-pub struct TrafficCount {
+struct TrafficCount {
     records: Count,
     bytes: Count,
 }
@@ -56,6 +70,40 @@ pub struct CallCounts {
 }
 
 impl Counts {
+    pub(crate) fn add_published(&self, topic: &Arc<TopicCounts>, records: u64, bytes: u64) {
+        self.published.add(records, bytes);
+        topic.published.add(records, bytes);
+        self.activate(topic);
+    }
+
+    pub fn add_delivered(&self, topic: Option<&Arc<TopicCounts>>, records: u64, bytes: u64) {
+        self.delivered.add(records, bytes);
+        if let Some(topic) = topic.filter(|_| records > 0) {
+            topic.delivered.add(records, bytes);
+            self.activate(topic);
+        }
+    }
+
+    /// Returns what each topic has published and delivered since the last call.
+    pub fn take_active_topics(&self) -> Vec<(TopicName, [Traffic; 2])> {
+        let active = std::mem::take(&mut *self.active_topics.lock());
+        let taken = active.iter().filter_map(|topic| {
+            topic.is_active.store(false, Ordering::SeqCst);
+            Some((
+                topic.name.get()?.clone(),
+                [topic.published.take(), topic.delivered.take()],
+            ))
+        });
+        taken.collect()
+    }
+
+    fn activate(&self, topic: &Arc<TopicCounts>) {
+        if !topic.is_active.load(Ordering::Relaxed) && !topic.is_active.swap(true, Ordering::SeqCst)
+        {
+            self.active_topics.lock().push(Arc::clone(topic));
+        }
+    }
+
     /// Reads all counters, though not atomically as a set. `bytes_in_flight` comes from the memory budget.
     pub(crate) fn snapshot(&self, bytes_in_flight: u64) -> Counters {
         Counters {
@@ -78,7 +126,13 @@ impl Counts {
 }
 
 impl TrafficCount {
-    pub fn add(&self, records: u64, bytes: u64) {
+    fn take(&self) -> Traffic {
+        let [records, bytes] =
+            [&self.records, &self.bytes].map(|it| it.0.swap(0, Ordering::Relaxed));
+        Traffic { records, bytes }
+    }
+
+    fn add(&self, records: u64, bytes: u64) {
         self.records.add(records);
         self.bytes.add(bytes);
     }

@@ -111,7 +111,9 @@ impl Replica {
         let size = batch.bytes().len() as u64;
         if !header.is_control {
             let records = u64::from(header.record_count);
-            self.context.counts.published.add(records, size);
+            self.context
+                .counts
+                .add_published(&self.context.topic_counts, records, size);
         }
         // Cache the batch before it becomes visible, so that the cache never ends before the log.
         if !self.context.waiters.is_empty() || self.is_replicated() {

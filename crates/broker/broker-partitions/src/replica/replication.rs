@@ -53,7 +53,7 @@ impl Replica {
         batch: Batch,
         attempt: u64,
     ) -> Option<WriteCompletion> {
-        let header = batch.header();
+        let (header, admission) = (batch.header(), self.admit(&batch).ok()?);
         // In a gossip topic, only the node that accepted a message remembers its id.
         let id = (!self.is_origin_log()).then(|| Fingerprint::of(&batch));
         let (reply, receiver) = oneshot::channel();
@@ -73,6 +73,7 @@ impl Replica {
             }
             // Completions arrive in order, so the caller waits only for the last one.
             let _ = reply.send(result.is_ok());
+            drop(admission);
         });
         store.append(self.id, batch, done).ok()?;
         self.context.counts.appends.start();

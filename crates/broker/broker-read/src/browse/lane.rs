@@ -26,6 +26,9 @@ pub(super) struct Lane {
     time: Option<Timestamp>,
     /// The number of offsets in the next window; `None` before the first.
     window: Option<u64>,
+    /// The offset of a recent record, and a time that it has reached. The records after it arrived later, so they count as
+    /// at least that recent, whatever their timestamps.
+    floor: Option<(Offset, Timestamp)>,
     /// The memory that the queue holds.
     pub(super) bytes: usize,
     pub(super) has_failed: bool,
@@ -54,6 +57,7 @@ impl Lane {
             queue: VecDeque::new(),
             time,
             window: None,
+            floor: None,
             bytes: 0,
             has_failed: false,
         };
@@ -75,6 +79,8 @@ impl Lane {
             Some(Queued { entry, .. }) => (&entry.offsets, entry.time),
             None => (&self.unread, self.time),
         };
+        let floor = self.floor.filter(|(from, _)| offsets.end > *from);
+        let time = time.max(floor.map(|(_, time)| time));
         BrowsePosition {
             partition: self.index,
             offset: match self.is_forward {
@@ -92,6 +98,10 @@ impl Lane {
             Some(millis) if self.is_forward => millis,
             Some(millis) => -millis,
         }
+    }
+
+    pub(super) const fn set_floor(&mut self, from: Offset, time: Timestamp) {
+        self.floor = Some((from, time));
     }
 
     /// Returns the offsets to read next. The first window has `first` of them.

@@ -6,14 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{Browse, Browsed, BrowsedRecord, Gap, GapReason, Unavailable, set_of};
+use broker_api::{
+    Browse, Browsed, BrowsedRecord, Gap, GapReason, Start, Unavailable, map_of, set_of,
+};
 use broker_partitions::topic::Topic;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use model::limits::{BROWSE_RECORDS_MAX, POLL_RECORDS_MAX};
-use model::{NodeId, Offset, PartitionIndex};
-use tokio::time::Instant;
-use wire::cursor::BrowseCursor;
+use model::{NodeId, Offset, PartitionIndex, Timestamp};
+use tokio::time::{Instant, timeout};
+use wire::cursor::{BrowseCursor, BrowseKind};
 
 use super::lane::Lane;
 use super::window::{Content, Entry};
@@ -24,6 +26,8 @@ const SEARCH_TIME_MAX: Duration = Duration::from_millis(500);
 const SEARCH_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The time limit of a page without a search, which only very large batches or slow leaders reach.
 const PAGE_TIME_MAX: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 const CONCURRENT_READS_MAX: usize = 16;
 /// The bytes of batches that concurrent reads may hold. Topics that allow large batches get fewer reads.
 const CONCURRENT_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -68,9 +72,18 @@ impl ReadService {
         }
         let _permit = self.node.budget.browses.acquire().await;
         let _reading = page.request.max_bytes.reading();
-        while let Some(&(_, slot)) = merge.order.first()
+        let mut may_hide = page.request.cursor.kind == BrowseKind::Newest;
+        while let Some(&(rank, slot)) = merge.order.first()
             && !page.is_full()
         {
+            if rank != i64::MIN && std::mem::take(&mut may_hide) {
+                let _ = timeout(
+                    LOOKUP_TIMEOUT,
+                    self.raise_hidden_lanes(topic, &mut merge, -rank),
+                )
+                .await;
+                continue;
+            }
             match merge
                 .change(slot, |lane| Some((lane.index, lane.pop()?)))
                 .flatten()
@@ -82,6 +95,46 @@ impl ReadService {
         }
         lanes.iter_mut().for_each(Lane::rewind);
         Ok(())
+    }
+
+    /// Finds the lanes that have a record newer than `newest` behind old ones, as after a replay, and moves them to the front.
+    async fn raise_hidden_lanes(
+        &self,
+        topic: &Arc<Topic>,
+        merge: &mut Merge<'_>,
+        newest: i64,
+    ) -> Option<()> {
+        let time =
+            Timestamp::from_millis(newest.checked_add(1)?).filter(|_| merge.order.len() > 1)?;
+        let lanes = merge
+            .order
+            .iter()
+            .filter_map(|(_, slot)| Some((*slot, merge.lanes.get(*slot)?.position())));
+        let lanes = map_of(lanes.map(|(slot, it)| (it.partition, (slot, it.offset))));
+        let unread_from = async |indexes: Vec<PartitionIndex>, time| {
+            let mut found = self
+                .located(topic, &indexes, &Start::Time(time))
+                .await
+                .ok()?;
+            found.retain(|(index, at)| lanes.get(index).is_some_and(|(_, end)| at < end));
+            Some(map_of(found))
+        };
+        let hidden = unread_from(lanes.keys().copied().collect(), time)
+            .await
+            .filter(|it| !it.is_empty())?;
+        // One timestamp in the future would keep its whole lane in front.
+        let future = unread_from(
+            hidden.keys().copied().collect(),
+            self.node.time().after(CLOCK_SKEW_MAX),
+        )
+        .await?;
+        for (index, from) in hidden
+            .into_iter()
+            .filter(|(index, _)| !future.contains_key(index))
+        {
+            merge.change(lanes.get(&index)?.0, |lane| lane.set_floor(from, time));
+        }
+        Some(())
     }
 
     /// Reads a window for the first lane, and for the following ones that have nothing queued either.

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use broker_api::environment::Liveness;
 use broker_api::{
-    Acks, Assignment, Commit, Condition, Counters, Delivered, Extent, FetchedPartition, Gap,
-    GapReason, GroupCommit, GroupDescription, GroupMember, GroupPoll, GroupPolled, GroupReset,
-    GroupSubscribe, Lag, Link, MemberOptions, NodeHealth, NodeSet, NodeStats, Origin, Poll, Polled,
-    Publisher, Receipt, RpcCounters, ScheduledMessage, Start, TopicRecords, TopicSet, Traffic,
+    Acks, Assignment, ClientConnection, Commit, Condition, Counters, Delivered, Extent,
+    FetchedPartition, Figures, Gap, GapReason, GroupCommit, GroupDescription, GroupMember,
+    GroupPoll, GroupPolled, GroupReset, GroupSubscribe, Lag, Link, MemberOptions, NodeHealth,
+    NodeSet, NodeStats, Origin, Poll, Polled, Publisher, Receipt, RpcCounters, Sample,
+    ScheduledMessage, Start, Subject, TopicRecords, TopicSet, Traffic,
 };
 use broker_partitions::metadata::provisional::AdoptionStage;
 use model::{Header, Mode, NodeId, Offset, PartitionIndex, Record};
@@ -27,6 +28,10 @@ coded! { Rpc:
         4 => Copies(count),
     }
     enum Condition { 0 => Ok, 1 => DiskFull, 2 => Stopped, 3 => DiskSlow }
+    enum Subject { 1 => Cluster, 2 => Topic(name), 3 => Group(name) }
+    struct Sample { time, figures }
+    enum Figures { 1 => Traffic { published, delivered, disk_used }, 2 => Progress { lag, acked, failed } }
+    struct ClientConnection { client, protocol, user, agent, is_encrypted, age, bytes_received, bytes_sent }
     struct DiskSpace { used_bytes, free_bytes }
     struct NodeHealth { condition, disk }
     enum Start {

@@ -57,6 +57,7 @@ wire::coded! { Rpc:
         21 => IdReused,
         22 => TooManyIds,
         23 => TooManyProducers,
+        24 => TopicFull { bytes_max },
     }
     enum FetchError {
         1 => UnknownTopic(name),

@@ -2,9 +2,9 @@
 
 use broker_api::error::QueueError;
 use broker_api::{
-    BlockingMessage, Lease, LeaseAnswer, LeaseError, LeasedRecord, MessagePage, MessageQuery,
-    MessageState, NewQueue, QueueCounts, QueueDescription, QueueMessage, QueueSettings,
-    QueueSettingsChange, QueueTotals, Redriven, Take, Taken, Unavailable, Verdict,
+    BlockingMessage, Disposal, Lease, LeaseAnswer, LeaseError, LeasedRecord, MessagePage,
+    MessageQuery, MessageState, NewQueue, QueueCounts, QueueDescription, QueueMessage,
+    QueueSettings, QueueSettingsChange, QueueTotals, Redriven, Take, Taken, Unavailable, Verdict,
 };
 use queue::{InvalidSetting, MessageNumber};
 
@@ -40,6 +40,7 @@ wire::coded! { Rpc:
         partition, offset, record, state, attempts, consumer, reason, remaining, is_in_failed_topic,
     }
     enum MessageState { 0 => Ready, 1 => Blocked, 2 => Leased, 3 => Waiting, 4 => Failed }
+    enum Disposal { 1 => Redrive, 2 => Discard }
     struct Redriven { count, remaining }
     enum QueueError {
         1 => IsQueue,
@@ -55,6 +56,8 @@ wire::coded! { Rpc:
         11 => NotStored,
         12 => FailedTopicInUse,
         13 => PartitionReset,
+        14 => InvalidChoice,
+        15 => TooManyChosen,
     }
     enum InvalidSetting { 1 => Lease, 2 => MaxAttempts, 3 => Delay, 4 => MaxOpen, 5 => FailedTopic }
 }

@@ -11,6 +11,8 @@ use model::NodeId;
 #[derive(Debug, Default)]
 pub(super) struct SickFollowers {
     unable_to_write: BTreeSet<NodeId>,
+    /// The nodes that can write only to internal topics.
+    in_headroom: BTreeSet<NodeId>,
     slow: BTreeSet<NodeId>,
 }
 
@@ -18,7 +20,11 @@ impl SickFollowers {
     pub(super) fn reported(watchdog: &Watchdog) -> Self {
         let mut this = Self::default();
         for (node, condition) in watchdog.unhealthy_nodes() {
+            let is_in_headroom = watchdog
+                .health_of(node)
+                .is_some_and(|it| it.is_in_headroom());
             match condition {
+                Condition::DiskFull if is_in_headroom => this.in_headroom.insert(node),
                 Condition::DiskFull | Condition::Stopped => this.unable_to_write.insert(node),
                 Condition::DiskSlow if watchdog.can_be_relieved(node) => this.slow.insert(node),
                 Condition::DiskSlow | Condition::Ok => continue,
@@ -30,11 +36,15 @@ impl SickFollowers {
     /// Returns the nodes that must not be in a partition's ISR. A slow disk may work again already, so it stays if the
     /// partition needs it for a commit or for a second replica.
     pub(super) fn excluded(&self, replica: &Replica, agreed: &PartitionState) -> BTreeSet<NodeId> {
-        let sick = &self.unable_to_write | &self.slow;
+        let unable = match replica.is_internal() {
+            true => self.unable_to_write.clone(),
+            false => &self.unable_to_write | &self.in_headroom,
+        };
+        let sick = &unable | &self.slow;
         let well = agreed.isr.iter().filter(|it| !sick.contains(it)).count();
         match self.slow.is_empty() || well >= 2 && replica.can_commit_with(well) {
             true => sick,
-            false => self.unable_to_write.clone(),
+            false => unable,
         }
     }
 }

@@ -98,7 +98,7 @@ impl Retention {
         };
         let clean = bytes(&|part| part.offsets.end <= state.clean);
         let new = bytes(&|part| part.offsets.end > state.clean && part.offsets.end <= finished);
-        let is_full = self.node.store.health() == Health::Full;
+        let is_full = self.node.health() == Health::Full;
         let deadline = self.duration_of(topic, COMPACTION_DEADLINE);
         let is_overdue = deadline.is_some_and(|it| self.older_than(log, it) > state.clean);
         // Waiting for enough new data bounds the write amplification.

@@ -12,7 +12,7 @@ use model::{Offset, PartitionIndex, TopicName};
 
 use super::Admin;
 
-const TRIMMED_AT_ONCE: usize = 32;
+pub(super) const TRIMMED_AT_ONCE: usize = 32;
 
 impl Admin {
     /// Deletes each partition's records before an offset, or all of them. Returns the new start offsets.

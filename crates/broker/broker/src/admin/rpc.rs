@@ -1,18 +1,19 @@
-//! The messages of administration: statistics, the progress of replicas, and the deletion of records.
+//! The messages of administration: statistics, histories, connections, the progress of replicas, and the deletion of records.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{Extent, Lag, NodeStats};
+use broker_api::{ClientConnection, Extent, Lag, NodeStats, Sample, Subject};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_read::rpc::DESCRIBE_TIMEOUT;
 use broker_remote::codec::Rpc;
+use broker_remote::version::VERSION_OF_HISTORY;
 use broker_remote::{
     Destination, PartitionEpoch, Rejection, Remote, Reply, RpcHandler, RpcRequest, unexpected,
 };
 use broker_topics::log_extent::LogExtent;
-use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, TopicId};
+use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
 use tokio::time::timeout;
 
 use super::Admin;
@@ -33,6 +34,14 @@ pub(crate) enum Request {
     Replicas {
         topic: TopicId,
     },
+    /// Supported from version 17 on, like the following ones.
+    History(Subject),
+    TopicSamples(Timestamp),
+    Connections,
+    /// Applies the latest emptying of a gossip topic.
+    TrimEmptied {
+        topic: TopicId,
+    },
 }
 
 #[derive(Debug)]
@@ -43,6 +52,10 @@ pub(crate) enum Response {
     Lags(Vec<(PartitionIndex, Vec<Lag>)>),
     Stats(Box<NodeStats>),
     Replicas(Vec<LogExtent>, Vec<FollowerEnd>),
+    History(Vec<Sample>),
+    TopicSamples(Vec<(TopicName, Sample)>),
+    Connections(Vec<ClientConnection>),
+    Trimmed,
 }
 
 /// A follower's end offset, as last reported to its leader.
@@ -64,6 +77,10 @@ wire::coded! { Rpc:
         12 => Lags { topic, partitions },
         82 => Stats,
         83 => Replicas { topic },
+        170 => TrimEmptied { topic },
+        171 => History(subject),
+        172 => TopicSamples(time),
+        173 => Connections,
     }
     enum Response {
         8 => Deleted(left),
@@ -71,6 +88,10 @@ wire::coded! { Rpc:
         17 => Lags(lags),
         82 => Stats(stats),
         83 => Replicas(logs, followers),
+        170 => Trimmed,
+        171 => History(samples),
+        172 => TopicSamples(samples),
+        173 => Connections(connections),
     }
     struct FollowerEnd { partition, node, end, age }
 }
@@ -88,7 +109,7 @@ impl RpcRequest for Request {
                 topic, partition, ..
             } => Destination::Leader(*topic, vec![*partition]),
             Self::Lags { topic, partitions } => Destination::Leader(*topic, partitions.clone()),
-            Self::Stats | Self::Replicas { .. } => Destination::Node,
+            _ => Destination::Node,
         }
     }
 }
@@ -119,6 +140,13 @@ impl RpcHandler for Admin {
                     let topic = self.topics.led_topic(topic, &partitions)?;
                     Response::Lags(self.local_lags(&topic, PartitionEpoch::indexes(&partitions)))
                 }
+                Request::TrimEmptied { topic } => {
+                    self.trimmer.trim_emptied(topic).await;
+                    Response::Trimmed
+                }
+                Request::History(subject) => Response::History(self.history.of(&subject)),
+                Request::TopicSamples(time) => Response::TopicSamples(self.history.topics_at(time)),
+                Request::Connections => Response::Connections(self.local_connections()),
                 Request::Stats => Response::Stats(Box::new(self.local_stats())),
                 Request::Replicas { topic } => {
                     let (logs, followers) = self.local_replicas(topic);
@@ -147,6 +175,18 @@ pub(super) async fn delete_records(
     remote.request_leader(of, request, read).await?
 }
 
+/// A node that does not respond trims its replicas by itself, a moment later.
+pub(super) async fn trim_emptied(remote: &Remote, node: NodeId, revision: u64, topic: TopicId) {
+    let _ = remote
+        .request(
+            node,
+            revision,
+            Request::TrimEmptied { topic },
+            DESCRIBE_TIMEOUT,
+        )
+        .await;
+}
+
 /// Returns the lags of the followers of those partitions whose leaders respond.
 pub(super) async fn lags(
     remote: &Remote,
@@ -171,6 +211,40 @@ pub(super) async fn stats(remote: &Remote, node: NodeId) -> Result<NodeStats, Ou
         Ok(Response::Stats(stats)) if stats.id == node => Ok(*stats),
         other => Err(unexpected(node, other)),
     }
+}
+
+pub(super) async fn history(remote: &Remote, node: NodeId, subject: Subject) -> Vec<Sample> {
+    match report(remote, node, Request::History(subject)).await {
+        Some(Response::History(samples)) => samples,
+        _ => Vec::new(),
+    }
+}
+
+pub(super) async fn topic_samples(
+    remote: &Remote,
+    node: NodeId,
+    time: Timestamp,
+) -> Vec<(TopicName, Sample)> {
+    match report(remote, node, Request::TopicSamples(time)).await {
+        Some(Response::TopicSamples(samples)) => samples,
+        _ => Vec::new(),
+    }
+}
+
+pub(super) async fn connections(remote: &Remote, node: NodeId) -> Vec<ClientConnection> {
+    match report(remote, node, Request::Connections).await {
+        Some(Response::Connections(connections)) => connections,
+        _ => Vec::new(),
+    }
+}
+
+/// Returns `None` if the node is slow, or runs an earlier release.
+async fn report(remote: &Remote, node: NodeId, request: Request) -> Option<Response> {
+    remote.check_announced(node, VERSION_OF_HISTORY).ok()?;
+    remote
+        .request_report(node, request, remote.report_timeout())
+        .await
+        .ok()
 }
 
 /// Returns a node's replicas of a topic, or `None` if it does not respond within `limit`.

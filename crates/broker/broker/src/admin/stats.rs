@@ -1,10 +1,7 @@
 //! Collects the counters of all nodes, and each node's view of the others.
 
-use std::fmt;
-use std::sync::OnceLock;
-
 use broker_api::environment::{ClusterOverview, Liveness, NodeOverview};
-use broker_api::{ClusterStats, Link, NodeStats, sort_by};
+use broker_api::{ClientConnection, ClusterStats, Link, NodeStats, sort_by};
 use futures_util::future::join_all;
 use model::NodeId;
 
@@ -12,10 +9,7 @@ use super::Admin;
 
 /// A larger cluster reports only some links, so that the response does not grow with the square of its size.
 const FULLY_LINKED_NODES_MAX: usize = 32;
-
-/// The source of the number of client connections, which only the doors know.
-#[derive(Default)]
-pub(crate) struct ConnectionGauge(pub(crate) OnceLock<Box<dyn Fn() -> u64 + Send + Sync>>);
+const CONNECTIONS_PER_NODE_MAX: usize = 1_000;
 
 impl Admin {
     pub(crate) async fn cluster_stats(&self) -> ClusterStats {
@@ -34,13 +28,30 @@ impl Admin {
         stats
     }
 
+    /// Returns the busiest connections of this node, and of each hub that responds.
+    pub(crate) async fn cluster_connections(&self) -> Vec<(NodeId, Vec<ClientConnection>)> {
+        let others = self.node.other_hubs().into_iter();
+        let asked =
+            others.map(async |node| (node, super::rpc::connections(&self.remote, node).await));
+        let mut all = join_all(asked).await;
+        all.push((self.node.id(), self.local_connections()));
+        all
+    }
+
+    pub(crate) fn local_connections(&self) -> Vec<ClientConnection> {
+        self.connections
+            .get()
+            .map(|it| it.busiest(CONNECTIONS_PER_NODE_MAX))
+            .unwrap_or_default()
+    }
+
     pub(crate) fn local_stats(&self) -> NodeStats {
         let (_, since) = self.started;
         let cluster = &self.node.cluster;
         NodeStats {
             id: self.node.id(),
             uptime: self.node.now().since(since),
-            connections: self.connections.0.get().map(|count| count()),
+            connections: self.connections.get().map(|it| it.count()),
             partitions_led: self.topics.all().iter().map(|it| it.led_count()).sum(),
             counters: self.node.counters(),
             links: links(&cluster.overview(), |node| cluster.is_relayed(node)),
@@ -64,12 +75,6 @@ fn links(overview: &ClusterOverview, is_relayed: impl Fn(NodeId) -> bool) -> Vec
         is_relayed: is_relayed(node.id),
     });
     links.collect()
-}
-
-impl fmt::Debug for ConnectionGauge {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ConnectionGauge")
-    }
 }
 
 #[cfg(test)]

@@ -44,6 +44,9 @@ impl<'a> Client {
         let granted = self.authorize_change(Right::To(AlterConfigs, Topic(name)));
         call(granted, |(services, permit)| async move {
             let plan = services.topics.plan_update(name, edit).await?;
+            if plan.starts_compaction() {
+                services.check_compactable(name).await?;
+            }
             if let Some(mode) = plan.new_mode {
                 let (_, permit) = self.authorize_change(Right::To(Alter, Topic(name)))?;
                 if intent == ChangeMode::Apply {

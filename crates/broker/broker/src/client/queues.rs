@@ -3,12 +3,12 @@
 use broker_access::Right;
 use broker_api::error::{FetchError, GroupError, PermissionError, QueueError, TopicError};
 use broker_api::{
-    GroupDescription, LeaseAnswer, LeaseResult, MessagePage, MessageQuery, NewQueue, QueueSettings,
-    QueueSettingsChange, Redriven, Take, Taken,
+    Disposal, GroupDescription, LeaseAnswer, LeaseResult, MessagePage, MessageQuery, NewQueue,
+    QueueSettings, QueueSettingsChange, Redriven, Take, Taken,
 };
 use broker_groups::message::GroupRequest;
-use broker_groups::message::queues::QueueRequest;
-use model::TopicName;
+use broker_groups::message::queues::{Choice, QueueRequest};
+use model::{Offset, PartitionIndex, TopicName};
 
 use super::Operation::{Alter, Describe, Read, Write};
 use super::Resource::{Group, Topic};
@@ -90,6 +90,28 @@ impl Client {
     pub fn discard_failed(&self, name: &str) -> QueueCall<'_, Redriven> {
         self.clear_failed(QueueRequest::Discard {
             group: name.to_owned(),
+        })
+    }
+
+    /// Redrives or discards the messages at these positions of the queue's topic. Skips those that are leased or not open.
+    pub fn dispose(
+        &self,
+        name: &str,
+        disposal: Disposal,
+        messages: Vec<(PartitionIndex, Offset)>,
+    ) -> QueueCall<'_, Redriven> {
+        let (group, after) = (name.to_owned(), None);
+        Box::pin(async move {
+            let services = self.authorize_confirmed(Alter, Group(&group)).await?;
+            services
+                .queues
+                .dispose(Choice {
+                    group,
+                    disposal,
+                    messages,
+                    after,
+                })
+                .await
         })
     }
 

@@ -1,16 +1,18 @@
 //! Operations that create, describe, change and delete topics.
 
 use broker_access::Right;
-use broker_api::error::{FetchError, TopicError};
+use broker_api::error::{FetchError, InvalidSetting, TopicError};
 use broker_api::{
-    LoginMode, NewTopic, PartitionDescription, Reconfiguration, ReplicationChanges, TopicChanges,
-    TopicDescription, TopicKind, TopicProgress, TopicSettings, check_settings,
+    Deletion, LoginMode, NewTopic, PartitionDescription, Reconfiguration, ReplicationChanges,
+    TopicChanges, TopicDescription, TopicKind, TopicProgress, TopicSettings, check_settings,
 };
+use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{Mode, NodeId, Offset, PartitionIndex, TopicName};
 
 use super::Operation::{Alter, AlterConfigs, Create, Delete, Describe};
 use super::Resource::{Group, Topic};
 use super::{Call, Client, call};
+use crate::services::Services;
 
 type TopicCall<'a> = Call<'a, TopicDescription, TopicError>;
 
@@ -52,8 +54,9 @@ impl<'a> Client {
     /// Applies several changes in sequence, not atomically.
     pub fn reconfigure(&'a self, name: &'a TopicName, changes: Reconfiguration) -> TopicCall<'a> {
         let alters = changes.partitions.is_some() || changes.copies.copies.is_some();
-        let has_settings =
-            changes.is_compacted.is_some() || changes.settings != TopicChanges::default();
+        let has_settings = changes.deletes_consumed.is_some()
+            || changes.is_compacted.is_some()
+            || changes.settings != TopicChanges::default();
         let configures = !alters || has_settings || changes.copies.in_sync_min.is_some();
         // Check rights and values first, so that a rejected request changes nothing.
         let needed = [(alters, Alter), (configures, AlterConfigs)].into_iter();
@@ -61,17 +64,23 @@ impl<'a> Client {
             .filter(|(is_needed, _)| *is_needed)
             .try_for_each(|(_, operation)| self.check(operation, Topic(name)));
         call(granted, |()| async move {
-            check_settings(&TopicSettings::default().with(&changes.settings))?;
+            let needed = if alters { Alter } else { AlterConfigs };
+            self.authorize(needed, Topic(name))?
+                .check_changes(name, &changes)
+                .await?;
             let mut topic = None;
             if let Some(partitions) = changes.partitions {
-                let topics = &self.authorize(Alter, Topic(name))?.topics;
-                topics.check_copies(&*topics.find_topic(name).await?, changes.copies)?;
                 topic = Some(self.repartition(name, partitions).await?);
             }
             if changes.copies != ReplicationChanges::default() {
                 topic = Some(self.configure_copies(name, changes.copies).await?);
             }
-            if let Some(is_on) = changes.is_compacted {
+            if changes.deletes_consumed.is_some() {
+                let (services, permit) =
+                    self.authorize_change(Right::To(AlterConfigs, Topic(name)))?;
+                let plan = services.topics.plan_cleanup(name, &changes).await?;
+                services.topics.apply_update(name, plan, permit).await?;
+            } else if let Some(is_on) = changes.is_compacted {
                 self.set_compaction(name, is_on).await?;
             }
             match topic.filter(|_| !has_settings) {
@@ -104,8 +113,36 @@ impl<'a> Client {
     /// Turns compaction on or off. A compacted topic keeps only the newest record of each key.
     pub fn set_compaction(&'a self, name: &'a TopicName, is_on: bool) -> TopicCall<'a> {
         let granted = self.authorize_change(Right::To(AlterConfigs, Topic(name)));
-        call(granted, |(services, permit)| {
-            services.topics.set_compaction(name, is_on, permit)
+        call(granted, |(services, permit)| async move {
+            if is_on {
+                services.check_compactable(name).await?;
+            }
+            services.topics.set_compaction(name, is_on, permit).await
+        })
+    }
+
+    /// Returns the ways in which a change would delete stored records, without making it.
+    pub fn preview(
+        &'a self,
+        name: &'a TopicName,
+        changes: Reconfiguration,
+    ) -> Call<'a, Vec<Deletion>, TopicError> {
+        call(
+            self.authorize(Describe, Topic(name)),
+            |services| async move {
+                services.check_changes(name, &changes).await?;
+                let topic = services.admin.topic_detailed(name).await?;
+                Ok(topic.deletions(&changes, &services.node.options.topic_defaults))
+            },
+        )
+    }
+
+    /// Deletes all records of a topic. Its settings, offsets and groups stay. Returns the number of records that it had.
+    pub fn empty_topic(&'a self, name: &'a TopicName) -> Call<'a, u64, FetchError> {
+        Box::pin(async move {
+            let admin = &self.authorize_confirmed(Delete, Topic(name)).await?.admin;
+            let records = admin.topic_detailed(name).await?.totals().records;
+            admin.empty(name).await.map(|()| records)
         })
     }
 
@@ -174,5 +211,42 @@ impl<'a> Client {
         call(granted, |(services, permit)| {
             services.topics.delete_topic(name, permit)
         })
+    }
+}
+
+impl Services {
+    /// Finds the invalid values and combinations in a request, before any part of it is applied.
+    async fn check_changes(
+        &self,
+        name: &TopicName,
+        changes: &Reconfiguration,
+    ) -> Result<(), TopicError> {
+        check_settings(&TopicSettings::default().with(&changes.settings))?;
+        self.topics
+            .check_copies(&*self.topics.find_topic(name).await?, changes.copies)?;
+        if let Some(count) = changes
+            .partitions
+            .filter(|it| !(1..=PARTITIONS_PER_TOPIC_MAX).contains(it))
+        {
+            return Err(TopicError::Partitions(count));
+        }
+        if changes.is_compacted == Some(true) {
+            self.check_compactable(name).await?;
+        }
+        if changes.is_compacted.or(changes.deletes_consumed).is_some() {
+            self.topics.plan_cleanup(name, changes).await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses to compact a failed topic. If a coordinator is unreachable, its queues stop copying to the topic instead.
+    pub(super) async fn check_compactable(&self, name: &TopicName) -> Result<(), TopicError> {
+        let id = self.topics.find_topic(name).await?.id;
+        let found = self.groups.consumption(&[id]).await.unwrap_or_default();
+        if found.iter().any(|it| it.is_failed_topic) && !self.node.catalog().is_compacted(id) {
+            let why = "this is the failed topic of a queue, and compaction would keep only one failed message of each key";
+            return Err(TopicError::Setting(InvalidSetting::Reported(why.into())));
+        }
+        Ok(())
     }
 }

@@ -116,6 +116,22 @@ async fn a_failed_join_leaves_no_slot() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_slots_of_ended_sessions_are_evicted() {
+    let (services, _tasks, _dir) = broker(Duration::ZERO).await;
+    let kept = services.node.budget.groups.capacity() / (512 << 10);
+    for number in 0..10 * kept {
+        let poll = GroupPoll {
+            consumer: number.to_string(),
+            session_timeout: Duration::from_secs(1),
+            ..poll("t", "g")
+        };
+        poll_locally(&services, poll).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    assert!(services.groups.count_slots() <= 2 * kept, "{kept}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn cancelled_polls_share_one_join_task() {
     let (services, _tasks, _dir) = broker(Duration::from_secs(20)).await;
     let before = Handle::current().metrics().num_alive_tasks();

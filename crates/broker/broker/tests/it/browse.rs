@@ -96,6 +96,21 @@ async fn a_page_starts_at_a_time_or_an_offset() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_old_timestamp_at_the_end_of_a_partition_does_not_hide_its_newer_records() {
+    let (node, name) = Node::with_topic(Engine::Log, 2).await;
+    let earlier = (0..200).map(|it| timed(2000 + it, "earlier")).collect();
+    node.submit(Publish::new(&name, earlier).to(PartitionIndex(1)))
+        .await;
+    for record in [timed(3000, "newest"), timed(1000, "replayed")] {
+        node.submit(Publish::new(&name, vec![record]).to(PartitionIndex(0)))
+            .await;
+    }
+    let pages = pages(&node.broker, first_page(&name, BrowseKind::Newest, 10)).await;
+    assert!(shown(&pages[0]).contains(&"newest".to_owned()));
+    assert_eq!(records(&pages).len(), 202);
+}
+
+#[tokio::test(start_paused = true)]
 async fn paging_continues_while_records_are_deleted() {
     let node = Node::new(Engine::Log).await;
     let (name, broker) = (node.add_topic("t", 1).await, &node.broker);

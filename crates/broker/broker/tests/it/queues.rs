@@ -1,6 +1,8 @@
 //! Work queues on one node. Leases last an hour, and expire only when a test advances the clock.
 
+mod chosen;
 mod cluster;
+mod consumption;
 mod failed;
 mod independence;
 mod rights;
@@ -271,23 +273,21 @@ async fn a_rewrite_of_the_groups_log_keeps_the_queue() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_blocked_by_one_key_are_limited_by_the_memory_budget() {
+async fn a_busy_key_stops_no_other_even_without_a_memory_budget() {
     let mut options = options();
     options.memory.queues = 0;
     let node = Node::on(MemoryStore::new(), options).await;
     send(&node.broker, &["a"; 150]).await;
     send(&node.broker, &["b"]).await;
-    let [mut job] = take(&node.broker, ["a"]).await;
+    let [mut job, _] = take(&node.broker, ["a", "b"]).await;
     until_queue(&node.broker, |it| {
-        it.is_full && it.blocker.is_some_and(|it| it.blocked == 99)
+        it.blocker.is_some_and(|it| it.blocked == 149)
     })
     .await;
-    for _ in 0..50 {
+    for _ in 0..149 {
         ack(&node.broker, &job).await;
         [job] = take(&node.broker, ["a"]).await;
     }
-    ack(&node.broker, &job).await;
-    take(&node.broker, ["a", "b"]).await;
 }
 
 #[tokio::test(start_paused = true)]

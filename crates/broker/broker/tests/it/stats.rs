@@ -1,6 +1,6 @@
 //! The counters of all nodes, collected through one.
 
-use broker::{ClusterStats, ReadRequest, Start};
+use broker::{ClusterStats, Figures, HISTORY_STEP, HISTORY_STEPS, ReadRequest, Start, Subject};
 use model::{Mode, NodeId};
 use test_broker::until;
 
@@ -54,9 +54,49 @@ async fn cluster_totals_count_each_record_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_history_of_a_topic_has_the_traffic_of_all_nodes_for_15_minutes() {
+    let (_hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
+    for (id, node) in nodes.iter().enumerate() {
+        node.send_texts(&name, &numbered_texts(id, 0..2)).await;
+    }
+    Reader::of(&nodes[0].broker, &name, 6).await;
+    let subject = Subject::Topic(name);
+    let sums = async || {
+        let (_, samples) = nodes[1].history(&subject).await.unwrap();
+        samples
+            .iter()
+            .fold((0, 0), |sums, (_, it)| match it.figures {
+                Figures::Traffic {
+                    published,
+                    delivered,
+                    ..
+                } => (sums.0 + published.records, sums.1 + delivered.records),
+                Figures::Progress { .. } => sums,
+            })
+    };
+    tokio::time::sleep(HISTORY_STEP * (HISTORY_STEPS as u32 - 2)).await;
+    assert_eq!(sums().await, (6, 6));
+    tokio::time::sleep(HISTORY_STEP * 5).await;
+    assert_eq!(sums().await, (0, 0));
+}
+
+#[derive(Debug)]
+struct SevenConnections;
+
+impl broker::ClientConnections for SevenConnections {
+    fn count(&self) -> u64 {
+        7
+    }
+
+    fn busiest(&self, _: usize) -> Vec<broker::ClientConnection> {
+        Vec::new()
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn nodes_that_are_down_or_hung_are_listed_as_unavailable() {
     let (hub, nodes) = Hub::of(4).await;
-    nodes[0].count_connections_with(|| 7);
+    nodes[0].list_connections_with(SevenConnections);
     hub.fence(NodeId(2), true);
     hub.pause(NodeId(3));
     let stats = nodes[1].monitor().cluster_stats().await;

@@ -10,7 +10,7 @@ use door::millis;
 use http_api::{
     CleanupName, ConfigRequest, CreateTopicRequest, FollowerAnswer, IntegrityName, ModeName,
     PartitionAnswer, PlacementAnswer, PredecessorAnswer, ProducerTopic, PublisherAnswer,
-    TopicAnswer, TopicConfig, TopicSummary, UnavailableAnswer,
+    RetentionPolicyName, TopicAnswer, TopicConfig, TopicSummary, UnavailableAnswer,
 };
 use model::{Mode, Timestamp};
 
@@ -42,6 +42,7 @@ pub(crate) fn new_topic(
         },
         name,
         kind,
+        deletes_consumed: config.retention_policy == Some(RetentionPolicyName::Consumed),
     })
 }
 
@@ -53,6 +54,9 @@ pub(crate) fn changes(request: &ConfigRequest) -> Reconfiguration {
             in_sync_min: request.min_isr,
         },
         is_compacted: request.cleanup.map(|set| set == Some(CleanupName::Compact)),
+        deletes_consumed: request
+            .retention_policy
+            .map(|set| set == Some(RetentionPolicyName::Consumed)),
         settings: TopicChanges {
             retention: request
                 .retention_ms
@@ -162,6 +166,9 @@ fn config(topic: &TopicDescription) -> TopicConfig {
         min_isr: topic.copies.in_sync_min,
         cleanup: cleanup(topic),
         integrity: integrity(topic),
+        retention_policy: topic
+            .deletes_consumed
+            .then_some(RetentionPolicyName::Consumed),
     }
 }
 
@@ -175,6 +182,9 @@ fn effective(topic: &TopicDescription) -> TopicConfig {
         min_isr: topic.effective_in_sync_min(),
         cleanup: cleanup(topic),
         integrity: integrity(topic),
+        retention_policy: topic
+            .deletes_consumed
+            .then_some(RetentionPolicyName::Consumed),
     }
 }
 

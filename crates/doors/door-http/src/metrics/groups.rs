@@ -22,6 +22,8 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct GroupMetricsCache {
     lags: Mutex<LagSnapshot>,
     queues: Mutex<QueueSnapshot>,
+    /// Concurrent requests share one refresh, because it describes all groups.
+    refreshing: tokio::sync::Mutex<()>,
 }
 
 /// The lag of each consumer group in each partition.
@@ -43,6 +45,9 @@ struct Row {
 
 impl GroupMetricsCache {
     pub(super) async fn refresh(&self, monitor: &Monitor) {
+        let Ok(_refreshing) = self.refreshing.try_lock() else {
+            return drop(self.refreshing.lock().await);
+        };
         let Ok(mut groups) = timeout(REFRESH_TIMEOUT, monitor.local_groups()).await else {
             *self.queues.lock() = QueueSnapshot::of(monitor.local_groups_without_lags(), false);
             return;

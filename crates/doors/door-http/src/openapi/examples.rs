@@ -138,6 +138,7 @@ fn queues(schemas: &mut Components) {
         "record": record,
     }]}));
     schemas.add::<RedriveRequest>(&json!({"max": 100}));
+    schemas.add::<DiscardRequest>(&json!({"messages": [{"partition": 0, "offset": 41}]}));
     schemas.add::<RedriveAnswer>(&json!({"count": 100, "remaining": 12}));
 }
 
@@ -150,6 +151,8 @@ fn topics(schemas: &mut Components) {
     schemas.add::<ConfigRequest>(&json!({"retention_ms": null, "segment_bytes": 1_048_576}));
     schemas.add::<ModeRequest>(&json!({"mode": "gossip"}));
     schemas.add::<DeleteRecordsRequest>(&json!({"partition": 0, "before": 100}));
+    schemas.add::<EmptiedAnswer>(&json!({"topic": "orders", "records": 42}));
+    schemas.add::<PreviewAnswer>(&json!({"warnings": ["Messages that all groups and queues have finished will be deleted."]}));
     schemas.add::<DeletedAnswer>(&json!({"deleted": "orders"}));
     schemas.add::<FollowerAnswer>(&json!({"node": 1, "lag": 12, "lag_ms": 4}));
     let partition = schemas.add::<PartitionAnswer>(&json!({
@@ -190,6 +193,13 @@ fn monitoring(schemas: &mut Components) {
     }));
     let down = schemas.add::<UnavailableNodeAnswer>(&json!({"node": 2, "reason": "node 2 is down"}));
     schemas.add::<StatsAnswer>(&json!({"time": TIME, "nodes": [node], "unavailable": [down]}));
+    let rates = json!({"records_published": 120.4, "bytes_published": 9632.5, "records_delivered": 240.8, "bytes_delivered": 19_264.5});
+    schemas.add::<HistoryAnswer>(&json!({"samples": [{"time": TIME, "rates": rates, "disks": [{"node": 0, "used_percent": 20.5}]}]}));
+    schemas.add::<TopicRatesAnswer>(&json!({"topics": [{"name": "orders", "rates": rates}]}));
+    schemas.add::<ConnectionsAnswer>(&json!({"connections": [{
+        "node": 0, "client": "10.0.0.9:50312", "protocol": "kafka", "user": "alice", "agent": "billing", "tls": true,
+        "opened": TIME, "bytes_received": 4096, "bytes_sent": 812,
+    }]}));
     let log = schemas.add::<LogProgressAnswer>(&json!({"partition": 0, "writer": 0, "records": 120}));
     let replica = schemas.add::<ReplicaProgressAnswer>(&json!({"partition": 0, "behind": 20}));
     let node = schemas.add::<NodeProgressAnswer>(&json!({

@@ -12,6 +12,7 @@ use crate::browse::BrowseQuery;
 use crate::fetch::FetchQuery;
 use crate::follow::FollowQuery;
 use crate::groups::GroupQuery;
+use crate::history::HistoryQuery;
 use crate::lists::{GroupsQuery, NamesQuery, TopicsQuery};
 use crate::nodes::LossQuery;
 use crate::poll::PollQuery;
@@ -184,6 +185,8 @@ fn queues() -> Vec<Operation> {
             .query::<GroupQuery>().ok::<GroupAnswer>("The updated queue."),
         op("POST /admin/groups/{group}/redrive", "redrive", "Deliver failed messages again, to this queue only")
             .query::<GroupQuery>().body::<RedriveRequest>().body_is_optional().ok::<RedriveAnswer>("The counts."),
+        op("POST /admin/groups/{group}/discard", "discardMessages", "Give up chosen messages of a queue")
+            .query::<GroupQuery>().body::<DiscardRequest>().ok::<RedriveAnswer>("The counts."),
         op("DELETE /admin/groups/{group}/failed", "discardFailed", "Give up the failed messages of a queue")
             .query::<GroupQuery>().ok::<RedriveAnswer>("The counts."),
     ]
@@ -213,6 +216,10 @@ fn topics() -> Vec<Operation> {
             .ok::<ProgressAnswer>("The progress of the replicas, and of the latest change of mode or partitions."),
         op("POST /admin/topics/{topic}/delete-records", "deleteRecords", "Delete records before an offset")
             .body::<DeleteRecordsRequest>().ok::<PartitionAnswer>("The updated partition."),
+        op("POST /admin/topics/{topic}/empty", "emptyTopic", "Delete all records of a topic permanently")
+            .ok::<EmptiedAnswer>("The records are deleted."),
+        op("POST /admin/topics/{topic}/preview", "previewSettings", "Find out whether a change of settings would delete messages")
+            .body::<ConfigRequest>().ok::<PreviewAnswer>("The warnings. Nothing was changed."),
         op("GET /replicas/{topic}", "replicas", "List the replicas of a topic").ok::<ReplicasAnswer>("The replicas."),
     ]
 }
@@ -224,6 +231,11 @@ fn cluster() -> Vec<Operation> {
         op("GET /admin/nodes", "listNodes", "List the nodes").ok::<ClusterAnswer>("This node's view of the cluster."),
         op("GET /admin/stats", "clusterStats", "Get the counters and links of all nodes")
             .ok::<StatsAnswer>("The nodes that responded within half a second, and the others."),
+        op("GET /admin/history", "history", "Get the last 15 minutes of the cluster, a topic or a group")
+            .query::<HistoryQuery>().ok::<HistoryAnswer>("The samples of the nodes that responded."),
+        op("GET /admin/rates", "topicRates", "Get the current rates of all topics").ok::<TopicRatesAnswer>("The rates."),
+        op("GET /admin/connections", "listConnections", "List the connections of clients")
+            .ok::<ConnectionsAnswer>("The connections."),
         op("POST /admin/backup", "backup", "Answer one call of `hark backup` or `hark restore`")
             .describe(&["Only for administrators. The page on formats describes the calls."])
             .body_as(OCTETS, binary("One call.")).response(200, "The call has succeeded.", &[(OCTETS, binary("Its response."))]),

@@ -17,7 +17,7 @@ const OVERHEAD_BYTES: usize = 256 << 10;
 type Case = (&'static str, [&'static str; 3]);
 
 #[rustfmt::skip]
-const CASES: [Case; 57] = [
+const CASES: [Case; 60] = [
     ("POST /subscribe", [r#"{"topics":["t""#, r#","t""#, "]}"]),
     ("POST /subscribe", [r#"{"group":"g","consumer":"c","topics":["t""#, r#","t""#, "]}"]),
     ("POST /subscribe", [r#"{"consumer":"c","topic":"t","group":""#, "g", r#""}"#]),
@@ -66,6 +66,9 @@ const CASES: [Case; 57] = [
     ("POST /admin/groups", [r#"{"kind":"queue","name":""#, "q", r#""}"#]),
     ("PATCH /admin/groups/g", [r#"{"failed_topic":""#, "t", r#""}"#]),
     ("POST /admin/groups/g/redrive", [r#"{"max":""#, "1", r#""}"#]),
+    ("POST /admin/groups/g/redrive", [r#"{"messages":[{"partition":0,"offset":0}"#, r#",{"partition":0,"offset":0}"#, "]}"]),
+    ("POST /admin/groups/g/discard", [r#"{"messages":[{"partition":0,"offset":0}"#, r#",{"partition":0,"offset":0}"#, "]}"]),
+    ("POST /admin/topics/t/preview", [r#"{"cleanup":""#, "x", r#""}"#]),
     ("POST /admin/groups/g/reset", [r#"{"topic":"t","from":""#, "0", r#""}"#]),
     ("POST /internal/brokers", [r#"{"version":1,"brokers":[{"peer":"","http":""}"#, r#",{"peer":"","http":""}"#, "]}"]),
     ("POST /internal/brokers", [r#"{"version":1,"brokers":[{"http":"","peer":""#, "p", r#""}]}"#]),

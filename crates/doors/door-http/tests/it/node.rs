@@ -66,6 +66,7 @@ async fn start(setup: Setup) -> Node {
     };
     let client = broker.client(LoginOptions::default());
     let connections = Listener::new(setup.limits, None);
+    broker.list_connections_with(door::ListenerConnections(connections.clone()));
     let door = door::Door::new("hark".to_owned(), address, client, connections.clone());
     let handler = door_http::handler(door.clone(), setup.options);
     let service = HttpService::new(handler, ConnectionReuse::KeepAlive);

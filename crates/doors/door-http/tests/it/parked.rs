@@ -9,7 +9,8 @@ use tokio::net::TcpStream;
 use crate::node::{Node, TIMEOUT, node, node_with, until_counted, waiting_polls};
 use crate::{MEMORY, alone};
 
-const WAITING_BYTES_MAX: usize = 13 * 1024;
+/// The poll and its connection, and the entry in the list of connections.
+const WAITING_BYTES_MAX: usize = 13 * 1024 + 192;
 const POLL: &str = "/poll?topic=t&timeout_ms=300000";
 const GROUP: &str = "auto_commit=true&consumer=c&from=latest&session_timeout_ms=1800000&group=g";
 const POLL_BODY: &str = r#"{"topic":"t","timeout_ms":300000}"#;

@@ -26,6 +26,7 @@ GET /subscribers | |
 GET /topic-names | |
 GET /admin/users | |
 GET /admin/acls | |
+GET /admin/rates | |
 GET /whoami | |
 POST /publish | {"topic":"t","message":"m"} | publish
 POST /topics/{topic}/records | m | publish
@@ -61,7 +62,10 @@ POST /admin/groups | {"name":"g","kind":"queue"} | configure a queue
 PATCH /admin/groups/{group} | {"paused":true} | configure a queue
 POST /admin/groups/{group}/purge | | configure a queue
 POST /admin/groups/{group}/redrive | | configure a queue
+POST /admin/groups/{group}/redrive | {"messages":[{"partition":0,"offset":0}]} | configure a queue
+POST /admin/groups/{group}/discard | {"messages":[{"partition":0,"offset":0}]} | configure a queue
 DELETE /admin/groups/{group}/failed | | configure a queue
+GET /admin/history?group=g | | describe a group
 GET /admin/groups/{group}/messages | | describe a group
 POST /subscribe | {"topic":"t"} | subscribe
 POST /unsubscribe | {"topic":"t"} | subscribe
@@ -69,6 +73,9 @@ POST /admin/topics?name=t | | create a topic
 GET /admin/topics/{topic} | | describe a topic
 GET /admin/topics/{topic}/progress | | describe a topic
 GET /replicas/{topic} | | describe a topic
+GET /admin/history?topic=t | | describe a topic
+POST /admin/topics/{topic}/preview | {"retention_ms":60000} | describe a topic
+PATCH /admin/topics/{topic} | {"retention_policy":null} | `retention_policy`
 PATCH /admin/topics/{topic} | {"retention_ms":60000} | `retention_ms`
 PATCH /admin/topics/{topic} | {"retention_bytes":null} | `retention_bytes`
 PATCH /admin/topics/{topic} | {"segment_bytes":null} | `segment_bytes`
@@ -82,10 +89,13 @@ GET /admin/groups/{group} | | describe a group
 POST /admin/groups/{group}/reset | {"topic":"t","from":"latest"} | reset a group
 DELETE /admin/groups/{group} | | delete a group
 POST /admin/topics/{topic}/delete-records | {"partition":0,"before":1} | delete a topic
+POST /admin/topics/{topic}/empty | | delete a topic
 DELETE /admin/topics/{topic} | | delete a topic
 GET /status | | see the status
 GET /metrics | | see the status
 GET /admin/stats | | see the status
+GET /admin/history | | see the status
+GET /admin/connections | | see the status
 GET /admin/nodes | | see the status
 POST /admin/nodes/{node}/drain | | drain
 POST /admin/nodes/{node}/activate | | drain

@@ -18,6 +18,35 @@ async fn the_status_reports_health_and_counters() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_topic_has_rates_and_a_history() {
+    let node = node().await;
+    node.publish("t", "m").await;
+    let rates = until(
+        async || node.get_ok("/admin/rates").await,
+        |it| it["topics"][0].is_object(),
+    )
+    .await;
+    assert_eq!(rates["topics"][0]["name"], "t");
+    assert_eq!(rates["topics"][0]["rates"]["records_published"], 0.2);
+    let history = node.get_ok("/admin/history?topic=t").await;
+    assert_eq!(
+        history["samples"][179]["rates"],
+        rates["topics"][0]["rates"]
+    );
+    assert_eq!(node.get("/admin/history?topic=t&group=g").await.0, 400);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_is_listed_with_its_program_and_traffic() {
+    let node = node().await;
+    let response = node.raw(b"GET /admin/connections HTTP/1.1\r\nhost: localhost\r\nuser-agent: probe\r\nconnection: close\r\n\r\n").await;
+    let (_, body) = response.split_once("\r\n\r\n").unwrap();
+    let own = &serde_json::from_str::<serde_json::Value>(body).unwrap()["connections"][0];
+    assert_eq!([&own["protocol"], &own["agent"]], ["http", "probe"]);
+    assert_eq!(own["bytes_received"], 90);
+}
+
+#[tokio::test(start_paused = true)]
 async fn metrics_count_requests_by_route_and_not_by_path() {
     let node = node().await;
     node.publish("t", "m").await;

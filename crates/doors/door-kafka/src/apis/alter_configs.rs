@@ -1,6 +1,6 @@
 //! AlterConfigs, versions 0 to 2.
 //!
-//! - A request that leaves out `hark.mode` resets the other settings, but keeps the topic's mode.
+//! - A request that leaves out `hark.mode` or `hark.retention.policy` resets the other settings, but keeps these.
 //! - The settings of brokers are read-only.
 
 use kafka_protocol::messages::alter_configs_request::AlterableConfig;

@@ -78,7 +78,7 @@ async fn alter(
         let before = Overrides::of(topic);
         let mut after = match unnamed {
             Unnamed::Keep => before.clone(),
-            Unnamed::Reset => before.only_mode(),
+            Unnamed::Reset => before.only_own(),
         };
         edits
             .iter()

@@ -9,6 +9,7 @@ use broker::{
 use super::Kind::{self, Boolean, Int, ListOf, Long, OneOf, Ratio, Replicas, Text};
 
 pub(super) const MODE: &str = "hark.mode";
+pub(super) const POLICY: &str = "hark.retention.policy";
 pub(super) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 pub(super) const MIN_ISR: &str = REQUESTED_MIN_ISR;
 pub(super) const RETENTION_BYTES: &str = "retention.bytes";
@@ -50,6 +51,8 @@ pub(super) const SETTINGS: &[Setting] = &[
     stored("follower.replication.throttled.replicas", Replicas, ""),
     stored(MODE, OneOf(&["leader", "gossip"]), "leader")
         .does("With 'leader', each partition has one leader. With 'gossip', every node accepts records into its own log."),
+    stored(POLICY, OneOf(&["limits", "consumed"]), "limits")
+        .does("With 'consumed', records are deleted once all groups and queues have finished them, and no earlier."),
     stored("index.interval.bytes", Int(0, i32::MAX), "4096").inherits("log.index.interval.bytes"),
     stored("leader.replication.throttled.replicas", Replicas, ""),
     stored("local.retention.bytes", Long(-2), "-2"),

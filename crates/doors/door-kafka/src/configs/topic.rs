@@ -8,8 +8,8 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use broker::{
-    CLEANUP_POLICY, COMPACTION_DEADLINE, COMPACTION_LAG, ConfiguredTopic, TopicConfiguration,
-    TopicSettings, UNLIMITED,
+    CLEANUP_POLICY, COMPACTION_DEADLINE, COMPACTION_LAG, CONSUMED, ConfiguredTopic,
+    RETENTION_POLICY, TopicConfiguration, TopicSettings, UNLIMITED,
 };
 use kafka_protocol::protocol::StrBytes;
 use model::Mode;
@@ -19,8 +19,8 @@ use model::limits::{
 };
 
 use super::table::{
-    self, MAX_MESSAGE_BYTES, MIN_ISR, MODE, RETENTION_BYTES, RETENTION_MS, SEGMENT_BYTES, SETTINGS,
-    Setting,
+    self, MAX_MESSAGE_BYTES, MIN_ISR, MODE, POLICY, RETENTION_BYTES, RETENTION_MS, SEGMENT_BYTES,
+    SETTINGS, Setting,
 };
 use super::value::items;
 use super::{Entry, Source, Sourced};
@@ -91,6 +91,7 @@ impl Overrides {
             let property = configuration.properties.get(*name).cloned();
             let value = match *name {
                 MODE => (configuration.mode == Mode::Gossip).then(|| "gossip".to_owned()),
+                POLICY => configuration.properties.get(RETENTION_POLICY).cloned(),
                 MIN_ISR => match configuration.in_sync_min {
                     Some(min) if min < topic.replication_factor => Some(min.to_string()),
                     min => property.or_else(|| min.map(|min| min.to_string())),
@@ -109,10 +110,13 @@ impl Overrides {
         Self(overrides.collect())
     }
 
-    /// Returns no overrides except the mode, which a client that replaces all settings must not change by omission.
-    pub(crate) fn only_mode(&self) -> Self {
-        let mode = self.0.get(MODE).map(|mode| (MODE, mode.clone()));
-        Self(mode.into_iter().collect())
+    /// Returns only Hark's own settings, which a client that replaces all settings must not change by omission.
+    pub(crate) fn only_own(&self) -> Self {
+        let own = [MODE, POLICY].into_iter();
+        Self(
+            own.filter_map(|name| Some((name, self.0.get(name)?.clone())))
+                .collect(),
+        )
     }
 
     pub(crate) fn has_mode(&self) -> bool {
@@ -187,6 +191,14 @@ impl Overrides {
                 } else {
                     Mode::Leader
                 };
+                None
+            }
+            POLICY => {
+                configuration.properties.remove(RETENTION_POLICY);
+                let policy = text.filter(|it| *it == CONSUMED);
+                configuration
+                    .properties
+                    .extend(policy.map(|it| (RETENTION_POLICY.to_owned(), it.to_owned())));
                 None
             }
             MIN_ISR => {

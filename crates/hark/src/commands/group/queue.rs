@@ -4,8 +4,8 @@ use clap::Args;
 use clap::builder::BoolishValueParser;
 use hark_client::Request;
 use http_api::{
-    CreateGroupRequest, GroupAnswer, GroupKind, QueueConfigRequest, QueueMessagesAnswer,
-    RedriveAnswer, RedriveRequest,
+    ChosenMessages, CreateGroupRequest, DiscardRequest, GroupAnswer, GroupKind, MessagePosition,
+    QueueConfigRequest, QueueMessagesAnswer, RedriveAnswer, RedriveRequest,
 };
 use model::TopicName;
 use pubsub::group_request;
@@ -143,7 +143,10 @@ pub(super) async fn redrive(name: &str, mut max: Option<u64>, context: &mut Cont
     let mut count = 0;
     let (remaining, is_complete) = loop {
         let left = max.map(|max| max.saturating_sub(count));
-        let request = request.clone().json(&RedriveRequest { max: left });
+        let request = request.clone().json(&RedriveRequest {
+            max: left,
+            messages: None,
+        });
         let step: RedriveAnswer = context.client.call(&request).await.inspect_err(|_| {
             if count > 0 {
                 note(&format!("hark: redrove {}", counted(count, "message")));
@@ -169,6 +172,38 @@ pub(super) async fn redrive(name: &str, mut max: Option<u64>, context: &mut Cont
 pub(super) async fn discard(name: &str, context: &mut Context) -> Outcome {
     let request = group_request(name, Request::delete, &["failed"])?;
     show_count("discarded", &context.client.call(&request).await?, context)
+}
+
+/// Redrives or discards chosen messages. Both routes take the same body.
+pub(super) async fn dispose(
+    name: &str,
+    (route, verb): (&str, &str),
+    mut messages: Vec<MessagePosition>,
+    context: &mut Context,
+) -> Outcome {
+    messages.sort_by_key(|it| (it.partition, it.offset));
+    messages.dedup();
+    let (chosen, messages) = (messages.len() as u64, ChosenMessages(messages));
+    let request = group_request(name, Request::post, &[route])?.json(&DiscardRequest { messages });
+    let answer: RedriveAnswer = context.client.call(&request).await?;
+    show_count(verb, &answer, context)?;
+    match chosen.saturating_sub(answer.count) {
+        0 => Ok(()),
+        left => Err(Failure::refused(format!(
+            "could not {route} {}; `hark group messages {name}` lists those that can be chosen, with their states",
+            counted(left, "message")
+        ))),
+    }
+}
+
+pub(super) fn position(text: &str) -> Result<MessagePosition, &'static str> {
+    let parsed = text.split_once(':').and_then(|(partition, offset)| {
+        Some(MessagePosition {
+            partition: partition.parse().ok()?,
+            offset: offset.parse().ok()?,
+        })
+    });
+    parsed.ok_or("a message is named by its partition and offset, such as 0:41")
 }
 
 async fn show_settings(request: &Request, context: &mut Context) -> Outcome {

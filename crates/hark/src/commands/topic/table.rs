@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use http_api::{
-    CleanupName, IntegrityName, ModeName, NodeNameMap, TopicAnswer, TopicSummary, TopicsAnswer,
-    UnavailableAnswer,
+    CleanupName, IntegrityName, ModeName, NodeNameMap, RetentionPolicyName, TopicAnswer,
+    TopicSummary, TopicsAnswer, UnavailableAnswer,
 };
 use terminal::output::Table;
 use terminal::text::{escaped, or_dash, or_unknown};
@@ -195,6 +195,10 @@ pub(super) fn summary(topic: &TopicAnswer) -> Table {
         Some(IntegrityName::Signed) => "signed",
         Some(IntegrityName::Link) | None => "link",
     };
+    let policy = match effective.retention_policy {
+        Some(RetentionPolicyName::Consumed) => "consumed",
+        Some(RetentionPolicyName::Limits) | None => "limits",
+    };
     let parts = match topic.mode {
         ModeName::Leader => "partitions",
         ModeName::Gossip => "logs",
@@ -216,6 +220,7 @@ pub(super) fn summary(topic: &TopicAnswer) -> Table {
             "retention-bytes",
             setting(own.retention_bytes, effective.retention_bytes, size),
         ),
+        ("retention-policy", policy.to_owned()),
         (
             "segment-bytes",
             setting(own.segment_bytes, effective.segment_bytes, size),

@@ -89,6 +89,7 @@ fn of_the_broker() -> Vec<Refusal> {
         TopicError::TooManyTopics(broker::Limit::Reported("".into())) => FIXED,
         TopicError::Full => "--retention",
         PublishError::Full => "--retention",
+        PublishError::TopicFull { bytes_max: 1 } => "retention_bytes",
         GroupError::Limit(broker::Limit::Groups) => FIXED,
         GroupError::SessionTimeout => "--session-timeout",
         AccessError::Limit(broker::Limit::Tokens) => FIXED,

@@ -9,13 +9,17 @@ use model::{Mode, NodeId, TopicId};
 
 use super::set_membership;
 use super::topics::{NewTopic, Placement, initial_state};
-use crate::{Catalog, Outcome, Refusal, ReplicationSettings, Topic, TopicDefinition, TopicUpdate};
+use crate::{
+    Catalog, Outcome, Refusal, ReplicationSettings, Topic, TopicDefinition, TopicUpdate,
+    check_retention_policy,
+};
 
 impl Catalog {
     pub(super) fn define_topic(&mut self, new: &TopicDefinition) -> Result<Outcome, Refusal> {
         let is_retry = self.topic_by_id(new.id).is_some();
         new.replication.check()?;
         self.check_compaction(new.id, new.is_compacted)?;
+        check_retention_policy(&new.properties, new.is_compacted)?;
         self.properties.check(new.id, &new.properties)?;
         let created = self.create(&NewTopic {
             id: new.id,
@@ -52,6 +56,7 @@ impl Catalog {
         settings.check()?;
         replication.check()?;
         self.check_compaction(id, is_compacted)?;
+        check_retention_policy(&properties, is_compacted)?;
         self.properties.check(id, &properties)?;
         if settings == topic.settings
             && replication == self.replication_of(id)

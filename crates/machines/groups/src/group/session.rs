@@ -130,6 +130,10 @@ impl Group {
     fn expire(&mut self, cx: &mut Context<'_>) {
         self.state = State::Empty { since: cx.now };
         self.expired.forget();
+        let mut topics = self.commits.topics().into_iter();
+        if topics.any(|it| cx.topics.waiting_for_groups.contains(&cx.topics.newest(it))) {
+            return;
+        }
         self.erase(cx, Vec::new());
     }
 

@@ -1,13 +1,16 @@
 //! Changes by operators, and changes of the queue's topic.
 
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use model::{Offset, PartitionId, TopicId, TopicName};
 use wire::Cursor;
 
 use super::Queue;
 use crate::message::Status;
-use crate::{Error, Message, MessageNumber, QueueReply, SettingsChange, State};
+use crate::{
+    CHOSEN_COPIES_MAX, Disposal, Error, Message, MessageNumber, QueueReply, SettingsChange, State,
+};
 
 impl Queue {
     pub(super) fn bind(&mut self, topic: TopicName, start: Cursor) -> Result<QueueReply, Error> {
@@ -44,12 +47,7 @@ impl Queue {
             .failed(MessageNumber::default())
             .take(max)
             .collect();
-        for number in &failed {
-            self.open.update(*number, |entry| {
-                entry.status.state = State::Ready;
-                entry.status.attempts = 0;
-            });
-        }
+        failed.iter().for_each(|it| self.make_ready(*it));
         QueueReply::Count(failed.len() as u64)
     }
 
@@ -60,8 +58,8 @@ impl Queue {
         is_at_end: bool,
     ) -> QueueReply {
         let count = messages.len() as u64;
-        self.open_all(messages);
-        self.cursors.failed_topic = cursor;
+        messages.into_iter().for_each(|it| self.open_one(it));
+        self.move_failed_cursor(cursor, is_at_end);
         // Retention may have deleted copies, so the gauge restarts at the end of the topic.
         self.totals.in_failed_topic = match is_at_end {
             true => 0,
@@ -74,9 +72,63 @@ impl Queue {
     pub(super) fn discard_failed(&mut self, cursor: Cursor) -> QueueReply {
         let failed: Vec<MessageNumber> = self.open.failed(MessageNumber::default()).collect();
         failed.iter().for_each(|it| self.close(*it, false));
-        self.cursors.failed_topic = cursor;
+        self.move_failed_cursor(cursor, true);
         self.storage.require_write();
         QueueReply::Count(failed.len() as u64 + core::mem::take(&mut self.totals.in_failed_topic))
+    }
+
+    /// Skips the messages that the disposal does not apply to, so that a repeated request has no effect.
+    pub(super) fn dispose(
+        &mut self,
+        disposal: Disposal,
+        open: &[MessageNumber],
+        copies: Vec<Message>,
+    ) -> Result<QueueReply, Error> {
+        if self.chosen.len() + copies.len() > CHOSEN_COPIES_MAX {
+            return Err(Error::TooManyChosen);
+        }
+        let mut count = 0;
+        for number in open {
+            match (disposal, self.open.get(*number).map(|it| it.status.state)) {
+                (_, None | Some(State::Leased))
+                | (Disposal::Redrive, Some(State::Ready | State::Blocked)) => continue,
+                (Disposal::Redrive, Some(State::Failed | State::Waiting)) => {
+                    self.make_ready(*number);
+                }
+                (Disposal::Discard, Some(_)) => self.close(*number, false),
+            }
+            count += 1;
+        }
+        for copy in copies {
+            if self.chosen.insert((copy.partition, copy.offset)) {
+                if disposal == Disposal::Redrive {
+                    self.open_one(copy);
+                }
+                self.totals.in_failed_topic = self.totals.in_failed_topic.saturating_sub(1);
+                self.storage.require_snapshot();
+                count += 1;
+            }
+        }
+        Ok(QueueReply::Count(count))
+    }
+
+    fn make_ready(&mut self, number: MessageNumber) {
+        self.open.update(number, |entry| {
+            if entry.status.state == State::Failed {
+                entry.status.attempts = 0;
+            }
+            (entry.status.state, entry.deadline) = (State::Ready, None);
+        });
+    }
+
+    /// A stored chosen copy before the cursor is harmless, so forgetting one needs no write.
+    fn move_failed_cursor(&mut self, cursor: Cursor, is_at_end: bool) {
+        self.chosen
+            .retain(|(id, offset)| match id.topic == cursor.topic() {
+                true => cursor.position(id.index).is_none_or(|at| at <= *offset),
+                false => !is_at_end,
+            });
+        self.cursors.failed_topic = cursor;
     }
 
     pub(super) fn reset(&mut self, cursor: Cursor) -> Result<QueueReply, Error> {
@@ -90,11 +142,12 @@ impl Queue {
     /// The queue may have read beyond `end` since the host looked it up. Those messages stay.
     pub(super) fn purge(&mut self, end: &Cursor) -> QueueReply {
         let is_pending = |status: &Status| !matches!(status.state, State::Leased | State::Failed);
-        for (id, _) in Vec::from_iter(self.open.first_offsets()) {
+        for id in self.open.partitions() {
             let before = match id.topic == end.topic() {
                 true => end.position(id.index).unwrap_or_default(),
                 false => Offset::MAX,
             };
+            self.open.cut_parked(id, before, false);
             self.close_before_if(id, before, is_pending);
         }
         let before = core::mem::replace(&mut self.cursors.topic, end.clone());
@@ -132,6 +185,16 @@ impl Queue {
             }
             // A message that was delivered here stays, because this queue's own mark may have passed over it.
             self.close_before_if(id, mark, |status| status.serial == 0);
+            self.open.cut_parked(id, mark, false);
+        }
+    }
+
+    pub(super) fn skip_done_ranges(&mut self, ranges: Vec<(PartitionId, Range<Offset>)>) {
+        for (id, offsets) in ranges {
+            let is_new =
+                |it: &MessageNumber| self.open.get(*it).is_some_and(|it| it.status.serial == 0);
+            let done = Vec::from_iter(self.open.within(id, &offsets).filter(is_new));
+            done.into_iter().for_each(|it| self.close(it, false));
         }
     }
 }

@@ -1,15 +1,18 @@
 //! Saves a queue's state for a backup, and replaces it by a saved one.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use model::{Offset, PartitionId, TopicId, TopicName};
 use wire::Cursor;
 
-use super::{Cursors, Queue};
+use super::{ChosenCopies, Cursors, Queue};
 use crate::loader::Stored;
 use crate::message::Status;
 use crate::record::{Change, Definition, Source};
-use crate::{Error, Message, MessageNumber, QueueReply, Record, Settings, State, Totals};
+use crate::{
+    Error, Message, MessageNumber, ParkedRange, QueueReply, Record, Settings, State, Totals,
+};
 
 /// The state of a queue without its leases. A message that was leased is ready again, and keeps its attempts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,7 +21,15 @@ pub struct SavedQueue {
     pub settings: Settings,
     totals: Totals,
     cursors: Cursors,
-    messages: Vec<(Message, Status)>,
+    /// Oldest first.
+    messages: Vec<Saved>,
+    chosen: ChosenCopies,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Saved {
+    Open(Message, Status),
+    Parked(ParkedRange),
 }
 
 impl Queue {
@@ -31,15 +42,17 @@ impl Queue {
             holder: None,
             ..status.clone()
         };
-        let messages = self.open.iter();
+        let open = self
+            .open
+            .iter()
+            .map(|(number, it)| (number, (it.message, unleased(&it.status))));
         SavedQueue {
             topic: self.definition.topic.clone(),
             settings: self.definition.settings.clone(),
             totals: self.totals,
             cursors: self.cursors.clone(),
-            messages: messages
-                .map(|(_, it)| (it.message, unleased(&it.status)))
-                .collect(),
+            messages: in_order(open, self.open.parked()),
+            chosen: self.chosen.clone(),
         }
     }
 
@@ -50,16 +63,26 @@ impl Queue {
         }
         let replaced = Vec::from_iter(self.open.iter().map(|(number, _)| number));
         replaced.into_iter().for_each(|it| self.close(it, false));
+        for number in Vec::from_iter(self.open.parked().keys().copied()) {
+            self.open.set_parked(number, None);
+        }
         self.open.set_key_order(saved.settings.key_order);
         (self.definition.topic, self.definition.settings) = (saved.topic, saved.settings);
-        (self.totals, self.cursors) = (saved.totals, saved.cursors);
-        for (message, status) in saved.messages {
-            let is_waiting = status.state == State::Waiting;
-            self.open.insert(self.next, message, status);
-            if is_waiting {
-                self.open.start_timer(self.next, self.now);
+        (self.totals, self.cursors, self.chosen) = (saved.totals, saved.cursors, saved.chosen);
+        for saved in saved.messages {
+            match saved {
+                Saved::Open(message, status) => {
+                    let is_waiting = status.state == State::Waiting;
+                    self.open.insert(self.next, message, status);
+                    if is_waiting {
+                        self.open.start_timer(self.next, self.now);
+                    }
+                    self.next.0 += 1;
+                }
+                Saved::Parked(mut range) => self
+                    .open
+                    .set_parked(range.reserve(&mut self.next), Some(range)),
             }
-            self.next.0 += 1;
         }
         self.storage.require_snapshot();
         Ok(QueueReply::Done)
@@ -90,10 +113,31 @@ impl SavedQueue {
             let positions = Vec::from_iter(cursor.positions().iter().map(clamp));
             *cursor = new_id(topic).map_or_else(Cursor::awaiting, |id| Cursor::new(id, positions));
         }
-        self.messages.retain_mut(|(message, _)| {
-            let id = new_id(message.partition.topic);
-            id.inspect(|id| message.partition.topic = *id).is_some()
+        let moved = |id: PartitionId| {
+            Some(PartitionId {
+                topic: new_id(id.topic)?,
+                ..id
+            })
+        };
+        self.messages.retain_mut(|saved| {
+            let (Saved::Open(Message { partition, .. }, _)
+            | Saved::Parked(ParkedRange { partition, .. })) = saved;
+            moved(*partition).inspect(|id| *partition = *id).is_some()
         });
+        self.chosen = self
+            .chosen
+            .iter()
+            .filter_map(|(id, at)| Some((moved(*id)?, *at)))
+            .collect();
+    }
+
+    /// Returns true if releases before command version 17 cannot read the records of this queue.
+    pub fn has_newer_state(&self) -> bool {
+        !self.chosen.is_empty()
+            || self
+                .messages
+                .iter()
+                .any(|it| matches!(it, Saved::Parked(_)))
     }
 
     /// Returns the state as the records of a snapshot.
@@ -103,15 +147,25 @@ impl SavedQueue {
             topic: self.topic.clone(),
             settings: self.settings.clone(),
         };
-        let (next, totals) = (MessageNumber(self.messages.len() as u64), self.totals);
+        let (mut next, totals, mut messages) = (MessageNumber::default(), self.totals, Vec::new());
+        for saved in self.messages.iter().cloned() {
+            match saved {
+                Saved::Open(message, status) => {
+                    messages.push(Change::Opened(next, message));
+                    messages.extend((status.serial > 0).then_some(Change::Status(next, status)));
+                    next.0 += 1;
+                }
+                Saved::Parked(mut range) => {
+                    messages.push(Change::Parked(range.reserve(&mut next), Some(range)));
+                }
+            }
+        }
         let mut changes = alloc::vec![
             Change::Definition(definition.into()),
             Change::Counters { next, totals }
         ];
-        for (number, (message, status)) in (0..).map(MessageNumber).zip(&self.messages) {
-            changes.push(Change::Opened(number, *message));
-            changes.extend((status.serial > 0).then(|| Change::Status(number, status.clone())));
-        }
+        changes.extend(messages);
+        changes.extend(self.chosen.iter().map(|(id, at)| Change::Chosen(*id, *at)));
         for source in [Source::Topic, Source::FailedTopic] {
             let cursor = self.cursors.of(source);
             super::storage::write_cursor(source, cursor, &mut Cursor::awaiting(), &mut changes);
@@ -129,7 +183,22 @@ impl SavedQueue {
             settings: stored.definition.settings,
             totals: stored.totals,
             cursors: stored.cursors,
-            messages: stored.messages.into_values().collect(),
+            messages: in_order(stored.messages.into_iter(), &stored.parked),
+            chosen: stored.chosen,
         })
     }
+}
+
+fn in_order(
+    open: impl Iterator<Item = (MessageNumber, (Message, Status))>,
+    parked: &BTreeMap<MessageNumber, ParkedRange>,
+) -> Vec<Saved> {
+    let open = open.map(|(number, (message, status))| (number, Saved::Open(message, status)));
+    let next = MessageNumber::default();
+    let parked = parked
+        .iter()
+        .map(|(number, it)| (*number, Saved::Parked(ParkedRange { next, ..*it })));
+    BTreeMap::from_iter(open.chain(parked))
+        .into_values()
+        .collect()
 }

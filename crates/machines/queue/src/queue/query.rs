@@ -1,6 +1,8 @@
 //! Read-only queries. They may report changes that are not on disk yet.
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::ops::Range;
 
 use model::{Offset, PartitionId, TopicName};
 use wire::Cursor;
@@ -8,12 +10,15 @@ use wire::Cursor;
 use super::Queue;
 use crate::open::Entry;
 use crate::{
-    KeyBlocker, Message, MessageNumber, OpenMessage, Settings, State, StateCounts, Summary, Totals,
+    KeyBlocker, Message, MessageNumber, OpenMessage, ParkedRange, Settings, State, StateCounts,
+    Summary, Totals,
 };
 
 /// The queue keeps this many messages ready, or this many bytes of them.
 const READ_AHEAD: usize = 1_000;
 const READ_AHEAD_BYTES: usize = 2 << 20;
+/// The approximate memory of a superseded serial or a chosen copy.
+const SMALL_ENTRY_BYTES: usize = 48;
 
 impl Queue {
     pub const fn topic(&self) -> Option<&TopicName> {
@@ -42,9 +47,45 @@ impl Queue {
         self.totals
     }
 
-    /// Returns the numbers that the next messages will get.
-    pub fn next_numbers(&self) -> impl Iterator<Item = MessageNumber> + use<> {
-        (self.next.0..).map(MessageNumber)
+    /// Returns the number that the next message will get.
+    pub const fn next_number(&self) -> MessageNumber {
+        self.next
+    }
+
+    /// Returns true if this record of the failed topic was redriven or discarded, although the cursor has not passed it.
+    pub fn is_chosen(&self, partition: PartitionId, offset: Offset) -> bool {
+        self.chosen.contains(&(partition, offset))
+    }
+
+    /// Returns the parked ranges that the host must read, each with its number.
+    pub fn due_ranges(&self) -> impl Iterator<Item = (MessageNumber, ParkedRange)> {
+        // Without order by key, nothing else limits the messages that a range opens.
+        let is_wanted = self.definition.settings.key_order
+            || self.deliverable() == 0
+            || self.deliverable() < READ_AHEAD && self.room() > 0;
+        self.open.due_ranges().take_while(move |_| is_wanted)
+    }
+
+    /// Returns the number of blocked messages of the key that has the most.
+    pub fn most_blocked(&self) -> u64 {
+        self.open.worst_blocker().map_or(0, |(_, blocked)| blocked)
+    }
+
+    /// Returns the open messages at an offset of a partition. There are several only after a repeated redrive.
+    pub fn numbers_at(&self, partition: PartitionId, offset: Offset) -> Vec<MessageNumber> {
+        self.open
+            .within(partition, &(offset..offset.saturating_add(1)))
+            .collect()
+    }
+
+    /// Returns the open messages from `first` on, oldest first.
+    pub fn positions_since(
+        &self,
+        first: MessageNumber,
+    ) -> impl Iterator<Item = (MessageNumber, &Message)> {
+        self.open
+            .since(first)
+            .map(|(number, it)| (number, &it.message))
     }
 
     pub fn open_count(&self) -> usize {
@@ -71,9 +112,9 @@ impl Queue {
         self.open.counts_by_partition()
     }
 
-    /// Returns an upper bound on the memory of the open messages' reasons and consumer names.
-    pub const fn status_bytes(&self) -> usize {
-        self.open.status_bytes()
+    /// Returns an upper bound on the memory of reasons, consumer names, and the remains of closed messages.
+    pub fn status_bytes(&self) -> usize {
+        self.open.status_bytes() + (self.superseded.len() + self.chosen.len()) * SMALL_ENTRY_BYTES
     }
 
     /// Returns the number of further messages that `max_open` allows.
@@ -130,6 +171,31 @@ impl Queue {
         }))
     }
 
+    /// Returns the ranges of finished messages that lie beyond [`Self::done_before`].
+    pub fn done_ranges(&self) -> Vec<(PartitionId, Range<Offset>)> {
+        let (cursor, mut done) = (&self.cursors.topic, Vec::new());
+        for id in self.open.partitions() {
+            let open = self
+                .open
+                .starting_at(id, Offset::ZERO)
+                .map(|it| it.message.offset);
+            let mut pending = Vec::from_iter(open.map(|at| (at, at.saturating_add(1))));
+            let parked = self.open.parked().values().filter(|it| it.partition == id);
+            pending.extend(parked.map(|it| (it.from, it.to)));
+            let unread = cursor
+                .position(id.index)
+                .filter(|at| id.topic == cursor.topic() && *at != Offset::MAX);
+            pending.extend(unread.map(|at| (at, Offset::MAX)));
+            pending.sort_unstable();
+            let mut end = pending.first().map_or(Offset::ZERO, |(from, _)| *from);
+            for (from, to) in pending {
+                done.extend((end < from).then_some((id, end..from)));
+                end = end.max(to);
+            }
+        }
+        done
+    }
+
     pub fn summary(&self) -> Summary {
         let mut unfinished = self
             .open
@@ -168,7 +234,7 @@ impl Queue {
         found.filter_map(|number| Some(self.describe(number, self.open.get(number)?)))
     }
 
-    /// Returns the cursor's positions, lowered to the offsets of the `pending` messages.
+    /// Returns the cursor's positions, lowered to the offsets of the `pending` and the parked messages.
     fn marks(
         &self,
         pending: impl Iterator<Item = (PartitionId, Offset)>,
@@ -178,7 +244,12 @@ impl Queue {
         let mut marks: BTreeMap<_, _> = positions
             .map(|&(index, at)| (PartitionId { topic, index }, at))
             .collect();
-        for (partition, first) in pending {
+        let parked = self
+            .open
+            .parked()
+            .values()
+            .map(|it| (it.partition, it.from));
+        for (partition, first) in pending.chain(parked) {
             let mark = marks.entry(partition).or_insert(first);
             *mark = first.min(*mark);
         }

@@ -151,6 +151,7 @@ impl Queue {
     fn next_write(&mut self, due: Due, mut changed: Vec<MessageNumber>) -> Vec<Record> {
         let is_snapshot = due == Due::Snapshot;
         let mut changes = Vec::with_capacity(changed.len() + 4);
+        let (mut ranges, mut unparked) = self.open.take_parking_changes();
         if due != Due::Nothing {
             changes.push(Change::Definition(Arc::new(self.definition.clone())));
         }
@@ -159,6 +160,8 @@ impl Queue {
             self.storage.written_cursors = Cursors::default();
             let delivered = self.open.iter().filter(|(_, it)| it.status.serial > 0);
             changed = delivered.map(|(number, _)| number).collect();
+            ranges = self.open.parked().keys().copied().collect();
+            changes.extend(self.chosen.iter().map(|(id, at)| Change::Chosen(*id, *at)));
             changes.extend(
                 self.superseded
                     .0
@@ -170,11 +173,21 @@ impl Queue {
             next: self.next,
             totals: self.totals,
         });
+        let parked = |number| Change::Parked(number, self.open.parked().get(&number).copied());
+        changes.extend(ranges.into_iter().map(parked));
+        unparked.retain(|it| *it < self.storage.written_next);
+        let unparked = unparked
+            .into_iter()
+            .filter_map(|it| Some((it, self.open.get(it)?)));
         let opened = self.open.since(core::mem::replace(
             &mut self.storage.written_next,
             self.next,
         ));
-        changes.extend(opened.map(|(number, it)| Change::Opened(number, it.message)));
+        changes.extend(
+            unparked
+                .chain(opened)
+                .map(|(number, it)| Change::Opened(number, it.message)),
+        );
         for number in changed {
             if let Some(entry) = self.open.get(number) {
                 let mut status = entry.status.clone();

@@ -8,6 +8,7 @@
 
 mod history;
 mod host;
+mod parking;
 mod reading;
 mod records;
 mod scale;

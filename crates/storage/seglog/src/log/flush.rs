@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use model::{Offset, PartitionId};
 use wire::segment::{SegmentEncryption, SegmentHeader};
@@ -17,6 +18,9 @@ use super::poison::Failure;
 use super::segment::{Extent, Segment};
 use super::stored::StoredBatch;
 use super::{Log, StepOutcome};
+
+/// A segment allocates at most this fraction (1/n) of the free space ahead.
+const SEGMENT_AHEAD_SHARE: u64 = 64;
 
 pub(super) struct FlushState {
     /// All groups up to this sequence number are flushed.
@@ -91,6 +95,10 @@ impl Log {
             } else {
                 StepOutcome::Idle
             };
+        }
+        if let Ok(Some(free)) = self.disk.free_bytes() {
+            self.segment_ahead_max
+                .store(free / SEGMENT_AHEAD_SHARE, Ordering::Relaxed);
         }
         let flushed = self.flush_backlog(&mut flushing);
         drop(flushing);
@@ -186,12 +194,28 @@ impl Log {
         };
         flushing.dirty.insert((partition.id, segment.base), dirty);
         segment
-            .append(&*file, &run.batches, run.segment_bytes)
+            .append(
+                &*file,
+                &run.batches,
+                self.allocation_limit(&segment, &run.batches, run.segment_bytes),
+            )
             .map_err(|error| Failure::of_write("cannot write a segment", &error))?;
         if let Some(unsent) = segment.take_unsent(self.options.send_from_bytes) {
             file.begin_sending(unsent);
         }
         Ok(())
+    }
+
+    /// Returns the size up to which a segment may be allocated when it gets these batches.
+    pub(super) fn allocation_limit(
+        &self,
+        segment: &Segment,
+        batches: &[StoredBatch],
+        segment_bytes: u64,
+    ) -> u64 {
+        let needed = segment.extent().bytes + StoredBatch::total_bytes(batches);
+        let ahead = self.segment_ahead_max.load(Ordering::Relaxed);
+        needed.saturating_add(ahead).min(segment_bytes)
     }
 
     /// Returns the segment that a run continues, unless there is none or its file is missing.

@@ -109,7 +109,8 @@ impl Log {
         let Some(segment) = active.filter(|it| self.is_extensible(it, segment_bytes)) else {
             return Ok(None);
         };
-        let Some(extension) = Extension::claim(segment, batches, segment_bytes) else {
+        let limit = self.allocation_limit(segment, &batches, segment_bytes);
+        let Some(extension) = Extension::claim(segment, batches, limit) else {
             return Ok(None);
         };
         drop(state);

@@ -233,6 +233,24 @@ impl State {
         flushed + tail.map(StoredHeader::stored_bytes).sum::<u64>()
     }
 
+    /// Returns the size without the records before the start offset. Assumes that those of a segment are equally large.
+    pub(super) fn retained_size(&self) -> u64 {
+        let (mut deleted, mut end) = (0, Offset::ZERO);
+        for segment in self.segments.values().take_while(|it| it.base < self.start) {
+            let extent = segment.extent();
+            let offsets = u128::from(extent.end.since(segment.base).max(1));
+            let share = u128::from(self.start.since(segment.base)).min(offsets);
+            deleted += (u128::from(extent.bytes) * share / offsets) as u64;
+            end = extent.end;
+        }
+        let tail = self.tail.iter().map(|entry| &entry.stored.header);
+        let tail = tail
+            .take_while(|header| header.next() <= self.start)
+            .filter(|header| header.base >= end);
+        self.size()
+            .saturating_sub(deleted + tail.map(StoredHeader::stored_bytes).sum::<u64>())
+    }
+
     /// Removes and returns the segments that lie entirely below the start offset, except the active one.
     pub(super) fn take_below_start(&mut self) -> Vec<Arc<Segment>> {
         let mut taken = Vec::new();

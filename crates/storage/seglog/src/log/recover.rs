@@ -153,6 +153,7 @@ fn assemble(
         partitions: RwLock::new(partitions),
         queue: Mutex::new(Queue::default()),
         making: Mutex::default(),
+        segment_ahead_max: u64::MAX.into(),
         preallocation_due: AtomicU64::new(0),
         journal: Mutex::new(journal),
         backlog: Mutex::new(Backlog::default()),

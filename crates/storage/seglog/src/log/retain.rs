@@ -85,7 +85,9 @@ impl Log {
             {
                 newest.end();
             }
-            removed.extend(take_too_many(&mut state));
+            if !aged.ignores_size {
+                removed.extend(take_too_many(&mut state));
+            }
             if let Some(last) = removed.last() {
                 state.start = state.start.max(last.extent().end);
             }

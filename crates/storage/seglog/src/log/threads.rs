@@ -175,6 +175,10 @@ impl Store for LogStore {
         self.log.disk.space().ok().flatten()
     }
 
+    fn unflushed_bytes(&self) -> u64 {
+        self.log.unflushed().unwrap_or(0) as u64
+    }
+
     fn waits(&self) -> AppendWaits {
         self.log.waits.all()
     }

@@ -24,12 +24,16 @@ pub(super) fn moves(
         let Ok(place) = shared.place(partition) else {
             continue;
         };
-        let too_old = ages.get(&partition).map_or(Offset::ZERO, |it| it.too_old);
-        let enough = match place.settings.retention_bytes {
+        let cutoff = ages.get(&partition).copied().unwrap_or_default();
+        let enough = match place
+            .settings
+            .retention_bytes
+            .filter(|_| !cutoff.ignores_size)
+        {
             Some(bytes) => readers.enough_from(&place, bytes)?,
             None => Offset::ZERO,
         };
-        let start = too_old.min(place.bounds.end).max(enough);
+        let start = cutoff.too_old.min(place.bounds.end).max(enough);
         if start > place.bounds.start {
             moves.push(NewStart {
                 partition,

@@ -266,12 +266,18 @@ impl Groups {
         sources: &mut Vec<Source>,
     ) -> Result<UnavailablePartitions, GroupError> {
         let mut outages = UnavailablePartitions::default();
-        if poll.request.start == Start::Earliest || poll.request.options.never_commits {
+        let needs_commits = |topic: &Topic| {
+            poll.request.start != Start::Earliest || self.keeps_records_for_groups(topic)
+        };
+        if poll.request.options.never_commits || !sources.iter().any(|it| needs_commits(&it.topic))
+        {
             return Ok(outages);
         }
         let starts = |sources: &[Source]| {
             let begun = poll.begun_topics();
-            let due = sources.iter().filter(|it| !begun.contains(&it.topic.id));
+            let due = sources
+                .iter()
+                .filter(|it| !begun.contains(&it.topic.id) && needs_commits(&it.topic));
             Vec::from_iter(due.map(|it| (Arc::clone(&it.topic), it.poll.start.clone())))
         };
         if starts(sources).is_empty() {

@@ -65,7 +65,7 @@ impl Retention {
                 topic: Arc::clone(link),
                 log: Arc::clone(&log),
                 newest: Arc::clone(&newest),
-                is_full: self.node.store.health() == Health::Full,
+                is_full: self.node.health() == Health::Full,
             };
             self.rewrite(&pass, log.end()).await?;
             let measured = self.node.on_disk(move |store| log.measure(store));

@@ -4,19 +4,23 @@ use std::cmp::Reverse;
 
 use broker_api::error::{Denied, GroupError};
 use broker_api::{
-    GroupDescription, GroupFilter, GroupPage, GroupReport, ListPage, NameFilter, TopicDescription,
-    TopicFilter, name_matcher,
+    GroupDescription, GroupFilter, GroupPage, GroupReport, ListOf, ListPage, NameFilter, Sample,
+    TopicDescription, TopicFilter, name_matcher,
 };
 use broker_groups::GroupIndex;
 use broker_groups::message::GroupRequest;
 use futures_util::future::BoxFuture;
 use model::TopicName;
 use model::limits::LIST_DIAGNOSED_GROUPS_MAX;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::Client;
 use crate::client::Operation::{Create, Describe};
 use crate::client::Resource::{Group, Topic};
 use crate::client::{Call, Operation, Resource, call};
+
+/// The memory of a partition in a list: its description, its form in the door, and its encoding.
+const LISTED_PARTITION_BYTES: usize = 1024;
 
 impl Client {
     /// Returns a page of the topic names in the local catalog.
@@ -33,6 +37,32 @@ impl Client {
     ) -> BoxFuture<'a, ListPage<TopicDescription>> {
         let is_visible = |name: &TopicName| self.may(Describe, Topic(name));
         Box::pin(self.services.admin.topic_page(filter, is_visible))
+    }
+
+    /// Returns the nodes' samples of the latest step, for the topics that had traffic.
+    pub fn topic_samples(&self) -> Call<'_, Vec<(TopicName, Sample)>, Denied> {
+        Box::pin(async {
+            self.has_all_rights()?;
+            let samples = self
+                .services
+                .admin
+                .topic_samples(self.services.admin.last_step())
+                .await;
+            Ok(self.visible(samples, |(name, _)| Topic(name)))
+        })
+    }
+
+    /// Waits for the memory to list all topics or groups. Hold the permit until the response is encoded.
+    pub fn reserve_list(&self, list: ListOf) -> BoxFuture<'_, Option<OwnedSemaphorePermit>> {
+        let (node, catalog) = (&self.services.node, self.services.node.catalog());
+        // The other hubs are taken to coordinate as much as this one.
+        let groups = node.budget.groups.used() * catalog.hubs().count();
+        let bytes = match list {
+            ListOf::Topics => catalog.partition_count() * LISTED_PARTITION_BYTES,
+            ListOf::Groups => 2 * groups,
+            ListOf::GroupNames => groups / 4,
+        };
+        Box::pin(node.budget.reserve_list(bytes))
     }
 
     /// Returns a page of groups. They are diagnosed if the filter's `max` is at most [`LIST_DIAGNOSED_GROUPS_MAX`].

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::fixtures::{three_replicas, topic_in_mode};
+use crate::fixtures::{three_replicas, topic, topic_in_mode};
 
 /// Three nodes with the queue "q". The first node is its coordinator.
 struct Cluster {
@@ -180,4 +180,33 @@ async fn failed_and_waiting_messages_do_not_make_an_isolated_node_repeat_later_o
         (it.open.failed, it.open.waiting) == (1, 1)
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_job_does_not_make_an_isolated_node_repeat_later_ones() {
+    let cluster = Cluster::new(Mode::Gossip).await;
+    let ((_, coordinator), (id, alone)) = (cluster.node(0), cluster.node(1));
+    send(alone, &["a1", "b1", "c1", "d1"]).await;
+    let [_long, b1, c1, _other] = take(coordinator, ["a1", "b1", "c1", "d1"]).await;
+    ack(coordinator, &b1).await;
+    ack(coordinator, &c1).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+
+    cluster.hub.part([id]);
+    cluster.hub.move_to_minority(id);
+    take(alone, ["a1", "d1"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_messages_of_an_emptied_topic_are_not_delivered_and_count_as_lost() {
+    for mode in [Mode::Leader, Mode::Gossip] {
+        let cluster = Cluster::new(mode).await;
+        let (_, other) = cluster.node(1);
+        send(other, &["a1", "a2", "a3"]).await;
+        let [a1] = take(other, ["a1"]).await;
+        other.empty_topic(&topic("t")).await.unwrap();
+        ack(other, &a1).await;
+        take(other, []).await;
+        until_queue(other, |it| it.totals.lost == 2).await;
+    }
 }

@@ -1,18 +1,19 @@
 //! Failed messages, and the failed topic.
 
 use broker::{
-    Broker, LeaseError, MessageQuery, MessageState, QueueMessage, QueueSettingsChange, Verdict,
+    Broker, LeaseError, MessageQuery, MessageState, NewTopic, QueueMessage, QueueSettingsChange,
+    TopicKind, Verdict,
 };
 use model::PartitionIndex;
 
 use super::{HOUR, ack, answer, create, send, take, until_queue};
 use crate::calls::Calls as _;
-use crate::fixtures::{assert_code, message_limit, offset, texts, topic};
+use crate::fixtures::{assert_code, message_limit, new_topic, offset, texts, topic};
 use crate::node::{Engine, Node};
 
-const REJECT: Verdict = Verdict::Reject { reason: None };
+pub(super) const REJECT: Verdict = Verdict::Reject { reason: None };
 
-fn with_failed_topic() -> QueueSettingsChange {
+pub(super) fn with_failed_topic() -> QueueSettingsChange {
     QueueSettingsChange {
         max_attempts: Some(Some(2)),
         failed_topic: Some(Some(topic("dead"))),
@@ -21,7 +22,7 @@ fn with_failed_topic() -> QueueSettingsChange {
 }
 
 /// Lists the failed messages in pages of one.
-async fn failed(broker: &Broker) -> Vec<QueueMessage> {
+pub(super) async fn failed(broker: &Broker) -> Vec<QueueMessage> {
     let (mut all, mut after) = (Vec::new(), None);
     loop {
         let query = MessageQuery {
@@ -176,7 +177,14 @@ async fn a_compacted_topic_gets_no_failed_messages() {
         .configure_queue("q", with_failed_topic())
         .await
         .unwrap();
-    broker.set_compaction(&dead, true).await.unwrap();
+    // A new topic of that name has escaped both checks.
+    broker.delete_topic(&dead).await.unwrap();
+    broker
+        .create(NewTopic {
+            kind: TopicKind::Compacted,
+            ..new_topic("dead", 1)
+        })
+        .await;
     answer(broker, &job, REJECT).await.unwrap();
     until_queue(broker, |it| it.open.failed == 1 && it.copy_error.is_some()).await;
     assert_eq!(node.read_all(&dead).await, []);

@@ -59,8 +59,13 @@ async fn queues_that_use_up_their_memory_leave_room_for_others() {
         .await;
     let broker = &node.broker;
     node.add_topic("t", 1).await;
-    send_to(broker, 0, "a", 40_000).await;
-    take(broker, ["a0"]).await;
+    // No key is busy enough to be parked.
+    for key in 0..400 {
+        send_to(broker, 0, &format!("k{key}"), 100).await;
+    }
+    create(broker, QueueSettingsChange::default()).await;
+    let taken = async || broker.take(request(1_000, Duration::ZERO)).await.unwrap();
+    until(taken, |it| it.records.is_empty()).await;
     until_queue(broker, |it| it.is_full).await;
     node.send(&topic("mail"), &["x"; 300]).await;
     let other = Take {
@@ -142,4 +147,26 @@ async fn the_limit_on_queues_covers_all_coordinators_of_a_node() {
     assert_code!(create(1_000).await, "limit_reached");
     node.delete_group("q0").await.unwrap();
     create(1_000).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_key_stops_no_other_key_of_its_partition_and_keeps_its_order_across_a_restart() {
+    let (mut node, _) = Node::with_topic(Engine::Log, 1).await;
+    let settings = QueueSettingsChange {
+        max_open: Some(Some(100)),
+        ..QueueSettingsChange::default()
+    };
+    create(&node.broker, settings).await;
+    send_to(&node.broker, 0, "a", 300).await;
+    send_to(&node.broker, 0, "b", 1).await;
+    let [mut job, other] = take(&node.broker, ["a0", "b0"]).await;
+    ack(&node.broker, &other).await;
+    until_queue(&node.broker, |it| it.open.blocked == 299).await;
+    for number in 1..300 {
+        if number % 120 == 0 {
+            node = node.reopen(Engine::Log).await;
+        }
+        ack(&node.broker, &job).await;
+        [job] = take(&node.broker, [&format!("a{number}")]).await;
+    }
 }

@@ -12,7 +12,7 @@ async fn every_node_reports_a_full_disk() {
     let cluster = Replicas::new(3, Some(3), options()).await;
     let disk = |node: NodeId| DiskSpace {
         used_bytes: 1_000,
-        free_bytes: u64::from(node.0),
+        free_bytes: (1 << 30) + u64::from(node.0),
     };
     for node in &cluster.nodes {
         node.store.set_space(disk(node.id));

@@ -212,7 +212,7 @@ impl World {
             assert_eq!(queue.counts().of(state), count as u64);
         }
         let first = views.first().map(|it| it.0.number);
-        let mark = first.or_else(|| queue.next_numbers().next());
+        let mark = first.or_else(|| Some(queue.next_number()));
         let marks = queue.done_before().into_values();
         assert!(marks.map(|it| MessageNumber(it.get())).eq(mark));
     }

@@ -1,0 +1,57 @@
+//! Finds the ways in which a change of a topic's settings would delete stored messages.
+
+use crate::settings::effective;
+use crate::{Reconfiguration, TopicDescription, TopicSettings};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Deletion {
+    /// Messages that are older than the retention time.
+    Expired,
+    /// The oldest messages of the partitions that exceed the size limit.
+    Excess,
+    /// Messages that have a newer one with their key.
+    Superseded,
+    /// Messages that all groups and queues have finished.
+    Consumed,
+}
+
+impl TopicDescription {
+    /// Returns what a change would delete that the present settings keep. The partitions must have their extents.
+    pub fn deletions(&self, change: &Reconfiguration, defaults: &TopicSettings) -> Vec<Deletion> {
+        let extents = || self.all_partitions().map(|it| it.held);
+        if extents().all(|it| it.is_some_and(|it| it.start == it.end)) {
+            return Vec::new();
+        }
+        let (before, after) = (
+            self.effective,
+            effective(&self.settings.with(&change.settings), defaults),
+        );
+        let compacts = change.is_compacted == Some(true) && !self.is_compacted;
+        if change.deletes_consumed.unwrap_or(self.deletes_consumed) {
+            // Above half of the size limit, finished messages do not stay for the retention time.
+            let is_short = |max: &u64| extents().any(|it| it.is_none_or(|it| it.bytes > max / 2));
+            let is_sooner = before.retention > after.retention
+                || before.retention_bytes != after.retention_bytes
+                    && after.retention_bytes.as_ref().is_some_and(is_short);
+            return Vec::from_iter(
+                (!self.deletes_consumed || is_sooner).then_some(Deletion::Consumed),
+            );
+        }
+        // Under the policy that is given up, neither limit has deleted an unfinished message.
+        let is_stricter =
+            |old: Option<u128>, new: u128| self.deletes_consumed || old.is_none_or(|old| new < old);
+        let by_age = after
+            .retention
+            .filter(|age| is_stricter(before.retention.map(|it| it.as_millis()), age.as_millis()));
+        let by_size = after.retention_bytes.filter(|bytes| {
+            is_stricter(before.retention_bytes.map(u128::from), (*bytes).into())
+                && extents().any(|it| it.is_none_or(|it| it.bytes > *bytes))
+        });
+        let all = [
+            by_age.and(Some(Deletion::Expired)),
+            by_size.and(Some(Deletion::Excess)),
+            compacts.then_some(Deletion::Superseded),
+        ];
+        all.into_iter().flatten().collect()
+    }
+}

@@ -1,0 +1,171 @@
+//! Finds out how far all groups and queues together have come in a topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_api::{map_of, set_of};
+use broker_partitions::topic::Topic;
+use broker_remote::version::VERSION_OF_CONSUMPTION;
+use broker_topics::chain::Chain;
+use catalog::RETENTION_POLICY;
+use futures_util::future::join_all;
+use model::{Offset, PartitionIndex, TopicId, TopicName};
+
+use super::coordinator::Coordinator;
+use super::{GROUPS, Groups};
+use crate::message::survey::{Consumption, SurveyRequest, SurveyResponse};
+
+impl Consumption {
+    /// Adds a reader. It has finished nothing in the partitions that lack a position.
+    pub(crate) fn add_reader(
+        &mut self,
+        positions: impl IntoIterator<Item = (PartitionIndex, Offset)>,
+    ) {
+        let mut positions = map_of(positions);
+        if let Some(before) = &self.finished {
+            let lower = |(index, at): &(_, Offset)| Some((*index, *at.min(positions.get(index)?)));
+            positions = map_of(before.iter().filter_map(lower));
+        }
+        self.finished = Some(positions.into_iter().collect());
+    }
+
+    fn add(&mut self, other: Self) {
+        self.is_failed_topic |= other.is_failed_topic;
+        if let Some(positions) = other.finished {
+            self.add_reader(positions);
+        }
+    }
+}
+
+impl Groups {
+    /// Asks every coordinator about these topics. Returns `None` unless all have answered, because any group may be the last.
+    pub async fn consumption(&self, topics: &[TopicId]) -> Option<Vec<Consumption>> {
+        let (others, _) = self.other_coordinators();
+        let mut unanswered = set_of(
+            (0..)
+                .map(PartitionIndex)
+                .take(GROUPS.states(&self.node.catalog()).len()),
+        );
+        if !others
+            .iter()
+            .all(|it| self.remote.has_announced(*it, VERSION_OF_CONSUMPTION))
+        {
+            return None;
+        }
+        let nodes = others.into_iter().chain([self.node.id()]);
+        let asked = nodes.map(|node| {
+            self.survey(
+                node,
+                SurveyRequest::Consumption {
+                    topics: topics.to_vec(),
+                },
+            )
+        });
+        let mut all = vec![Consumption::default(); topics.len()];
+        for response in join_all(asked).await {
+            let Ok(SurveyResponse::Consumption {
+                coordinators,
+                topics,
+            }) = response
+            else {
+                return None;
+            };
+            if topics.len() != all.len() {
+                return None;
+            }
+            unanswered.retain(|it| !coordinators.contains(it));
+            all.iter_mut()
+                .zip(topics)
+                .for_each(|(all, part)| all.add(part));
+        }
+        unanswered.is_empty().then_some(all)
+    }
+
+    pub(super) async fn local_consumption(&self, topics: &[TopicId]) -> SurveyResponse {
+        let current = topics
+            .iter()
+            .filter_map(|id| self.topics.by_id(*id))
+            .filter(|it| !it.is_superseded());
+        let chains = map_of(current.map(|it| (it.id, self.topics.chain(&it))));
+        let mut found = map_of(chains.keys().map(|id| (*id, Consumption::default())));
+        let mut coordinators = Vec::new();
+        for index in self.coordinators.led_partitions() {
+            if let Some(coordinator) = self.coordinators.get(index) {
+                self.add_groups(&coordinator, &chains, &mut found);
+                if coordinator
+                    .queues
+                    .add_consumption(&chains, &mut found)
+                    .await
+                    .is_ok()
+                {
+                    coordinators.push(index);
+                }
+            }
+        }
+        // This node knows a topic under another id, so its readers are unknown.
+        let unknown = || Consumption {
+            finished: Some(Vec::new()),
+            is_failed_topic: false,
+        };
+        let topics = topics
+            .iter()
+            .map(|id| found.remove(id).unwrap_or_else(unknown));
+        SurveyResponse::Consumption {
+            coordinators,
+            topics: topics.collect(),
+        }
+    }
+
+    fn add_groups(
+        &self,
+        coordinator: &Coordinator,
+        chains: &BTreeMap<TopicId, Chain>,
+        found: &mut BTreeMap<TopicId, Consumption>,
+    ) {
+        let wanted = set_of(chains.keys().copied());
+        let readers = coordinator.machine.lock().coordinator.readers_of(&wanted);
+        for (group, topic) in readers {
+            let (Some(chain), Some(consumption)) = (chains.get(&topic), found.get_mut(&topic))
+            else {
+                continue;
+            };
+            let partitions = chain
+                .links()
+                .iter()
+                .flat_map(|link| link.indexes().map(|it| link.partition_id(it)));
+            let positions =
+                self.positions_of(coordinator.commits(&group, Some(partitions.collect())));
+            consumption.add_reader(positions.into_iter().map(|it| (it.partition, it.offset)));
+        }
+    }
+
+    /// Makes this node's queues read their messages again, so that they deliver none that was deleted.
+    pub fn drop_cached_records(&self, topic: &TopicName) {
+        for coordinator in self.coordinators.all() {
+            coordinator.queues.drop_cached_records(topic);
+        }
+    }
+
+    /// Returns true if a group's first poll must commit its start, so that the topic waits for it after its members are gone.
+    pub(super) fn keeps_records_for_groups(&self, link: &Topic) -> bool {
+        let catalog = self.node.catalog();
+        let newest =
+            std::iter::successors(Some(link.id), |id| Some(catalog.succession(*id)?.next)).last();
+        newest.is_some_and(|id| catalog.deletes_consumed(id))
+    }
+
+    /// Keeps groups from expiring while a topic holds records for them.
+    pub fn keep_awaited_groups(&self) {
+        let topics = self.waiting_topics();
+        for coordinator in self.coordinators.all() {
+            coordinator
+                .machine
+                .lock()
+                .coordinator
+                .set_waiting_topics(topics.clone());
+        }
+    }
+
+    pub(super) fn waiting_topics(&self) -> BTreeSet<TopicId> {
+        set_of(self.node.catalog().topics_with(RETENTION_POLICY))
+    }
+}

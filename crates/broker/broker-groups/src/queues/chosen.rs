@@ -1,0 +1,160 @@
+//! Redrives or discards the messages that an operator has chosen by partition and offset.
+
+use std::collections::BTreeSet;
+
+use broker_api::Disposal;
+use broker_api::error::{FetchError, GroupError, QueueError};
+use broker_remote::version::VERSION_OF_PARKING;
+use model::limits::TAKE_RECORDS_MAX;
+use model::{Offset, PartitionIndex};
+use queue::{Message, MessageNumber, Request};
+use tokio::time::Instant;
+
+use super::failed::{SEARCH_TIME_MAX, count_of, first_page};
+use super::reader::message;
+use super::records::Lookup;
+use super::{QueueHost, copy};
+use crate::message::queues::{Choice, ChoiceOutcome};
+
+type Positions = BTreeSet<(PartitionIndex, Offset)>;
+
+impl QueueHost {
+    /// Handles the open messages, and searches the failed topic for a few seconds.
+    pub(super) async fn dispose(&self, mut choice: Choice) -> Result<ChoiceOutcome, GroupError> {
+        let _lock = self.failed_lock.lock().await;
+        let mut wanted: Positions = broker_api::set_of(choice.messages.drain(..));
+        let (open, start) = match &choice.after {
+            None => (
+                self.find_open(&mut wanted).await,
+                self.state.lock().queue.failed_cursor().clone(),
+            ),
+            Some(after) => (
+                Vec::new(),
+                after.parse().map_err(|_| QueueError::InvalidPage)?,
+            ),
+        };
+        let (mut copies, mut cursor, until) = (Vec::new(), start, Instant::now() + SEARCH_TIME_MAX);
+        while !wanted.is_empty() && Instant::now() < until {
+            let Some((found, false)) = self.read_copies(&cursor, TAKE_RECORDS_MAX).await? else {
+                wanted.clear();
+                break;
+            };
+            cursor = found.cursor;
+            let chosen = found
+                .records
+                .iter()
+                .filter(|it| wanted.remove(&copy::original_position(it)));
+            copies.extend(chosen.map(|it| message(cursor.topic(), it)));
+        }
+        let count = self.submit_choice(choice.disposal, open, copies).await?;
+        (choice.messages, choice.after) = (wanted.into_iter().collect(), Some(cursor.encode()));
+        let rest = (!choice.messages.is_empty()).then_some(choice);
+        Ok(ChoiceOutcome {
+            done: self.redriven(count),
+            rest,
+        })
+    }
+
+    async fn submit_choice(
+        &self,
+        disposal: Disposal,
+        open: Vec<MessageNumber>,
+        copies: Vec<Message>,
+    ) -> Result<u64, GroupError> {
+        let has_copies = !copies.is_empty();
+        if has_copies {
+            let known = self
+                .services
+                .remote
+                .require_version(VERSION_OF_PARKING)
+                .await;
+            known.map_err(FetchError::from)?;
+            self.pass_chosen_copies().await?;
+        }
+        Ok(count_of(
+            &self
+                .call(Request::Dispose {
+                    disposal,
+                    open,
+                    copies,
+                })
+                .await?,
+        ))
+    }
+
+    /// Moves the cursor in the failed topic up to the oldest copy that is left, so that the queue can forget the others.
+    async fn pass_chosen_copies(&self) -> Result<(), GroupError> {
+        let (mut cursor, mut max) = (
+            self.state.lock().queue.failed_cursor().clone(),
+            TAKE_RECORDS_MAX,
+        );
+        let until = Instant::now() + SEARCH_TIME_MAX;
+        while Instant::now() < until
+            && let Some((found, false)) = self.read_copies(&cursor, max).await?
+        {
+            match found.records.is_empty() {
+                true => cursor = found.cursor,
+                false => max /= 4,
+            }
+        }
+        self.call(Request::RedriveCopies {
+            messages: Vec::new(),
+            cursor,
+            is_at_end: false,
+        })
+        .await
+        .map(drop)
+    }
+
+    /// Removes the positions of open messages from `wanted`, and returns their numbers.
+    async fn find_open(&self, wanted: &mut Positions) -> Vec<MessageNumber> {
+        let topics = &self.services.topics;
+        let name = self.state.lock().queue.topic().cloned();
+        let Some(chain) = name
+            .and_then(|it| topics.by_name(&it))
+            .map(|it| topics.chain(&it))
+        else {
+            return Vec::new();
+        };
+        let mut numbers = Vec::new();
+        wanted.retain(|(index, offset)| {
+            let (queue, before) = (&self.state.lock().queue, numbers.len());
+            numbers.extend(
+                chain
+                    .links()
+                    .iter()
+                    .flat_map(|link| queue.numbers_at(link.partition_id(*index), *offset)),
+            );
+            numbers.len() == before
+        });
+        // Only its record has the original position of a copy that was redriven before.
+        let is_copy = |it: &Message| {
+            chain
+                .links()
+                .iter()
+                .all(|link| link.id != it.partition.topic)
+        };
+        let mut first = MessageNumber::default();
+        while !wanted.is_empty() {
+            let page = {
+                let queue = &self.state.lock().queue;
+                first_page(
+                    queue
+                        .messages(first, None)
+                        .filter(|it| is_copy(&it.message)),
+                    TAKE_RECORDS_MAX,
+                )
+            };
+            let Some(last) = page.last() else { break };
+            first = MessageNumber(last.lease.number.0 + 1);
+            let messages = Vec::from_iter(page.iter().map(|it| it.message));
+            for (open, lookup) in page.iter().zip(self.look_up(&messages).await) {
+                if matches!(lookup, Lookup::Found(it) if wanted.remove(&(it.partition, it.offset)))
+                {
+                    numbers.push(open.lease.number);
+                }
+            }
+        }
+        numbers
+    }
+}

@@ -1,0 +1,95 @@
+//! Reports the records that queues still need: in their own topics, and the copies in their failed topics.
+
+use std::collections::BTreeMap;
+
+use broker_api::error::GroupError;
+use broker_api::is_unresolved;
+use broker_topics::chain::Chain;
+use futures_util::future::join_all;
+use model::{Offset, PartitionIndex, TopicId, TopicName};
+use queue::{Queue, Verdict};
+use wire::Cursor;
+
+use super::{QueueHost, QueueTable};
+use crate::message::survey::Consumption;
+
+impl QueueTable {
+    /// Adds the queues to the readers of these topics, and waits until their progress is on disk.
+    pub(crate) async fn add_consumption(
+        &self,
+        chains: &BTreeMap<TopicId, Chain>,
+        found: &mut BTreeMap<TopicId, Consumption>,
+    ) -> Result<(), GroupError> {
+        let mut hosts = self.running().ok_or_else(crate::error::stopping)?;
+        hosts.retain(|host| host.add_consumption(chains, found));
+        let stored = join_all(hosts.iter().map(|host| host.answer(&[], Verdict::Ack))).await;
+        stored.into_iter().try_for_each(|it| it.map(drop))
+    }
+
+    pub(crate) fn drop_cached_records(&self, topic: &TopicName) {
+        for host in self.running().into_iter().flatten() {
+            if host.state.lock().queue.topic() == Some(topic) {
+                host.update(|state| state.cache.clear());
+            }
+        }
+    }
+}
+
+impl QueueHost {
+    /// Returns true if the queue uses one of the topics.
+    fn add_consumption(
+        &self,
+        chains: &BTreeMap<TopicId, Chain>,
+        found: &mut BTreeMap<TopicId, Consumption>,
+    ) -> bool {
+        let queue = &self.state.lock().queue;
+        let chain_of =
+            |name: Option<&TopicName>| chains.get(&self.services.topics.by_name(name?)?.id);
+        let (own, failed) = (
+            chain_of(queue.topic()),
+            chain_of(queue.settings().failed_topic.as_ref()),
+        );
+        if let Some(chain) = own {
+            let consumption = found.entry(chain.current().id).or_default();
+            consumption.add_reader(self.finished_in(queue, chain, queue.cursor()));
+        }
+        if let Some(chain) = failed {
+            let consumption = found.entry(chain.current().id).or_default();
+            consumption.is_failed_topic = true;
+            let has_open_copies = queue
+                .done_before()
+                .keys()
+                .any(|it| has_link(chain, it.topic));
+            // A queue without failed messages does not move its cursor there, and must not hold back other readers.
+            if has_open_copies || queue.counts().failed + queue.totals().in_failed_topic > 0 {
+                consumption.add_reader(self.finished_in(queue, chain, queue.failed_cursor()));
+            }
+        }
+        own.or(failed).is_some()
+    }
+
+    fn finished_in(
+        &self,
+        queue: &Queue,
+        chain: &Chain,
+        cursor: &Cursor,
+    ) -> BTreeMap<PartitionIndex, Offset> {
+        if !has_link(chain, cursor.topic()) {
+            return BTreeMap::new();
+        }
+        let mut positions = self.resolved_positions(cursor);
+        for (id, first) in queue.done_before() {
+            if let Some(at) = positions
+                .get_mut(&id.index)
+                .filter(|_| has_link(chain, id.topic) && !is_unresolved(first))
+            {
+                *at = first.min(*at);
+            }
+        }
+        positions
+    }
+}
+
+fn has_link(chain: &Chain, topic: TopicId) -> bool {
+    chain.links().iter().any(|link| link.id == topic)
+}

@@ -1,0 +1,142 @@
+//! Lets a queue park the messages of its busiest keys, and reads them again when their turn is near.
+//!
+//! A range is read once more for each key that has parked messages in it. So only a key with a large share of the open
+//! messages is parked, and only when room is short.
+
+use std::time::Duration;
+
+use broker_api::error::FetchError;
+use broker_remote::version::VERSION_OF_PARKING;
+use futures_util::future::join_all;
+use model::Offset;
+use model::limits::TAKE_RECORDS_MAX;
+use queue::{Input, MessageNumber, ParkedRange, Parking};
+use tokio::time::sleep;
+use wire::Cursor;
+
+use super::QueueHost;
+use super::host::HostState;
+use super::reader::message;
+
+/// A key is parked once it blocks this fraction (1/n) of the messages that the queue may open.
+const BUSY_SHARE: usize = 16;
+const BLOCKED_MIN: usize = 32;
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+const READS_AT_ONCE: usize = 4;
+
+impl QueueHost {
+    /// Returns the conditions for parking, if room is short and a key is busy enough.
+    pub(super) fn wanted_parking(&self, state: &HostState) -> Option<Parking> {
+        let (open, room) = (state.queue.open_count(), state.room());
+        let blocked_min = ((open + room) / BUSY_SHARE).max(BLOCKED_MIN) as u64;
+        let is_needed = open >= room
+            && state.queue.counts().blocked >= blocked_min
+            && state.queue.most_blocked() >= blocked_min;
+        is_needed.then(|| Parking {
+            blocked_min,
+            is_ordered_by_partition: self
+                .services
+                .topics
+                .gossip_by_id(state.queue.cursor().topic())
+                .is_some(),
+        })
+    }
+
+    /// Returns true if the queue may store parked ranges. The first use raises the cluster's version.
+    pub(super) async fn may_park(&self) -> bool {
+        let (catalog, remote) = (self.services.node.catalog(), &self.services.remote);
+        self.log.is_discarding()
+            || catalog.version() >= VERSION_OF_PARKING
+            || catalog
+                .nodes_not_announcing(VERSION_OF_PARKING)
+                .next()
+                .is_none()
+                && Box::pin(remote.require_version(VERSION_OF_PARKING))
+                    .await
+                    .is_ok()
+    }
+
+    pub(super) async fn unpark_regularly(&self) {
+        loop {
+            self.signals.range_due.notified().await;
+            match Box::pin(self.unpark_due()).await {
+                true => tokio::task::yield_now().await,
+                false => sleep(RETRY_INTERVAL).await,
+            }
+        }
+    }
+
+    /// Waits until a take can get the parked messages whose turn it is.
+    pub(super) async fn unpark_for_take(&self) {
+        while self.state.lock().queue.deliverable() == 0 && Box::pin(self.unpark_due()).await {}
+    }
+
+    /// Reads the next part of each range that is due. Returns true if any has advanced.
+    async fn unpark_due(&self) -> bool {
+        let due = Vec::from_iter(self.state.lock().queue.due_ranges());
+        let mut has_advanced = false;
+        for ranges in due.chunks(READS_AT_ONCE) {
+            for outcome in join_all(
+                ranges
+                    .iter()
+                    .map(|(number, range)| self.unpark(*number, *range)),
+            )
+            .await
+            {
+                has_advanced |= outcome.unwrap_or_else(|error| {
+                    tracing::debug!(queue = %self.name, %error, "a queue could not read its parked messages; retrying");
+                    false
+                });
+            }
+        }
+        // Wakes the task again if a range is still due.
+        self.update(|_| ());
+        has_advanced
+    }
+
+    async fn unpark(&self, number: MessageNumber, range: ParkedRange) -> Result<bool, FetchError> {
+        let (id, from) = (range.partition, range.from);
+        let Some(name) = self.name_of(id.topic).await? else {
+            return Ok(false);
+        };
+        let cursor = Cursor::new(id.topic, [(id.index, from)]);
+        let count = range.to.since(from).min(TAKE_RECORDS_MAX as u64) as usize;
+        let mut polled = self
+            .poll(&name, &cursor, Some(vec![id.index]), count, Duration::ZERO)
+            .await?;
+        let mut end = polled.cursor.position(id.index).unwrap_or(from);
+        if polled.cursor.topic() != id.topic {
+            // The read has left a finished predecessor, so no record of the partition is left.
+            (end, polled.records) = (Offset::MAX, Vec::new());
+        }
+        end = end.min(range.to);
+        let found = polled.records.iter().map(|it| (message(id.topic, it), it));
+        let found = found.filter(|(it, _)| it.key == Some(range.key) && it.offset < end);
+        let mut found = Vec::from_iter(found);
+        self.update(|state| {
+            let room = state.room().max(1);
+            end = found
+                .get(room)
+                .map_or(end, |(first_left, _)| first_left.offset);
+            found.truncate(room);
+            let messages = found.iter().map(|(it, _)| *it).collect();
+            self.handle(
+                state,
+                Input::Unparked {
+                    range: number,
+                    offsets: from..end,
+                    messages,
+                },
+            );
+            self.skip_shared_ranges(state);
+            for (message, delivered) in found.iter().filter(|(_, it)| self.may_cache(&it.record)) {
+                for number in state.queue.numbers_at(id, message.offset) {
+                    state
+                        .cache
+                        .insert(number, broker_read::detached(&delivered.record));
+                }
+            }
+        });
+        Ok(end > from)
+    }
+}

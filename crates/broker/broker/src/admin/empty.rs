@@ -1,0 +1,134 @@
+//! Deletes all records of a topic, in either mode.
+//!
+//! A leader deletes the records of its partition, and its followers do the same. An origin log has no such authority, so the
+//! catalog gets its end offset, and each node trims its own replica when it learns of it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_api::error::{FetchError, TopicError};
+use broker_api::{Start, map_of};
+use broker_partitions::topic::Topic;
+use broker_remote::version::VERSION_OF_CONSUMPTION;
+use broker_topics::chain::Chain;
+use catalog::EMPTIED_PROPERTY;
+use futures_util::future::join_all;
+use model::{Mode, Offset, PartitionIndex, TopicName};
+
+use super::logs::TRIMMED_AT_ONCE;
+use super::{Admin, rpc};
+
+impl Admin {
+    pub(crate) async fn empty(&self, name: &TopicName) -> Result<(), FetchError> {
+        self.topics.refresh().await?;
+        let chain = self.topics.chain(&self.topics.topic(name)?);
+        // All ends are known before the first deletion, so that an unavailable partition deletes nothing.
+        let (mut led, mut logs) = (Vec::new(), BTreeMap::new());
+        for link in chain.links() {
+            match link.needs_leaders() {
+                true => led.extend(
+                    self.led_ends(&chain, link)
+                        .await?
+                        .into_iter()
+                        .map(|end| (link, end)),
+                ),
+                false => raise(&mut logs, self.origin_ends(&chain, link).await),
+            }
+        }
+        if !logs.is_empty() {
+            self.empty_origin_logs(chain.current(), logs).await?;
+        }
+        led.retain(|(_, (_, end))| *end > Offset::ZERO);
+        for chunk in led.chunks(TRIMMED_AT_ONCE) {
+            let deletions = chunk
+                .iter()
+                .map(|(link, (index, end))| self.delete_records_of(link, *index, *end));
+            join_all(deletions)
+                .await
+                .into_iter()
+                .try_for_each(|it| it.map(drop))?;
+        }
+        let (id, revision) = (chain.current().id, self.node.catalog().revision());
+        self.trimmer.trim_emptied(id).await;
+        let hubs = self
+            .node
+            .other_hubs()
+            .into_iter()
+            .filter(|it| self.node.is_up(*it));
+        join_all(hubs.map(|node| rpc::trim_emptied(&self.remote, node, revision, id))).await;
+        Ok(())
+    }
+
+    async fn led_ends(
+        &self,
+        chain: &Chain,
+        link: &Arc<Topic>,
+    ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
+        let indexes = Vec::from_iter((0..chain.partitions_in(link)).map(PartitionIndex));
+        self.read
+            .all_positions(link, &indexes, &Start::Latest)
+            .await
+    }
+
+    /// Returns the highest end of each origin log that a reachable node has.
+    async fn origin_ends(
+        &self,
+        chain: &Chain,
+        link: &Arc<Topic>,
+    ) -> BTreeMap<PartitionIndex, Offset> {
+        let mut ends = map_of(link.replicas().map(|it| (it.id.index, it.end())));
+        let others = self
+            .node
+            .others()
+            .into_iter()
+            .filter(|it| self.node.is_up(*it));
+        let asked = others.map(|node| {
+            rpc::replicas(
+                &self.remote,
+                node,
+                (link.id, Mode::Gossip),
+                self.remote.request_timeout(node),
+            )
+        });
+        for (logs, _) in join_all(asked).await.into_iter().flatten() {
+            raise(
+                &mut ends,
+                logs.into_iter().map(|it| (it.index, it.extent.end)),
+            );
+        }
+        // Late messages above the final offset move to the successor, where the same offsets name other records.
+        if let Some(succession) = chain.succession(link) {
+            ends.retain(|index, end| {
+                succession
+                    .end_of(*index)
+                    .inspect(|last| *end = *last)
+                    .is_some()
+            });
+        }
+        ends
+    }
+
+    async fn empty_origin_logs(
+        &self,
+        topic: &Topic,
+        mut ends: BTreeMap<PartitionIndex, Offset>,
+    ) -> Result<(), TopicError> {
+        self.remote.require_version(VERSION_OF_CONSUMPTION).await?;
+        raise(&mut ends, self.node.catalog().emptied_before(topic.id));
+        let ends = Vec::from_iter(ends.iter().map(|(index, end)| format!("{index}:{end}")));
+        self.topics
+            .set_own_property(topic, EMPTIED_PROPERTY, ends.join(","))
+            .await?;
+        Ok(())
+    }
+}
+
+fn raise(
+    ends: &mut BTreeMap<PartitionIndex, Offset>,
+    others: impl IntoIterator<Item = (PartitionIndex, Offset)>,
+) {
+    for (index, end) in others.into_iter().filter(|(_, end)| *end > Offset::ZERO) {
+        let known = ends.entry(index).or_default();
+        *known = end.max(*known);
+    }
+}

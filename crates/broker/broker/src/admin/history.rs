@@ -1,0 +1,243 @@
+//! Remembers the last 15 minutes of this node's traffic and of its groups' progress, in memory.
+//!
+//! All nodes end their steps at the same times of day, so that the samples of a step can be added up.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::{
+    Counters, Figures, GroupDescription, HISTORY_STEP, HISTORY_STEPS, Sample, Subject, Traffic,
+};
+use broker_partitions::revision::RevisionWatcher;
+use futures_util::future::join_all;
+use model::{NodeId, Timestamp, TopicName};
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+
+use super::{Admin, rpc};
+
+const LENGTH: Duration = HISTORY_STEP.saturating_mul(HISTORY_STEPS as u32);
+const STEP_MS: i64 = HISTORY_STEP.as_millis() as i64;
+/// Measuring lags needs calls to other nodes, so groups are sampled only in every third step.
+const STEPS_PER_GROUP_SAMPLE: i64 = 3;
+const GROUP_BYTES_MAX: usize = 1 << 20;
+/// Beyond this many samples, of 56 bytes each, no further topic or group gets a history.
+const SAMPLES_MAX: usize = 100_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct History(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    series: BTreeMap<Subject, VecDeque<Sample>>,
+    /// The samples of all topics in the last two steps, even of those without a history.
+    latest: VecDeque<Vec<(TopicName, Sample)>>,
+}
+
+impl History {
+    pub(super) fn of(&self, subject: &Subject) -> Vec<Sample> {
+        self.0
+            .lock()
+            .series
+            .get(subject)
+            .into_iter()
+            .flatten()
+            .copied()
+            .collect()
+    }
+
+    pub(super) fn topics_at(&self, time: Timestamp) -> Vec<(TopicName, Sample)> {
+        let state = self.0.lock();
+        state
+            .latest
+            .iter()
+            .flatten()
+            .filter(|(_, it)| it.time == time)
+            .cloned()
+            .collect()
+    }
+
+    fn add(&self, time: Timestamp, samples: impl IntoIterator<Item = (Subject, Figures)>) {
+        let series = &mut self.0.lock().series;
+        series.retain(|_, samples| {
+            samples.retain(|it| it.time > time.before(LENGTH) && it.time <= time);
+            !samples.is_empty()
+        });
+        let series_max = SAMPLES_MAX / HISTORY_STEPS;
+        // Half of the room is for each kind, so that many groups do not crowd out the topics.
+        let mut groups = series.range(Subject::Group(String::new())..).count();
+        for (subject, figures) in samples {
+            let is_group = matches!(subject, Subject::Group(_));
+            if !series.contains_key(&subject) {
+                let (known, max) = match is_group {
+                    true => (groups, series_max * STEPS_PER_GROUP_SAMPLE as usize / 2),
+                    false => (series.len() - groups, series_max / 2),
+                };
+                if known >= max {
+                    continue;
+                }
+                groups += usize::from(is_group);
+            }
+            series
+                .entry(subject)
+                .or_default()
+                .push_back(Sample { time, figures });
+        }
+    }
+}
+
+impl Admin {
+    pub(crate) async fn record_history(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut before = Counters::default();
+        loop {
+            let now = self.node.time().as_millis();
+            let wait = Duration::from_millis((STEP_MS - now.rem_euclid(STEP_MS)).unsigned_abs());
+            // A clock that stands still must not make this loop spin.
+            if stopped
+                .unless_changed(sleep(wait.max(HISTORY_STEP / 5)))
+                .await
+                .is_none()
+            {
+                return;
+            }
+            let time = step_before(self.node.time().after(HISTORY_STEP / 10));
+            self.sample_traffic(time, &mut before);
+            if time.as_millis() % (STEP_MS * STEPS_PER_GROUP_SAMPLE) == 0 {
+                let groups = timeout(
+                    HISTORY_STEP / 2,
+                    self.groups.first_groups_of_this_node(GROUP_BYTES_MAX),
+                );
+                let Some(groups) = stopped.unless_changed(groups).await else {
+                    return;
+                };
+                let groups = groups.unwrap_or_default();
+                self.history.add(
+                    time,
+                    groups
+                        .iter()
+                        .map(|it| (Subject::Group(it.name.clone()), progress_of(it))),
+                );
+            }
+        }
+    }
+
+    /// Returns the end of the latest step that all nodes have sampled.
+    pub(crate) fn last_step(&self) -> Timestamp {
+        step_before(self.node.time().before(HISTORY_STEP / 10))
+    }
+
+    /// Returns the samples of every hub that responds, oldest first.
+    pub(crate) async fn history_of(&self, subject: &Subject) -> Vec<(NodeId, Sample)> {
+        let others = self.node.other_hubs().into_iter();
+        let asked = others.map(async |node| {
+            (
+                node,
+                rpc::history(&self.remote, node, subject.clone()).await,
+            )
+        });
+        let all = join_all(asked)
+            .await
+            .into_iter()
+            .chain([(self.node.id(), self.history.of(subject))]);
+        all.flat_map(|(node, samples)| samples.into_iter().map(move |it| (node, it)))
+            .collect()
+    }
+
+    /// Returns every hub's samples of all topics in one step.
+    pub(crate) async fn topic_samples(&self, time: Timestamp) -> Vec<(TopicName, Sample)> {
+        let others = self.node.other_hubs().into_iter();
+        let all = join_all(others.map(|node| rpc::topic_samples(&self.remote, node, time))).await;
+        all.into_iter()
+            .flatten()
+            .chain(self.history.topics_at(time))
+            .collect()
+    }
+
+    fn sample_traffic(&self, time: Timestamp, before: &mut Counters) {
+        let (now, disk) = (
+            self.node.counters(),
+            self.watchdog
+                .health_of(self.node.id())
+                .and_then(|it| it.disk),
+        );
+        let since = |now: Traffic, before: Traffic| Traffic {
+            records: now.records - before.records,
+            bytes: now.bytes - before.bytes,
+        };
+        let of_node = Figures::Traffic {
+            published: since(now.published, before.published),
+            delivered: since(now.delivered, before.delivered),
+            disk_used: disk.map(|it| {
+                (it.used_bytes / (it.used_bytes.saturating_add(it.free_bytes) / 1000).max(1)) as u16
+            }),
+        };
+        *before = now;
+        let topics = self.node.counts.take_active_topics().into_iter().map(
+            |(name, [published, delivered])| {
+                let figures = Figures::Traffic {
+                    published,
+                    delivered,
+                    disk_used: None,
+                };
+                (name, Sample { time, figures })
+            },
+        );
+        let topics = Vec::from_iter(topics);
+        let of_topics = topics
+            .iter()
+            .map(|(name, it)| (Subject::Topic(name.clone()), it.figures));
+        self.history.add(
+            time,
+            [(Subject::Cluster, of_node)].into_iter().chain(of_topics),
+        );
+        let latest = &mut self.history.0.lock().latest;
+        latest.truncate(1);
+        latest.push_front(topics);
+    }
+}
+
+fn step_before(time: Timestamp) -> Timestamp {
+    time.before(Duration::from_millis(
+        time.as_millis().rem_euclid(STEP_MS).unsigned_abs(),
+    ))
+}
+
+fn progress_of(group: &GroupDescription) -> Figures {
+    let totals = group.queue.as_ref().map(|it| it.totals).unwrap_or_default();
+    let lag = match group.queue {
+        Some(_) => group.backlog(),
+        None => group.lag(),
+    };
+    Figures::Progress {
+        lag,
+        acked: totals.acked,
+        failed: totals.failed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_topics_and_groups_stay_within_the_limit_on_samples() {
+        let (history, count) = (History::default(), 10 * SAMPLES_MAX / HISTORY_STEPS);
+        let figures = Figures::Progress {
+            lag: None,
+            acked: 0,
+            failed: 0,
+        };
+        let topics =
+            Vec::from_iter((0..count).map(|it| Subject::Topic(format!("t{it}").parse().unwrap())));
+        let groups = Vec::from_iter((0..count).map(|it| Subject::Group(format!("g{it}"))));
+        for step in 0..HISTORY_STEPS as i64 + 6 {
+            let time = Timestamp::from_millis(1_000_000 + step * STEP_MS).unwrap();
+            let groups = groups.iter().filter(|_| step % STEPS_PER_GROUP_SAMPLE == 0);
+            history.add(time, groups.chain(&topics).map(|it| (it.clone(), figures)));
+        }
+        let samples: usize = history.0.lock().series.values().map(VecDeque::len).sum();
+        assert!(samples <= SAMPLES_MAX, "{samples}");
+        assert_eq!(history.of(&topics[0]).len(), HISTORY_STEPS);
+    }
+}

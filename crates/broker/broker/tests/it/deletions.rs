@@ -1,0 +1,112 @@
+//! Emptying a topic, and the preview of a change that deletes records.
+
+use std::time::Duration;
+
+use broker::{Broker, Deletion, Reconfiguration, TopicChanges};
+use model::{Mode, TopicName};
+use test_broker::until;
+
+use crate::calls::Calls as _;
+use crate::cluster::{Hub, until_applied};
+use crate::fixtures::{texts, three_replicas, topic_in_mode};
+use crate::node::{Engine, Node};
+
+async fn until_stored(broker: &Broker, name: &TopicName, expected: &[&str]) {
+    let stored = async || {
+        let mut stored = texts(&broker.read_all(name).await);
+        stored.sort();
+        stored
+    };
+    until(stored, |it| it == expected).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_is_emptied_on_all_nodes_whatever_modes_it_has_had() {
+    let (leader, gossip) = (Mode::Leader, Mode::Gossip);
+    for (first, then) in [
+        (leader, leader),
+        (gossip, gossip),
+        (leader, gossip),
+        (gossip, leader),
+    ] {
+        let (hub, nodes) = Hub::with_options(3, three_replicas()).await;
+        let name = nodes[0]
+            .create(topic_in_mode("t", first, Some(3)))
+            .await
+            .name;
+        until_applied(&nodes).await;
+        nodes[0].send(&name, &["a"]).await;
+        if then != first {
+            nodes[0].switch(&name, then, None).await;
+            hub.until_switched(&nodes).await;
+        }
+        nodes[1].send(&name, &["b"]).await;
+        until_stored(&nodes[2].broker, &name, &["a", "b"]).await;
+
+        assert_eq!(nodes[2].empty_topic(&name).await.unwrap(), 2);
+        nodes[1].send(&name, &["c"]).await;
+        for node in &nodes {
+            until_stored(&node.broker, &name, &["c"]).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_was_away_empties_its_replica_of_a_gossip_topic() {
+    let (hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
+    nodes[0].send(&name, &["a"]).await;
+    until_stored(&nodes[2].broker, &name, &["a"]).await;
+    hub.cut(nodes[2].id, true);
+    nodes[2].send(&name, &["unseen"]).await;
+    nodes[0].empty_topic(&name).await.unwrap();
+    hub.cut(nodes[2].id, false);
+    for node in &nodes {
+        until_stored(&node.broker, &name, &["unseen"]).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_preview_names_what_a_change_would_delete_and_changes_nothing() {
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
+    let none = Reconfiguration::default;
+    let limit = |age: Option<u64>, bytes: Option<u64>| Reconfiguration {
+        settings: TopicChanges {
+            retention: age.map(Duration::from_secs).map(Some),
+            retention_bytes: bytes.map(Some),
+            ..TopicChanges::default()
+        },
+        ..none()
+    };
+    assert_eq!(
+        node.preview(&name, limit(Some(60), None)).await.unwrap(),
+        []
+    );
+    node.send(&name, &[&"x".repeat(5_000)]).await;
+    let before = node.topic_detailed(&name).await.unwrap();
+    for (change, expected) in [
+        (none(), None),
+        (limit(Some(60), None), Some(Deletion::Expired)),
+        (limit(None, Some(2_000)), Some(Deletion::Excess)),
+        (limit(None, Some(1 << 20)), None),
+        (
+            Reconfiguration {
+                is_compacted: Some(true),
+                ..none()
+            },
+            Some(Deletion::Superseded),
+        ),
+        (
+            Reconfiguration {
+                deletes_consumed: Some(true),
+                ..none()
+            },
+            Some(Deletion::Consumed),
+        ),
+    ] {
+        assert_eq!(
+            node.preview(&name, change).await.unwrap(),
+            expected.as_slice()
+        );
+    }
+    assert_eq!(node.topic_detailed(&name).await.unwrap(), before);
+}

@@ -1,0 +1,35 @@
+//! Shows the listener's connections to the broker, which lists them for other nodes too.
+
+use std::cmp::Reverse;
+
+use broker::{ClientConnection, ClientConnections};
+use listener::Listener;
+
+#[derive(Debug)]
+pub struct ListenerConnections(pub Listener);
+
+impl ClientConnections for ListenerConnections {
+    fn count(&self) -> u64 {
+        self.0.connections()
+    }
+
+    fn busiest(&self, max: usize) -> Vec<ClientConnection> {
+        let mut all = self.0.activities();
+        all.sort_by_cached_key(|it| Reverse(it.bytes().0 + it.bytes().1));
+        let described = all.iter().take(max).map(|it| {
+            let (sender, (bytes_received, bytes_sent)) = (it.sender(), it.bytes());
+            ClientConnection {
+                client: std::net::SocketAddr::new(it.client.ip().to_canonical(), it.client.port())
+                    .to_string(),
+                protocol: sender.protocol.to_owned(),
+                user: sender.user.map(String::from),
+                agent: sender.agent.map(String::from),
+                is_encrypted: it.is_encrypted,
+                age: it.opened.elapsed(),
+                bytes_received,
+                bytes_sent,
+            }
+        });
+        described.collect()
+    }
+}

@@ -1,0 +1,136 @@
+//! The commands and changes that delete messages. Each says so first.
+
+use clap::Args;
+use hark_client::Request;
+use http_api::{ConfigRequest, DeletedAnswer, EmptiedAnswer, PreviewAnswer};
+use model::TopicName;
+use terminal::context::{Context, delete_command};
+use terminal::exit::{Failure, Outcome};
+use terminal::output::note;
+use terminal::prompt::{is_interactive, prompt};
+use terminal::text::{counted, escaped};
+
+#[derive(Debug, Args)]
+pub(crate) struct DeleteArgs {
+    /// The topic, by its exact name.
+    name: TopicName,
+    /// Do not ask for confirmation; needed in scripts.
+    #[arg(long)]
+    yes: bool,
+}
+
+pub(super) async fn delete(args: &DeleteArgs, context: &mut Context) -> Outcome {
+    confirm(args, &context.program, &delete_command(args.name.as_str()))?;
+    let path = ["admin", "topics", args.name.as_str()];
+    let answer: DeletedAnswer = context.client.call(&Request::delete(&path)).await?;
+    let line = format!("deleted {}", answer.deleted);
+    context.out.show_line(&answer, &line)
+}
+
+pub(super) async fn empty(args: &DeleteArgs, context: &mut Context) -> Outcome {
+    confirm(args, &context.program, &empty_command(args.name.as_str()))?;
+    let path = ["admin", "topics", args.name.as_str(), "empty"];
+    let answer: EmptiedAnswer = context.client.call(&Request::post(&path)).await?;
+    let line = format!(
+        "deleted {} of {}",
+        counted(answer.records, "record"),
+        answer.topic
+    );
+    context.out.show_line(&answer, &line)
+}
+
+pub(super) async fn show_preview(
+    name: &TopicName,
+    changes: &ConfigRequest,
+    context: &mut Context,
+) -> Outcome {
+    let answer: PreviewAnswer = context.client.call(&preview(name, changes)).await?;
+    context
+        .out
+        .show_text(&answer, || match answer.warnings.is_empty() {
+            true => "This change deletes no stored message.".to_owned(),
+            false => Vec::from_iter(answer.warnings.iter().map(|it| escaped(it))).join("\n"),
+        })?;
+    note("hark: nothing was changed");
+    Ok(())
+}
+
+/// Warns of a change that deletes messages, and asks at a terminal. A script continues.
+pub(super) async fn confirm_change(
+    name: &TopicName,
+    changes: &ConfigRequest,
+    yes: bool,
+    context: &Context,
+) -> Outcome {
+    let may_delete = changes.retention_ms.is_some()
+        || changes.retention_bytes.is_some()
+        || changes.retention_policy.is_some()
+        || changes.cleanup.is_some();
+    if !may_delete {
+        return Ok(());
+    }
+    // An earlier release has no preview, and the change itself reports any other error.
+    let answer = context
+        .client
+        .call::<PreviewAnswer>(&preview(name, changes))
+        .await;
+    let warnings = answer.map(|it| it.warnings).unwrap_or_default();
+    for warning in &warnings {
+        note(&format!("hark: {name}: {}", escaped(warning)));
+    }
+    if warnings.is_empty() || yes || !is_interactive() {
+        return Ok(());
+    }
+    match prompt("Continue? [y/N]")?.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(Failure::refused("nothing was changed")),
+    }
+}
+
+fn empty_command(name: &str) -> String {
+    delete_command(name).replacen("delete", "empty", 1)
+}
+
+fn preview(name: &TopicName, changes: &ConfigRequest) -> Request {
+    Request::post(&["admin", "topics", name.as_str(), "preview"])
+        .json(changes)
+        .harmless()
+}
+
+/// Requires confirmation: either `--yes`, or the topic's name typed at a terminal.
+fn confirm(args: &DeleteArgs, program: &str, command: &str) -> Outcome {
+    if args.yes {
+        return Ok(());
+    }
+    if !is_interactive() {
+        return Err(Failure::usage(format!(
+            "this deletes all records of '{}' permanently; to confirm, run: {program} {command}",
+            args.name,
+        )));
+    }
+    let question = format!(
+        "This deletes all records of '{}' permanently. Type its name to confirm:",
+        args.name
+    );
+    let typed = prompt(&question)?;
+    if typed.trim() == args.name.as_str() {
+        return Ok(());
+    }
+    Err(Failure::refused(
+        "the name does not match; nothing was deleted",
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::printed::assert_works;
+
+    #[test]
+    fn the_suggested_commands_work_for_any_name() {
+        for name in ["precious", "-x", "--yes"] {
+            assert_works(&format!("hark {}", delete_command(name)));
+            assert_works(&format!("hark {}", empty_command(name)));
+        }
+    }
+}

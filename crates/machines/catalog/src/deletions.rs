@@ -1,0 +1,56 @@
+//! The properties that make nodes delete records before retention by age or size would.
+
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use model::{Offset, PartitionIndex, TopicId};
+
+use crate::{Catalog, Properties, Refusal};
+
+/// The property that has the value [`CONSUMED`] in a topic which deletes what all its groups and queues have finished.
+pub const RETENTION_POLICY: &str = "retention.policy";
+pub const CONSUMED: &str = "consumed";
+/// The offsets before which every node deletes its replicas of a topic's origin logs: `PARTITION:OFFSET`, joined by commas.
+pub const EMPTIED_PROPERTY: &str = "hark.emptied";
+
+impl Catalog {
+    pub fn deletes_consumed(&self, topic: TopicId) -> bool {
+        has_consumed_policy(self.properties_of(topic))
+    }
+
+    pub fn emptied_before(&self, topic: TopicId) -> Vec<(PartitionIndex, Offset)> {
+        let position = |text: &str| {
+            let (index, offset) = text.split_once(':')?;
+            Some((
+                PartitionIndex(index.parse().ok()?),
+                Offset::new(offset.parse().ok()?)?,
+            ))
+        };
+        let text = self.properties_of(topic).get(EMPTIED_PROPERTY);
+        text.map_or("", String::as_str)
+            .split(',')
+            .filter_map(position)
+            .collect()
+    }
+
+    /// Returns the topics that have this property.
+    pub fn topics_with(&self, property: &str) -> impl Iterator<Item = TopicId> {
+        let all = self.properties.by_topic.iter();
+        all.filter(move |(_, it)| it.contains_key(property))
+            .map(|(id, _)| *id)
+    }
+}
+
+pub fn has_consumed_policy(properties: &Properties) -> bool {
+    properties
+        .get(RETENTION_POLICY)
+        .is_some_and(|it| it == CONSUMED)
+}
+
+pub fn check_retention_policy(properties: &Properties, is_compacted: bool) -> Result<(), Refusal> {
+    if is_compacted && has_consumed_policy(properties) {
+        let message = "a topic with the retention policy 'consumed' cannot be compacted: that would delete unfinished messages";
+        return Err(Refusal::Invalid(message.to_string()));
+    }
+    Ok(())
+}
