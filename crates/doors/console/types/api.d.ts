@@ -14,6 +14,8 @@ declare namespace Api {
 	type Status = Schemas["StatusAnswer"];
 	type Node = Schemas["Node"];
 	type Stats = Get<"/admin/stats">;
+	type HistorySubject = QueryOf<"/admin/history">;
+	type History = Get<"/admin/history">;
 
 	type TopicFilter = QueryOf<"/admin/topics">;
 	type Topics = Schemas["TopicsAnswer"];

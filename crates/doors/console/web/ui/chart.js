@@ -8,7 +8,11 @@ import { useEffect, useRef, useState } from "../vendor/hooks.js";
 import { h } from "../vendor/preact.js";
 import { box, span } from "./elements.js";
 
-const HISTORY_MS = 5 * 60_000;
+/** The interval of the nodes' samples of traffic. */
+export const HISTORY_STEP_MS = 5000;
+/** A view that takes its own samples needs the history again only for the time in which its tab was hidden. */
+export const HISTORY_REFRESH_MS = 60_000;
+const HISTORY_MS = 15 * 60_000;
 const WINDOW_MIN_MS = 30_000;
 
 /**
@@ -20,7 +24,7 @@ const WINDOW_MIN_MS = 30_000;
  * @property {boolean} [isBinary] Puts the ticks at powers of two.
  */
 
-/** Collects the samples of the last five minutes. @template {{time: number}} T @param {T | undefined} sample */
+/** Collects the samples of the last 15 minutes. @template {{time: number}} T @param {T | undefined} sample */
 export function useSamples(sample) {
 	const samples = useRef(/** @type {T[]} */ ([]));
 	if (sample && sample.time !== samples.current.at(-1)?.time) {
@@ -28,6 +32,16 @@ export function useSamples(sample) {
 		samples.current = [...kept, sample];
 	}
 	return samples.current;
+}
+
+/**
+ * Fills the times without a sample of this page from the nodes' history.
+ * @template {{time: number}} T @param {T[]} own @param {T[]} history
+ */
+export function withHistory(own, history) {
+	const missed = history.filter(({ time }) => !own.some((it) => Math.abs(it.time - time) < HISTORY_STEP_MS / 2));
+	const all = [...missed, ...own].sort((a, b) => a.time - b.time);
+	return all.filter(({ time }) => time > (all.at(-1)?.time ?? 0) - HISTORY_MS);
 }
 
 /** @param {Props} props */
@@ -52,7 +66,7 @@ export function Chart(props) {
 	}, [series.length]);
 	useEffect(
 		() => plot.current?.setData([times, ...series.map((it) => it.values)]),
-		[times.at(-1), series.length, useStore(theme)],
+		[times.at(-1), times.length, series.length, useStore(theme)],
 	);
 	const legend = series.map(({ label, values }, at) => {
 		const value = values.at(pointed ?? -1);

@@ -6,6 +6,14 @@ export const getStatus = () => ({ method: "GET", path: "status", hark: { name: "
 /** @returns {Call<Api.Stats>} */
 export const getStats = () => ({ method: "GET", path: "admin/stats", hark: { name: "status" } });
 
+/** @param {Api.HistorySubject} [subject] Without one, the cluster. @returns {Call<Api.History>} */
+export const getHistory = (subject) => ({
+	method: "GET",
+	path: "admin/history",
+	query: subject,
+	hark: "hark has no command that shows the last 15 minutes.",
+});
+
 /** @returns {Call} */
 export const listNodes = () => ({ method: "GET", path: "admin/nodes", hark: { name: "node list" } });
 

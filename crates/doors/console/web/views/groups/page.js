@@ -1,20 +1,19 @@
 // The page of a group: why it is stuck, its lag, its members and its commits. A queue shares the heading and the findings.
 
+import { getHistory } from "../../api/calls/cluster.js";
 import { getGroup } from "../../api/calls/groups.js";
 import { useQuery } from "../../api/query.js";
-import { now } from "../../api/session.js";
 import { useStore } from "../../api/store.js";
 import { REFRESH_MS } from "../../app/context.js";
 import { href, route } from "../../app/router.js";
-import { count, rounded } from "../../text/units.js";
-import { Chart, useSamples } from "../../ui/chart.js";
+import { count } from "../../text/units.js";
 import { age, badge, box, card, definitions, empty, link, muted, notice, plain, sentence } from "../../ui/elements.js";
 import { NotFound, Page, loaded } from "../../ui/page.js";
 import { table } from "../../ui/table.js";
-import { useMemo } from "../../vendor/hooks.js";
 import { Fragment, h } from "../../vendor/preact.js";
 import { QUEUE_TABS, QueueDetails, queueCalls, queueSummary } from "../queues/page.js";
 import { groupActions } from "./actions.js";
+import { lagChart, useProgress } from "./charts.js";
 import { queueBadge, stateBadge } from "./list.js";
 import { skipButton } from "./reset.js";
 
@@ -24,9 +23,7 @@ export function GroupPage({ name, tab = "overview" }) {
 	const query = useQuery(getGroup(name), REFRESH_MS);
 	const group = query.data;
 	const queue = group?.queue;
-	const samples = useSamples(useMemo(() => group && { time: now(), lag: queue ? queue.backlog : group.lag }, [group]));
-	const series = [{ label: queue ? "Messages" : "Uncommitted messages", values: samples.map((sample) => sample.lag) }];
-	const chart = h(Chart, { times: samples.map((sample) => sample.time), series, format: rounded });
+	const samples = useProgress(group);
 	if (!Object.hasOwn(QUEUE_TABS, tab)) return h(NotFound, null);
 	return h(
 		Page,
@@ -35,7 +32,7 @@ export function GroupPage({ name, tab = "overview" }) {
 			parent: "Groups",
 			badges: group && [queue && queueBadge(), stateBadge(group)],
 			summary: queue && queueSummary(queue),
-			calls: [getGroup(name), ...(queue ? queueCalls(name, tab) : [])],
+			calls: [getGroup(name), getHistory({ group: name }), ...(queue ? queueCalls(name, tab) : [])],
 			actions: group && groupActions(group),
 		},
 		query.error?.code === "unknown_group"
@@ -50,7 +47,9 @@ export function GroupPage({ name, tab = "overview" }) {
 				)
 			: loaded(query, (data) => [
 					findings(data),
-					queue ? h(QueueDetails, { group: data, queue, tab, chart }) : details(data, chart),
+					queue
+						? h(QueueDetails, { group: data, queue, tab, samples })
+						: details(data, lagChart(samples, "Uncommitted messages")),
 				]),
 	);
 }

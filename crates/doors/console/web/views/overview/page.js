@@ -1,6 +1,6 @@
 // The overview: problems, rates and disks.
 
-import { getStats, getStatus } from "../../api/calls/cluster.js";
+import { getHistory, getStats, getStatus } from "../../api/calls/cluster.js";
 import { listGroups } from "../../api/calls/groups.js";
 import { suggestTopics } from "../../api/calls/topics.js";
 import { useQuery } from "../../api/query.js";
@@ -9,7 +9,7 @@ import { href } from "../../app/router.js";
 import { Cube } from "../../cube/cube.js";
 import { labelOf } from "../../cube/nodes.js";
 import { count, counted, rounded, size } from "../../text/units.js";
-import { Chart } from "../../ui/chart.js";
+import { Chart, HISTORY_REFRESH_MS, withHistory } from "../../ui/chart.js";
 import { box, card, definitions, link, muted, notice, sentence } from "../../ui/elements.js";
 import { Loading, Page } from "../../ui/page.js";
 import { useRef } from "../../vendor/hooks.js";
@@ -17,8 +17,11 @@ import { Fragment, h } from "../../vendor/preact.js";
 import { groupTable } from "../groups/list.js";
 import { FirstMessage } from "./first-message.js";
 import { problemsOf } from "./problems.js";
+import { trafficCards } from "./traffic.js";
 
 const DISKS_MAX = 4;
+
+/** @typedef {import("../../app/context.js").Sample} Sample */
 
 export function OverviewPage() {
 	const shared = useShared();
@@ -28,6 +31,7 @@ export function OverviewPage() {
 	const groups = useQuery(laggards, 2 * REFRESH_MS).data?.groups ?? [];
 	const failing = listGroups({ failed: true, max: 5 });
 	const queues = useQuery(failing, 5 * REFRESH_MS).data?.groups ?? [];
+	const history = useQuery(isRestricted ? null : getHistory(), HISTORY_REFRESH_MS).data?.samples ?? [];
 	// The first message creates a topic, and must not make its own form disappear.
 	const wasEmpty = useRef(false);
 	wasEmpty.current ||= status?.topics === 0 && identity.can_create_topics === true;
@@ -37,14 +41,21 @@ export function OverviewPage() {
 	);
 	return h(
 		Page,
-		{ title: "Overview", calls: isRestricted ? [laggards, failing] : [getStatus(), getStats(), laggards, failing] },
+		{
+			title: "Overview",
+			calls: isRestricted ? [laggards, failing] : [getStatus(), getStats(), getHistory(), laggards, failing],
+		},
 		h(
 			"section",
 			{ class: "stack tight", "aria-label": "Problems" },
 			problems.length ? problems : status && allClear(status),
 		),
 		wasEmpty.current && h(FirstMessage, null),
-		isRestricted ? h(OwnTopics, null) : status ? traffic(status, shared) : h(Loading, null),
+		isRestricted
+			? h(OwnTopics, null)
+			: status
+				? traffic(status, shared.stats, withHistory(shared.samples, history.map(sampleOf)))
+				: h(Loading, null),
 		groups.length > 0 &&
 			card(
 				{ title: "Groups with the largest lag", aside: link(href(["groups"], { sort: "lag" }), "All groups") },
@@ -67,13 +78,16 @@ function allClear({ nodes }) {
 	);
 }
 
-/** @param {Api.Status} status @param {import("../../app/context.js").Shared} shared */
-function traffic(status, { stats, samples }) {
+/** @param {Api.History["samples"][number]} sample @returns {Sample} */
+const sampleOf = ({ time, rates, disks = [] }) => ({
+	time,
+	rates: rates ?? {},
+	disks: new Map(disks.map((it) => [it.node, it.used_percent])),
+});
+
+/** @param {Api.Status} status @param {Api.Stats | undefined} stats @param {Sample[]} samples */
+function traffic(status, stats, samples) {
 	const times = samples.map((sample) => sample.time);
-	/** @param {string} label @param {import("../../app/context.js").Counter} counter */
-	const rate = (label, counter) => ({ label, values: samples.map(({ rates }) => rates[counter] ?? null) });
-	const messages = [rate("Published", "records_published"), rate("Delivered", "records_delivered")];
-	const bytes = [rate("Published", "bytes_published"), rate("Delivered", "bytes_delivered")];
 	/** @param {Api.Node} node */
 	const fill = (node) => Math.round(samples.at(-1)?.disks.get(node.id) ?? 0);
 	const fullest = status.nodes.toSorted((a, b) => fill(b) - fill(a)).slice(0, DISKS_MAX);
@@ -94,8 +108,7 @@ function traffic(status, { stats, samples }) {
 		]),
 		box(
 			"columns",
-			card({ title: "Messages per second" }, h(Chart, { times, series: messages, format: rounded })),
-			card({ title: "Bytes per second" }, h(Chart, { times, series: bytes, format: size, top: 1024, isBinary: true })),
+			trafficCards(samples),
 			card({ title: "Cluster", aside: link(href(["cluster"]), "Details") }, h(Cube, { isDetailed: false })),
 			card(
 				{

@@ -8,6 +8,7 @@ import { age, box, card, definitions, link, muted, plain } from "../../ui/elemen
 import { Select } from "../../ui/fields.js";
 import { tabs } from "../../ui/page.js";
 import { Fragment, h } from "../../vendor/preact.js";
+import { lagChart, outcomeChart } from "../groups/charts.js";
 import { failedActions } from "./actions.js";
 import { QueueMessages, STATES } from "./messages.js";
 import { QueueSettings } from "./settings.js";
@@ -30,8 +31,8 @@ export const queueSummary = ({ topic }) =>
 		? "A queue that has no topic yet, or one that you may not see"
 		: ["A queue of ", link(href(["topics", topic]), plain(topic))];
 
-/** @param {{group: Api.Group, queue: Api.Queue, tab: string, chart: Child}} props */
-export function QueueDetails({ group, queue, tab, chart }) {
+/** @param {{group: Api.Group, queue: Api.Queue, tab: string, samples: import("../groups/charts.js").Progress[]}} props */
+export function QueueDetails({ group, queue, tab, samples }) {
 	useStore(route);
 	const state = stateOf(tab);
 	const messages = h(QueueMessages, { key: state, name: group.name, queue, state });
@@ -48,7 +49,12 @@ export function QueueDetails({ group, queue, tab, chart }) {
 		tabs(["groups", group.name], QUEUE_TABS, tab),
 		tab === "overview" && [
 			figures(group, queue),
-			box("columns", card({ title: "Backlog" }, chart), card({ title: "Totals" }, totals(queue))),
+			box(
+				"columns",
+				card({ title: "Backlog" }, lagChart(samples, "Messages")),
+				card({ title: "Messages per second" }, outcomeChart(samples)),
+			),
+			card({ title: "Totals" }, totals(queue)),
 			card({ title: "Leases" }, messages),
 		],
 		tab === "messages" && card({ title: "Open messages", aside: filter }, messages),

@@ -1,5 +1,6 @@
 // The page of a topic, with its tabs.
 
+import { getHistory } from "../../api/calls/cluster.js";
 import { listGroups } from "../../api/calls/groups.js";
 import { browse, stream } from "../../api/calls/messages.js";
 import { getProgress, getTopic } from "../../api/calls/topics.js";
@@ -18,6 +19,7 @@ import { Publisher } from "../messages/publish.js";
 import { Scheduled, scheduledCall } from "../messages/scheduled.js";
 import { healthBadge } from "./list.js";
 import { ModeSwitch } from "./mode.js";
+import { Rates } from "./rates.js";
 import { Replicas } from "./replicas.js";
 import { Settings } from "./settings.js";
 import { atLeast, isCompacted } from "./totals.js";
@@ -37,6 +39,7 @@ const TABS = new Map([
 	],
 	["publish", { label: "Publish", view: Publisher, calls: (name) => [getTopic(name)] }],
 	["scheduled", { label: "Scheduled", view: Scheduled, calls: (name) => [scheduledCall(name)] }],
+	["rates", { label: "Rates", view: Rates, calls: (topic) => [getHistory({ topic })] }],
 	["replicas", { label: "Replicas", view: Replicas, calls: (name) => [getProgress(name), getTopic(name)] }],
 	["groups", { label: "Groups", view: GroupList, calls: (topic) => [listGroups({ topic })] }],
 	["mode", { label: "Mode", view: ModeSwitch, calls: (name) => [getProgress(name)] }],
