@@ -19,6 +19,7 @@ declare namespace Api {
 
 	type TopicFilter = QueryOf<"/admin/topics">;
 	type Topics = Schemas["TopicsAnswer"];
+	type TopicRates = Get<"/admin/rates">;
 	type TopicNames = Schemas["TopicNamesAnswer"];
 	type TopicSummary = Schemas["TopicSummary"];
 	type Topic = Schemas["TopicAnswer"];

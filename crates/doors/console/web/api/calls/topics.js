@@ -17,6 +17,13 @@ export const listTopics = (filter) => ({
 			: { name: "topic list", options: { contains: filter.contains } },
 });
 
+/** @returns {Call<Api.TopicRates>} */
+export const getRates = () => ({
+	method: "GET",
+	path: "admin/rates",
+	hark: "hark has no command that shows the rates of topics.",
+});
+
 /** @param {string} contains @returns {Call<Api.TopicNames>} */
 export const suggestTopics = (contains) => ({
 	method: "GET",

@@ -1,11 +1,13 @@
 // The list of topics.
 
-import { listTopics } from "../../api/calls/topics.js";
+import { getRates, listTopics } from "../../api/calls/topics.js";
+import { useQuery } from "../../api/query.js";
 import { useStore } from "../../api/store.js";
 import { useShared } from "../../app/context.js";
 import { href, replaceQuery, route } from "../../app/router.js";
-import { count, counted, size } from "../../text/units.js";
+import { count, counted, rounded, size } from "../../text/units.js";
 import { Button } from "../../ui/button.js";
+import { HISTORY_STEP_MS } from "../../ui/chart.js";
 import { openDialog } from "../../ui/dialog.js";
 import { badge, box, empty, link, modeBadge, notice, plain } from "../../ui/elements.js";
 import { Filter, Segments } from "../../ui/fields.js";
@@ -43,10 +45,11 @@ export function TopicsPage() {
 	/** @param {Api.TopicFilter} page */
 	const callOf = (page) =>
 		listTopics({ contains: q.trim() || undefined, mode, degraded: show === "degraded" || undefined, ...page });
+	const rateOf = usePublishRates();
 	const { query, rows, sorting, isTooLong } = useSortedList({
 		callOf,
 		rowsOf: (it) => it.topics,
-		keys: SORT_KEYS,
+		keys: { ...SORT_KEYS, rate: (it) => rateOf?.(it) },
 		rowsMax: SORTED_ROWS_MAX,
 	});
 	const create = h(
@@ -69,7 +72,7 @@ export function TopicsPage() {
 				);
 	return h(
 		Page,
-		{ title: "Topics", calls: [callOf({ after, max: PAGE_ROWS })], actions: create },
+		{ title: "Topics", calls: [callOf({ after, max: PAGE_ROWS }), getRates()], actions: create },
 		box(
 			"card",
 			box(
@@ -89,7 +92,7 @@ export function TopicsPage() {
 						"The list is too long to sort.",
 						`Filter it to ${counted(SORTED_ROWS_MAX, "topic")} or fewer.`,
 					),
-				topicTable(rows, none, sorting),
+				topicTable(rows, none, sorting, rateOf),
 				total > 0 &&
 					rows.length <= PAGE_ROWS &&
 					h(Pager, {
@@ -102,8 +105,18 @@ export function TopicsPage() {
 	);
 }
 
-/** @param {Api.TopicSummary[]} rows @param {Child} none @param {import("../../ui/table.js").Sorting} sorting */
-function topicTable(rows, none, sorting) {
+/** Returns a lookup of the messages published per second, unless the node does not report them. */
+function usePublishRates() {
+	const { data } = useQuery(getRates(), HISTORY_STEP_MS);
+	const rates = new Map(data?.topics.map((it) => [it.name, it.rates.records_published]));
+	return data && ((/** @type {Api.TopicSummary} */ { name }) => rates.get(name) ?? 0);
+}
+
+/**
+ * @param {Api.TopicSummary[]} rows @param {Child} none @param {import("../../ui/table.js").Sorting} sorting
+ * @param {ReturnType<typeof usePublishRates>} rateOf
+ */
+function topicTable(rows, none, sorting, rateOf) {
 	return table({
 		label: "Topics",
 		rows,
@@ -121,6 +134,12 @@ function topicTable(rows, none, sorting) {
 				(it) => atLeast(it) + count(it.records),
 				"number minor",
 				"messages",
+			],
+			[
+				["Published", h("small", null, "per second")],
+				(it) => (rateOf ? rounded(rateOf(it)) : "–"),
+				"number minor",
+				"rate",
 			],
 			["Size", (it) => atLeast(it) + size(it.bytes), "number minor", "size"],
 		],
