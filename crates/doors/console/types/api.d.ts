@@ -16,6 +16,8 @@ declare namespace Api {
 	type Stats = Get<"/admin/stats">;
 	type HistorySubject = QueryOf<"/admin/history">;
 	type History = Get<"/admin/history">;
+	type Connections = Get<"/admin/connections">;
+	type Connection = Connections["connections"][number];
 
 	type TopicFilter = QueryOf<"/admin/topics">;
 	type Topics = Schemas["TopicsAnswer"];

@@ -44,6 +44,19 @@ export function useSortedList({ callOf, rowsOf, keys, rowsMax, order = "name" })
 	return { query, rows, sorting, isTooLong: keyOf !== undefined && total > rowsMax };
 }
 
+/**
+ * Sorts a list that the page has in full. It keeps its order until a column is chosen.
+ * @template T @param {T[]} rows @param {Keys<T>} keys
+ */
+export function useSortedRows(rows, keys) {
+	const [{ by, isReversed }, setOrder] = useState({ by: "", isReversed: false });
+	const keyOf = keys[by];
+	const isDescending = rows.some((row) => typeof keyOf?.(row) === "string") === isReversed;
+	/** @param {string} column */
+	const onSort = (column) => setOrder({ by: column, isReversed: column === by && !isReversed });
+	return { rows: keyOf ? sorted(rows, keyOf, isDescending) : rows, sorting: { by, isDescending, onSort } };
+}
+
 /** @template T @param {T[]} rows @param {Keys<T>[string]} keyOf @param {boolean} isDescending */
 const sorted = (rows, keyOf, isDescending) =>
 	[...rows].sort((first, second) => {

@@ -14,6 +14,13 @@ export const getHistory = (subject) => ({
 	hark: "hark has no command that shows the last 15 minutes.",
 });
 
+/** @returns {Call<Api.Connections>} */
+export const listConnections = () => ({
+	method: "GET",
+	path: "admin/connections",
+	hark: "hark has no command that lists connections.",
+});
+
 /** @returns {Call} */
 export const listNodes = () => ({ method: "GET", path: "admin/nodes", hark: { name: "node list" } });
 

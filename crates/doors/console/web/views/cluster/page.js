@@ -1,6 +1,6 @@
-// The cluster: its hypercube, one selected node, and the table of all nodes.
+// The cluster: its hypercube, one selected node, and the tables of all nodes and connections.
 
-import { getStats, listNodes } from "../../api/calls/cluster.js";
+import { getStats, listConnections, listNodes } from "../../api/calls/cluster.js";
 import { getProgress, suggestTopics } from "../../api/calls/topics.js";
 import { useQuery } from "../../api/query.js";
 import { useStore } from "../../api/store.js";
@@ -15,6 +15,7 @@ import { Loading, Page } from "../../ui/page.js";
 import { table } from "../../ui/table.js";
 import { TopicInput } from "../../ui/topic-input.js";
 import { h } from "../../vendor/preact.js";
+import { Connections } from "./connections.js";
 import { NodeCard, roleOf } from "./node.js";
 
 export function ClusterPage() {
@@ -43,7 +44,7 @@ export function ClusterPage() {
 		{
 			title: "Cluster",
 			summary: [counted(status.nodes.length, "node"), counted(voters, "voter"), majority].join(" · "),
-			calls: [listNodes(), getStats(), ...(marks ? [getProgress(topic)] : [])],
+			calls: [listNodes(), getStats(), listConnections(), ...(marks ? [getProgress(topic)] : [])],
 		},
 		box(
 			"columns with-side",
@@ -59,6 +60,7 @@ export function ClusterPage() {
 				: box("card", empty("cube", "No such node", "Choose a node in the hypercube.")),
 		),
 		card({ title: "Nodes" }, nodeTable(status, stats)),
+		h(Connections, { nodes: status.nodes }),
 	);
 }
 
