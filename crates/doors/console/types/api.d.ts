@@ -51,6 +51,7 @@ declare namespace Api {
 	type QueueSettings = Schemas["QueueConfigRequest"];
 	type QueueMessages = Schemas["QueueMessagesAnswer"];
 	type QueueMessage = QueueMessages["messages"][number];
+	type Position = Pick<QueueMessage, "partition" | "offset">;
 	type Redriven = Schemas["RedriveAnswer"];
 
 	type Users = Schemas["UsersAnswer"];

@@ -91,11 +91,16 @@ export function Segments({ label, options, value, onValue }) {
 	return h("div", { class: "segments", role: "radiogroup", "aria-label": label }, buttons);
 }
 
-/** @param {{label: string, value: boolean, onValue: (value: boolean) => void}} props */
-export const Checkbox = ({ label, value, onValue }) =>
+/** @param {{label: string, value: boolean, onValue: (value: boolean) => void, isBare?: boolean}} props */
+export const Checkbox = ({ label, value, onValue, isBare }) =>
 	h(
 		"label",
 		{ class: "checkbox" },
-		h("input", { type: "checkbox", checked: value, onChange: () => onValue(!value) }),
-		label,
+		h("input", {
+			type: "checkbox",
+			checked: value,
+			"aria-label": isBare ? label : undefined,
+			onChange: () => onValue(!value),
+		}),
+		!isBare && label,
 	);

@@ -44,6 +44,24 @@ export const discardFailed = (queue) => ({
 	hark: { name: "group discard", args: [queue] },
 });
 
+/**
+ * @param {string} queue @param {"redrive" | "discard"} verb @param {Api.Position[]} messages
+ * @returns {Call<Api.Redriven>}
+ */
+export const disposeOf = (queue, verb, messages) => ({
+	method: "POST",
+	...locate(queue, `/${verb}`),
+	body: { messages: messages.map(({ partition, offset }) => ({ partition, offset })) },
+	hark: { name: `group ${verb}`, args: [queue, ...messages.map((it) => `${it.partition}:${it.offset}`)] },
+});
+
+/** @param {string} queue @returns {Call} */
+export const purgeQueue = (queue) => ({
+	method: "POST",
+	...locate(queue, "/purge"),
+	hark: { name: "group purge", args: [queue] },
+});
+
 /** @param {Api.QueueSettings} settings */
 const optionsOf = (settings) =>
 	Object.fromEntries(

@@ -8,7 +8,7 @@ import { openDialog } from "../../ui/dialog.js";
 import { notice, plain } from "../../ui/elements.js";
 import { form } from "../../ui/form.js";
 import { h } from "../../vendor/preact.js";
-import { pauseButton } from "../queues/actions.js";
+import { pauseButton, purgeButton } from "../queues/actions.js";
 import { Reset, kindOf, membersWarning } from "./reset.js";
 
 /** @param {Api.Group} group */
@@ -19,6 +19,7 @@ export function groupActions(group) {
 	return [
 		group.queue && pauseButton(group, group.queue),
 		h(Button, { denied: denial(group, "alter", noun), onClick: reset }, "Reset"),
+		group.queue && purgeButton(group, group.queue),
 		h(Button, { kind: "danger", denied: denial(group, "delete", noun), onClick: remove }, "Delete"),
 	];
 }

@@ -9,6 +9,7 @@ import { route } from "../../app/router.js";
 import { TIME_ZONE, localTime } from "../../text/time.js";
 import { count, counted, duration } from "../../text/units.js";
 import { empty, lines, muted, notice, plain, sentence } from "../../ui/elements.js";
+import { Checkbox } from "../../ui/fields.js";
 import { loaded } from "../../ui/page.js";
 import { Pager, table } from "../../ui/table.js";
 import { useState } from "../../vendor/hooks.js";
@@ -16,6 +17,7 @@ import { Fragment, h } from "../../vendor/preact.js";
 import { ContentsDrawer } from "../messages/contents.js";
 import { PREVIEW_BYTES } from "../messages/feed.js";
 import { contentColumns, positionOf } from "../messages/table.js";
+import { chosenActions } from "./actions.js";
 
 export const STATES = { ready: "Ready", blocked: "Blocked", leased: "Leased", waiting: "Waiting" };
 
@@ -29,8 +31,8 @@ const EXPLANATIONS = {
 	failed: "A message fails when a worker rejects it, or after its last attempt.",
 };
 
-/** @param {{name: string, queue: Api.Queue, state?: string}} props */
-export function QueueMessages({ name, queue, state }) {
+/** @param {{name: string, queue: Api.Queue, state?: string, maySelect: boolean}} props */
+export function QueueMessages({ name, queue, state, maySelect }) {
 	const { after } = useStore(route).query;
 	const topic = useQuery(queue.topic === null ? null : getTopic(queue.topic));
 	const denied = topic.data && denial(topic.data, "read", "the queue's topic");
@@ -38,6 +40,7 @@ export function QueueMessages({ name, queue, state }) {
 	const mayList = !denied && Boolean(topic.data ?? topic.error);
 	const query = useQuery(mayList ? listQueueMessages(name, { state, after }, PREVIEW_BYTES) : null, REFRESH_MS);
 	const [opened, open] = useState(/** @type {Api.QueueMessage | null} */ (null));
+	const selection = useSelection(query.data?.messages ?? []);
 	if (queue.topic === null) return muted("There are no messages that you may see.");
 	if (denied) return empty("key", "You may not read these messages", denied);
 	const kind = state ?? "open";
@@ -46,6 +49,7 @@ export function QueueMessages({ name, queue, state }) {
 		Fragment,
 		null,
 		loaded(query, ({ messages, next }) => [
+			maySelect && messages.length > 0 && chosenActions(name, selection.chosen, selection.clear),
 			table({
 				label: "Messages",
 				classes: "messages",
@@ -53,7 +57,7 @@ export function QueueMessages({ name, queue, state }) {
 				empty: empty("check", `No ${kind} messages${after || next ? " on this page" : ""}`, EXPLANATIONS[kind]),
 				// A message may have failed, and been copied, more than once.
 				keyOf: (it) => `${positionOf(it)} ${messages.indexOf(it)}`,
-				columns: columnsOf(state, open),
+				columns: [...(maySelect ? [selection.column] : []), ...columnsOf(state, open)],
 			}),
 			(next || after) &&
 				h(Pager, {
@@ -65,6 +69,32 @@ export function QueueMessages({ name, queue, state }) {
 		opened &&
 			h(MessageDrawer, { opened, wholePage: listQueueMessages(name, { state, after }), onClose: () => open(null) }),
 	);
+}
+
+/** Lets the user select among the messages on the page. One that is leased or leaves the page does not count. @param {Api.QueueMessage[]} messages */
+function useSelection(messages) {
+	const [positions, setPositions] = useState(/** @type {string[]} */ ([]));
+	const selectable = messages.filter(({ state }) => state !== "leased");
+	const chosen = selectable.filter((it) => positions.includes(positionOf(it)));
+	/** @param {string} label @param {Api.QueueMessage[]} covered */
+	function checkbox(label, covered) {
+		const own = covered.map(positionOf);
+		const others = chosen.map(positionOf).filter((it) => !own.includes(it));
+		const value = covered.length > 0 && covered.every((it) => chosen.includes(it));
+		return h(Checkbox, {
+			label,
+			isBare: true,
+			value,
+			onValue: (isOn) => setPositions(isOn ? [...others, ...own] : others),
+		});
+	}
+	/** @type {import("../../ui/table.js").Column<Api.QueueMessage>} */
+	const column = [
+		checkbox("Select all on this page", selectable),
+		(it) => it.state !== "leased" && checkbox(`Select ${positionOf(it)}`, [it]),
+		"select",
+	];
+	return { chosen, column, clear: () => setPositions([]) };
 }
 
 /**

@@ -2,6 +2,7 @@
 
 import { listQueueMessages } from "../../api/calls/queues.js";
 import { useStore } from "../../api/store.js";
+import { denial } from "../../app/context.js";
 import { href, replaceQuery, route } from "../../app/router.js";
 import { count } from "../../text/units.js";
 import { age, box, card, definitions, link, muted, plain } from "../../ui/elements.js";
@@ -35,7 +36,8 @@ export const queueSummary = ({ topic }) =>
 export function QueueDetails({ group, queue, tab, samples }) {
 	useStore(route);
 	const state = stateOf(tab);
-	const messages = h(QueueMessages, { key: state, name: group.name, queue, state });
+	const maySelect = state !== "leased" && !denial(group, "alter", "this queue");
+	const messages = h(QueueMessages, { key: state, name: group.name, queue, state, maySelect });
 	const filter = h(Select, {
 		label: "State",
 		isBare: true,
