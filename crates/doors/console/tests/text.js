@@ -12,7 +12,6 @@ import { curlLine, quote } from "../web/text/shell.js";
 import { parsePosition } from "../web/text/time.js";
 import { DURATIONS, InputError, SIZES, exact, parseDuration, parseSize } from "../web/text/units.js";
 import { draftOf, requestOf } from "../web/views/messages/draft.js";
-import { UNLIMITED, lossesOf } from "../web/views/topics/limits.js";
 
 const CASES = 300;
 const CHARACTERS = [..."ab '\"\\$`!*{}[],:=~#\n\r\t\u001b\u202e\ufeffé🎉"];
@@ -84,24 +83,6 @@ test("sizes, durations and bytes are read as they are written", () => {
 	}
 	for (const wrong of ["7", "1.5h", "-1d", "9".repeat(20) + "d"])
 		assert.throws(() => parseDuration(wrong, ""), InputError);
-});
-
-test("an edit warns exactly if the topic may then keep fewer messages", () => {
-	const status = { shared_settings: ["retention-interval=1s", "retention=7d", "retention-bytes=1024"] };
-	const lifted = { config: { retention_ms: UNLIMITED, retention_bytes: UNLIMITED }, effective: {} };
-	const daily = { config: { retention_ms: 864e5 }, effective: { retention_ms: 864e5, cleanup: "compact" } };
-	/** @type {[topic: any, edits: Record<string, string>, status: any, expected: RegExp][]} */
-	const rows = [
-		[lifted, { retention_ms: "" }, status, /^Retention drops from no limit to the default of 7d\.$/],
-		[lifted, { retention_bytes: " " }, status, /^The retained size drops from no limit to the default of 1KiB\.$/],
-		[lifted, { retention_ms: "" }, undefined, /default, which may be lower/],
-		[lifted, { retention_ms: "" }, {}, /^$/],
-		[lifted, { retention_ms: "soon", cleanup: "compact" }, status, /^Compaction/],
-		[daily, { retention_ms: "23h" }, undefined, /^Retention drops from 1d to 23h\.$/],
-		[daily, { retention_ms: "24h", retention_bytes: "", cleanup: "compact" }, undefined, /^$/],
-		[daily, { retention_ms: "", retention_bytes: "No limit" }, status, /^$/],
-	];
-	for (const [topic, edits, known, expected] of rows) assert.match(lossesOf(topic, edits, known).join(" "), expected);
 });
 
 test("a position is an offset, an age or an existing time", () => {

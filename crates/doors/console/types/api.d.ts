@@ -28,6 +28,8 @@ declare namespace Api {
 	type Mode = Topic["mode"];
 	type NewTopic = Schemas["CreateTopicRequest"];
 	type Settings = Schemas["ConfigRequest"];
+	type Preview = Schemas["PreviewAnswer"];
+	type Emptied = Schemas["EmptiedAnswer"];
 	type Partition = Schemas["Partition"];
 	type Progress = Get<"/admin/topics/{topic}/progress">;
 

@@ -3,6 +3,16 @@
 /** An error in a form, for the user to correct. */
 export class InputError extends Error {}
 
+/** Returns undefined while the input that `read` parses is wrong. @template T @param {() => T} read */
+export function ifValid(read) {
+	try {
+		return read();
+	} catch (error) {
+		if (error instanceof InputError) return undefined;
+		throw error;
+	}
+}
+
 /** @typedef {[name: string, scale: number][]} Units Largest first. */
 
 /** @type {Units} */

@@ -18,7 +18,7 @@ import { toast } from "./toasts.js";
  * @typedef {object} Action
  * @property {string} verb The text of the button.
  * @property {() => Call<T>} call Throws an `InputError` while the input is wrong.
- * @property {() => Promise<T>} [run] Replaces the sending of `call`, for an action of several requests.
+ * @property {() => Promise<void>} [check] Throws an `InputError` to prevent the call.
  * @property {string} [done] The confirmation.
  * @property {(response: T) => unknown} [onDone]
  * @property {string} [denied] The reason why the user may not do this.
@@ -31,13 +31,15 @@ import { toast } from "./toasts.js";
 export const form = (action, ...fields) => h(Form, /** @type {Action<unknown>} */ (action), ...fields);
 
 /** @param {Action<unknown> & {children?: Child}} props */
-function Form({ verb, call, run, done, onDone, denied, isDangerous, typedName, needsPassword, children }) {
+function Form({ verb, call, check, done, onDone, denied, isDangerous, typedName, needsPassword, children }) {
 	const [typed, setTyped] = useState("");
 	const [password, setPassword] = useState("");
 	const { onSubmit, isBusy, failure } = useSubmit(async () => {
 		if (typedName !== undefined && typed.trim() !== typedName.trim()) throw new InputError("The name does not match.");
 		const login = needsPassword ? basic(session.value.identity?.user ?? "", password) : undefined;
-		const response = await (run?.() ?? send(call(), { login, onWarning: (text) => toast("warn", text) }));
+		const request = call();
+		await check?.();
+		const response = await send(request, { login, onWarning: (text) => toast("warn", text) });
 		closeDialog();
 		if (done) toast("good", done);
 		await onDone?.(response);

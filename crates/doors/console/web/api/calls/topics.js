@@ -61,6 +61,14 @@ export const configureTopic = (topic, changes) => ({
 	hark: { name: "topic config", args: [topic], options: settingOptions(changes) },
 });
 
+/** @param {string} topic @param {Api.Settings} changes @returns {Call<Api.Preview>} */
+export const previewSettings = (topic, changes) => ({
+	method: "POST",
+	path: `${topicPath(topic)}/preview`,
+	body: changes,
+	hark: { name: "topic config", args: [topic], options: { ...settingOptions(changes), "dry-run": true } },
+});
+
 /** @param {string} topic @param {Api.Mode} mode @param {number} [partitions] @returns {Call} */
 export const switchMode = (topic, mode, partitions) => ({
 	method: "POST",
@@ -76,12 +84,11 @@ export const deleteTopic = (topic) => ({
 	hark: { name: "topic delete", args: [topic] },
 });
 
-/** @param {string} topic @param {number} partition @param {number} before @returns {Call} */
-export const deleteRecords = (topic, partition, before) => ({
+/** @param {string} topic @returns {Call<Api.Emptied>} */
+export const emptyTopic = (topic) => ({
 	method: "POST",
-	path: `${topicPath(topic)}/delete-records`,
-	body: { partition, before },
-	hark: "hark topic has no command that deletes messages.",
+	path: `${topicPath(topic)}/empty`,
+	hark: { name: "topic empty", args: [topic] },
 });
 
 /** @param {string} topic @param {number} node @param {"subscribe" | "unsubscribe"} verb @returns {Call} */

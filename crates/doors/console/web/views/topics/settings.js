@@ -4,7 +4,7 @@ import { configureTopic, deleteTopic } from "../../api/calls/topics.js";
 import { denial, useShared } from "../../app/context.js";
 import { href, navigate } from "../../app/router.js";
 import { localTime } from "../../text/time.js";
-import { InputError, count, parseCount } from "../../text/units.js";
+import { InputError, count, ifValid, parseCount } from "../../text/units.js";
 import { Button } from "../../ui/button.js";
 import { openDialog } from "../../ui/dialog.js";
 import { age, box, card, definitions, muted, notice, plain } from "../../ui/elements.js";
@@ -13,8 +13,9 @@ import { form } from "../../ui/form.js";
 import { table } from "../../ui/table.js";
 import { useState } from "../../vendor/hooks.js";
 import { h } from "../../vendor/preact.js";
-import { EmptyTopic, emptyDenial } from "./empty.js";
-import { defaultText, isLimit, limitText, lossesOf, parseLimit } from "./limits.js";
+import { emptying } from "./empty.js";
+import { defaultText, isLimit, limitText, parseLimit } from "./limits.js";
+import { usePreview } from "./preview.js";
 import { storedMessages } from "./totals.js";
 
 export const CLEANUPS = { delete: "Retention only", compact: "Retention and compaction" };
@@ -40,7 +41,7 @@ const NEEDS_ALTER = ["replication_factor", "partitions"];
 
 /** @param {{topic: Api.Topic}} props */
 export function Settings({ topic }) {
-	const empty = () => openDialog(["Empty ", plain(topic.name)], h(EmptyTopic, { name: topic.name }));
+	const empty = () => openDialog(["Empty ", plain(topic.name)], emptying(topic));
 	const remove = () => openDialog(["Delete ", plain(topic.name)], deletion(topic));
 	const denied = denial(topic, "delete", "this topic");
 	return box(
@@ -64,7 +65,7 @@ export function Settings({ topic }) {
 					muted("Its messages cannot be restored."),
 					box(
 						"buttons",
-						h(Button, { kind: "danger", denied: denied ?? emptyDenial(topic), onClick: empty }, "Empty topic"),
+						h(Button, { kind: "danger", denied, onClick: empty }, "Empty topic"),
 						h(Button, { kind: "danger", denied, onClick: remove }, "Delete topic"),
 					),
 				),
@@ -91,7 +92,7 @@ function SettingsForm({ topic }) {
 		onValue: (/** @type {string} */ value) => setEdits({ ...edits, [name]: value }),
 	});
 
-	function call() {
+	function changed() {
 		/** @type {Record<string, Scalar>} */
 		const changes = {};
 		for (const { name, label } of settings) {
@@ -102,6 +103,10 @@ function SettingsForm({ topic }) {
 		}
 		if (changes.partitions === null) throw new InputError("Enter the number of partitions.");
 		if (edits.cleanup && edits.cleanup !== (own.cleanup ?? "delete")) changes.cleanup = edits.cleanup;
+		return changes;
+	}
+	function call() {
+		const changes = changed();
 		if (Object.keys(changes).length === 0) throw new InputError("Change a setting first.");
 		return configureTopic(topic.name, changes);
 	}
@@ -116,10 +121,10 @@ function SettingsForm({ topic }) {
 		return h(Input, { key: name, label, hint, placeholder, readOnly, ...bind(name, written(name, own[name])) });
 	});
 	const denied = denial(topic, "alter-configs", "this topic");
-	const losses = lossesOf(topic, edits, status);
-	const isDangerous = losses.length > 0;
+	const { warnings, check } = usePreview(topic.name, ifValid(changed) ?? {});
+	const isDangerous = warnings.length > 0;
 	return form(
-		{ verb: "Save", call, done: "Saved the settings", onDone: () => setEdits({}), denied, isDangerous },
+		{ verb: "Save", call, check, done: "Saved the settings", onDone: () => setEdits({}), denied, isDangerous },
 		box(
 			"row",
 			fields,
@@ -131,8 +136,7 @@ function SettingsForm({ topic }) {
 				...bind("cleanup", own.cleanup ?? "delete"),
 			}),
 		),
-		isDangerous &&
-			notice("warn", "Saving permanently deletes the stored messages outside the new limits.", losses.join(" ")),
+		isDangerous && notice("warn", "Saving deletes messages permanently.", warnings.join(" ")),
 	);
 }
 
