@@ -8,9 +8,9 @@ import { box, muted } from "../../ui/elements.js";
 import { Input, Segments, Select, useFields } from "../../ui/fields.js";
 import { form, required } from "../../ui/form.js";
 import { h } from "../../vendor/preact.js";
-import { defaultText, parseLimit } from "./limits.js";
+import { POLICIES, POLICY_HINTS, defaultText, parseLimit } from "./limits.js";
 import { MODES } from "./mode.js";
-import { CLEANUPS, CLEANUP_HINT, RETENTION_HINT } from "./settings.js";
+import { CLEANUPS, CLEANUP_HINT } from "./settings.js";
 
 export function CreateTopic() {
 	const [values, bind] = useFields({
@@ -19,14 +19,19 @@ export function CreateTopic() {
 		partitions: "",
 		replicas: "",
 		retention: "",
+		size: "",
+		policy: "limits",
 		cleanup: "delete",
 		integrity: "link",
 	});
 	const mode = values.mode === "gossip" ? "gossip" : "leader";
+	const policy = values.policy === "consumed" ? "consumed" : "limits";
 	function call() {
 		/** @type {Api.NewTopic["config"]} */
 		const config = {
 			retention_ms: parseLimit("retention_ms", values.retention, "Retention"),
+			retention_bytes: parseLimit("retention_bytes", values.size, "Retained size"),
+			retention_policy: policy === "consumed" ? policy : undefined,
 			cleanup: values.cleanup === "compact" ? "compact" : undefined,
 			integrity: mode === "gossip" && values.integrity === "signed" ? "signed" : undefined,
 		};
@@ -39,7 +44,10 @@ export function CreateTopic() {
 		});
 	}
 	const name = values.name.trim();
-	const placeholder = defaultText("retention_ms", useShared().status);
+	const { status } = useShared();
+	const hints = POLICY_HINTS[policy];
+	/** @param {import("./limits.js").Limit} limit */
+	const help = (limit) => ({ placeholder: defaultText(limit, status), hint: hints[limit] });
 	return form(
 		{ verb: "Create topic", call, done: `Created ${name}`, onDone: () => navigate(href(["topics", name])) },
 		h(Input, { label: "Name", hint: "Letters, digits, dots, underscores and hyphens.", ...bind("name") }),
@@ -61,7 +69,9 @@ export function CreateTopic() {
 		),
 		box(
 			"row",
-			h(Input, { label: "Retention", placeholder, hint: RETENTION_HINT, ...bind("retention") }),
+			h(Input, { label: "Retention", ...help("retention_ms"), ...bind("retention") }),
+			h(Input, { label: "Retained size", ...help("retention_bytes"), ...bind("size") }),
+			h(Select, { label: "Retention policy", options: POLICIES, hint: hints.retention_policy, ...bind("policy") }),
 			h(Select, { label: "Cleanup", options: CLEANUPS, hint: CLEANUP_HINT, ...bind("cleanup") }),
 		),
 	);

@@ -6,6 +6,22 @@ import { DURATIONS, SIZES, exact, ifValid, parseDuration, parseSize } from "../.
 const UNLIMITED = Number.MAX_SAFE_INTEGER;
 const NO_LIMIT = "no limit";
 
+export const POLICIES = { limits: "Delete at the limits", consumed: "Delete when consumed" };
+
+/** The hints of the settings whose meaning depends on the retention policy. @type {Record<keyof POLICIES, Record<string, string>>} */
+export const POLICY_HINTS = {
+	limits: {
+		retention_policy: "Deletes old messages, read or not.",
+		retention_ms: 'Such as 12h, 7d or "no limit".',
+		retention_bytes: 'Per partition, such as 10GiB or "no limit".',
+	},
+	consumed: {
+		retention_policy: "Deletes what all groups and queues have finished. Excludes compaction.",
+		retention_ms: "Finished messages stay until they are this old.",
+		retention_bytes: "Per partition. A full one refuses publishes.",
+	},
+};
+
 /** @typedef {"retention_ms" | "retention_bytes" | "segment_bytes" | "max_message_bytes"} Limit */
 
 /** @param {string} name @returns {name is Limit} */

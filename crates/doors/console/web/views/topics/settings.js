@@ -14,18 +14,17 @@ import { table } from "../../ui/table.js";
 import { useState } from "../../vendor/hooks.js";
 import { h } from "../../vendor/preact.js";
 import { emptying } from "./empty.js";
-import { defaultText, isLimit, limitText, parseLimit } from "./limits.js";
+import { POLICIES, POLICY_HINTS, defaultText, isLimit, limitText, parseLimit } from "./limits.js";
 import { usePreview } from "./preview.js";
 import { storedMessages } from "./totals.js";
 
 export const CLEANUPS = { delete: "Retention only", compact: "Retention and compaction" };
 export const CLEANUP_HINT = "Compaction keeps the newest message of each key.";
-export const RETENTION_HINT = 'Such as 12h, 7d or "no limit".';
 
-/** @type {{name: Exclude<keyof Api.Settings, "cleanup">, label: string, hint: string}[]} */
+/** @type {{name: Exclude<keyof Api.Settings, "cleanup" | "retention_policy">, label: string, hint?: string}[]} */
 const SETTINGS = [
-	{ name: "retention_ms", label: "Retention", hint: RETENTION_HINT },
-	{ name: "retention_bytes", label: "Retained size", hint: 'Per partition, such as 10GiB or "no limit".' },
+	{ name: "retention_ms", label: "Retention" },
+	{ name: "retention_bytes", label: "Retained size" },
 	{ name: "max_message_bytes", label: "Largest message", hint: "Applies to a whole batch." },
 	{ name: "segment_bytes", label: "Segment size", hint: "Retention deletes whole segments." },
 	{ name: "replication_factor", label: "Replicas", hint: "The nodes that store each message." },
@@ -84,6 +83,9 @@ function SettingsForm({ topic }) {
 		{ ...topic.effective, ...layout },
 	];
 	const settings = SETTINGS.filter(({ name }) => topic.mode === "leader" || !LEADER_ONLY.includes(name));
+	const storedPolicy = own.retention_policy ?? "limits";
+	const policy = edits.retention_policy ?? storedPolicy;
+	const hints = POLICY_HINTS[policy === "consumed" ? policy : "limits"];
 	/** @param {string} name @param {number | undefined} value */
 	const written = (name, value) => (value === undefined ? "" : isLimit(name) ? limitText(name, value) : String(value));
 	/** @param {string} name @param {string} stored */
@@ -103,6 +105,7 @@ function SettingsForm({ topic }) {
 		}
 		if (changes.partitions === null) throw new InputError("Enter the number of partitions.");
 		if (edits.cleanup && edits.cleanup !== (own.cleanup ?? "delete")) changes.cleanup = edits.cleanup;
+		if (policy !== storedPolicy) changes.retention_policy = policy;
 		return changes;
 	}
 	function call() {
@@ -118,7 +121,14 @@ function SettingsForm({ topic }) {
 			: inherited
 				? `default: ${inherited}`
 				: "default";
-		return h(Input, { key: name, label, hint, placeholder, readOnly, ...bind(name, written(name, own[name])) });
+		return h(Input, {
+			key: name,
+			label,
+			hint: hint ?? hints[name],
+			placeholder,
+			readOnly,
+			...bind(name, written(name, own[name])),
+		});
 	});
 	const denied = denial(topic, "alter-configs", "this topic");
 	const { warnings, check } = usePreview(topic.name, ifValid(changed) ?? {});
@@ -128,6 +138,13 @@ function SettingsForm({ topic }) {
 		box(
 			"row",
 			fields,
+			h(Select, {
+				label: "Retention policy",
+				options: POLICIES,
+				hint: hints.retention_policy,
+				disabled: Boolean(denied),
+				...bind("retention_policy", storedPolicy),
+			}),
 			h(Select, {
 				label: "Cleanup",
 				options: CLEANUPS,
