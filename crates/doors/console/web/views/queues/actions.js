@@ -31,9 +31,9 @@ export function pauseButton(group, { config: { paused } }) {
 }
 
 /** @param {Api.Group} group @param {Api.Queue} queue */
-export function purgeButton(group, { backlog, leased }) {
+export function purgeButton(group, { backlog }) {
 	const { name } = group;
-	const amount = backlog === null ? "" : `, now ${counted(Math.max(0, backlog - leased), "message")}`;
+	const amount = backlog === null ? "" : `, now ${counted(backlog, "message")}`;
 	const onClick = () =>
 		openDialog(
 			["Purge ", plain(name)],

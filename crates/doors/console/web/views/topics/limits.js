@@ -17,7 +17,7 @@ export const POLICY_HINTS = {
 	},
 	consumed: {
 		retention_policy: "Deletes what all groups and queues have finished. Excludes compaction.",
-		retention_ms: "Finished messages stay until they are this old.",
+		retention_ms: "Finished messages stay this long, while there is room.",
 		retention_bytes: "Per partition. A full one refuses publishes.",
 	},
 };
