@@ -151,7 +151,8 @@ function ofStorage({ nodes, reason }) {
 }
 
 /** @param {Api.Status} status @returns {(Problem | false)[]} */
-function ofPartitions({ partitions, partitions_unavailable: unavailable = 0, partitions_lacking: lacking = 0 }) {
+function ofPartitions(status) {
+	const { partitions, partitions_unavailable: unavailable = 0, partitions_lacking: lacking = 0 } = status;
 	/** @type {Problem["link"]} */
 	const link = [href(["topics"], { show: "degraded" }), "Show the topics"];
 	return [
@@ -161,12 +162,22 @@ function ofPartitions({ partitions, partitions_unavailable: unavailable = 0, par
 			advice: "Bring back the nodes that hold the in-sync replicas",
 			link,
 		},
-		lacking > 0 && {
-			tone: "warn",
-			text: `${counted(lacking, "partition")} ${lacking === 1 ? "is" : "are"} under-replicated`,
-			advice: "New messages reach fewer disks than configured. Replicas catch up once their nodes are back",
-			link,
-		},
+		// Only a majority can remove a dead follower from the in-sync set, so these counts are too hopeful without one.
+		status.has_majority === false &&
+			partitions > unavailable && {
+				tone: "bad",
+				text: "Partitions with a live leader may refuse writes",
+				advice:
+					"In leader mode, a write waits for all in-sync replicas, and only a majority can remove an unreachable one",
+				link,
+			},
+		status.has_majority !== false &&
+			lacking > 0 && {
+				tone: "warn",
+				text: `${counted(lacking, "partition")} ${lacking === 1 ? "is" : "are"} under-replicated`,
+				advice: "New messages reach fewer disks than configured. Replicas catch up once their nodes are back",
+				link,
+			},
 	];
 }
 
