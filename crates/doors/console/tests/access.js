@@ -131,6 +131,8 @@ scenario(
 			await follow(page, tab);
 			assert(await page.getByRole("button", { name: button }).isDisabled());
 		}
+		await follow(page, "Rates");
+		await sees(page, "Messages per second");
 		await follow(page, "Replicas");
 		await sees(page, "In sync.");
 		await follow(page, "Live");
@@ -139,7 +141,7 @@ scenario(
 		await seesColumn(page, "Messages", "Topic", ["public.news"]);
 		await page.goto("/ui/#/groups/watched/failed");
 		await sees(page, "You may not read these messages");
-		assert(await page.getByRole("button", { name: "Pause" }).isDisabled());
+		for (const name of ["Pause", "Purge"]) assert(await page.getByRole("button", { name }).isDisabled());
 		assert.match(`${await page.getByRole("button", { name: "Redrive" }).getAttribute("title")}`, /"alter"/);
 		await page.goto("/ui/#/topics/listed/scheduled");
 		await sees(page, "You may not read these messages");

@@ -59,8 +59,7 @@ scenario(
 		await fill(page, { Retention: "No Limit" });
 		await press(page, "Save");
 		await eventually(async () => assert.equal(await field(page, "Retention").inputValue(), "no limit"));
-		await page.getByPlaceholder("default: 7d").fill("");
-		await sees(page, "Retention drops from no limit to the default of 7d.");
+		await page.getByPlaceholder("default: 7d").waitFor();
 
 		await press(page, "Delete topic");
 		const dialog = page.getByRole("dialog");
@@ -305,4 +304,37 @@ scenario("a reset is previewed and moves one partition, and one message is skipp
 	await sees(page, "Skips 1 message and repeats 0.");
 	await press(page, "Skip message");
 	await seesColumn(page, "Partitions", "Next offset", ["3", "5"]);
+});
+
+scenario("selected jobs are redriven or discarded, and a purge leaves the leased and the failed one", async (page) => {
+	await publishMany("picked", 5, (n) => ({ message: `job ${n}`, partition: 0 }));
+	/** @type {string[]} */
+	const leases = [];
+	const take = { topic: "picked", group: "pickers", max: 5, lease_ms: 36e5 };
+	while (leases.length < 5) for (const { lease } of (await api("POST /take", take)).records) leases.push(lease);
+	await api("POST /reject", { group: "pickers", leases: leases.slice(1) });
+	await page.goto("/ui/#/groups/pickers/failed");
+	await field(page, "Select 0:2").check();
+	await audit(page);
+	await press(page, "Discard selected");
+	await sees(page, "gives up 1 message (0:2)");
+	assert.match(await command(page, "hark"), /^hark group discard pickers 0:2/);
+	await press(page, "Discard messages");
+	await seesColumn(page, "Messages", "Message", ["job 1", "job 3", "job 4"]);
+	await field(page, "Select all on this page").check();
+	await field(page, "Select 0:1").uncheck();
+	await press(page, "Redrive selected");
+	await press(page, "Redrive messages");
+	await seesColumn(page, "Messages", "Message", ["job 1"]);
+
+	await follow(page, "Open messages");
+	await seesColumn(page, "Messages", "State", ["leased", "failed", "ready", "ready"]);
+	await field(page, "Select all on this page").check();
+	await sees(page, "3 selected");
+	assert(await page.getByRole("button", { name: "Redrive selected" }).isDisabled());
+	await press(page, "Purge");
+	await sees(page, "gives up its backlog, now 2 messages");
+	await fill(page, { "Type the name to confirm": "pickers" });
+	await press(page, "Purge queue");
+	await seesColumn(page, "Messages", "State", ["leased", "failed"]);
 });

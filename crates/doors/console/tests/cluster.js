@@ -1,8 +1,9 @@
 // Three nodes: the hypercube, receipts, the mode switch, and nodes that die.
 
 import assert from "node:assert/strict";
-import { audit, command, field, fill, follow, press, scenario, sees, seesColumn } from "./support/browser.js";
-import { NODES, api, createEverywhere, eventually, fault, login, publishMany, shell } from "./support/nodes.js";
+import { get } from "node:http";
+import { audit, column, command, field, fill, follow, press, scenario, sees, seesColumn } from "./support/browser.js";
+import { MARKUP, NODES, api, createEverywhere, eventually, fault, login, publishMany, shell } from "./support/nodes.js";
 
 const OUTAGES = { provoked: /ERR_CONNECTION|ERR_EMPTY_RESPONSE|ERR_SOCKET|status of (401|50\d)/ };
 
@@ -79,7 +80,10 @@ scenario("a mode switch waits for a group, and following continues across it", a
 	await seesMarked(page, "on disk", ["berlin"]);
 	await seesColumn(follower, "Messages", "Message", ["gossiped", "unread 1", "unread 0", "first"]);
 	await follow(page, "Settings");
-	assert(await page.getByRole("button", { name: "Empty topic" }).isDisabled());
+	await press(page, "Empty topic");
+	await fill(page, { "Type the name to confirm": "orders" });
+	await press(page, "Delete messages");
+	await sees(page, "0 messages");
 	await api("DELETE /admin/groups/billing");
 });
 
@@ -96,6 +100,120 @@ scenario("a node asks before it copies a gossip topic", async (page) => {
 	await press(page, "Copy the messages here");
 	await seesColumn(page, "Messages", "Message", ["far away"]);
 });
+
+scenario("charts open with what happened before, and the topics are sorted by their rate", async (page) => {
+	await createEverywhere({ name: "traffic", partitions: 1 });
+	await eventually(() => api("POST /admin/groups", { name: "workers", kind: "queue", topic: "traffic" }));
+	await page.goto("/ui/#/topics?by=rate");
+	await eventually(async () => {
+		await publishMany("traffic", 10, (n) => ({ message: `${n}` }), 1);
+		assert.equal((await column(page, "Topics", "Name"))[0], "traffic");
+		assert.match((await column(page, "Topics", "Published"))[0] ?? "", /[1-9]/);
+	});
+	await follow(page, "traffic");
+	await follow(page, "Rates");
+	await eventually(async () => {
+		await publishMany("traffic", 10, (n) => ({ message: `${n}` }), 1);
+		assert.match(await page.locator(".legend").first().innerText(), /Published\s+[\d.]*[1-9]/);
+	});
+	await audit(page);
+	await eventually(async () => assert((await api("GET /admin/history?group=workers")).samples.at(-1).lag > 0));
+
+	// Moves the node's last sample ten minutes back, where only the history can have supplied it.
+	await page.route("**/admin/history*", async (route) => {
+		const last = (await api(`GET /admin/history${new URL(route.request().url()).search}`)).samples.at(-1);
+		const rates = { ...last.rates, records_published: 77 };
+		const samples = [0, 1].map((n) => ({
+			...last,
+			time: last.time - 6e5 + n * 3e5,
+			rates,
+			lag: 88,
+			acked: 900 * n,
+			failed: 600 * n,
+		}));
+		await route.fulfill({ json: { samples } });
+	});
+	/** @param {string} title @param {number} share The pointer's distance from the left. @param {RegExp} legend */
+	const seesPast = (title, share, legend) =>
+		eventually(async () => {
+			const chart = page.locator("section", { has: page.getByRole("heading", { name: title, exact: true }) });
+			const width = (await chart.locator(".u-over").boundingBox())?.width ?? 0;
+			await chart.locator(".u-over").hover({ position: { x: share * width, y: 20 } });
+			assert.match(await chart.locator(".legend").innerText(), legend);
+		});
+	await follow(page, "Overview");
+	await seesPast("Messages per second", 0.1, /Published\s+77/);
+	await page.goto("/ui/#/groups/workers");
+	await seesPast("Backlog", 0.1, /Messages\s+88/);
+	await seesPast("Messages per second", 0.5, /Acknowledged\s+3\s+Failed\s+2/);
+	await api("DELETE /admin/groups/workers");
+});
+
+scenario("the connections of all nodes are listed, filtered and sorted", async (page) => {
+	const streams = [1, 2].map((node) =>
+		get(`${NODES[node]}/topics/traffic/stream`, { headers: { "user-agent": `probe ${MARKUP}` } }).on("error", () => {}),
+	);
+	try {
+		await page.goto("/ui/#/cluster");
+		await fill(page, { "Filter connections": "PROBE" });
+		await seesColumn(page, "Connections", "Program", Array(2).fill(`probe ${MARKUP}`));
+		await press(page, "Node");
+		await seesColumn(page, "Connections", "Node", ["lisbon", "oslo"]);
+		await press(page, "Node");
+		await seesColumn(page, "Connections", "Node", ["oslo", "lisbon"]);
+		await audit(page);
+	} finally {
+		for (const stream of streams) stream.destroy();
+	}
+});
+
+scenario(
+	"the views work without history, rates and connections",
+	async (page) => {
+		await page.route(/admin\/(history|rates|connections)/, (route) => route.fulfill({ status: 404 }));
+		await page.goto("/ui/");
+		await sees(page.locator(".legend").first(), /\d/);
+		await page.goto("/ui/#/topics?q=traffic");
+		await seesColumn(page, "Topics", "Published", ["–"]);
+		await page.goto("/ui/#/topics/traffic/rates");
+		await sees(page, "No rates");
+		await follow(page, "Cluster");
+		await sees(page, "majority reachable");
+		await page.getByRole("heading", { name: "Connections" }).waitFor({ state: "detached" });
+		assert.equal(await page.getByRole("alert").count(), 0);
+	},
+	{ provoked: /404 .*admin\/(history|rates|connections)/ },
+);
+
+scenario(
+	"a topic deletes what is consumed, and refuses compaction",
+	async (page) => {
+		await page.goto("/ui/#/topics");
+		await press(page, "New topic");
+		await fill(page, {
+			Name: "work",
+			Partitions: "1",
+			"Retained size": "1MiB",
+			"Retention policy": "Delete when consumed",
+		});
+		await sees(page, "A full one refuses publishes.");
+		await shell((await command(page, "hark")).replace("work", "twin"));
+		await press(page, "Create topic");
+		await follow(page, "Settings");
+		for (const name of ["work", "twin"]) {
+			const { config } = await api(`GET /admin/topics/${name}`);
+			assert.deepEqual(config, { retention_bytes: 2 ** 20, retention_policy: "consumed" });
+		}
+		await fill(page, { Cleanup: "Retention and compaction" });
+		await press(page, "Save");
+		await sees(page.getByRole("alert"), "cannot be compacted");
+		await fill(page, { Cleanup: "Retention only", "Retention policy": "Delete at the limits" });
+		await press(page, "Save");
+		await sees(page, "Saved the settings");
+		assert.deepEqual((await api("GET /admin/topics/work")).config, { retention_bytes: 2 ** 20 });
+	},
+	{ provoked: /status of 400/ },
+);
 
 scenario(
 	"a killed node is reported, and the page recovers when its own node returns",
@@ -146,6 +264,7 @@ scenario(
 		await fill(page, { User: "root", Password: "a long password" });
 		await press(page, "Log in");
 		await sees(page, "This node reaches no majority of the voters.");
+		await sees(page, "Partitions with a live leader may refuse writes");
 		assert.equal(await page.evaluate(() => sessionStorage.length + localStorage.length), 0);
 		await page.goto("/ui/#/topics/spread/settings");
 		await sees(page, /^≥ 0 messages · ≥ /);

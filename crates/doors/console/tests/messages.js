@@ -268,23 +268,52 @@ scenario("markup stays text in the page and in both commands", async (page) => {
 	assert.equal(await page.locator("main :is(img, b, i)").count(), 0);
 });
 
-scenario(
-	"emptying a topic deletes the counted messages, also of a removed partition, and no later ones",
-	async (page) => {
-		await createTopic("emptied", 3);
-		await publishMany("emptied", 9, (n) => ({ message: `${n}`, partition: n % 3 }));
-		await api("PATCH /admin/topics/emptied", { partitions: 2 });
-		await api("POST /publish", { topic: "emptied", message: "counted", partition: 0 });
-		await page.goto("/ui/#/topics/emptied/settings");
+scenario("emptying a topic deletes its messages in either mode, also those of a removed partition", async (page) => {
+	await createTopic("emptied", 3);
+	await publishMany("emptied", 9, (n) => ({ message: `${n}`, partition: n % 3 }));
+	await api("PATCH /admin/topics/emptied", { partitions: 2 });
+	await api("POST /publish", { topic: "emptied", message: "last", partition: 0 });
+	await api("POST /admin/topics", { name: "rumours", mode: "gossip" });
+	await publishMany("rumours", 10, (n) => ({ message: `${n}` }));
+	for (const topic of ["emptied", "rumours"]) {
+		await page.goto(`/ui/#/topics/${topic}/settings`);
+		await sees(page.getByRole("heading", { level: 1 }), topic);
 		await press(page, "Empty topic");
 		await sees(page, "This deletes 10 messages");
-		await api("POST /publish", { topic: "emptied", message: "later", partition: 0 });
-		await fill(page, { "Type the name to confirm": "emptied" });
+		await fill(page, { "Type the name to confirm": topic });
 		await press(page, "Delete messages");
-		await sees(page, "Deleted the messages of emptied");
-		assert.deepEqual(
-			(await stored("emptied")).map((it) => it.message),
-			["later"],
-		);
+		await sees(page, `Deleted the messages of ${topic}`);
+		assert.deepEqual(await stored(topic), []);
+	}
+});
+
+scenario(
+	"a change of settings that deletes messages is saved only after its warning",
+	async (page) => {
+		const config = async () => (await api("GET /admin/topics/kept")).config;
+		await api("POST /publish", { topic: "kept", key: "k", message: "stored" });
+		await page.goto("/ui/#/topics/kept/settings");
+		// Holds the previews back until Save has been pressed.
+		let release = () => {};
+		const pressed = new Promise((resolve) => (release = () => resolve(null)));
+		await page.route("**/preview", (route) => pressed.then(() => route.continue()));
+		await fill(page, { Retention: "1h" });
+		await press(page, "Save");
+		release();
+		await sees(page.getByRole("alert"), "Nothing was saved");
+		await sees(page, "older than the new retention time will be deleted");
+		assert.deepEqual(await config(), {});
+		await press(page, "Save");
+		await sees(page, "Saved the settings");
+		assert.deepEqual(await config(), { retention_ms: 36e5 });
+
+		await fill(page, { Cleanup: "Retention and compaction" });
+		await sees(page, "a newer one with the same key");
+		await fill(page, { Cleanup: "Retention only", Retention: "2h" });
+		await page.getByText("Saving deletes messages").waitFor({ state: "detached" });
+		await page.route("**/preview", (route) => route.fulfill({ status: 404 }));
+		await fill(page, { Retention: "3h" });
+		await sees(page, "The node could not check this change.");
 	},
+	{ provoked: /404 .*preview$/ },
 );
