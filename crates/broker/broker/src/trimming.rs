@@ -98,7 +98,7 @@ impl Trimmer {
         }
         self.delete(cuts).await;
         if is_disk_full {
-            // Removes the segments that have become empty, whoever has deleted their records.
+            // Reclaims the segments below the start offsets, which replication or an operator may also have advanced.
             self.retention.retain().await;
         }
         is_urgent

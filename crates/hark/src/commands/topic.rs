@@ -100,7 +100,7 @@ pub(crate) struct CreateArgs {
     /// Maximum size of each partition [default: no limit].
     #[arg(long, env = "HARK_TOPIC_CREATE_RETENTION_BYTES", value_name = "SIZE")]
     retention_bytes: Option<Size>,
-    /// When messages are deleted [default: limits].
+    /// Retention policy [default: limits].
     #[arg(
         long,
         env = "HARK_TOPIC_CREATE_RETENTION_POLICY",
@@ -138,7 +138,7 @@ pub(crate) struct ConfigArgs {
     /// Maximum size of each partition, or `default`.
     #[arg(long, env = "HARK_TOPIC_CONFIG_RETENTION_BYTES", value_name = "SIZE")]
     retention_bytes: Option<OrDefault<Size>>,
-    /// When messages are deleted.
+    /// Retention policy.
     #[arg(
         long,
         env = "HARK_TOPIC_CONFIG_RETENTION_POLICY",

@@ -38,7 +38,7 @@ pub(crate) enum Request {
     History(Subject),
     TopicSamples(Timestamp),
     Connections,
-    /// Applies the latest emptying of a gossip topic.
+    /// Applies the latest emptying of a topic.
     TrimEmptied {
         topic: TopicId,
     },
