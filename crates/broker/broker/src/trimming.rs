@@ -67,14 +67,12 @@ impl Trimmer {
         }
     }
 
-    /// Applies the latest emptying of a topic to this node's origin logs, queues and segments.
+    /// Applies the latest emptying of a topic to this node's origin logs and queues.
     pub(crate) async fn trim_emptied(&self, topic: TopicId) {
         self.delete(self.emptied_cuts(topic)).await;
         if let Some(topic) = self.topics.by_id(topic) {
             self.groups.drop_cached_records(&topic.name);
         }
-        // Frees the newest segments before a new record pins them.
-        self.retention.retain().await;
     }
 
     /// Runs one pass. Returns true if a partition was close to its size limit.
@@ -98,7 +96,7 @@ impl Trimmer {
         }
         self.delete(cuts).await;
         if is_disk_full {
-            // Reclaims the segments below the start offsets, which replication or an operator may also have advanced.
+            // Reclaims the small segments too.
             self.retention.retain().await;
         }
         is_urgent

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
+use files::durable::free_bytes;
 use reqwest::Method;
 use serde_json::{Value, json};
 use test_support::{FileSystem, fill_disk, on_small_disk};
@@ -45,7 +46,7 @@ fn workers_drain_a_full_disk() {
     });
 }
 
-/// Checks that jobs can be taken and acknowledged on a disk that their topic has filled, and that this makes room.
+/// Checks that finishing the jobs that have filled a disk frees it, even if the last one stays. So does emptying their topic.
 async fn drain(root: &Path) {
     let mut node = crate::fixtures::node(&root.join("data"));
     node.up().await.unwrap();
@@ -58,19 +59,29 @@ async fn drain(root: &Path) {
         let answer = client.post(&url).body(job.clone()).send().await;
         answer.is_ok_and(|it| it.status().is_success())
     };
-    let mut published = 0;
-    while send().await {
-        published += 1;
-    }
-    assert!(published > 0);
-
-    for _ in 0..published {
+    let fill = async || {
+        let mut published = 0;
+        while send().await {
+            published += 1;
+        }
+        published
+    };
+    let published = fill().await;
+    assert!(published > 100);
+    for _ in 1..published {
         let take = json!({"topic": "jobs", "group": "workers", "max": 1, "timeout_ms": 30_000});
         let taken = node.post("/take", Some(take)).await.unwrap();
         let ack = json!({"group": "workers", "leases": [taken["records"][0]["lease"]]});
         node.post("/ack", Some(ack)).await.unwrap();
     }
+    let has_room = async || free_bytes(&root.join("data")).unwrap() > published * 800_000;
     until("jobs are accepted again", send).await;
+    until("the finished jobs free their space", has_room).await;
+
+    fill().await;
+    node.post("/admin/topics/jobs/empty", None).await.unwrap();
+    until("jobs are accepted again", send).await;
+    until("the deleted jobs free their space", has_room).await;
     node.stop().await.unwrap();
 }
 

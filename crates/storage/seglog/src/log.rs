@@ -97,8 +97,8 @@ pub struct Log {
     making: Mutex<Option<Preallocation>>,
     /// A copy of [`Journal::bytes_due_ahead`], because a busy commit step nearly always holds the journal lock.
     preallocation_due: AtomicU64,
-    /// The most that a segment may allocate beyond its end, so that it does not take the last free space.
-    segment_ahead_max: AtomicU64,
+    /// The disk's free space at the last flush. Segments take less of it as it shrinks.
+    free_bytes: AtomicU64,
     journal: Mutex<Journal>,
     backlog: Mutex<Backlog>,
     flushing: Mutex<FlushState>,

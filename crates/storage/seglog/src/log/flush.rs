@@ -21,6 +21,9 @@ use super::{Log, StepOutcome};
 
 /// A segment allocates at most this fraction (1/n) of the free space ahead.
 const SEGMENT_AHEAD_SHARE: u64 = 64;
+/// A segment rolls at this fraction (1/n) of the free space, because one record that is still needed keeps all of it.
+const SEGMENT_FREE_SHARE: u64 = 8;
+const SHARED_SEGMENT_BYTES_MIN: u64 = 1 << 20;
 
 pub(super) struct FlushState {
     /// All groups up to this sequence number are flushed.
@@ -97,8 +100,7 @@ impl Log {
             };
         }
         if let Ok(Some(free)) = self.disk.free_bytes() {
-            self.segment_ahead_max
-                .store(free / SEGMENT_AHEAD_SHARE, Ordering::Relaxed);
+            self.free_bytes.store(free, Ordering::Relaxed);
         }
         let flushed = self.flush_backlog(&mut flushing);
         drop(flushing);
@@ -156,7 +158,7 @@ impl Log {
         up_to: u64,
     ) -> Result<StepOutcome, Failure> {
         loop {
-            let Some(run) = next_run(&partition.state.lock(), up_to) else {
+            let Some(run) = self.next_run(&partition.state.lock(), up_to) else {
                 return Ok(StepOutcome::Worked);
             };
             let is_at_file_limit = flushing.is_at_file_limit(self.options.written_files_max());
@@ -170,6 +172,52 @@ impl Log {
                 self.wakes.commit.notify();
             }
         }
+    }
+
+    /// Returns the oldest unflushed batches that fit into one segment.
+    fn next_run(&self, state: &State, up_to: u64) -> Option<Run> {
+        if state.dropped {
+            return None;
+        }
+        let first = state.tail.front().filter(|entry| entry.sequence <= up_to)?;
+        let segment_bytes = self.roll_bytes(state);
+        // Offsets within a segment are contiguous, so a jump to a new epoch rolls the segment.
+        let newest = state.segments.values().next_back().filter(|segment| {
+            let Extent { bytes, end, .. } = segment.extent();
+            let has_room =
+                bytes == FIRST_BATCH || bytes + first.stored.header.stored_bytes() <= segment_bytes;
+            has_room && first.stored.header.base <= end && !segment.has_ended()
+        });
+        let mut bytes = newest.map_or(FIRST_BATCH, |segment| segment.extent().bytes);
+        let mut batches: Vec<StoredBatch> = Vec::new();
+        for entry in state
+            .tail
+            .iter()
+            .take_while(|entry| entry.sequence <= up_to)
+        {
+            let header = &entry.stored.header;
+            bytes += header.stored_bytes();
+            if let Some(last) = batches.last()
+                && (bytes > segment_bytes || header.base != last.header.next())
+            {
+                break;
+            }
+            batches.push(entry.stored.clone());
+        }
+        Some(Run {
+            segment: newest.cloned(),
+            batches,
+            segment_bytes,
+        })
+    }
+
+    /// Returns the size at which a partition's segment rolls.
+    pub(super) fn roll_bytes(&self, state: &State) -> u64 {
+        let share = self.free_bytes.load(Ordering::Relaxed) / SEGMENT_FREE_SHARE;
+        state
+            .settings
+            .segment_bytes_max()
+            .min(share.max(SHARED_SEGMENT_BYTES_MIN))
     }
 
     fn flush_run(
@@ -214,7 +262,7 @@ impl Log {
         segment_bytes: u64,
     ) -> u64 {
         let needed = segment.extent().bytes + StoredBatch::total_bytes(batches);
-        let ahead = self.segment_ahead_max.load(Ordering::Relaxed);
+        let ahead = self.free_bytes.load(Ordering::Relaxed) / SEGMENT_AHEAD_SHARE;
         needed.saturating_add(ahead).min(segment_bytes)
     }
 
@@ -351,42 +399,5 @@ fn round_of(backlog: &Backlog) -> Option<Round> {
         sequence: last.sequence,
         end: last.end,
         partitions,
-    })
-}
-
-/// Returns the oldest unflushed batches that fit into one segment.
-fn next_run(state: &State, up_to: u64) -> Option<Run> {
-    if state.dropped {
-        return None;
-    }
-    let first = state.tail.front().filter(|entry| entry.sequence <= up_to)?;
-    let segment_bytes = state.settings.segment_bytes_max();
-    // Offsets within a segment are contiguous, so a jump to a new epoch rolls the segment.
-    let newest = state.segments.values().next_back().filter(|segment| {
-        let Extent { bytes, end, .. } = segment.extent();
-        let has_room =
-            bytes == FIRST_BATCH || bytes + first.stored.header.stored_bytes() <= segment_bytes;
-        has_room && first.stored.header.base <= end && !segment.has_ended()
-    });
-    let mut bytes = newest.map_or(FIRST_BATCH, |segment| segment.extent().bytes);
-    let mut batches: Vec<StoredBatch> = Vec::new();
-    for entry in state
-        .tail
-        .iter()
-        .take_while(|entry| entry.sequence <= up_to)
-    {
-        let header = &entry.stored.header;
-        bytes += header.stored_bytes();
-        if let Some(last) = batches.last()
-            && (bytes > segment_bytes || header.base != last.header.next())
-        {
-            break;
-        }
-        batches.push(entry.stored.clone());
-    }
-    Some(Run {
-        segment: newest.cloned(),
-        batches,
-        segment_bytes,
     })
 }

@@ -104,7 +104,7 @@ impl Log {
             return Ok(None);
         }
         let state = partition.state.lock();
-        let segment_bytes = state.settings.segment_bytes_max();
+        let segment_bytes = self.roll_bytes(&state);
         let active = state.segments.values().next_back();
         let Some(segment) = active.filter(|it| self.is_extensible(it, segment_bytes)) else {
             return Ok(None);

@@ -147,13 +147,13 @@ fn assemble(
         .collect();
     Ok(Log {
         files: Files::new(Arc::clone(&disk), options.read_files_max()),
+        free_bytes: disk.free_bytes().ok().flatten().unwrap_or(u64::MAX).into(),
         disk,
         options,
         sealer,
         partitions: RwLock::new(partitions),
         queue: Mutex::new(Queue::default()),
         making: Mutex::default(),
-        segment_ahead_max: u64::MAX.into(),
         preallocation_due: AtomicU64::new(0),
         journal: Mutex::new(journal),
         backlog: Mutex::new(Backlog::default()),

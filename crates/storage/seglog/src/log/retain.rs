@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use model::{Offset, PartitionId};
 
@@ -11,6 +12,10 @@ use super::Log;
 use super::partition::{Partition, State, directory};
 use super::segment::Segment;
 use crate::RetentionCutoff;
+
+/// A deletion ends an active segment that exceeds one of these fractions (1/n): of the free space, or of its size limit.
+const ENDED_FREE_SHARE: u64 = 1024;
+const ENDED_SEGMENT_SHARE: u64 = 16;
 
 #[derive(Default)]
 pub(super) struct Garbage {
@@ -96,10 +101,22 @@ impl Log {
         }
     }
 
+    /// Advances the start offset. If that reaches into a large active segment, ends it, so that no new record keeps the
+    /// deleted ones on disk. A small one waits for [`Self::retain`], because each new segment costs a checkpoint.
     pub(super) fn move_start(&self, partition: &Partition, start: Offset) {
         let mut state = partition.state.lock();
         state.start = state.start.max(start);
-        let removed = state.take_below_start();
+        let mut removed = state.take_below_start();
+        let free = self.free_bytes.load(Ordering::Relaxed);
+        let large =
+            (free / ENDED_FREE_SHARE).min(state.settings.segment_bytes_max() / ENDED_SEGMENT_SHARE);
+        if let Some((_, active)) = state.segments.last_key_value()
+            && active.base < start
+            && active.extent().bytes > large
+        {
+            active.end();
+            removed.extend(take_too_old(&mut state, start));
+        }
         self.discard(&state, removed);
     }
 
