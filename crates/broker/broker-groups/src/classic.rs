@@ -3,6 +3,7 @@
 //! Their requests reach the state machine almost unchanged. They get no fallback coordinator: without the regular one
 //! they can neither join nor commit.
 
+mod holds;
 pub(crate) mod links;
 mod offsets;
 
@@ -119,10 +120,14 @@ impl Groups {
             return Err(unexpected_answer());
         };
         if let Some(partitions) = synced.assignment.partitions() {
-            coordinator.await_handover(group, fence, partitions).await?;
+            coordinator
+                .await_handover(group.clone(), fence.clone(), partitions)
+                .await?;
         }
+        let assignment = self.encoded_assignment(synced.assignment);
+        Box::pin(self.hold_records(coordinator, group, fence, &assignment)).await?;
         Ok(ClassicResponse::Synced(SyncReply {
-            assignment: self.encoded_assignment(synced.assignment),
+            assignment,
             ..synced
         }))
     }

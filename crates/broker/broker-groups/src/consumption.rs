@@ -148,9 +148,7 @@ impl Groups {
     /// Returns true if a group's first poll must commit its start, so that the topic waits for it after its members are gone.
     pub(super) fn keeps_records_for_groups(&self, link: &Topic) -> bool {
         let catalog = self.node.catalog();
-        let newest =
-            std::iter::successors(Some(link.id), |id| Some(catalog.succession(*id)?.next)).last();
-        newest.is_some_and(|id| catalog.deletes_consumed(id))
+        catalog.deletes_consumed(catalog.newest(link.id))
     }
 
     /// Keeps groups from expiring while a topic holds records for them.

@@ -52,7 +52,7 @@ impl Groups {
     }
 
     /// Resolves `start` to current offsets, omitting unresolved partitions. An empty origin log starts at offset 0.
-    async fn initial_offsets(
+    pub(super) async fn initial_offsets(
         &self,
         topic: &Arc<Topic>,
         partitions: &[PartitionIndex],

@@ -66,14 +66,19 @@ impl Catalog {
 
     /// Returns the name that users know a topic by: that of its latest successor, if it was superseded.
     pub fn public_name(&self, topic: &Topic) -> TopicName {
-        let mut last = topic;
+        let newest = self.topic_by_id(self.newest(topic.id));
+        newest.map_or(&topic.name, |it| &it.name).clone()
+    }
+
+    /// Returns the topic's latest successor, or the topic itself if it has none.
+    pub fn newest(&self, mut topic: TopicId) -> TopicId {
         while let Some(next) = self
-            .succession(last.id)
+            .succession(topic)
             .and_then(|it| self.topic_by_id(it.next))
         {
-            last = next;
+            topic = next.id;
         }
-        last.name.clone()
+        topic
     }
 }
 

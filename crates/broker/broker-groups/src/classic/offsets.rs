@@ -13,6 +13,7 @@ use groups::{
 };
 use model::{PartitionId, PartitionIndex, TopicName};
 
+use super::holds::is_hold;
 use super::links::{ChainCommits, Commits, links_with, partition_for};
 use super::unexpected_answer;
 use crate::Groups;
@@ -111,7 +112,7 @@ impl Groups {
             let commits = coordinator.commits_with_metadata(group, needed)?;
             let commits = ChainCommits::new(&chain, &commits);
             for index in indexes {
-                if let Some(offset) = commits.offset(index) {
+                if let Some(offset) = commits.offset(index).filter(|it| !is_hold(it)) {
                     offsets.insert(&name, index, offset);
                 }
             }
@@ -235,7 +236,7 @@ impl Groups {
         Ok(())
     }
 
-    fn chain_named(&self, name: &TopicName) -> Option<Chain> {
+    pub(super) fn chain_named(&self, name: &TopicName) -> Option<Chain> {
         Some(self.topics.chain(&self.topics.by_name(name)?))
     }
 }
@@ -319,7 +320,7 @@ impl Coordinator {
     }
 }
 
-fn all_partitions(chain: &Chain) -> Vec<PartitionId> {
+pub(super) fn all_partitions(chain: &Chain) -> Vec<PartitionId> {
     let mut all = Vec::new();
     for link in chain.links() {
         let indexes = (0..chain.partitions_in(link)).map(PartitionIndex);

@@ -112,7 +112,7 @@ impl QueueHost {
         end = end.min(range.to);
         let found = polled.records.iter().map(|it| (message(id.topic, it), it));
         let found = found.filter(|(it, _)| it.key == Some(range.key) && it.offset < end);
-        let mut found = Vec::from_iter(found);
+        let (mut found, may_cache) = (Vec::from_iter(found), self.may_cache());
         self.update(|state| {
             let room = state.room().max(1);
             end = found
@@ -129,7 +129,7 @@ impl QueueHost {
                 },
             );
             self.skip_shared_ranges(state);
-            for (message, delivered) in found.iter().filter(|(_, it)| self.may_cache(&it.record)) {
+            for (message, delivered) in found.iter().filter(|(_, it)| may_cache(&it.record)) {
                 for number in state.queue.numbers_at(id, message.offset) {
                     state
                         .cache

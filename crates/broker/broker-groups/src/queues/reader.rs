@@ -219,10 +219,11 @@ impl QueueHost {
 
     fn prepare(&self, polled: Polled) -> Found {
         let (topic, records) = (polled.cursor.topic(), polled.records.iter());
+        let may_cache = self.may_cache();
         Found {
             messages: records.clone().map(|it| message(topic, it)).collect(),
             records: records
-                .map(|it| self.may_cache(&it.record).then(|| detached(&it.record)))
+                .map(|it| may_cache(&it.record).then(|| detached(&it.record)))
                 .collect(),
             gaps: polled.gaps,
             unavailable: polled.unavailable,
@@ -230,9 +231,10 @@ impl QueueHost {
         }
     }
 
-    pub(super) fn may_cache(&self, record: &Record) -> bool {
-        RecordCache::fits(record)
-            && self.services.node.budget.queues.unreserved() > CACHE_HEADROOM_BYTES
+    /// Returns the test for the records of one read.
+    pub(super) fn may_cache(&self) -> impl Fn(&Record) -> bool {
+        let has_room = self.services.node.budget.queues.unreserved() > CACHE_HEADROOM_BYTES;
+        move |record| has_room && RecordCache::fits(record)
     }
 
     fn on_read(&self, state: &mut HostState, read: PlannedRead, found: Result<Found, FetchError>) {

@@ -94,7 +94,11 @@ fn alteration(
     IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
 }
 
-async fn create(connection: &mut Connection, name: &str, configs: &[(&str, &str)]) -> Failure {
+pub(crate) async fn create(
+    connection: &mut Connection,
+    name: &str,
+    configs: &[(&str, &str)],
+) -> Failure {
     let request = creation(new_topic(name, -1, configs));
     failure(connection.call(7, &request).await.topics[0].error_code)
 }

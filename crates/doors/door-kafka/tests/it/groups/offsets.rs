@@ -171,3 +171,36 @@ async fn a_commit_in_a_gossip_topic_may_move_backwards() {
         assert_eq!(fetch(&mut member.connection, "g", &[0]).await, [offset]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_consumed_topic_waits_for_a_group_that_left_before_its_first_commit() {
+    let server = Server::start().await;
+    let mut connection = server.connect();
+    let policy = [("hark.retention.policy", "consumed")];
+    assert_eq!(
+        crate::admin::create(&mut connection, "t", &policy).await,
+        None
+    );
+    server.publish(0, 3).await;
+    let name = "t".parse().unwrap();
+    let records = async || {
+        server
+            .broker
+            .topic_detailed(&name)
+            .await
+            .unwrap()
+            .totals()
+            .records
+    };
+
+    let mut member = Member::alone(&server, "late", "range", &[0]).await;
+    assert_eq!(member.leave(3).await, None);
+    store(&mut connection, "other", &[(0, 3)]).await;
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    assert_eq!(records().await, 3);
+    assert_eq!(fetch(&mut connection, "late", &[0]).await, [-1]);
+
+    let mut member = Member::alone(&server, "late", "range", &[0]).await;
+    assert_eq!(member.commit(0, 2).await, None);
+    until(records, |it| *it == 1).await;
+}
