@@ -112,6 +112,7 @@ impl HealthCheck<'_> {
             .map(|(index, _)| index)
     }
 
+    /// Without a majority, a dead replica stays in the in-sync set, so only live ones count.
     fn under_replicated_in(&self, topic: &catalog::Topic) -> impl Iterator<Item = usize> {
         let wanted = self
             .topics
@@ -119,7 +120,7 @@ impl HealthCheck<'_> {
             .min(self.hubs);
         let states = topic.partitions.iter().enumerate();
         states
-            .filter(move |(_, it)| it.isr.len() < wanted)
+            .filter(move |(_, it)| it.isr.iter().filter(|id| self.up.contains(id)).count() < wanted)
             .map(|(index, _)| index)
     }
 }
