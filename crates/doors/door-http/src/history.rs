@@ -31,7 +31,7 @@ pub(crate) struct HistoryQuery {
 pub(crate) async fn history(door: Door, Query(query): Query<HistoryQuery>) -> Reply {
     let subject = match (query.topic, query.group) {
         (None, None) => Subject::Cluster,
-        (Some(topic), None) => Subject::Topic(topic_name(&topic)?),
+        (Some(topic), None) => Subject::Topic(door.client().topic(&topic_name(&topic)?)?.name),
         (None, Some(group)) => Subject::Group(group),
         (Some(_), Some(_)) => {
             return Err(HttpError::invalid_query(

@@ -34,6 +34,7 @@ async fn a_topic_has_rates_and_a_history() {
         rates["topics"][0]["rates"]
     );
     assert_eq!(node.get("/admin/history?topic=t&group=g").await.0, 400);
+    assert_eq!(node.get("/admin/history?topic=other").await.0, 404);
 }
 
 #[tokio::test(start_paused = true)]
