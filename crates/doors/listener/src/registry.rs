@@ -73,21 +73,23 @@ impl Activity {
         self.sender.lock().protocol = protocol;
     }
 
+    /// Allocates only if the agent has changed.
     pub fn set_agent(&self, agent: &str) {
-        self.sender.lock().agent = Some(beginning(agent).into());
+        set_text(&mut self.sender.lock().agent, Some(beginning(agent)));
     }
 
     /// Allocates only if the sender has changed. Without an agent, the earlier one stays.
     pub fn set_sender(&self, user: Option<&str>, agent: Option<&str>) {
-        let mut sender = self.sender.lock();
-        if sender.user.as_deref() != user {
-            sender.user = user.map(Box::from);
+        set_text(&mut self.sender.lock().user, user);
+        if let Some(agent) = agent {
+            self.set_agent(agent);
         }
-        if let Some(agent) = agent.map(beginning)
-            && sender.agent.as_deref() != Some(agent)
-        {
-            sender.agent = Some(agent.into());
-        }
+    }
+}
+
+fn set_text(field: &mut Option<Box<str>>, text: Option<&str>) {
+    if field.as_deref() != text {
+        *field = text.map(Box::from);
     }
 }
 

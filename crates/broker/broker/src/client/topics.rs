@@ -65,9 +65,8 @@ impl<'a> Client {
             .try_for_each(|(_, operation)| self.check(operation, Topic(name)));
         call(granted, |()| async move {
             let needed = if alters { Alter } else { AlterConfigs };
-            self.authorize(needed, Topic(name))?
-                .check_changes(name, &changes)
-                .await?;
+            let services = self.authorize(needed, Topic(name))?;
+            services.check_changes(name, &changes).await?;
             let mut topic = None;
             if let Some(partitions) = changes.partitions {
                 topic = Some(self.repartition(name, partitions).await?);
@@ -75,13 +74,19 @@ impl<'a> Client {
             if changes.copies != ReplicationChanges::default() {
                 topic = Some(self.configure_copies(name, changes.copies).await?);
             }
-            if changes.deletes_consumed.is_some() {
+            if changes.is_compacted.or(changes.deletes_consumed).is_some() {
                 let (services, permit) =
                     self.authorize_change(Right::To(AlterConfigs, Topic(name)))?;
-                let plan = services.topics.plan_cleanup(name, &changes).await?;
-                services.topics.apply_update(name, plan, permit).await?;
-            } else if let Some(is_on) = changes.is_compacted {
-                self.set_compaction(name, is_on).await?;
+                // Planned only now, because a new number of partitions gives the topic a new id.
+                match (changes.deletes_consumed, changes.is_compacted) {
+                    (None, Some(is_on)) => {
+                        drop(services.topics.set_compaction(name, is_on, permit).await?)
+                    }
+                    _ => {
+                        let plan = services.topics.plan_cleanup(name, &changes).await?;
+                        services.topics.apply_update(name, plan, permit).await?;
+                    }
+                }
             }
             match topic.filter(|_| !has_settings) {
                 Some(topic) => Ok(topic),
