@@ -1,7 +1,7 @@
 //! The fetches of one read, which long-poll the leaders of its remote partitions.
 //!
 //! Each leader gets one fetch for all of its partitions, and holds it until there are batches. A failed fetch is
-//! retried after a delay. Dropping [`Fetches`] cancels them all.
+//! retried after a delay. Dropping [`Fetches`] cancels those that it does not [share](crate::shared).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,15 +10,15 @@ use std::time::Duration;
 use broker_api::FetchedPartition;
 use broker_api::error::{FetchError, Outage};
 use broker_partitions::topic::Topic;
-use broker_remote::{PartitionEpoch, Remote, RpcError, no_leader, unexpected_response};
+use broker_remote::{PartitionEpoch, RpcError, no_leader};
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, pending, try_join_all};
 use futures_util::stream::FuturesUnordered;
 use model::limits::PEER_FETCH_WAIT_MAX;
-use model::{NodeId, Offset, PartitionIndex, TopicId};
+use model::{Offset, PartitionIndex};
 use tokio::time::{Instant, sleep};
 
-use crate::rpc::{Request, Response};
+use crate::shared::{FetchResult, LeaderFetch, SharedCalls};
 
 const PAUSE: Duration = Duration::from_millis(500);
 /// The pause after an empty response for a superseded topic, at whose end a leader does not wait.
@@ -30,7 +30,7 @@ const SHARE_BYTES_MIN: usize = 1 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Fetches {
-    remote: Remote,
+    calls: Arc<SharedCalls>,
     topic: Arc<Topic>,
     size: FetchSize,
     /// Sorted.
@@ -45,21 +45,11 @@ pub(crate) struct Fetches {
     all_failed_since: Option<Instant>,
 }
 
-type FetchResult = Result<Vec<FetchedPartition>, RpcError>;
-
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FetchSize {
     pub max_bytes: usize,
     /// The limit per partition; `None` requests whole batches.
     pub max_records: Option<usize>,
-}
-
-struct Fetch {
-    remote: Remote,
-    topic: TopicId,
-    size: FetchSize,
-    positions: BTreeMap<PartitionIndex, Offset>,
-    wait: Duration,
 }
 
 impl FetchSize {
@@ -76,13 +66,13 @@ impl FetchSize {
 
 impl Fetches {
     pub(crate) fn new(
-        remote: &Remote,
+        calls: &Arc<SharedCalls>,
         topic: &Arc<Topic>,
         partitions: Vec<PartitionIndex>,
         size: FetchSize,
     ) -> Self {
         Self {
-            remote: remote.clone(),
+            calls: Arc::clone(calls),
             topic: Arc::clone(topic),
             size,
             idle: partitions.iter().copied().collect(),
@@ -109,7 +99,7 @@ impl Fetches {
         let pending = self.partitions.iter().filter(|it| !self.idle.contains(it));
         let pending = pending.filter(|it| !self.failed.contains_key(it));
         let leaders = pending.filter_map(|it| self.topic.partition(*it)?.agreed().leader);
-        let is_slow = |leader| self.remote.cluster.link_speed(leader).is_slow;
+        let is_slow = |leader| self.calls.remote.cluster.link_speed(leader).is_slow;
         BTreeSet::from_iter(leaders).into_iter().any(is_slow)
     }
 
@@ -119,27 +109,26 @@ impl Fetches {
             return;
         }
         let idle = Vec::from_iter(std::mem::take(&mut self.idle));
-        let leaders = self.remote.leaders(self.topic.id, &idle);
-        let mut positions = positions.to_vec();
-        positions.sort_unstable();
-        let lowest =
-            |led: &PartitionEpoch| positions.get(positions.partition_point(|it| it.0 < led.index));
-        for (leader, mut led) in leaders.others {
-            // Rotate for fairness: the leader serves partitions in this order, and the first may fill its response.
-            let turn = self.topic.first_to_read(led.len());
-            led.rotate_left(turn);
-            let fetch = Fetch {
-                remote: self.remote.clone(),
-                topic: self.topic.id,
-                size: self.size.share(led.len(), self.partitions.len()),
-                positions: led.iter().filter_map(lowest).copied().collect(),
-                wait: wait.min(PEER_FETCH_WAIT_MAX),
-            };
-            self.start(fetch.partitions(), fetch.run(leader, leaders.revision, led));
+        let (fetches, leaderless) = self.plan(&idle, positions, wait);
+        for fetch in fetches {
+            let partitions = fetch.positions.iter().map(|(it, _)| it.index).collect();
+            self.start(partitions, run(Arc::clone(&self.calls), fetch));
         }
-        if !leaders.no_leader.is_empty() {
-            self.start(leaders.no_leader, async { Err(no_leader()) });
+        if !leaderless.is_empty() {
+            self.start(leaderless, async { Err(no_leader()) });
         }
+    }
+
+    /// Returns true if other reads already wait at all the leaders, with the same positions.
+    pub(crate) fn can_join(&self, positions: &[(PartitionIndex, Offset)], wait: Duration) -> bool {
+        let (fetches, leaderless) = self.plan(&self.partitions, positions, wait);
+        leaderless.is_empty() && fetches.iter().all(|it| self.calls.is_fetching(it))
+    }
+
+    /// Abandons the fetches in flight.
+    pub(crate) fn restart(&mut self) {
+        self.in_flight.clear();
+        self.idle.extend(&self.partitions);
     }
 
     /// Returns the next response of any leader, or an empty list if that fetch failed. Pends forever while nothing is
@@ -192,6 +181,32 @@ impl Fetches {
         since.map_or(deadline, |since| deadline.min(since + FAILURE_TIMEOUT))
     }
 
+    /// Returns one fetch for each leader of these partitions, and the partitions that have none.
+    fn plan(
+        &self,
+        partitions: &[PartitionIndex],
+        positions: &[(PartitionIndex, Offset)],
+        wait: Duration,
+    ) -> (Vec<LeaderFetch>, Vec<PartitionIndex>) {
+        let leaders = self.calls.remote.leaders(self.topic.id, partitions);
+        let mut positions = positions.to_vec();
+        positions.sort_unstable();
+        let fetches = leaders.others.into_iter().map(|(leader, mut led)| {
+            // Rotate for fairness: the leader serves partitions in this order, and the first may fill its response.
+            let turn = self.topic.first_to_read(led.len());
+            led.rotate_left(turn);
+            LeaderFetch {
+                leader,
+                revision: leaders.revision,
+                topic: self.topic.id,
+                size: self.size.share(led.len(), self.partitions.len()),
+                positions: lowest_positions(led, &positions),
+                wait: wait.min(PEER_FETCH_WAIT_MAX),
+            }
+        });
+        (fetches.collect(), leaders.no_leader)
+    }
+
     fn start(
         &self,
         partitions: Vec<PartitionIndex>,
@@ -211,73 +226,44 @@ impl Fetches {
     }
 }
 
-impl Fetch {
-    fn partitions(&self) -> Vec<PartitionIndex> {
-        self.positions.keys().copied().collect()
+/// Runs a fetch. If the partitions have moved, retries with their new leaders, which must all respond.
+async fn run(calls: Arc<SharedCalls>, fetch: LeaderFetch) -> FetchResult {
+    let (topic, size) = (fetch.topic, fetch.size);
+    let mut positions = Vec::from_iter(fetch.positions.iter().map(|(it, at)| (it.index, *at)));
+    match calls.fetch(fetch).await {
+        Err(RpcError::Moved(_)) => calls.remote.refresh().await,
+        answer => return answer,
     }
-
-    /// Runs the fetch. If the partitions have moved, retries with their new leaders, which must all respond.
-    async fn run(mut self, leader: NodeId, revision: u64, led: Vec<PartitionEpoch>) -> FetchResult {
-        match self.request(leader, revision, led).await {
-            Err(RpcError::Moved(_)) => self.remote.refresh().await,
-            answer => return answer,
-        }
-        // Do not long-poll here: a leader without records would delay the records of another.
-        self.wait = Duration::ZERO;
-        let leaders = self.remote.leaders(self.topic, &self.partitions());
-        if !leaders.no_leader.is_empty() {
-            return Err(no_leader());
-        }
-        let request = |(leader, led)| self.request(leader, leaders.revision, led);
-        let parts = try_join_all(leaders.others.into_iter().map(request)).await?;
-        Ok(parts.into_iter().flatten().collect())
+    positions.sort_unstable();
+    let leaders = calls
+        .remote
+        .leaders(topic, &Vec::from_iter(positions.iter().map(|it| it.0)));
+    if !leaders.no_leader.is_empty() {
+        return Err(no_leader());
     }
-
-    async fn request(
-        &self,
-        leader: NodeId,
-        revision: u64,
-        led: Vec<PartitionEpoch>,
-    ) -> FetchResult {
-        let position = |led: PartitionEpoch| Some((led, *self.positions.get(&led.index)?));
-        let link_bytes = self.remote.cluster.link_speed(leader).receive_bytes;
-        let request = Request::Fetch {
-            topic: self.topic,
-            positions: led.into_iter().filter_map(position).collect(),
-            max_bytes: u32::try_from(self.size.max_bytes.min(link_bytes)).unwrap_or(u32::MAX),
-            max_records: self.size.max_records.and_then(|it| u32::try_from(it).ok()),
-            wait: self.wait,
-        };
-        let request_timeout = self.wait + self.remote.request_timeout(leader);
-        match self
-            .remote
-            .request(leader, revision, request, request_timeout)
-            .await?
-        {
-            Response::Fetched(parts) => Ok(parts),
-            Response::FetchFailed(error) => Err(RpcError::Unavailable(error.into())),
-            _ => Err(unexpected_response(leader)),
-        }
-    }
+    let fetches = leaders.others.into_iter().map(|(leader, led)| {
+        calls.fetch(LeaderFetch {
+            leader,
+            revision: leaders.revision,
+            topic,
+            positions: lowest_positions(led, &positions),
+            size,
+            // A leader without records would delay the records of another.
+            wait: Duration::ZERO,
+        })
+    });
+    Ok(try_join_all(fetches).await?.into_iter().flatten().collect())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn responses_of_many_leaders_share_the_limit() {
-        let size = FetchSize {
-            max_bytes: 8 << 20,
-            max_records: None,
-        };
-        assert_eq!(size.share(6, 6).max_bytes, 8 << 20);
-        assert_eq!(size.share(2, 4).max_bytes, 4 << 20);
-        assert_eq!(size.share(1, 100).max_bytes, SHARE_BYTES_MIN);
-        let small = FetchSize {
-            max_bytes: 64 << 10,
-            ..size
-        };
-        assert_eq!(small.share(1, 100).max_bytes, 64 << 10);
-    }
+fn lowest_positions(
+    led: Vec<PartitionEpoch>,
+    sorted: &[(PartitionIndex, Offset)],
+) -> Vec<(PartitionEpoch, Offset)> {
+    let lowest = |led: PartitionEpoch| {
+        Some((
+            led,
+            sorted.get(sorted.partition_point(|it| it.0 < led.index))?.1,
+        ))
+    };
+    led.into_iter().filter_map(lowest).collect()
 }

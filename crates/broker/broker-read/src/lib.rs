@@ -22,6 +22,7 @@ mod progress;
 mod redirect;
 pub mod rpc;
 mod scan;
+mod shared;
 mod start;
 mod stored;
 mod unavailable;
@@ -53,6 +54,7 @@ pub use self::progress::Read;
 use self::progress::next_response;
 use self::scan::ScanOutcome;
 pub use self::scan::{ReadPurpose, Scan};
+pub use self::shared::SharedCalls;
 pub use self::start::check_cursor;
 use self::stored::BatchCollector;
 
@@ -68,6 +70,7 @@ type Interrupt<'a> = Pin<&'a mut (dyn FusedFuture<Output = ()> + Send + 'a)>;
 pub struct ReadService {
     pub node: Arc<Node>,
     pub remote: Remote,
+    pub calls: Arc<SharedCalls>,
     pub topics: Arc<Topics>,
     pub replication: Arc<Replication>,
     pub gossip: Arc<Gossip>,
@@ -224,7 +227,7 @@ impl ReadService {
             if read.scan.purpose == ReadPurpose::Peer && !remote.is_empty() {
                 return Ok(read);
             }
-            if read.follow_leaders(&self.remote, remote) {
+            if read.follow_leaders(&self.calls, remote) {
                 Box::pin(read.receive_first_responses()).await;
             }
             if read.scan.has_updates() {

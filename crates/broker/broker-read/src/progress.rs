@@ -4,12 +4,12 @@
 
 use std::collections::BTreeMap;
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::FetchedPartition;
 use broker_api::error::Outage;
 use broker_partitions::waiters::Waiter;
-use broker_remote::Remote;
 use model::PartitionIndex;
 use tokio::time::{Instant, timeout_at};
 
@@ -17,9 +17,10 @@ use super::output::Output;
 use super::scan::{ReadPurpose, Scan};
 use crate::SLOW_LEADER_WAIT;
 use crate::fetches::Fetches;
+use crate::shared::SharedCalls;
 
 /// The wait for the first responses of all leaders, if the deadline leaves time to receive them later.
-const FIRST_RESPONSE_WAIT: Duration = Duration::from_millis(200);
+pub(super) const FIRST_RESPONSE_WAIT: Duration = Duration::from_millis(200);
 /// The wait for those responses if the deadline is too close for that.
 const FIRST_RESPONSE_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The step by which a read extends its wait for a response that is crossing a slow link.
@@ -35,6 +36,8 @@ pub struct Read<O> {
     /// The topic's partition count when the read began.
     partitions: u32,
     pub(super) fetches: Option<Box<Fetches>>,
+    /// True while the read has only joined earlier fetches, whose responses may lack records committed before it began.
+    has_only_joined: bool,
     /// Set once a scan has found too little.
     pub(super) waiter: Option<Waiter>,
 }
@@ -53,6 +56,7 @@ impl<O: Output> Read<O> {
             deadline,
             is_forwarded: false,
             fetches: None,
+            has_only_joined: false,
             waiter: None,
         })
     }
@@ -71,10 +75,12 @@ impl<O: Output> Read<O> {
         self.fetches.take().map(|it| it.failed).unwrap_or_default()
     }
 
-    /// Sets the partitions to fetch remotely. Returns true if the read had no remote partitions before.
+    /// Sets the partitions to fetch remotely. Returns true if the leaders' first responses are due.
+    ///
+    /// A read that can join other reads' long polls defers them until there are records. All those reads then share them.
     pub(super) fn follow_leaders(
         &mut self,
-        remote: &Remote,
+        calls: &Arc<SharedCalls>,
         partitions: Vec<PartitionIndex>,
     ) -> bool {
         match &self.fetches {
@@ -82,19 +88,31 @@ impl<O: Output> Read<O> {
             Some(fetches) if fetches.partitions() == partitions => {}
             _ => {
                 let size = self.scan.output.fetch_size(self.scan.max_bytes.bytes());
-                let fetches = Fetches::new(remote, &self.scan.topic, partitions, size);
-                return self.fetches.replace(Box::new(fetches)).is_none();
+                let fetches = Box::new(Fetches::new(calls, &self.scan.topic, partitions, size));
+                if self.fetches.is_none() {
+                    let wait = self.deadline.saturating_duration_since(Instant::now());
+                    self.has_only_joined = !O::POLICY.reports_positions
+                        && wait > FIRST_RESPONSE_WAIT
+                        && fetches.can_join(&self.scan.positions, wait);
+                }
+                if self.fetches.replace(fetches).is_none() && !self.has_only_joined {
+                    return true;
+                }
             }
         }
-        false
+        self.has_only_joined && self.scan.has_updates()
     }
 
     /// Fetches once from all leaders without waiting for new records, so that the fastest leader does not fill every
     /// response.
     pub(super) async fn receive_first_responses(&mut self) {
+        let has_joined = std::mem::take(&mut self.has_only_joined);
         let Some(fetches) = &mut self.fetches else {
             return;
         };
+        if has_joined {
+            fetches.restart();
+        }
         fetches.send(&self.scan.positions, Duration::ZERO);
         let mut limit = Instant::now() + self.first_response_wait;
         let mut until = limit;

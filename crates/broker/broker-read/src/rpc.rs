@@ -18,7 +18,7 @@ use model::{NodeId, Offset, PartitionIndex, TopicId};
 use wire::cursor::Cursor;
 
 pub use self::calls::{DESCRIBE_TIMEOUT, extents, log_extents, logs};
-pub(crate) use self::calls::{last, poll, resolve, search_key, watch};
+pub(crate) use self::calls::{fetch, last, poll, resolve, search_key, watch};
 use crate::{FetchSize, ReadService};
 
 #[derive(Debug)]

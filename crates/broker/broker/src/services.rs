@@ -20,7 +20,7 @@ use broker_partitions::tasks::Tasks;
 use broker_publish::PublishService;
 use broker_publish::adoption::Adoption;
 use broker_publish::switching::Switching;
-use broker_read::ReadService;
+use broker_read::{ReadService, SharedCalls};
 use broker_remote::Remote;
 use broker_replication::Replication;
 use broker_schedule::Scheduler;
@@ -120,6 +120,7 @@ impl Services {
         let read = Arc::new(ReadService {
             node: node.clone(),
             remote: remote.clone(),
+            calls: SharedCalls::new(remote.clone()),
             topics: topics.clone(),
             replication: replication.clone(),
             gossip: gossip.clone(),

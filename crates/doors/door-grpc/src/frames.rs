@@ -53,17 +53,27 @@ pub(crate) fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, GrpcError>
 }
 
 pub(crate) fn append(to: &mut BytesMut, message: &impl Message) {
-    let length = message.encoded_len();
+    append_after(to, &[], message);
+}
+
+fn append_after(to: &mut BytesMut, fields: &[u8], message: &impl Message) {
+    let length = fields.len() + message.encoded_len();
     to.reserve(PREFIX_BYTES + length);
     to.put_u8(0);
     to.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
+    to.put_slice(fields);
     // Encoding fails only if the buffer lacks capacity, which was reserved above.
     let _ = message.encode(to);
 }
 
 pub(crate) fn encode(message: &impl Message) -> Bytes {
+    encode_after(&[], message)
+}
+
+/// Encodes a message whose first `fields` are already encoded.
+pub(crate) fn encode_after(fields: &[u8], message: &impl Message) -> Bytes {
     let mut bytes = BytesMut::new();
-    append(&mut bytes, message);
+    append_after(&mut bytes, fields, message);
     bytes.freeze()
 }
 

@@ -6,11 +6,12 @@ use broker::{
     Delivered, GapReason, MemberOptions, MultiCursor, MultiStart, Operation, Resource, Start,
     TopicSelection,
 };
-use door::{Delivery, Door, MemberSettings, ReadOptions, Subscription};
+use door::{Delivery, Door, Encoding, MemberSettings, ReadOptions, Subscription};
 use grpc_api::{Gap, Record, SubscribeRequest, SubscribeResponse, Unavailable};
 use listener::LimitError;
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{PartitionIndex, TopicName};
+use prost::Message as _;
 use tokio::time::Instant;
 
 use crate::error::GrpcError;
@@ -26,6 +27,23 @@ const RESPONSE_BYTES: usize = 32 * 1024;
 const FIRST_RECORDS_MAX: usize = 16;
 /// Approximate size of a cursor per partition. The target size of a response grows with the cursor.
 const POSITION_BYTES: usize = 16;
+
+/// Each item is a partial response. Protocol Buffers joins the lists of concatenated messages.
+static ENCODING: Encoding = Encoding {
+    has_cursors: false,
+    write: |to, item, _| {
+        let mut part = SubscribeResponse::default();
+        match item {
+            Delivery::Record(delivered) => {
+                part.records.push(record(String::new(), delivered.clone()))
+            }
+            Delivery::Gap(missing) => part.gaps.push(gap(String::new(), *missing)),
+            Delivery::Unavailable(_) => {}
+        }
+        // A vector always has room.
+        let _ = part.encode(to);
+    },
+};
 
 pub(crate) async fn subscribe(
     door: Door,
@@ -68,6 +86,9 @@ pub(crate) async fn subscribe(
             denied = &mut denied => return Err(denied.into()),
             ready = is_ready => ready?,
         }
+        let items = subscription
+            .pop_encoded(&ENCODING, RESPONSE_BYTES)
+            .unwrap_or_default();
         let mut response = next_response(&mut subscription, &previous, records_max);
         if response == previous && Instant::now() < response_due {
             continue;
@@ -75,7 +96,7 @@ pub(crate) async fn subscribe(
         if !response.records.is_empty() {
             records_max = usize::MAX;
         }
-        let encoded = frames::encode(&response);
+        let encoded = frames::encode_after(&items, &response);
         (response.records, response.gaps) = Default::default();
         previous = response;
         tokio::select! {

@@ -279,16 +279,21 @@ impl PacedResponse {
 }
 
 impl YieldBudget {
-    /// Finishes a chunk, and yields to other tasks after every `TURN_BYTES`.
+    /// Finishes a chunk, and spends its size.
     pub(crate) async fn give(&mut self, mut piece: Vec<u8>) -> Bytes {
         // Chunks that wait for a slow client are not counted against the budget, so drop their spare capacity.
         piece.shrink_to_fit();
-        self.0 += piece.len();
+        self.spend(piece.len()).await;
+        piece.into()
+    }
+
+    /// Yields to other tasks after every `TURN_BYTES`.
+    pub(crate) async fn spend(&mut self, bytes: usize) {
+        self.0 += bytes;
         if self.0 > TURN_BYTES {
             self.0 = 0;
             tokio::task::yield_now().await;
         }
-        piece.into()
     }
 }
 

@@ -9,11 +9,11 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use broker::{GroupError, TopicSelection};
 use bytes::Bytes;
-use door::{Delivery, Subscription};
+use door::{Delivery, Encoding, Subscription};
 use futures_util::stream;
 use listener::PIECE_BYTES;
 use listener_http::Connection;
-use model::ErrorCode;
+use model::{ErrorCode, TopicName};
 use serde::Serialize;
 
 use crate::convert::{popped_gap, popped_record, unavailable_frame};
@@ -29,6 +29,11 @@ use crate::reply::{self, Reply};
 
 const RETRY_MS: u32 = 1000;
 const END_OF_EVENT: &[u8] = b"\n\n";
+
+static ENCODING: Encoding = Encoding {
+    has_cursors: true,
+    write: |to, item, id| write_item(to, None, item, id.as_deref()),
+};
 
 /// Streams topics from `Last-Event-ID`, `cursor` or `from`, or by default from their ends.
 pub(crate) async fn stream(
@@ -121,10 +126,10 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLost>, Step)> {
                         (Bytes::from(block), Step::End)
                     }
                     Ok(Ok(true)) => match next_events(&client.door, &mut subscription) {
-                        Events::Small(text) => (
-                            client.yield_budget.give(text).await,
-                            Step::Follow(client, subscription),
-                        ),
+                        Events::Small(text) => {
+                            client.yield_budget.spend(text.len()).await;
+                            (text, Step::Follow(client, subscription))
+                        }
                         Events::Large(paced) => {
                             step = Step::SendLarge(paced, client, subscription);
                             continue;
@@ -153,13 +158,16 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLost>, Step)> {
 }
 
 enum Events {
-    Small(Vec<u8>),
+    Small(Bytes),
     /// Any number of small events, followed by one large record that is sent in chunks.
     Large(Box<PacedResponse>),
 }
 
 /// Serializes about one chunk of events. The rest stay in the subscription, where they can be evicted.
 fn next_events(door: &Door, subscription: &mut Subscription) -> Events {
+    if let Some(events) = subscription.pop_encoded(&ENCODING, PIECE_BYTES) {
+        return Events::Small(events);
+    }
     let mut text = Vec::new();
     while text.len() < PIECE_BYTES
         && let Some((item, id)) = subscription.pop_with_cursor()
@@ -168,25 +176,23 @@ fn next_events(door: &Door, subscription: &mut Subscription) -> Events {
             Delivery::Record(record) if record.record.size() > WHOLE_BYTES_MAX => {
                 begin_event(&mut text, "", id.as_deref());
                 let Some(paced) = PacedResponse::followed(door, subscription, text, record) else {
-                    return Events::Small(Vec::new());
+                    return Events::Small(Bytes::new());
                 };
                 return Events::Large(Box::new(paced.with_end(END_OF_EVENT.to_vec())));
             }
-            Delivery::Record(record) => {
-                let record = popped_record(subscription, &record);
-                event(&mut text, "", id.as_deref(), &record);
-            }
-            Delivery::Gap(gap) => {
-                let gap = popped_gap(subscription, &gap);
-                event(&mut text, "gap", id.as_deref(), &gap);
-            }
-            Delivery::Unavailable(away) => {
-                let frame = unavailable_frame(&away);
-                event(&mut text, "unavailable", id.as_deref(), &frame);
-            }
+            item => write_item(&mut text, subscription.label(), &item, id.as_deref()),
         }
     }
-    Events::Small(text)
+    // Chunks that wait for a slow client are not counted against the budget, so drop their spare capacity.
+    Events::Small(text.into_boxed_slice().into())
+}
+
+fn write_item(to: &mut Vec<u8>, topic: Option<&TopicName>, item: &Delivery, id: Option<&str>) {
+    match item {
+        Delivery::Record(record) => event(to, "", id, &popped_record(topic, record)),
+        Delivery::Gap(gap) => event(to, "gap", id, &popped_gap(topic, gap)),
+        Delivery::Unavailable(away) => event(to, "unavailable", id, &unavailable_frame(away)),
+    }
 }
 
 fn event(to: &mut Vec<u8>, name: &str, id: Option<&str>, data: &impl Serialize) {

@@ -19,10 +19,10 @@ use std::time::Duration;
 
 use axum::Extension;
 use broker::{Delivered, GroupError, Operation, Resource, TopicSelection};
-use door::{Delivery, Subscription};
+use door::{Delivery, Encoding, Subscription};
 use futures_util::future::maybe_done;
 use http_api::SocketFrame;
-use listener::{Keepalive, LimitError};
+use listener::{Keepalive, LimitError, PIECE_BYTES};
 use listener_http::Connection;
 use model::{ErrorCode, TopicName};
 use system::panics::contain;
@@ -56,6 +56,15 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const CLOSE_REASON_BYTES_MAX: usize = 123;
 
 const PUBLISH_ONLY: &str = "none";
+
+static ENCODING: Encoding = Encoding {
+    has_cursors: true,
+    write: |to, item, cursor| {
+        if let Ok(text) = json_of(&item_frame(None, item, cursor)) {
+            frame::write(to, FrameKind::Text, true, &text);
+        }
+    },
+};
 
 pub(crate) async fn socket(
     door: Door,
@@ -269,26 +278,23 @@ impl Session {
     }
 
     async fn feed_records(&mut self, subscription: &mut Subscription) -> Result<(), SessionEnded> {
+        if let Some(frames) = subscription.pop_encoded(&ENCODING, PIECE_BYTES) {
+            self.socket.feed_frames(&frames);
+            return Ok(());
+        }
         for _ in 0..RECORDS_PER_TURN {
             let Some((item, cursor)) = subscription.pop_with_cursor() else {
                 break;
             };
-            let frame = match item {
+            match item {
                 Delivery::Record(record) if record.record.size() > WHOLE_BYTES_MAX => {
-                    self.send_in_parts(subscription, record, cursor).await?;
-                    continue;
+                    self.send_in_parts(subscription, record, cursor).await?
                 }
-                Delivery::Record(ref record) => SocketFrame::Record {
-                    record: popped_record(subscription, record),
-                    cursor,
-                },
-                Delivery::Gap(ref gap) => SocketFrame::Gap {
-                    gap: popped_gap(subscription, gap),
-                    cursor,
-                },
-                Delivery::Unavailable(ref away) => unavailable_frame(away),
-            };
-            self.feed(&frame).await?;
+                item => {
+                    self.feed(&item_frame(subscription.label(), &item, cursor))
+                        .await?
+                }
+            }
         }
         Ok(())
     }
@@ -340,11 +346,7 @@ impl Session {
     }
 
     async fn feed(&mut self, frame: &SocketFrame<'_>) -> Result<(), SessionEnded> {
-        let text = serde_json::to_vec(frame).map_err(|error| {
-            tracing::error!(%error, "a frame cannot be written as JSON");
-            SessionEnded
-        })?;
-        self.feed_frame(FrameKind::Text, &text).await
+        self.feed_frame(FrameKind::Text, &json_of(frame)?).await
     }
 
     async fn feed_frame(&mut self, kind: FrameKind, payload: &[u8]) -> Result<(), SessionEnded> {
@@ -367,6 +369,31 @@ impl Session {
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, close_frame).await;
         Err(SessionEnded)
     }
+}
+
+fn item_frame<'a>(
+    topic: Option<&'a TopicName>,
+    item: &'a Delivery,
+    cursor: Option<String>,
+) -> SocketFrame<'a> {
+    match item {
+        Delivery::Record(record) => SocketFrame::Record {
+            record: popped_record(topic, record),
+            cursor,
+        },
+        Delivery::Gap(gap) => SocketFrame::Gap {
+            gap: popped_gap(topic, gap),
+            cursor,
+        },
+        Delivery::Unavailable(away) => unavailable_frame(away),
+    }
+}
+
+fn json_of(frame: &SocketFrame<'_>) -> Result<Vec<u8>, SessionEnded> {
+    serde_json::to_vec(frame).map_err(|error| {
+        tracing::error!(%error, "a frame cannot be written as JSON");
+        SessionEnded
+    })
 }
 
 /// Waits until the subscription may have items. Fails if the right to read (to write, for a publisher) is lost.

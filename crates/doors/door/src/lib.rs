@@ -34,7 +34,7 @@ pub use fields::{millis, parse_cursor, parse_start, session_timeout, take_limit,
 pub use forwarded::{TrustedProxy, forwarded_client};
 pub use read_options::ReadOptions;
 pub use refusal::{Refusal, RefusalDetails};
-pub use subscription::{Delivery, MemberSettings, Subscription, memory_cost};
+pub use subscription::{Delivery, Encoding, MemberSettings, Subscription, memory_cost};
 pub use visitor::IncomingClient;
 
 /// A handle to the node, with the rights of one client. Cheap to clone.
@@ -62,6 +62,7 @@ struct DoorState {
     budget: Budget,
     readers: ReaderSlots,
     share: ReadAllowance,
+    feeds: subscription::Feeds,
     request_counters: Mutex<Vec<Arc<RequestCounter>>>,
     trusted_proxies: Vec<TrustedProxy>,
     logins_missing: AtomicU64,
@@ -84,6 +85,7 @@ impl Door {
         let shared = Arc::new(DoorState {
             readers: ReaderSlots::new(listener.limits().connections_max),
             share: ReadAllowance::of(budget.memory().answers.clone()),
+            feeds: subscription::Feeds::default(),
             request_counters: Mutex::default(),
             logins_missing: AtomicU64::new(0),
             trusted_proxies,
@@ -293,6 +295,10 @@ impl Door {
             result = wait => Ok(result),
             () = self.listener().closing() => Err(LimitError::Closing),
         }
+    }
+
+    fn feeds(&self) -> &subscription::Feeds {
+        &self.shared.feeds
     }
 
     fn certificates(&self) -> impl Iterator<Item = Arc<CertificateReport>> {

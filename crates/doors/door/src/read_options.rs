@@ -8,7 +8,7 @@ use model::NodeId;
 use crate::Door;
 
 /// The replica and the order of a read. The default reads from the leaders, partition by partition.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReadOptions {
     copy: Option<NodeId>,
     by_time: bool,

@@ -1,5 +1,7 @@
 //! A subscription delivers topics record by record, each with a cursor to resume from. Used by all streaming reads.
 
+mod chunk;
+mod feed;
 mod page;
 mod source;
 
@@ -11,14 +13,18 @@ use broker::{
     Assignment, Delivered, FetchError, Gap, GroupError, MemberOptions, MultiStart, Poll, Start,
     TopicSelection, TopicSet, Unavailable,
 };
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use listener::{ReaderSlot, UNCOUNTED_BYTES};
 use memory::{Evictable, Reservation};
 use model::limits::{BATCH_BYTES_MAX, HEARTBEAT_INTERVAL_MAX};
-use model::{PartitionIndex, TopicId, TopicName};
+use model::{Offset, PartitionIndex, TopicId, TopicName};
 use tokio::time::{Instant, sleep_until};
 use wire::cursor::Cursor;
 
+pub use self::chunk::Encoding;
+pub(crate) use self::feed::Feeds;
+use self::feed::{Next, Subscriber};
 use self::page::{Page, Position, TopicRun};
 use self::source::Source;
 use crate::{Door, ReadOptions};
@@ -37,6 +43,8 @@ const OVERHEAD_BYTES: usize = 128;
 pub struct Subscription {
     door: Door,
     source: Source,
+    /// Set by the first poll of a whole topic without a group. That poll checks the cursor, and sees all earlier records.
+    subscriber: Option<Subscriber>,
     /// `None` without a group.
     assignment: Option<Assignment>,
     /// The position after the last item that was popped.
@@ -73,6 +81,30 @@ pub enum Delivery {
     Gap(Gap),
     /// The full list of unavailable partitions, sent whenever it changes. Names the topics only if there are several.
     Unavailable(Vec<(Option<TopicName>, Unavailable)>),
+}
+
+impl Delivery {
+    fn record_bytes(&self) -> Option<usize> {
+        match self {
+            Self::Record(it) => Some(it.record.size()),
+            _ => None,
+        }
+    }
+
+    /// Returns the position after the item.
+    fn end(&self) -> Option<(PartitionIndex, Offset)> {
+        match self {
+            Self::Record(record) => Some((record.partition, record.offset.saturating_add(1))),
+            Self::Gap(gap) => Some((gap.partition, gap.to)),
+            Self::Unavailable(_) => None,
+        }
+    }
+
+    fn advance(&self, cursor: &mut Cursor) {
+        if let Some((partition, next)) = self.end() {
+            cursor.set(partition, next);
+        }
+    }
 }
 
 impl Subscription {
@@ -137,6 +169,7 @@ impl Subscription {
             door: door.clone(),
             assignment: source.session_timeout().map(|_| Assignment::default()),
             source,
+            subscriber: None,
             end: cursor.clone(),
             cursor,
             prefetched: Evictable::gone(),
@@ -180,13 +213,35 @@ impl Subscription {
         self.assignment.as_ref()
     }
 
-    /// Waits until [`pop`](Self::pop) has an item. Returns false if `wait` elapses first, or the assignment changes.
-    /// Cancel safe.
+    /// Waits until [`pop_encoded`](Self::pop_encoded) or else [`pop`](Self::pop) has an item. Returns false if `wait` elapses
+    /// first, or the assignment changes. Cancel safe.
     pub async fn fill(&mut self, wait: Duration) -> Result<bool, GroupError> {
-        if !self.has_more() {
-            self.prefetch(wait).await?;
+        if self.has_more() {
+            return Ok(true);
+        }
+        let until = Instant::now() + wait;
+        if let Some(is_filled) = self.fill_from_feed(until).await? {
+            return Ok(is_filled);
+        }
+        self.prefetch(until.saturating_duration_since(Instant::now()))
+            .await?;
+        if let (Source::Topic(poll, options), None) = (&self.source, &self.subscriber)
+            && poll.partitions.is_none()
+        {
+            self.subscriber = Some(Subscriber::new(&self.door, poll.topic.clone(), *options));
         }
         Ok(self.has_more())
+    }
+
+    /// Returns about `bytes_max` of the next items, if they are encoded once for all subscribers. Advances the cursor past them.
+    pub fn pop_encoded(&mut self, encoding: &'static Encoding, bytes_max: usize) -> Option<Bytes> {
+        let is_next = self.unavailable.is_empty() && !self.has_more();
+        match (&self.subscriber, &mut self.cursor) {
+            (Some(subscriber), Position::One(cursor)) if is_next => {
+                subscriber.take_encoded(cursor, encoding, bytes_max)
+            }
+            _ => None,
+        }
     }
 
     /// Returns the next buffered item, and advances the cursor past it.
@@ -246,6 +301,34 @@ impl Subscription {
             }
             self.polled = Instant::now();
             Ok(())
+        })
+    }
+
+    /// Works like [`fill`](Self::fill). Returns `None` if the subscription must poll by itself.
+    fn fill_from_feed(
+        &mut self,
+        until: Instant,
+    ) -> BoxFuture<'_, Result<Option<bool>, GroupError>> {
+        Box::pin(async move {
+            while let (Some(subscriber), Position::One(cursor)) = (&self.subscriber, &self.cursor)
+                && self.unavailable.is_empty()
+            {
+                let page = match subscriber.next(cursor, until).await? {
+                    Next::Encoded => return Ok(Some(true)),
+                    Next::Timeout => return Ok(Some(false)),
+                    Next::Alone => break,
+                    Next::Page(page) => page,
+                };
+                let Some(memory) = self.door.budget().response_memory_now(page.memory_cost())
+                else {
+                    break;
+                };
+                self.accept(page, memory);
+                if self.has_more() {
+                    return Ok(Some(true));
+                }
+            }
+            Ok(None)
         })
     }
 

@@ -2,6 +2,7 @@
 
 mod admin;
 mod client;
+mod fan_out;
 mod faults;
 mod multi_topic;
 mod protocol;

@@ -47,6 +47,16 @@ pub struct Counts {
     active_topics: Mutex<Vec<Arc<TopicCounts>>>,
 }
 
+/// Counts a reader as waiting until it is dropped.
+#[derive(Debug)]
+pub struct WaitingReader<'a>(&'a Count);
+
+impl Drop for WaitingReader<'_> {
+    fn drop(&mut self) {
+        self.0.subtract(1);
+    }
+}
+
 /// A topic's traffic on this node since it was last taken.
 #[derive(Debug, Default)]
 pub struct TopicCounts {
@@ -74,6 +84,11 @@ impl Counts {
         self.published.add(records, bytes);
         topic.published.add(records, bytes);
         self.activate(topic);
+    }
+
+    pub fn count_waiting(&self) -> WaitingReader<'_> {
+        self.polls_waiting.add(1);
+        WaitingReader(&self.polls_waiting)
     }
 
     pub fn add_delivered(&self, topic: Option<&Arc<TopicCounts>>, records: u64, bytes: u64) {

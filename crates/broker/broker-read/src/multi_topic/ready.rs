@@ -11,15 +11,16 @@ use broker_api::error::Outage;
 use broker_api::{UNRESOLVED_END, UNRESOLVED_START};
 use broker_partitions::topic::Topic;
 use broker_partitions::waiters::MultiWaiter;
-use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use model::limits::PEER_FETCH_WAIT_MAX;
 use model::{NodeId, Offset, PartitionIndex, TopicId};
 use tokio::time::{Instant, sleep_until, timeout};
 use wire::cursor::Cursor;
 
 use super::{Backoff, UnavailablePartitions};
-use crate::{ReadService, SLOW_LEADER_WAIT, rpc};
+use crate::progress::FIRST_RESPONSE_WAIT;
+use crate::{ReadService, SLOW_LEADER_WAIT};
 
 /// The time after which a leader that has not sent its first response counts as unavailable.
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -84,21 +85,41 @@ impl ReadService {
         until = until.min(backoff.resume_at().unwrap_or(until));
         let active = lanes.iter().filter(|it| !backoff.is_paused(it.topic.id));
         let Plan { local, remote } = self.plan(active, reads_followers, &mut found.outages);
-        let watch = |node: NodeId, wait: Duration| {
-            let cursors = remote.get(&node).into_iter().flatten();
-            let cursors = cursors.map(|(_, cursor)| cursor.clone()).collect();
-            async move { (node, rpc::watch(&self.remote, node, cursors, wait).await) }
+        let cursors = |node: &NodeId| {
+            Vec::from_iter(
+                remote
+                    .get(node)
+                    .into_iter()
+                    .flatten()
+                    .map(|(_, it)| it.clone()),
+            )
         };
-        // All leaders first respond without waiting, so that the fastest one does not fill every response.
-        let mut silent: BTreeSet<NodeId> = remote.keys().copied().collect();
+        let watch = |node: NodeId, wait: Duration| {
+            self.calls
+                .watch(node, cursors(&node), wait)
+                .map(move |it| (node, wait, it))
+        };
+        // All leaders first respond without waiting, so that the fastest one does not fill every response. A reader that can
+        // join the long polls of others defers that until a topic is ready.
+        let wait = until.saturating_duration_since(began);
+        let (mut joined, mut silent): (BTreeSet<NodeId>, BTreeSet<NodeId>) =
+            remote.keys().partition(|node| {
+                wait > FIRST_RESPONSE_WAIT && self.calls.is_watching(**node, &cursors(node), wait)
+            });
         let first_calls = silent.iter().map(|node| watch(*node, Duration::ZERO));
-        let mut calls: FuturesUnordered<_> = first_calls.collect();
+        let mut calls: FuturesUnordered<_> = first_calls
+            .chain(joined.iter().map(|node| watch(*node, wait)))
+            .collect();
         let (mut waiter, mut changes, mut ready_at) = (None, self.topics.changes(), None);
         let mut interrupt = pin!(interrupt);
         loop {
             let ready = local.iter();
             let ready = ready.filter(|(lane, at)| self.is_ready(lane, at, reads_followers));
             found.ready.extend(ready.map(|(lane, _)| lane.topic.id));
+            if !found.ready.is_empty() {
+                calls.extend(joined.iter().map(|node| watch(*node, Duration::ZERO)));
+                silent.append(&mut joined);
+            }
             if !found.outages.is_empty() {
                 until = until.min(began + UNAVAILABLE_RETRY_INTERVAL);
             }
@@ -119,8 +140,10 @@ impl ReadService {
             tokio::select! {
                 biased;
                 () = &mut interrupt => return found,
-                Some((node, answer)) = calls.next() => {
-                    silent.remove(&node);
+                Some((node, waited, answer)) = calls.next() => {
+                    if waited.is_zero() {
+                        silent.remove(&node);
+                    }
                     let wait = until.saturating_duration_since(Instant::now());
                     match answer {
                         Ok(ready) if ready.is_empty() && !wait.is_zero() => calls.push(watch(node, wait)),

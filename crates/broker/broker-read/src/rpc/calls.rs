@@ -1,4 +1,4 @@
-//! The calls of a read, other than its [fetches](crate::fetches).
+//! The calls of a read.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,9 +16,31 @@ use model::{NodeId, OFFSETS_PER_EPOCH, Offset, PartitionId, PartitionIndex, Topi
 use wire::cursor::Cursor;
 
 use super::{Request, Response};
+use crate::shared::{FetchResult, LeaderFetch};
 
 /// The timeout of requests that only describe a topic, where a partial result is acceptable.
 pub const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) async fn fetch(remote: &Remote, fetch: LeaderFetch) -> FetchResult {
+    let LeaderFetch { leader, size, .. } = fetch;
+    let link_bytes = remote.cluster.link_speed(leader).receive_bytes;
+    let request = Request::Fetch {
+        topic: fetch.topic,
+        positions: fetch.positions,
+        max_bytes: u32::try_from(size.max_bytes.min(link_bytes)).unwrap_or(u32::MAX),
+        max_records: size.max_records.and_then(|it| u32::try_from(it).ok()),
+        wait: fetch.wait,
+    };
+    let timeout = fetch.wait + remote.request_timeout(leader);
+    match remote
+        .request(leader, fetch.revision, request, timeout)
+        .await?
+    {
+        Response::Fetched(parts) => Ok(parts),
+        Response::FetchFailed(error) => Err(RpcError::Unavailable(error.into())),
+        _ => Err(unexpected_response(leader)),
+    }
+}
 
 /// Returns the log bounds of each partition, or the reason why its leader did not report them.
 pub fn extents(

@@ -1,6 +1,6 @@
 //! Operations that read topics. A waiting read fails as soon as the caller loses the right to read.
 
-use broker_api::error::FetchError;
+use broker_api::error::{Denied, FetchError};
 use broker_api::{Batches, Browse, Browsed, Delivered, Polled, ReadMode, ReadRequest, Start};
 use broker_read::SharedResponse;
 use bytes::Bytes;
@@ -45,6 +45,33 @@ impl<'a> Client {
             Box::pin(client.while_allowed(read, move || client.check(Read, Topic(&topic))))
         }
         poll(self, request.into())
+    }
+
+    /// Counts the caller as waiting for the records that another caller reads. Completes only if it may not read them.
+    pub async fn wait_shared(&self, name: &TopicName) -> Denied {
+        let _waiting = match self.authorize(Read, Topic(name)) {
+            Ok(services) => services.node.counts.count_waiting(),
+            Err(denied) => return denied,
+        };
+        self.until_denied(|| self.check(Read, Topic(name))).await
+    }
+
+    /// Checks and counts the delivery of records, and their bytes, that another caller has read.
+    pub fn deliver_shared(&self, name: &TopicName, size: (usize, usize)) -> Result<(), Denied> {
+        let services = self.authorize(Read, Topic(name))?;
+        services
+            .read
+            .count_delivery(services.topics.by_name(name).as_deref(), size);
+        Ok(())
+    }
+
+    /// Returns true if the cursor's topic has a record in two logs. Readers at different positions then get different copies.
+    pub fn has_duplicates(&self, name: &TopicName, cursor: &Cursor) -> Result<bool, Denied> {
+        let topic = self
+            .authorize(Read, Topic(name))?
+            .topics
+            .by_id(cursor.topic());
+        Ok(topic.is_some_and(|it| it.duplicates().is_some_and(|it| it.has_pairs())))
     }
 
     /// Returns a page of a topic, or waits for the records after a head. Never creates the topic.

@@ -5,6 +5,7 @@ pub(crate) mod groups;
 mod minority;
 mod registration;
 mod response_limits;
+mod shared;
 mod unavailable;
 mod unresponsive;
 mod waiting;

@@ -26,7 +26,7 @@ fn set(text: &str) -> TopicSet {
     TopicSet::parse(text.split(',')).unwrap()
 }
 
-fn from(topics: &str, start: Start) -> MultiPoll {
+pub(crate) fn from(topics: &str, start: Start) -> MultiPoll {
     MultiPoll {
         topics: set(topics),
         start: MultiStart::At(start),

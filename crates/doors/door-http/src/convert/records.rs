@@ -7,7 +7,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use broker::{Assignment, Delivered, Gap, GapReason, MultiCursor, Unavailable, set_id};
 use bytes::Bytes;
-use door::Subscription;
 use http_api::{
     Base64, BatchReceipt, Encoding, GapAnswer, HeaderValue, Headers, PublishLine, PublishRequest,
     Receipt, RecordAnswer, SocketFrame, UnavailableAnswer, record_answer,
@@ -136,21 +135,20 @@ pub(crate) fn gap_answer(gap: &Gap) -> GapAnswer {
     }
 }
 
-/// Returns the JSON of a record that a subscription has just popped.
+/// Returns the JSON of a streamed record. Only a stream of several topics names the `topic`.
 pub(crate) fn popped_record<'a>(
-    subscription: &'a Subscription,
+    topic: Option<&'a TopicName>,
     record: &'a Delivered,
 ) -> RecordAnswer<'a> {
     RecordAnswer {
-        topic: subscription.label().map(|name| name.as_str().into()),
+        topic: topic.map(|name| name.as_str().into()),
         ..record_answer(record)
     }
 }
 
-/// Returns the JSON of a gap that a subscription has just popped.
-pub(crate) fn popped_gap(subscription: &Subscription, gap: &Gap) -> GapAnswer {
+pub(crate) fn popped_gap(topic: Option<&TopicName>, gap: &Gap) -> GapAnswer {
     GapAnswer {
-        topic: subscription.label().map(TopicName::to_string),
+        topic: topic.map(TopicName::to_string),
         ..gap_answer(gap)
     }
 }

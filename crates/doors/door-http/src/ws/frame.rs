@@ -1,6 +1,6 @@
 //! The WebSocket frame format (RFC 6455, section 5.2): parsing headers, unmasking and writing.
 
-use bytes::BytesMut;
+use bytes::BufMut;
 
 const CONTROL_BYTES_MAX: u64 = 125;
 
@@ -97,7 +97,7 @@ pub(crate) enum FrameKind {
 }
 
 /// Writes an unmasked frame. `is_final` marks the last frame of a message.
-pub(crate) fn write(out: &mut BytesMut, kind: FrameKind, is_final: bool, payload: &[u8]) {
+pub(crate) fn write(out: &mut impl BufMut, kind: FrameKind, is_final: bool, payload: &[u8]) {
     let opcode = match kind {
         FrameKind::Text => TEXT,
         FrameKind::Continuation => CONTINUATION,
@@ -105,18 +105,18 @@ pub(crate) fn write(out: &mut BytesMut, kind: FrameKind, is_final: bool, payload
         FrameKind::Pong => PONG,
         FrameKind::Close => CLOSE,
     };
-    out.extend_from_slice(&[opcode | if is_final { 0x80 } else { 0 }]);
+    out.put_slice(&[opcode | if is_final { 0x80 } else { 0 }]);
     let length = payload.len() as u64;
     match (u8::try_from(length), u16::try_from(length)) {
-        (Ok(short @ ..=125), _) => out.extend_from_slice(&[short]),
+        (Ok(short @ ..=125), _) => out.put_slice(&[short]),
         (_, Ok(length)) => {
-            out.extend_from_slice(&[126]);
-            out.extend_from_slice(&length.to_be_bytes());
+            out.put_slice(&[126]);
+            out.put_slice(&length.to_be_bytes());
         }
         _ => {
-            out.extend_from_slice(&[127]);
-            out.extend_from_slice(&length.to_be_bytes());
+            out.put_slice(&[127]);
+            out.put_slice(&length.to_be_bytes());
         }
     }
-    out.extend_from_slice(payload);
+    out.put_slice(payload);
 }

@@ -107,6 +107,11 @@ impl Socket {
         }
     }
 
+    /// Buffers complete frames until the next flush.
+    pub(super) fn feed_frames(&mut self, frames: &[u8]) {
+        self.output.extend_from_slice(frames);
+    }
+
     pub(super) async fn flush(&mut self) -> io::Result<()> {
         self.write().await?;
         self.connection.flush().await

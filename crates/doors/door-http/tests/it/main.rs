@@ -21,6 +21,7 @@ mod bulk;
 mod client;
 mod console;
 mod cross_site;
+mod fan_out;
 mod groups;
 mod half_closed;
 mod ids;

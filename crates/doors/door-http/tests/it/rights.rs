@@ -418,6 +418,29 @@ async fn concurrently_created_tokens_are_all_kept() {
     assert_eq!(node.broker.users()[0].tokens.len(), names.len());
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_revoked_token_ends_only_its_own_share_of_a_read() {
+    let node = guarded(node().await, &["all topic t"]).await;
+    let (mut sockets, tokens) = (Vec::new(), ["0", "1", "2", "3"]);
+    for name in tokens {
+        let (_, token) = node.broker.add_token("ann", name, None).await.unwrap();
+        let path = format!("/topics/t/ws?access_token={}", token.exposed());
+        sockets.push(crate::ws::open(&node, &path).await);
+    }
+    for (at, token) in tokens.into_iter().enumerate() {
+        for message in ["a", "b", "c"] {
+            let body = json!({"topic": "t", "message": message}).to_string();
+            assert_eq!(as_ann(&node, "POST /publish", &body).await.0, 200);
+            for socket in &mut sockets[at..] {
+                assert_eq!(crate::ws::next(socket).await["record"]["message"], message);
+            }
+        }
+        node.broker.revoke_token("ann", token).await.unwrap();
+        let frame = crate::ws::next(&mut sockets[at]).await;
+        assert_eq!(frame["error"]["code"], "not_authenticated");
+    }
+}
+
 /// Nothing is published, so the waiting requests must end without being woken by a record.
 #[tokio::test(start_paused = true)]
 async fn streams_and_polls_end_when_the_right_or_login_is_revoked() {

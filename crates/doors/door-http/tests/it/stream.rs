@@ -57,7 +57,7 @@ fn event(block: &str) -> Event {
     event
 }
 
-fn texts(events: &[Event]) -> Vec<String> {
+pub(crate) fn texts(events: &[Event]) -> Vec<String> {
     let data = events.iter().filter_map(|event| event.data.as_ref());
     data.map(|data| data["message"].as_str().unwrap_or("?").to_owned())
         .collect()

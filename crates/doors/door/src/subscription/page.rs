@@ -79,10 +79,8 @@ impl Position {
 
     /// Moves past an item. Only a cursor of several topics needs its `topic`.
     pub(super) fn advance(&mut self, topic: Option<TopicId>, item: &Delivery) {
-        let (partition, next) = match item {
-            Delivery::Record(record) => (record.partition, record.offset.saturating_add(1)),
-            Delivery::Gap(gap) => (gap.partition, gap.to),
-            Delivery::Unavailable(_) => return,
+        let Some((partition, next)) = item.end() else {
+            return;
         };
         match (self, topic) {
             (Self::One(cursor), _) => cursor.set(partition, next),
@@ -134,10 +132,7 @@ impl Page {
     }
 
     pub(super) fn memory_cost(&self) -> usize {
-        memory_cost(self.items.iter().filter_map(|item| match item {
-            Delivery::Record(it) => Some(it.record.size()),
-            _ => None,
-        }))
+        memory_cost(self.items.iter().filter_map(Delivery::record_bytes))
     }
 }
 

@@ -51,8 +51,8 @@ async fn a_thousand_idle_readers_are_woken_by_one_record() {
     let (hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
     let readers = (0..1_000).map(|_| nodes[0].spawn_poll(wait(&name, Start::Latest)));
     let readers: Vec<_> = readers.collect();
-    let waiting = || nodes[1].polls_waiting() == 1_000;
-    eventually("all wait at the other node", waiting).await;
+    let waiting = || nodes[0].polls_waiting() == 1_000 && nodes[1].polls_waiting() == 1;
+    eventually("all share one wait at the other node", waiting).await;
     let calls = hub.calls();
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert_eq!(hub.calls(), calls, "waiting polls send no calls");

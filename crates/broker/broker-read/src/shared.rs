@@ -1,0 +1,151 @@
+//! The calls to leaders that all readers of this node share, so that a record crosses the link to the node about once.
+//!
+//! Readers at the same positions join one [call](flights), and later ones find its batches among the [recent](recent) ones. Every
+//! response still comes from a call, so the bounds of a log are always the leader's.
+
+mod flights;
+mod recent;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::Outage;
+use broker_api::{FetchedPartition, is_unresolved};
+use broker_remote::{PartitionEpoch, Remote, RpcError};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use model::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
+use parking_lot::Mutex;
+use wire::cursor::Cursor;
+
+use self::flights::Flights;
+use self::recent::{LogKey, RecentBatches};
+use crate::{FetchSize, rpc};
+
+pub(crate) type FetchResult = Result<Vec<FetchedPartition>, RpcError>;
+type WatchKey = (NodeId, Vec<(TopicId, Vec<(PartitionIndex, Offset)>)>);
+type FetchKey = (
+    TopicId,
+    FetchSize,
+    Vec<(PartitionIndex, LeaderEpoch, Offset)>,
+);
+
+#[derive(Debug)]
+pub struct SharedCalls {
+    pub(crate) remote: Remote,
+    fetches: Flights<FetchKey, FetchResult>,
+    watches: Flights<WatchKey, Result<Vec<TopicId>, Outage>>,
+    recent: Mutex<RecentBatches>,
+}
+
+/// A fetch from the leader of some partitions.
+#[derive(Debug)]
+pub(crate) struct LeaderFetch {
+    pub(crate) leader: NodeId,
+    pub(crate) revision: u64,
+    pub(crate) topic: TopicId,
+    /// In the order in which the leader serves them.
+    pub(crate) positions: Vec<(PartitionEpoch, Offset)>,
+    pub(crate) size: FetchSize,
+    pub(crate) wait: Duration,
+}
+
+impl SharedCalls {
+    pub fn new(remote: Remote) -> Arc<Self> {
+        Arc::new(Self {
+            remote,
+            fetches: Flights::default(),
+            watches: Flights::default(),
+            recent: Mutex::default(),
+        })
+    }
+
+    /// Returns the batches at the positions. Without a wait, the response reflects everything that was committed before.
+    pub(crate) fn fetch(self: &Arc<Self>, fetch: LeaderFetch) -> BoxFuture<'static, FetchResult> {
+        let (key, wait) = (fetch.key(), fetch.wait);
+        // An earlier call may resolve "latest" to an earlier offset.
+        let is_own = !wait.is_zero() && fetch.positions.iter().any(|(_, at)| is_unresolved(*at));
+        let call = || Arc::clone(self).fetch_after_recent(fetch).boxed();
+        match is_own {
+            true => call(),
+            false => self.fetches.join(key, wait, call).boxed(),
+        }
+    }
+
+    /// Returns true if the fetch would join one that already waits at its leader.
+    pub(crate) fn is_fetching(&self, fetch: &LeaderFetch) -> bool {
+        self.fetches.is_waiting(fetch.key(), fetch.wait)
+    }
+
+    /// Waits for records after any of `cursors`, and returns the topics that have some.
+    pub(crate) fn watch(
+        &self,
+        leader: NodeId,
+        cursors: Vec<Cursor>,
+        wait: Duration,
+    ) -> BoxFuture<'static, Result<Vec<TopicId>, Outage>> {
+        let key = watch_key(leader, &cursors);
+        let call = || {
+            let remote = self.remote.clone();
+            async move { rpc::watch(&remote, leader, cursors, wait).await }.boxed()
+        };
+        self.watches.join(key, wait, call).boxed()
+    }
+
+    pub(crate) fn is_watching(&self, leader: NodeId, cursors: &[Cursor], wait: Duration) -> bool {
+        self.watches.is_waiting(watch_key(leader, cursors), wait)
+    }
+
+    /// Asks the leader only for the batches that follow the recent ones.
+    async fn fetch_after_recent(self: Arc<Self>, mut fetch: LeaderFetch) -> FetchResult {
+        let (topic, size) = (fetch.topic, fetch.size);
+        let log = |partition: PartitionEpoch| LogKey {
+            topic,
+            index: partition.index,
+            epoch: partition.epoch,
+            may_be_trimmed: size.max_records.is_some(),
+        };
+        let mut asked = Vec::with_capacity(fetch.positions.len());
+        let mut room = size.max_bytes;
+        for (partition, at) in &mut fetch.positions {
+            let known = self.recent.lock().read(log(*partition), at, &mut room);
+            if !known.is_empty() {
+                fetch.wait = Duration::ZERO;
+            }
+            asked.push((*partition, *at, known));
+        }
+        fetch.size.max_bytes = room.max(1);
+        let mut parts = rpc::fetch(&self.remote, fetch).await?;
+        for (part, (partition, at, mut known)) in parts.iter_mut().zip(asked) {
+            self.recent.lock().add(log(partition), at, part);
+            if !known.is_empty() {
+                // An error concerns the later batches, and the next fetch gets it again.
+                known.extend(part.batches.iter().flatten().cloned());
+                part.batches = Ok(known);
+            }
+        }
+        Ok(parts)
+    }
+}
+
+impl LeaderFetch {
+    fn key(&self) -> FetchKey {
+        let mut positions = Vec::from_iter(
+            self.positions
+                .iter()
+                .map(|(it, at)| (it.index, it.epoch, *at)),
+        );
+        positions.sort_unstable();
+        (self.topic, self.size, positions)
+    }
+}
+
+fn watch_key(leader: NodeId, cursors: &[Cursor]) -> WatchKey {
+    (
+        leader,
+        cursors
+            .iter()
+            .map(|it| (it.topic(), it.positions().to_vec()))
+            .collect(),
+    )
+}

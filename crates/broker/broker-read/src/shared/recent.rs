@@ -1,0 +1,99 @@
+//! The newest batches that this node has fetched from leaders.
+//!
+//! Committed batches do not change within a leader epoch. Compaction may remove some, so all of them expire soon.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use broker_api::{FetchedPartition, is_unresolved};
+use memory::expanded;
+use model::limits::TAIL_CACHE_BYTES_MAX;
+use model::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use tokio::time::Instant;
+use wire::Batch;
+
+const LIFETIME: Duration = Duration::from_secs(10);
+/// The memory of a batch beside its bytes.
+const ENTRY_BYTES: usize = 256;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LogKey {
+    pub(super) topic: TopicId,
+    pub(super) index: PartitionIndex,
+    pub(super) epoch: LeaderEpoch,
+    /// True for the batches of readers that decode records, which the leader may have rebuilt with fewer of them.
+    pub(super) may_be_trimmed: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct RecentBatches {
+    /// Each batch by the offset after it, with the lowest offset for which it is the next batch.
+    batches: BTreeMap<(LogKey, Offset), (Offset, Batch)>,
+    /// Oldest first.
+    arrivals: VecDeque<(Instant, (LogKey, Offset))>,
+    bytes: usize,
+}
+
+impl RecentBatches {
+    /// Returns the consecutive batches from `at` on while there is `room`, and moves `at` past them.
+    pub(super) fn read(&mut self, log: LogKey, at: &mut Offset, room: &mut usize) -> Vec<Batch> {
+        self.evict();
+        let mut found = Vec::new();
+        let later = self
+            .batches
+            .range((log, at.saturating_add(1))..=(log, Offset::MAX));
+        for ((_, next), (from, batch)) in later {
+            if *from > *at || *room == 0 {
+                break;
+            }
+            (*at, *room) = (*next, room.saturating_sub(batch.bytes().len()));
+            found.push(batch.clone());
+        }
+        found
+    }
+
+    /// Keeps the response to a fetch from `from`. A backlog is left out, because it would only evict the newest batches.
+    pub(super) fn add(&mut self, log: LogKey, mut from: Offset, part: &FetchedPartition) {
+        let batches = part.batches.as_deref().unwrap_or_default();
+        let (Some(first), Some(last)) = (batches.first(), batches.last()) else {
+            return;
+        };
+        if after(last) < part.end && !self.batches.contains_key(&(log, from)) {
+            return;
+        }
+        if is_unresolved(from) || from < part.start {
+            from = first.header().base_offset;
+        }
+        for batch in batches {
+            let key = (log, after(batch));
+            self.batches.entry(key).or_insert_with(|| {
+                self.bytes += cost(batch);
+                self.arrivals.push_back((Instant::now(), key));
+                (from, batch.clone())
+            });
+            from = after(batch);
+        }
+        self.evict();
+    }
+
+    fn evict(&mut self) {
+        let bytes_max = TAIL_CACHE_BYTES_MAX.min(expanded().bytes_max() / 16);
+        while let Some((_, key)) = self
+            .arrivals
+            .pop_front_if(|(at, _)| self.bytes > bytes_max || at.elapsed() > LIFETIME)
+        {
+            self.bytes -= self
+                .batches
+                .remove(&key)
+                .map_or(0, |(_, batch)| cost(&batch));
+        }
+    }
+}
+
+fn after(batch: &Batch) -> Offset {
+    batch.header().last_offset.saturating_add(1)
+}
+
+fn cost(batch: &Batch) -> usize {
+    batch.bytes().len() + ENTRY_BYTES
+}

@@ -1,0 +1,149 @@
+//! Consecutive items of a [feed](super::feed), with their encodings.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use listener::PIECE_BYTES;
+use memory::{Pool, Reservation};
+use tokio::time::Instant;
+use wire::cursor::Cursor;
+
+use super::page::{Page, Position};
+use super::{CURSOR_PER_RECORD_PARTITIONS_MAX, Delivery, OVERHEAD_BYTES};
+
+/// The memory of a chunk without items, and of each position in its two cursors.
+const CHUNK_BYTES: usize = 256;
+const POSITION_BYTES: usize = 32;
+
+/// A door's form of streamed items. Must be a `static`, because its address identifies it.
+#[derive(Debug)]
+pub struct Encoding {
+    /// False if the door sends the cursor by itself.
+    pub has_cursors: bool,
+    /// Appends an item, with the cursor after it if one is due.
+    pub write: fn(&mut Vec<u8>, &Delivery, Option<String>),
+}
+
+#[derive(Debug)]
+pub(super) struct Chunk {
+    pub(super) before: Cursor,
+    pub(super) after: Cursor,
+    items: Vec<Delivery>,
+    /// The number of records, and their bytes.
+    pub(super) size: (usize, usize),
+    /// True for a record that each subscriber sends at its own pace, instead of from a shared encoding.
+    pub(super) is_large: bool,
+    pub(super) read_at: Instant,
+    encoded: Vec<(&'static Encoding, Bytes)>,
+    pub(super) memory: Reservation,
+}
+
+impl Chunk {
+    /// Splits the items between two cursors into chunks of about one write each. Returns `None` if memory is short.
+    pub(super) fn split(
+        before: Cursor,
+        items: VecDeque<Delivery>,
+        end: Cursor,
+        pool: &Pool,
+    ) -> Option<Vec<Self>> {
+        // A long cursor is sent with each chunk, and must stay a small part of it.
+        let bytes_max = PIECE_BYTES.max(2 * POSITION_BYTES * end.positions().len());
+        let (mut chunks, mut chunk) = (Vec::new(), Self::new(before));
+        for item in items {
+            let bytes = item.record_bytes();
+            let is_large = bytes > Some(PIECE_BYTES);
+            if !chunk.items.is_empty() && (is_large || chunk.is_large || chunk.cost() > bytes_max) {
+                let next = Self::new(chunk.after.clone());
+                chunks.push(std::mem::replace(&mut chunk, next));
+            }
+            chunk.is_large = is_large;
+            chunk.size = (
+                chunk.size.0 + usize::from(bytes.is_some()),
+                chunk.size.1 + bytes.unwrap_or(0),
+            );
+            item.advance(&mut chunk.after);
+            chunk.items.push(item);
+        }
+        chunk.after = end;
+        chunks.push(chunk);
+        let mut memory = pool.take_now(chunks.iter().map(Self::cost).sum())?;
+        for chunk in &mut chunks {
+            chunk.memory = memory.split(chunk.cost());
+        }
+        Some(chunks)
+    }
+
+    /// Returns the items in an encoding. Only the first caller encodes them.
+    pub(super) fn encoded(&mut self, encoding: &'static Encoding, pool: &Pool) -> Bytes {
+        if let Some((_, bytes)) = self
+            .encoded
+            .iter()
+            .find(|(it, _)| std::ptr::eq(*it, encoding))
+        {
+            return bytes.clone();
+        }
+        let (mut text, mut cursor) = (Vec::new(), self.before.clone());
+        let is_cheap = self.after.positions().len() <= CURSOR_PER_RECORD_PARTITIONS_MAX;
+        for (count, item) in (1..).zip(&self.items) {
+            item.advance(&mut cursor);
+            let due = match count == self.items.len() {
+                true => Some(&self.after),
+                false => is_cheap.then_some(&cursor),
+            };
+            (encoding.write)(
+                &mut text,
+                item,
+                due.filter(|_| encoding.has_cursors).map(Cursor::encode),
+            );
+        }
+        let bytes = Bytes::from(text.into_boxed_slice());
+        self.memory.add(pool.take_anyway(bytes.len()));
+        self.encoded.push((encoding, bytes.clone()));
+        bytes
+    }
+
+    /// Returns the items that a subscriber at `cursor` lacks.
+    pub(super) fn page_after(&self, cursor: &Cursor) -> Page {
+        let at = |partition| cursor.position(partition).unwrap_or_default();
+        let lacking = self.items.iter().filter_map(|item| match item {
+            Delivery::Record(it) => {
+                (it.offset >= at(it.partition)).then(|| Delivery::Record(it.clone()))
+            }
+            Delivery::Gap(gap) => {
+                let from = gap.from.max(at(gap.partition));
+                (from < gap.to).then_some(Delivery::Gap(broker::Gap { from, ..*gap }))
+            }
+            Delivery::Unavailable(_) => None,
+        });
+        let mut end = cursor.clone();
+        for &(partition, next) in self.after.positions() {
+            end.set(partition, next.max(at(partition)));
+        }
+        Page {
+            items: lacking.collect(),
+            runs: VecDeque::new(),
+            start: None,
+            end: Position::One(end),
+            unavailable: Vec::new(),
+            assignment: None,
+        }
+    }
+
+    fn new(before: Cursor) -> Self {
+        Self {
+            after: before.clone(),
+            before,
+            items: Vec::new(),
+            size: (0, 0),
+            is_large: false,
+            read_at: Instant::now(),
+            encoded: Vec::new(),
+            memory: Reservation::default(),
+        }
+    }
+
+    fn cost(&self) -> usize {
+        let overhead = self.items.len() * OVERHEAD_BYTES;
+        CHUNK_BYTES + POSITION_BYTES * self.after.positions().len() + self.size.1 + overhead
+    }
+}

@@ -1,0 +1,383 @@
+//! One read for all subscribers that follow the end of a topic on this node.
+//!
+//! A feed reads whenever a subscriber has had all of its [chunks](super::chunk), so the fastest one sets the pace. A subscriber
+//! that falls behind the oldest chunk reads by itself until it has caught up. So do all of them after anything unusual, such as an
+//! error, an unavailable partition or a change of mode. The right to read is checked for each subscriber.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::{GroupError, Operation, Poll, ReadMode, Resource, Start, is_unresolved};
+use bytes::Bytes;
+use memory::{Evictable, Pool, Reservation};
+use model::TopicName;
+use parking_lot::Mutex;
+use system::panics::contain;
+use tokio::sync::Notify;
+use tokio::task::{AbortHandle, yield_now};
+use tokio::time::{Instant, sleep_until};
+use wire::cursor::Cursor;
+
+use super::PREFETCH_RECORDS_MAX;
+use super::chunk::{Chunk, Encoding};
+use super::page::{Page, Position};
+use crate::{Door, ReadOptions};
+
+const READ_WAIT: Duration = Duration::from_secs(30);
+/// Limits on the chunks that wait for the slower subscribers, apart from those of the latest read.
+const KEPT_BYTES_MAX: usize = 4 << 20;
+const KEPT_FOR: Duration = Duration::from_secs(5);
+/// The number of reads after which a subscriber that is still ahead moves the feed to its own position.
+const CATCH_UP_READS_MAX: usize = 4;
+/// The number of subscribers that are woken before other tasks run, so that a publisher does not queue behind all of them.
+const WAKE_AT_ONCE: usize = 32;
+
+/// The topic, the options, and whether reads are passive.
+type Key = (TopicName, ReadOptions, bool);
+
+#[derive(Debug, Default)]
+pub(crate) struct Feeds(Mutex<BTreeMap<Key, Arc<Feed>>>);
+
+/// A subscriber's share in a feed.
+#[derive(Debug)]
+pub(super) struct Subscriber {
+    door: Door,
+    feed: Arc<Feed>,
+}
+
+/// The result of waiting for a feed.
+pub(super) enum Next {
+    /// [`Subscriber::take_encoded`] has items.
+    Encoded,
+    /// Items that the subscriber encodes by itself. May be empty.
+    Page(Page),
+    Timeout,
+    /// The subscriber must read by itself.
+    Alone,
+}
+
+#[derive(Debug)]
+struct Feed {
+    key: Key,
+    state: Mutex<State>,
+    changed: Notify,
+}
+
+#[derive(Debug)]
+struct State {
+    /// The position after the newest chunk. `None` until a subscriber sets it.
+    head: Option<Cursor>,
+    chunks: Evictable<VecDeque<Chunk>>,
+    read: Option<AbortHandle>,
+    /// Counts the changes of the above.
+    version: u64,
+    failures: u64,
+    subscribers: usize,
+    /// The subscribers that wait for the next version, and those that waited for an earlier one and are not woken yet.
+    waiting: usize,
+    due: usize,
+}
+
+/// Counts a subscriber as waiting until it is dropped.
+struct Waiting<'a>(&'a Feed, u64);
+
+impl Subscriber {
+    pub(super) fn new(door: &Door, topic: TopicName, options: ReadOptions) -> Self {
+        let key = (
+            topic,
+            options,
+            door.client().caller().read_mode == ReadMode::Passive,
+        );
+        let mut feeds = door.feeds().0.lock();
+        let feed = feeds
+            .entry(key)
+            .or_insert_with_key(|key| Feed::new(key.clone()));
+        feed.state.lock().subscribers += 1;
+        Self {
+            door: door.clone(),
+            feed: Arc::clone(feed),
+        }
+    }
+
+    /// Waits for the items after `cursor`. Cancel safe.
+    pub(super) async fn next(&self, cursor: &Cursor, until: Instant) -> Result<Next, GroupError> {
+        let (client, feed) = (self.door.client(), &self.feed);
+        client.check(Operation::Read, Resource::Topic(&feed.key.0))?;
+        let (mut denied, mut timeout) = (
+            pin!(client.wait_shared(&feed.key.0)),
+            pin!(sleep_until(until)),
+        );
+        let (mut failures, mut reads) = (None, 0);
+        loop {
+            let mut changed = pin!(feed.changed.notified());
+            let _waiting = {
+                let mut state = feed.state.lock();
+                if *failures.get_or_insert(state.failures) != state.failures {
+                    return Ok(Next::Alone);
+                }
+                if let Some(next) = state.find(cursor) {
+                    drop(state);
+                    return self.admit(next, cursor);
+                }
+                let is_near = |head: &Cursor| {
+                    head == cursor || head.topic() == cursor.topic() && reads < CATCH_UP_READS_MAX
+                };
+                if !state.head.as_ref().is_some_and(is_near) {
+                    feed.move_to(&mut state, Some(cursor.clone()));
+                }
+                feed.read_next(&mut state, &self.door);
+                changed.as_mut().enable();
+                state.waiting += 1;
+                if state.waiting == state.subscribers {
+                    state.chunks = Evictable::gone();
+                }
+                Waiting(feed, state.version)
+            };
+            tokio::select! {
+                biased;
+                () = changed => reads += 1,
+                denied = &mut denied => return Err(denied.into()),
+                () = &mut timeout => return Ok(Next::Timeout),
+            }
+        }
+    }
+
+    /// Returns about `bytes_max` of the encoded items after `cursor`, and moves the cursor past them.
+    pub(super) fn take_encoded(
+        &self,
+        cursor: &mut Cursor,
+        encoding: &'static Encoding,
+        bytes_max: usize,
+    ) -> Option<Bytes> {
+        let (mut parts, mut bytes, mut size) = (Vec::new(), 0, (0, 0));
+        let take = |chunks: &mut VecDeque<Chunk>| {
+            let first = chunks.partition_point(|it| is_passed(&it.after, cursor));
+            chunks.get(first).filter(|it| it.before == *cursor)?;
+            let mut last = None;
+            for chunk in chunks.range_mut(first..).take_while(|it| !it.is_large) {
+                let part = chunk.encoded(encoding, pool(&self.door));
+                bytes += part.len();
+                parts.push(part);
+                size = (size.0 + chunk.size.0, size.1 + chunk.size.1);
+                last = Some(&chunk.after);
+                if bytes >= bytes_max {
+                    break;
+                }
+            }
+            last.cloned()
+        };
+        let after = self.feed.state.lock().chunks.with(take)??;
+        self.door
+            .client()
+            .deliver_shared(&self.feed.key.0, size)
+            .ok()?;
+        *cursor = after;
+        match parts.len() {
+            1 => parts.pop(),
+            _ => Some(parts.concat().into()),
+        }
+    }
+
+    /// Checks and counts a page.
+    fn admit(&self, next: Next, cursor: &Cursor) -> Result<Next, GroupError> {
+        let (client, topic) = (self.door.client(), &self.feed.key.0);
+        if let Next::Page(page) = &next {
+            if client.has_duplicates(topic, cursor)? {
+                return Ok(Next::Alone);
+            }
+            let sizes = page.items.iter().filter_map(super::Delivery::record_bytes);
+            client.deliver_shared(topic, (sizes.clone().count(), sizes.sum()))?;
+        }
+        Ok(next)
+    }
+}
+
+impl Drop for Subscriber {
+    fn drop(&mut self) {
+        let mut feeds = self.door.feeds().0.lock();
+        let mut state = self.feed.state.lock();
+        state.subscribers -= 1;
+        if state.subscribers == 0 {
+            self.feed.move_to(&mut state, None);
+            feeds.remove(&self.feed.key);
+        }
+    }
+}
+
+impl Feed {
+    fn new(key: Key) -> Arc<Self> {
+        let state = State {
+            head: None,
+            chunks: Evictable::gone(),
+            read: None,
+            version: 0,
+            failures: 0,
+            subscribers: 0,
+            waiting: 0,
+            due: 0,
+        };
+        Arc::new(Self {
+            key,
+            state: Mutex::new(state),
+            changed: Notify::new(),
+        })
+    }
+
+    /// Starts a read at the head, with the rights of `door`, unless one is running.
+    fn read_next(self: &Arc<Self>, state: &mut State, door: &Door) {
+        let (None, Some(head)) = (&state.read, &state.head) else {
+            return;
+        };
+        let (feed, door, head, version) =
+            (Arc::clone(self), door.clone(), head.clone(), state.version);
+        let read = tokio::spawn(async move {
+            let mut chunks = None;
+            contain(async { chunks = feed.read(&door, head).await }).await;
+            let mut state = feed.state.lock();
+            match chunks {
+                _ if state.version != version => {}
+                Some(chunks) => {
+                    state.append(chunks, &door);
+                    feed.publish(&mut state);
+                }
+                None => {
+                    state.failures += 1;
+                    feed.move_to(&mut state, None);
+                }
+            }
+        });
+        state.read = Some(read.abort_handle());
+    }
+
+    /// Returns `None` after anything unusual.
+    async fn read(&self, door: &Door, head: Cursor) -> Option<Vec<Chunk>> {
+        let (topic, options, _) = &self.key;
+        let poll = Poll {
+            topic: topic.clone(),
+            partitions: None,
+            start: Start::Cursor(head.clone()),
+            max_records: PREFETCH_RECORDS_MAX,
+            wait: READ_WAIT,
+        };
+        let mut request = options.request(door, poll);
+        // Each subscriber counts its own deliveries.
+        request.is_repeated = true;
+        let page = Page::of_topic(door.client().poll(request).await.ok()?, None);
+        match page.end {
+            Position::One(end)
+                if page.unavailable.is_empty() && is_shareable(&end) && is_passed(&head, &end) =>
+            {
+                match end == head {
+                    true => Some(Vec::new()),
+                    false => Chunk::split(head, page.items, end, pool(door)),
+                }
+            }
+            _ => None,
+        }
+    }
+
+    fn move_to(self: &Arc<Self>, state: &mut State, head: Option<Cursor>) {
+        state.read.as_ref().inspect(|read| read.abort());
+        (state.head, state.chunks) = (head, Evictable::gone());
+        self.publish(state);
+    }
+
+    /// Ends the current read, and wakes the waiting subscribers.
+    fn publish(self: &Arc<Self>, state: &mut State) {
+        (state.read, state.version) = (None, state.version + 1);
+        let is_waking = state.due > 0;
+        state.due += std::mem::take(&mut state.waiting);
+        if !is_waking && self.wake_some(state) {
+            let feed = Arc::clone(self);
+            tokio::spawn(async move {
+                loop {
+                    yield_now().await;
+                    if !feed.wake_some(&mut feed.state.lock()) {
+                        return;
+                    }
+                }
+            });
+        }
+    }
+
+    /// Wakes the subscribers that have waited longest. Returns true if more are due.
+    fn wake_some(&self, state: &mut State) -> bool {
+        let count = state.due.min(WAKE_AT_ONCE);
+        (0..count).for_each(|_| self.changed.notify_one());
+        state.due -= count;
+        state.due > 0
+    }
+}
+
+impl State {
+    /// Returns `None` if a subscriber at `cursor` must wait for the next read.
+    fn find(&self, cursor: &Cursor) -> Option<Next> {
+        let found = self.chunks.with(|chunks| {
+            while chunks
+                .pop_front_if(|it| it.read_at.elapsed() > KEPT_FOR)
+                .is_some()
+            {}
+            let chunk = chunks.get(chunks.partition_point(|it| is_passed(&it.after, cursor)))?;
+            Some(match chunk.before == *cursor && !chunk.is_large {
+                true => Next::Encoded,
+                false if is_passed(&chunk.before, cursor) => Next::Page(chunk.page_after(cursor)),
+                false => Next::Alone,
+            })
+        });
+        // A feed that nobody reads may have stopped in a predecessor of the subscriber's topic.
+        let is_behind = |head: &Cursor| {
+            !is_passed(head, cursor) && (head.topic() == cursor.topic() || self.read.is_some())
+        };
+        let is_alone = || {
+            self.subscribers == 1
+                || !is_shareable(cursor)
+                || self.head.as_ref().is_some_and(is_behind)
+        };
+        found
+            .flatten()
+            .or_else(|| is_alone().then_some(Next::Alone))
+    }
+
+    fn append(&mut self, new: Vec<Chunk>, door: &Door) {
+        let Some(last) = new.last() else { return };
+        self.head = Some(last.after.clone());
+        if self.chunks.with(|_| ()).is_none() {
+            // The chunks hold the reservations, and an eviction drops them all.
+            self.chunks = pool(door).keep(VecDeque::new(), Reservation::default(), Duration::ZERO);
+        }
+        self.chunks.with(|chunks| {
+            let mut bytes: usize = chunks.iter().map(|it| it.memory.bytes()).sum();
+            while let Some(oldest) = chunks.pop_front_if(|_| bytes > KEPT_BYTES_MAX) {
+                bytes -= oldest.memory.bytes();
+            }
+            chunks.extend(new);
+        });
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        let mut state = self.0.state.lock();
+        state.waiting -= usize::from(state.version == self.1);
+    }
+}
+
+/// Returns true if `cursor` is at or after `earlier` in every partition.
+fn is_passed(earlier: &Cursor, cursor: &Cursor) -> bool {
+    earlier.topic() == cursor.topic()
+        && (earlier.positions() == cursor.positions()
+            || earlier
+                .positions()
+                .iter()
+                .all(|(index, at)| cursor.position(*index) >= Some(*at)))
+}
+
+fn is_shareable(cursor: &Cursor) -> bool {
+    !cursor.awaits_topic() && !cursor.positions().iter().any(|(_, at)| is_unresolved(*at))
+}
+
+fn pool(door: &Door) -> &Pool {
+    &door.budget().memory().answers
+}
