@@ -32,8 +32,16 @@ pub(crate) enum Metric {
     DiskReads,
     /// The longest time without any acknowledgement.
     Outage,
-    /// The number of acknowledged messages that are missing after a crash.
+    /// The number of acknowledged messages that are missing after a crash, or of messages that subscribers skipped.
     Lost,
+    /// The number of deliveries that were duplicates or came after a later message.
+    OutOfOrder,
+    /// The number of deliveries that were still missing at the timeout.
+    Undelivered,
+    /// The number of subscribers whose subscription ended early.
+    Disconnected,
+    /// The time from the end of the publisher's schedule to the last delivery.
+    CatchUp,
     Start,
     IdleMemory,
     PeakMemory,
@@ -65,6 +73,10 @@ impl Metric {
             Self::DiskReads => "from disk",
             Self::Outage => "outage",
             Self::Lost => "lost",
+            Self::OutOfOrder => "repeated or out of order",
+            Self::Undelivered => "undelivered",
+            Self::Disconnected => "disconnected",
+            Self::CatchUp => "catch-up",
             Self::Compiler => "JIT",
             Self::Start => "start to first ack",
             Self::IdleMemory => "idle memory",
@@ -79,9 +91,13 @@ impl Metric {
             Self::P50 | Self::P99 | Self::P999 | Self::FirstMessage => " ms",
             Self::ServerCpu | Self::ClientCpu => " µs",
             Self::Background => " MB/s",
-            Self::Backlog | Self::Lost => "",
+            Self::Backlog
+            | Self::Lost
+            | Self::OutOfOrder
+            | Self::Undelivered
+            | Self::Disconnected => "",
             Self::DiskReads | Self::Compiler => " %",
-            Self::Outage | Self::Start => " s",
+            Self::Outage | Self::Start | Self::CatchUp => " s",
             Self::IdleMemory | Self::PeakMemory => " MB",
         }
     }

@@ -25,7 +25,7 @@ use crate::run::{Kind, Load, Run};
 use crate::system::{Start, until};
 
 /// The topic that is measured.
-const TOPIC: &str = "load";
+pub(crate) const TOPIC: &str = "load";
 /// The background publisher's topic.
 const OTHER_TOPIC: &str = "beside";
 const QUEUE: &str = "workers";
@@ -34,7 +34,7 @@ const QUEUE: &str = "workers";
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub processes: Vec<Process>,
-    addresses: Vec<SocketAddr>,
+    pub addresses: Vec<SocketAddr>,
     topics: &'static [&'static str],
     /// Partition count of the measured topic. The background topic has one partition.
     pub partitions: u32,

@@ -2,11 +2,12 @@
 //! and with empty data directories, and gets the same workloads. The result is Markdown on standard output.
 //!
 //! Publishers and servers share the CPU, so each row also shows the CPU time per message of the servers and of the
-//! client. Every run ends by counting the stored messages, or the processed jobs.
+//! client. Every run ends by counting the stored messages, the processed jobs or the deliveries.
 
 mod beside;
 mod clock;
 mod disk;
+mod fan_out;
 mod figure;
 mod hark;
 mod kafka;
@@ -32,7 +33,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::plan::Plan;
 use crate::report::{Report, chart, note, table};
-use crate::run::{Peer, Run};
+use crate::run::{Load, Peer, Run};
 use crate::system::Programs;
 
 /// Also replaces `malloc` for librdkafka, which allocates for every message and takes that time from the servers.
@@ -116,9 +117,12 @@ async fn compare_with_nats(args: &Args, runs: &[Run], report: &mut Report) {
     let mut backlogs = vec![queue::FIRST_BACKLOG; runs.len()];
     for _ in 0..plan.rounds {
         for (run, backlog) in runs.iter().zip(&mut backlogs) {
-            let outcome = match run.load.is_queue() {
-                true => queue::run(run, programs, dir, plan.length, backlog).await,
-                false => measure::run(run, programs, dir, plan.length).await,
+            let outcome = match run.load {
+                Load::FanOut => fan_out::run(run, programs, dir, plan.length).await,
+                load if load.is_queue() => {
+                    queue::run(run, programs, dir, plan.length, backlog).await
+                }
+                _ => measure::run(run, programs, dir, plan.length).await,
             };
             report.add(run, outcome);
         }

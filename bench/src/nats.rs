@@ -1,5 +1,6 @@
-//! A cluster of NATS servers with a JetStream stream for each partition.
+//! A cluster of NATS servers with a JetStream stream for each partition, or without JetStream.
 
+mod pipeline;
 mod reader;
 mod worker;
 mod writer;
@@ -13,7 +14,10 @@ use anyhow::{Context as _, Result, ensure};
 use async_nats::jetstream::consumer::{AckPolicy, pull};
 use async_nats::jetstream::{self, context::ContextBuilder, stream};
 use async_nats::{Client, ConnectOptions};
+use futures_util::StreamExt as _;
+use tokio::time::timeout;
 
+pub(crate) use self::pipeline::Pipeline;
 pub(crate) use self::reader::Reader;
 pub(crate) use self::worker::Worker;
 pub(crate) use self::writer::Writer;
@@ -25,16 +29,20 @@ const CONSUMER: &str = "workers";
 const ACK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for other requests, which are then retried. A cluster without a leader does not respond.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for a subscription to reach the other servers.
+const INTEREST_DELAY: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub processes: Vec<Process>,
-    addresses: Vec<SocketAddr>,
+    pub addresses: Vec<SocketAddr>,
     /// Number of measured streams.
     streams: u32,
     /// Number of background streams, which are numbered after the measured ones.
     other_streams: u32,
     retention: stream::RetentionPolicy,
+    /// Limit on a stream's consumers. Zero selects the server's default of 1,000.
+    consumers_max: i32,
 }
 
 impl Cluster {
@@ -46,6 +54,7 @@ impl Cluster {
             addresses,
             streams: run.partitions,
             other_streams: u32::from(run.load == Load::Beside),
+            consumers_max: run.fan_out.subscribers.try_into()?,
             retention: match run.load.is_queue() {
                 true => stream::RetentionPolicy::WorkQueue,
                 false => stream::RetentionPolicy::Limits,
@@ -63,6 +72,10 @@ impl Cluster {
             let process = Process::start(Command::new(program).arg("-c").arg(file), &log)?;
             cluster.processes.push(process);
         }
+        if run.kind == Kind::NatsCore {
+            until("form the cluster", async || cluster.check_routes().await).await?;
+            return Ok(cluster);
+        }
         let streams = 0..cluster.streams + cluster.other_streams;
         for n in streams.clone() {
             until("create a stream", async || cluster.make(n).await).await?;
@@ -77,6 +90,13 @@ impl Cluster {
     pub(crate) async fn writer(&self, index: usize) -> Result<Writer> {
         let context = self.connect(index, ACK_TIMEOUT).await?;
         Writer::new(context, index, 0..self.streams)
+    }
+
+    /// Connects an open-loop publisher to the first stream's leader, or to the first server of core NATS.
+    pub(crate) async fn pipeline(&self, kind: Kind) -> Result<Pipeline> {
+        let has_stream = kind != Kind::NatsCore;
+        let index = if has_stream { self.leader().await? } else { 0 };
+        Pipeline::open(self.client(index).await?, has_stream).await
     }
 
     /// Connects the background publisher.
@@ -126,10 +146,30 @@ impl Cluster {
         Ok(id.context("no leader")?.parse()?)
     }
 
+    /// Checks that a message published on the first server reaches a subscriber on each server.
+    async fn check_routes(&self) -> Result<()> {
+        // A client would fail over from a server that is not listening yet.
+        for address in &self.addresses {
+            tokio::net::TcpStream::connect(address).await?;
+        }
+        let publisher = self.client(0).await?;
+        for index in 0..self.addresses.len() {
+            let client = self.client(index).await?;
+            let inbox = client.new_inbox();
+            let mut probes = client.subscribe(inbox.clone()).await?;
+            tokio::time::sleep(INTEREST_DELAY).await;
+            publisher.publish(inbox, "".into()).await?;
+            let probe = timeout(REQUEST_TIMEOUT, probes.next()).await.ok().flatten();
+            probe.with_context(|| format!("no route to server {index}"))?;
+        }
+        Ok(())
+    }
+
     async fn make(&self, n: u32) -> Result<()> {
         let config = stream::Config {
             name: stream_name(n),
             retention: self.retention,
+            max_consumers: self.consumers_max,
             subjects: vec![subject(n)],
             storage: stream::StorageType::File,
             num_replicas: self.addresses.len(),
@@ -177,18 +217,19 @@ impl Cluster {
     }
 }
 
-fn stream_name(stream: u32) -> String {
+pub(crate) fn stream_name(stream: u32) -> String {
     format!("load-{stream}")
 }
 
 /// Returns the subject that a stream captures.
-fn subject(stream: u32) -> String {
+pub(crate) fn subject(stream: u32) -> String {
     format!("load.{stream}")
 }
 
 /// Returns the `jetstream` block of a server's configuration.
 fn storage(data: &Path, kind: Kind) -> String {
     let sync = match kind {
+        Kind::NatsCore => return String::new(),
         Kind::NatsSynced => "sync_interval: always",
         _ => "",
     };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, ValueEnum as _};
 
-use crate::run::{Kind, Load, Peer, Run};
+use crate::run::{FanOut, Kind, Load, Peer, Run};
 
 /// The loads to run, each for every system.
 #[derive(Debug, Args)]
@@ -14,7 +14,7 @@ pub(crate) struct Plan {
     #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1.., default_values_t = [1, 3],
         value_parser = clap::value_parser!(u16).range(1..=5))]
     nodes: Vec<u16>,
-    /// Message sizes in bytes [default: 100,1000; only 100 for beside, crash, the queues and the synced peers].
+    /// Message sizes in bytes [default: 100,1000; only 100 for beside, crash, fan-out, the queues and the synced peers].
     #[arg(long, value_name = "BYTES,…", value_delimiter = ',', num_args = 1..,
         value_parser = clap::value_parser!(u32).range(20..=500_000))]
     sizes: Vec<u32>,
@@ -23,10 +23,18 @@ pub(crate) struct Plan {
     #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1..,
         value_parser = clap::value_parser!(u32).range(1..=10_000))]
     partitions: Vec<u32>,
+    /// Subscriber counts for fan-out, spread evenly over the nodes.
+    #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1.., default_values_t = [1000, 10_000],
+        value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    subscribers: Vec<u32>,
+    /// Published messages per second for fan-out [default: 10,1000 for 1000 subscribers; 1,10,100 for 10000].
+    #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1..,
+        value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    rates: Vec<u32>,
     /// Workloads to run [default: all].
     #[arg(long, value_name = "LOAD,…", value_delimiter = ',', num_args = 1..)]
     loads: Vec<Load>,
-    /// Systems to measure [default: those of --kafka and --nats, and Hark over one protocol for each load].
+    /// Systems to measure [default: those of --kafka and --nats, and Hark over one protocol for each load, or three for fan-out].
     #[arg(long, value_name = "SYSTEM,…", value_delimiter = ',', num_args = 1..)]
     systems: Vec<Kind>,
     /// Measured seconds per run, after half a second of warm-up. A queue gets a backlog that lasts about as long.
@@ -59,13 +67,15 @@ impl Plan {
                 for kind in self.systems_under(load, peers) {
                     for &size in self.sizes_under(load, kind) {
                         for &partitions in self.partitions_under(load) {
-                            runs.push(Run {
+                            let run = |fan_out| Run {
                                 nodes,
                                 load,
                                 size,
                                 partitions,
+                                fan_out,
                                 kind,
-                            });
+                            };
+                            runs.extend(self.fan_outs_under(load).into_iter().map(run));
                         }
                     }
                 }
@@ -88,7 +98,7 @@ impl Plan {
 
     fn sizes_under(&self, load: Load, kind: Kind) -> &[u32] {
         let has_one_size = load.is_queue()
-            || matches!(load, Load::Beside | Load::Crash)
+            || matches!(load, Load::Beside | Load::Crash | Load::FanOut)
             || matches!(kind, Kind::KafkaSynced | Kind::NatsSynced);
         let default: &[u32] = if has_one_size { &[100] } else { &[100, 1000] };
         or_default(&self.sizes, default)
@@ -100,6 +110,24 @@ impl Plan {
             _ if load.is_kafka_only() => or_default(&self.partitions, &[1, 16, 1000]),
             _ => &[1],
         }
+    }
+
+    fn fan_outs_under(&self, load: Load) -> Vec<FanOut> {
+        if load != Load::FanOut {
+            return vec![FanOut::NONE];
+        }
+        let mut fan_outs = Vec::new();
+        for &subscribers in &self.subscribers {
+            // The lowest and highest rates give about 10,000 and 1,000,000 deliveries per second.
+            let default = [
+                (10_000 / subscribers).clamp(1, 10),
+                10,
+                (1_000_000 / subscribers).min(1000),
+            ];
+            let rates = or_default(&self.rates, &default).iter();
+            fan_outs.extend(rates.map(|&rate| FanOut { subscribers, rate }));
+        }
+        fan_outs
     }
 }
 
@@ -113,6 +141,7 @@ fn is_supported(run: &Run) -> bool {
 /// Returns whether the default plan omits this combination.
 fn is_redundant(kind: Kind, load: Load) -> bool {
     match kind {
+        Kind::Hark | Kind::HarkSocket if load == Load::FanOut => false,
         Kind::Hark => Kind::HarkGrpc.supports(load),
         Kind::HarkSocket => true,
         // Syncing changes neither reads nor failure detection.
@@ -159,6 +188,12 @@ mod tests {
             ("--loads produce", &[Peer::Nats], 0),
             ("--loads consume-old", &Peer::ALL, 24),
             ("--loads crash", &Peer::ALL, 4),
+            ("--loads fan-out", &Peer::ALL, 50),
+            (
+                "--loads fan-out --systems hark --nodes 3 --subscribers 50 --rates 5",
+                &[],
+                1,
+            ),
             (
                 "--loads crash --systems kafka-synced --sizes 100,1000",
                 &[],

@@ -1,6 +1,7 @@
 //! Collects the results, and pairs Hark's with those of its peers.
 
 pub(crate) mod chart;
+mod fan_out;
 pub(crate) mod table;
 
 use std::io::Write as _;
@@ -41,15 +42,20 @@ impl Report {
         }
     }
 
-    fn rows(&self, peer: Peer) -> Vec<Row> {
+    /// Returns each measured or failed run once, in order.
+    fn runs(&self) -> Vec<Run> {
         let measured = self.samples.iter().map(|(run, _)| run);
         let mut runs = Vec::from_iter(measured.chain(&self.failures).copied());
+        runs.sort_unstable();
+        runs.dedup();
+        runs
+    }
+
+    fn rows(&self, peer: Peer) -> Vec<Row> {
+        let mut runs = self.runs();
         runs.retain(|run| run.kind.peer() == peer);
         // Hark sorts before its peers, whose runs then merge into its row.
-        runs.sort_unstable();
-        runs.dedup_by(|next, kept| {
-            next == kept || (!next.kind.is_hark() && next.with_kind(kept.kind) == *kept)
-        });
+        runs.dedup_by(|next, kept| !next.kind.is_hark() && next.with_kind(kept.kind) == *kept);
         let rows = |run: Run| {
             headlines(run.load)
                 .iter()
@@ -99,6 +105,8 @@ impl Row {
 const fn headlines(load: Load) -> &'static [Metric] {
     match load {
         Load::Delivery | Load::Beside => &[Metric::P50, Metric::P99],
+        // Fan-out has a table of its own.
+        Load::FanOut => &[],
         Load::Crash => &[Metric::Outage],
         Load::Servers => &[Metric::Start, Metric::IdleMemory, Metric::PeakMemory],
         _ => &[Metric::Rate],

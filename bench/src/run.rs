@@ -29,6 +29,8 @@ pub(crate) enum Load {
     Queue,
     /// 64 workers drain a work queue with takes of one job.
     QueueSingles,
+    /// One publisher on a fixed schedule, and many subscribers with a connection each.
+    FanOut,
     /// The start time and memory of a cluster that serves the Kafka protocol.
     #[value(skip)]
     Servers,
@@ -37,9 +39,9 @@ pub(crate) enum Load {
 /// A system, with its protocol or durability setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Kind {
-    /// Hark over HTTP; acknowledges after fsync.
+    /// Hark over HTTP, with server-sent events for readers; acknowledges after fsync.
     Hark,
-    /// Hark with single messages over a WebSocket.
+    /// Hark with single messages, or the subscribers of fan-out, over a WebSocket.
     HarkSocket,
     /// Hark over gRPC streams, for both publishers and readers. Workers call `Take`.
     HarkGrpc,
@@ -49,7 +51,9 @@ pub(crate) enum Kind {
     Kafka,
     /// Apache Kafka with `flush.messages=1`, which syncs every write.
     KafkaSynced,
-    /// NATS with its defaults: acknowledges after the write, and syncs every two minutes.
+    /// Core NATS, which neither stores nor acknowledges messages. Only for fan-out.
+    NatsCore,
+    /// NATS JetStream with its defaults: acknowledges after the write, and syncs every two minutes.
     Nats,
     /// NATS with `sync_interval: always`, which syncs every write.
     NatsSynced,
@@ -64,7 +68,16 @@ pub(crate) struct Run {
     pub size: u32,
     /// Number of partitions, or of NATS streams.
     pub partitions: u32,
+    pub fan_out: FanOut,
     pub kind: Kind,
+}
+
+/// The parameters of the `fan-out` load.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct FanOut {
+    pub subscribers: u32,
+    /// Published messages per second.
+    pub rate: u32,
 }
 
 /// A broker with which Hark is compared.
@@ -106,9 +119,14 @@ impl Kind {
                 load.is_kafka_only() || matches!(load, Load::Delivery | Load::Crash)
             }
             Self::Hark | Self::Nats | Self::NatsSynced => !load.is_kafka_only(),
-            Self::HarkSocket => matches!(load, Load::Singles | Load::Crash),
+            Self::NatsCore => matches!(load, Load::FanOut),
+            Self::HarkSocket => matches!(load, Load::Singles | Load::Crash | Load::FanOut),
             Self::HarkGrpc => {
-                load.is_queue() || matches!(load, Load::Singles | Load::Stream | Load::Delivery)
+                load.is_queue()
+                    || matches!(
+                        load,
+                        Load::Singles | Load::Stream | Load::Delivery | Load::FanOut
+                    )
             }
         }
     }
@@ -122,6 +140,7 @@ impl Run {
             load: Load::Servers,
             size: 100,
             partitions: 1,
+            fan_out: FanOut::NONE,
             kind,
         }
     }
@@ -142,11 +161,23 @@ impl Run {
         };
         match (self.load, self.partitions) {
             (Load::Servers, _) => self.load.to_string(),
+            (load @ Load::FanOut, _) => {
+                let FanOut { subscribers, rate } = self.fan_out;
+                format!("{load}, {size}, {rate}/s to {subscribers} subscribers")
+            }
             (load, 1) if load.is_kafka_only() => format!("{load}, {size}, 1 partition"),
             (load, 1) => format!("{load}, {size}"),
             (load, count) => format!("{load}, {size}, {count} partitions"),
         }
     }
+}
+
+impl FanOut {
+    /// The value under all other loads.
+    pub(crate) const NONE: Self = Self {
+        subscribers: 0,
+        rate: 0,
+    };
 }
 
 impl Peer {
@@ -170,6 +201,7 @@ impl fmt::Display for Kind {
             Self::HarkKafka => "Hark, Kafka protocol",
             Self::Kafka => "Kafka",
             Self::KafkaSynced => "Kafka, synced",
+            Self::NatsCore => "NATS, core",
             Self::Nats => "NATS",
             Self::NatsSynced => "NATS, synced",
         })
@@ -191,6 +223,7 @@ impl fmt::Display for Load {
             Self::Crash => "leader killed",
             Self::Queue => "work queue, takes of 100",
             Self::QueueSingles => "work queue, takes of 1",
+            Self::FanOut => "fan-out",
         })
     }
 }

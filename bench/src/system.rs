@@ -1,5 +1,6 @@
 //! A common interface to Hark and NATS.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -214,11 +215,22 @@ impl System {
 
     /// Returns the total CPU time of all nodes so far.
     pub(crate) fn processor_time(&self) -> Result<Duration> {
-        let processes = match self {
+        self.processes().iter().map(Process::processor_time).sum()
+    }
+
+    pub(crate) fn processes(&self) -> &[Process] {
+        match self {
             Self::Hark(cluster) => &cluster.processes,
             Self::Nats(cluster) => &cluster.processes,
-        };
-        processes.iter().map(Process::processor_time).sum()
+        }
+    }
+
+    /// Returns the nodes' addresses for clients.
+    pub(crate) fn addresses(&self) -> &[SocketAddr] {
+        match self {
+            Self::Hark(cluster) => &cluster.addresses,
+            Self::Nats(cluster) => &cluster.addresses,
+        }
     }
 }
 

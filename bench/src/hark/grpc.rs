@@ -83,7 +83,8 @@ impl GrpcWriter {
         }
     }
 
-    fn send(&mut self, message: Bytes) -> Result<()> {
+    /// Sends a message without waiting for its receipt.
+    pub(crate) fn send(&mut self, message: Bytes) -> Result<()> {
         self.partition = (self.partition + 1) % self.partitions;
         let request = PublishRequest {
             topic: TOPIC.to_owned(),
@@ -94,7 +95,8 @@ impl GrpcWriter {
         self.requests.send(request).context("the stream has ended")
     }
 
-    async fn receipt(&mut self) -> Result<()> {
+    /// Waits for the receipt of the oldest message in flight.
+    pub(crate) async fn receipt(&mut self) -> Result<()> {
         match self.responses.message().await?.and_then(|it| it.outcome) {
             Some(Outcome::Receipt(_)) => Ok(()),
             other => bail!("not a receipt: {other:?}"),

@@ -1,6 +1,6 @@
-//! Formats the results as one Markdown table for each peer.
+//! Formats the results as one Markdown table for each peer, and one for fan-out.
 
-use super::{Report, Row};
+use super::{Report, Row, fan_out};
 use crate::figure::{Metric, number};
 use crate::run::{Peer, Run};
 
@@ -28,7 +28,7 @@ pub(crate) fn markdown(report: &Report) -> String {
             text.extend(rows.into_iter().map(|row| line(report, row)));
         }
     }
-    text
+    text + &fan_out::markdown(report)
 }
 
 fn head(peer: Peer) -> String {
@@ -62,7 +62,8 @@ fn line(report: &Report, row: Row) -> String {
     format!("| {} |\n", cells.join(" | "))
 }
 
-fn headline(report: &Report, run: Run, metric: Metric) -> String {
+/// Returns the parts of a cell: none without a sample, and no spread for a single round.
+pub(super) fn median_and_spread(report: &Report, run: Run, metric: Metric) -> Vec<String> {
     let mut parts = Vec::new();
     if let Some(summary) = report.summary(run, metric) {
         parts.push(metric.format(summary.median));
@@ -75,6 +76,11 @@ fn headline(report: &Report, run: Run, metric: Metric) -> String {
             ),
         }));
     }
+    parts
+}
+
+fn headline(report: &Report, run: Run, metric: Metric) -> String {
+    let mut parts = median_and_spread(report, run, metric);
     if let Some(lost) = report.summary(run, Metric::Lost) {
         parts.push(format!("({} lost)", lost.total));
     }
