@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use broker_api::error::GroupError;
@@ -31,7 +32,7 @@ struct ConsumerState {
     is_leaving: bool,
     /// Topics that did not exist at the consumer's first poll. It reads them from the first record, even if the
     /// coordinator learns of the topic before it learns of the consumer.
-    subscribed_early: BTreeSet<TopicName>,
+    subscribed_early: BTreeMap<TopicName, Arc<()>>,
 }
 
 /// Beyond its limit, the table forgets the half that has been silent for longest.
@@ -41,6 +42,8 @@ pub struct ConsumerActivity {
     /// Changed under the lock.
     count: AtomicUsize,
     count_max: usize,
+    /// Cloned for each topic that a consumer has subscribed to early. There are at most `count_max` of those too.
+    early_topics: Arc<()>,
 }
 
 impl ConsumerActivity {
@@ -50,6 +53,7 @@ impl ConsumerActivity {
             groups: Mutex::default(),
             count: AtomicUsize::new(0),
             count_max: group_bytes / 4 / CONSUMER_BYTES_MAX,
+            early_topics: Arc::default(),
         }
     }
 
@@ -138,7 +142,7 @@ impl Groups {
         // invalid.
         let mut before = None;
         self.visits.update(&group, &consumer, false, |known| {
-            if known.subscribed_early.contains(&topic) {
+            if known.subscribed_early.contains_key(&topic) {
                 poll.start = Start::Earliest;
             }
             known.visit.heard = begun;
@@ -167,8 +171,14 @@ impl Groups {
                 visit.committed = Some(now);
             }
             known.has_records = has_records;
-            if is_early && known.subscribed_early.len() < GROUP_TOPICS_PER_MEMBER_MAX {
-                known.subscribed_early.insert(topic);
+            let early_topics = &self.visits.early_topics;
+            if is_early
+                && known.subscribed_early.len() < GROUP_TOPICS_PER_MEMBER_MAX
+                && Arc::strong_count(early_topics) <= self.visits.count_max
+            {
+                known
+                    .subscribed_early
+                    .insert(topic, Arc::clone(early_topics));
             }
         });
         Ok(self.read.with_unavailable(polled))

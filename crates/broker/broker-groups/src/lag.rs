@@ -9,6 +9,9 @@ use model::{Offset, PartitionIndex, TopicName};
 use super::Groups;
 use super::extents::TopicExtents;
 
+/// The number of partitions without a commit that one list of groups names. Those of further groups are summed up.
+const UNCOMMITTED_MAX: usize = 50_000;
+
 impl Groups {
     /// Adds end offsets, lags and uncommitted partitions to group descriptions. Sends at most one request per leader
     /// and topic, regardless of the number of groups.
@@ -35,12 +38,28 @@ impl Groups {
             let name = &extents.topic.name;
             by_name.entry(name).or_default().push(extents);
         }
+        let (mut unread, mut room) = (HashMap::new(), UNCOMMITTED_MAX);
         for group in groups {
             for name in topics_of(group) {
-                let of_name = by_name.get(&name).map(Vec::as_slice).unwrap_or_default();
-                let uncommitted = self.measure_topic_lags(group, &name, of_name);
-                if !only_lags {
-                    group.uncommitted.extend(uncommitted);
+                let links = by_name.get(&name).map(Vec::as_slice).unwrap_or_default();
+                let (committed, first) = self.measure_commits(group, &name, links);
+                if only_lags {
+                    continue;
+                }
+                // A group does not read the predecessors before the first one in which it has a commit.
+                let begun = links.get(first..).unwrap_or_default();
+                let unread = unread
+                    .entry((name, first))
+                    .or_insert_with_key(|(name, _)| self.unread(name, begun));
+                let uncommitted = unread
+                    .iter()
+                    .filter(|it| !committed.contains(&it.partition));
+                match room.checked_sub(uncommitted.clone().count()) {
+                    Some(left) => {
+                        group.uncommitted.extend(uncommitted.cloned());
+                        room = left;
+                    }
+                    None => group.uncommitted.extend(summed(uncommitted)),
                 }
             }
         }
@@ -64,14 +83,14 @@ impl Groups {
         self.groups_of(&self.coordinators.all(), None, usize::MAX).0
     }
 
-    /// Measures a group's commits in one topic, and returns the partitions without a commit. `links` are the topic's
-    /// predecessors and the topic itself, and each partition spans all of them.
-    fn measure_topic_lags(
+    /// Measures a group's commits in one topic. `links` are the topic's predecessors and the topic itself, and each partition
+    /// spans all of them. Returns the partitions with a commit, and the position of the oldest link that has one.
+    fn measure_commits(
         &self,
         group: &mut GroupDescription,
         name: &TopicName,
         links: &[&TopicExtents],
-    ) -> Vec<GroupCommit> {
+    ) -> (BTreeSet<PartitionIndex>, usize) {
         let final_end =
             |link: &TopicExtents, index| self.topics.succession(&link.topic)?.end_of(index);
         let (mut positions, mut first) = (BTreeMap::<_, GroupCommit>::new(), None);
@@ -94,13 +113,20 @@ impl Groups {
                 positions.insert(index, commit);
             }
         }
-        // A group does not read the predecessors before the first one in which it has a commit.
-        let begun = links.get(first.unwrap_or(0)..).unwrap_or_default();
+        let committed = positions.keys().copied().collect();
+        let measured = positions
+            .into_values()
+            .filter_map(|it| self.measured(it, links));
+        group.commits.extend(measured);
+        (committed, first.unwrap_or(0))
+    }
+
+    /// Returns the start and the lag of each partition that has records in these links.
+    fn unread(&self, name: &TopicName, links: &[&TopicExtents]) -> Vec<GroupCommit> {
         // Going back in time, each link that has records moves the start of its partition.
         let mut uncommitted = BTreeMap::new();
-        for link in begun.iter().rev() {
-            let logs = link.partitions.iter();
-            for (index, log) in logs.filter(|(index, _)| !positions.contains_key(index)) {
+        for link in links.iter().rev() {
+            for (index, log) in &link.partitions {
                 let (start, is_empty) = match log {
                     Ok(log) => (log.extent.start, log.extent.start == log.extent.end),
                     Err(_) => (link.topic.first_offset(*index), false),
@@ -110,14 +136,10 @@ impl Groups {
                 }
             }
         }
-        let measured = positions
-            .into_values()
-            .filter_map(|it| self.measured(it, links));
-        group.commits.extend(measured);
         let uncommitted = uncommitted
             .into_iter()
             .map(|(index, start)| GroupCommit::new(name.clone(), index, start));
-        let uncommitted = uncommitted.filter_map(|it| self.measured(it, begun));
+        let uncommitted = uncommitted.filter_map(|it| self.measured(it, links));
         uncommitted.filter(|it| it.lag != Some(0)).collect()
     }
 
@@ -165,6 +187,19 @@ impl Groups {
             partition.0 < after.partitions && after.end_of(partition).is_none_or(|it| end <= it)
         })
     }
+}
+
+/// Returns the first partition with the lag of all, or else one whose lag is unknown.
+fn summed<'a>(mut partitions: impl Iterator<Item = &'a GroupCommit>) -> Option<GroupCommit> {
+    let mut first = partitions.next()?.clone();
+    for partition in partitions {
+        match (&mut first.lag, partition.lag) {
+            (Some(sum), Some(lag)) => *sum += lag,
+            (Some(_), None) => return Some(partition.clone()),
+            (None, _) => break,
+        }
+    }
+    Some(first)
 }
 
 pub(super) fn topics_of(group: &GroupDescription) -> BTreeSet<TopicName> {

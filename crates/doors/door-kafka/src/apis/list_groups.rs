@@ -3,6 +3,7 @@
 //! As in Kafka, a node lists only the groups that it coordinates. Every group has the type `classic`. The client needs
 //! the right to describe each group; the right to describe the cluster does not replace it.
 
+use broker::ListOf;
 use groups::Summary;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
@@ -19,6 +20,7 @@ pub(super) async fn handle(cx: &Context, request: ListGroupsRequest) -> ListGrou
     if !passes(&request.types_filter, GROUP_TYPE) {
         return response;
     }
+    let _memory = cx.client().reserve_list(ListOf::GroupNames).await;
     let Ok(mut groups) = cx.client().local_groups().await else {
         return response.with_error_code(ResponseError::CoordinatorLoadInProgress.code());
     };

@@ -6,7 +6,7 @@
 
 use std::collections::HashSet;
 
-use broker::{PartitionRoute, Resource, TopicRoute};
+use broker::{ListOf, PartitionRoute, Resource, TopicRoute};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
@@ -33,12 +33,16 @@ pub(super) async fn handle(
     request: MetadataRequest,
 ) -> Result<Option<MetadataResponse>, Close> {
     let client = cx.client();
+    let _memory;
     let found = match request.topics {
         // Version 0 has no null array.
         Some(topics) if cx.version > 0 || !topics.is_empty() => {
             find(cx, topics, request.allow_auto_topic_creation).await
         }
-        _ => client.routes().into_iter().map(Ok).collect(),
+        _ => {
+            _memory = client.reserve_list(ListOf::Topics).await;
+            client.routes().into_iter().map(Ok).collect()
+        }
     };
     let mut brokers = brokers(cx).map_err(|denied| Close::Refused(denied.into()))?;
     brokers.retain(|broker| !broker.is_fenced);
