@@ -163,7 +163,9 @@ def open_messages(node: Node) -> Check:
             pass
 
     flood(node, count, take_all, connections=8)
-    expect_between(node.metric('hark_memory_bytes{for="queues"}'), budget // 2, budget, "the memory of queues")
+    # Each queue may open 100 messages even when the budget is used up.
+    most = budget + count * 100 * 256
+    expect_between(node.metric('hark_memory_bytes{for="queues"}'), budget // 2, most, "the memory of queues")
     lags = [messages] * count
     return lambda: expect([it["lag"] for it in node.get("/admin/groups")["groups"]], lags, "the lags")
 
@@ -180,7 +182,8 @@ def _expect_full_budget(node: Node) -> None:
 
 
 def _expect_commits(node: Node, numbers: list[int], commits_each: int) -> None:
-    expect(node.get("/admin/groups?contains=group-&max=1")["total"], len(numbers), "groups")
+    # A request that meets the limit stores some of its commits, and reports the others as refused.
+    expect_between(node.get("/admin/groups?contains=group-&max=1")["total"], len(numbers), len(numbers) + 32, "groups")
 
     def check(connection: Connection, number: int) -> None:
         group = connection.get(f"/admin/groups/{long_name('group', numbers[number])}")

@@ -1,7 +1,7 @@
 //! Tracks the address and the last poll and commit of this node's consumers, to help operators find a stuck consumer.
 //! Kept in memory only.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

@@ -57,3 +57,37 @@ async fn the_lag_spans_a_mode_change() {
     broker.poll_group(done).await;
     assert_eq!(lag().await, Some(1));
 }
+
+/// A list names only so many partitions without a commit, however many groups there are.
+#[tokio::test(start_paused = true)]
+async fn a_long_list_sums_up_the_partitions_without_a_commit() {
+    const PARTITIONS: u32 = 500;
+    const GROUPS: usize = 120;
+    let (_hub, nodes) = Hub::of(1).await;
+    let (node, name) = (&nodes[0], nodes[0].add_topic("t", PARTITIONS).await);
+    for partition in 0..PARTITIONS {
+        node.send_one(&name, partition, "a").await;
+    }
+    let id = node.topic(&name).unwrap().id;
+    for group in 0..GROUPS {
+        let cursor =
+            wire::Cursor::new(id, [(model::PartitionIndex(0), crate::fixtures::offset(1))]);
+        let commit = broker::Commit {
+            group: group.to_string(),
+            consumer: None,
+            cursor,
+        };
+        node.commit(commit).await.unwrap();
+    }
+    let groups = node.groups().await.groups;
+    assert!(
+        groups
+            .iter()
+            .all(|it| it.lag() == Some(u64::from(PARTITIONS) - 1))
+    );
+    assert_eq!(groups.len(), GROUPS);
+    assert_eq!(
+        groups.iter().filter(|it| it.uncommitted.len() == 1).count(),
+        20
+    );
+}
