@@ -61,7 +61,6 @@ impl Backups {
                 Ok(())
             });
             deleted.await?;
-            self.topics.shared.replication.notify_waiters();
         }
         Ok(())
     }

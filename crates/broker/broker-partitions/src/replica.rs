@@ -9,6 +9,7 @@
 //! holder of `log` rolls it back.
 
 mod idempotence;
+pub mod idle;
 pub mod ids;
 pub mod jumps;
 pub mod origin;
@@ -37,6 +38,7 @@ use tokio::sync::{Notify, oneshot};
 use wire::Batch;
 
 use self::idempotence::check_producer;
+use self::idle::UnsettledPartitions;
 use self::ids::IdTable;
 use self::ids::marker::Fingerprint;
 use self::jumps::RollbackTime;
@@ -129,8 +131,9 @@ pub struct ReplicaContext {
     pub headroom: Option<Arc<Headroom>>,
     /// The size from which the partition refuses publishes.
     pub bytes_max: Arc<AtomicU64>,
-    /// Notified when followers have new batches to fetch.
-    pub replication: Arc<Notify>,
+    /// Notified when a batch of a replicated partition is on disk.
+    pub written: Arc<Notify>,
+    pub unsettled: Arc<UnsettledPartitions>,
     pub mode: Mode,
     /// Notified when the log grows. Set only for this node's own origin log.
     pub grown: Option<Arc<GrownLogs>>,
@@ -293,7 +296,11 @@ impl Replica {
         self.role.leader_epoch.store(epoch, Ordering::Release);
         self.role.is_replicated.store(has_others, Ordering::Relaxed);
         let mut outcomes = self.outcomes.lock();
+        self.wake(&mut outcomes, None);
         outcomes.replica.apply_state(agreed, log.next, now);
+        if log.leads && has_others {
+            self.context.unsettled.add(self.id);
+        }
         let due = self.commit(&mut outcomes);
         let given_up = (!log.leads).then(|| Self::give_up(&mut outcomes, outcome::MOVED));
         drop(outcomes);
@@ -326,7 +333,11 @@ impl Replica {
     }
 
     pub fn moved_start(&self, start: Offset) -> bool {
-        self.extent.start.fetch_max(start.get(), Ordering::SeqCst) < start.get()
+        let has_moved = self.extent.start.fetch_max(start.get(), Ordering::SeqCst) < start.get();
+        if has_moved {
+            self.wake(&mut self.outcomes.lock(), None);
+        }
+        has_moved
     }
 
     /// Updates the start offset and size after a deletion. May block.

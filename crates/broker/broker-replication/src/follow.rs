@@ -294,7 +294,7 @@ impl Replication {
     /// session starts with must be stable.
     async fn until_written(&self, replicas: &[FollowerReplica]) {
         loop {
-            let written = self.topics.shared.replication.notified();
+            let written = self.topics.shared.written.notified();
             if replicas.iter().all(|copy| copy.replica.is_written()) {
                 return;
             }

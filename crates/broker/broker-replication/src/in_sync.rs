@@ -2,6 +2,8 @@
 //!
 //! Leadership returns to the preferred leader once it is in sync, and moves to another replica if this node cannot
 //! write, or its disk hangs. While a preferred leader is down, its partitions are spread over the other replicas.
+//!
+//! [Settled](broker_partitions::replica::idle) partitions are checked only when something is wrong with a node.
 
 mod interim_leaders;
 mod sick_followers;
@@ -41,16 +43,24 @@ struct PendingActions {
     partitions: u32,
 }
 
+/// The partitions to check, and the nodes that were fenced at the last check.
+#[derive(Debug, Default)]
+struct Watched {
+    partitions: BTreeSet<PartitionId>,
+    fenced: Vec<NodeId>,
+}
+
 impl Replication {
     pub async fn watch_followers(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let (mut pause, mut slow_leaders) = (Duration::ZERO, SlowLeaders::default());
         let (mut tasks, mut checks) = (JoinSet::new(), BTreeMap::<NodeId, AbortHandle>::new());
+        let mut watched = Watched::default();
         while stopped.unless_changed(sleep(pause)).await.is_some() {
             pause = CHECK_INTERVAL;
             if self.node.is_leaving() {
                 continue;
             }
-            let due = self.pending_actions();
+            let due = self.pending_actions(&mut watched);
             pause = pause.max(CHECK_INTERVAL_PER_PARTITION * due.partitions);
             // In tasks, because a check over a long link outlasts the time that a follower may lag.
             checks.retain(|_, check| !check.is_finished());
@@ -71,7 +81,7 @@ impl Replication {
         }
     }
 
-    fn pending_actions(&self) -> PendingActions {
+    fn pending_actions(&self, watched: &mut Watched) -> PendingActions {
         let (now, catalog) = (self.node.now(), self.node.catalog());
         let silence = SILENCE + self.node.farthest();
         let grace = self.node.cluster.failure_grace();
@@ -87,7 +97,11 @@ impl Replication {
         let is_unfit = |node| {
             node == self.node.id() || self.node.steps_aside() && self.watchdog.has_slow_disk(node)
         };
-        for (_, replica, agreed) in self.led_replicas() {
+        let fenced = Vec::from_iter(catalog.nodes().filter(|it| it.fenced).map(|it| it.id));
+        let has_changed = self.followers.has_lost_session(now, silence)
+            | (std::mem::replace(&mut watched.fenced, fenced) != watched.fenced);
+        let is_ailing = due.must_leave || must_leave_all || !sick.is_empty();
+        for (replica, agreed) in self.replicas_to_check(watched, has_changed || is_ailing) {
             due.partitions += 1;
             if (must_leave_all || due.must_leave && !replica.is_internal())
                 && let Some(next) = interim_leaders.leader(&catalog, replica.id, &agreed, &is_unfit)
@@ -115,9 +129,43 @@ impl Replication {
             {
                 let change = change(&replica, &agreed, agreed.isr.clone(), Some(next));
                 due.leaving.push((replica, change));
+            } else if agreed.preferred_leader() == agreed.leader
+                && replica.settle(&agreed, now, silence)
+            {
+                watched.partitions.remove(&replica.id);
             }
         }
         due
+    }
+
+    /// Returns the replicated partitions that this node leads: all of them, or those that are not settled.
+    fn replicas_to_check(
+        &self,
+        watched: &mut Watched,
+        are_all_due: bool,
+    ) -> Vec<(Arc<Replica>, Arc<PartitionState>)> {
+        watched
+            .partitions
+            .extend(self.topics.shared.unsettled.take());
+        if are_all_due {
+            watched
+                .partitions
+                .extend(self.led_replicas().map(|(_, it, _)| it.id));
+        }
+        let (me, catalog, mut found) = (self.node.id(), self.node.catalog(), Vec::new());
+        let is_mine = |state: &PartitionState| state.is_led_by(me) && state.replicas.len() > 1;
+        watched.partitions.retain(|id| {
+            let topic = self.topics.any_by_id(id.topic);
+            let partition = topic.as_ref().and_then(|it| it.partition(id.index));
+            let led = partition.and_then(|it| Some((it.replica()?, it.agreed())));
+            let Some(led) = led.filter(|(_, agreed)| is_mine(agreed)) else {
+                // The replica may be about to open.
+                return catalog.partition(*id).is_some_and(|it| is_mine(it));
+            };
+            found.push(led);
+            true
+        });
+        found
     }
 
     async fn propose_isr_changes(&self, requests: &[(Arc<Replica>, PartitionChange)]) {

@@ -3,7 +3,8 @@
 //! A follower has one request in flight per lane. Each request carries the durable end offsets of its replicas, which
 //! acknowledge the previous response.
 
-use std::collections::BTreeMap;
+mod session;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,82 +13,16 @@ use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::replica::{Replica, bytes_of};
 use broker_remote::PartitionEpoch;
 use model::limits::{FETCH_BYTES_MAX, PEER_FETCH_WAIT_MAX};
-use model::{Instant, NodeId, Offset, TopicId};
-use parking_lot::Mutex;
+use model::{NodeId, TopicId};
 use seglog::{ReadError, Store};
-use tokio::time::timeout_at;
-use wire::Batch;
+use tokio::time::sleep_until;
 
+pub(crate) use self::session::Followers;
+use self::session::{FetchSession, SessionReplicas};
 use super::Replication;
 use crate::message::{
-    ChangedReplica, FollowedReplica, FollowerLog, Lane, NextStep, ReplicaUpdate, Session,
+    ChangedReplica, FollowedReplica, FollowerLog, NextStep, ReplicaUpdate, Session,
 };
-
-/// The interval at which fetches refresh the follower's liveness for unchanged replicas.
-const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
-
-#[derive(Debug, Default)]
-pub(crate) struct Followers(Mutex<BTreeMap<(NodeId, Lane), Arc<FetchSession>>>);
-
-#[derive(Debug)]
-struct FetchSession {
-    node: NodeId,
-    number: u64,
-    copies: tokio::sync::Mutex<SessionReplicas>,
-}
-
-impl Followers {
-    /// Returns the session of a request. Starts a new one if the request lists its replicas.
-    fn session(
-        &self,
-        node: NodeId,
-        session: Session,
-        copies: Vec<FollowedReplica>,
-    ) -> Option<Arc<FetchSession>> {
-        let mut sessions = self.0.lock();
-        let known = sessions.get(&(node, session.lane));
-        if let Some(known) = known.filter(|known| known.number == session.number) {
-            return Some(Arc::clone(known));
-        }
-        if copies.is_empty() {
-            return None;
-        }
-        let follower = Arc::new(FetchSession {
-            node,
-            number: session.number,
-            copies: tokio::sync::Mutex::new(SessionReplicas {
-                all: copies.into_iter().map(SessionReplica::new).collect(),
-                refreshed: None,
-                turn: 0,
-            }),
-        });
-        sessions.insert((node, session.lane), Arc::clone(&follower));
-        Some(follower)
-    }
-}
-
-#[derive(Debug)]
-struct SessionReplicas {
-    all: Vec<SessionReplica>,
-    /// The last time that a fetch counted as a heartbeat for all replicas, including the unchanged ones.
-    refreshed: Option<Instant>,
-    /// Rotates the serving order, so that no replica is always last.
-    turn: usize,
-}
-
-/// The leader's view of one replica of the follower.
-#[derive(Debug)]
-struct SessionReplica {
-    asked: FollowedReplica,
-    /// The local replica, while this node leads it in the requested epoch.
-    replica: Option<Arc<Replica>>,
-    /// True once the follower's log is known to be a prefix of the leader's.
-    fits: bool,
-    /// True if reading the leader's log failed during this request.
-    is_unreadable: bool,
-    /// The start offset and high watermark last sent to the follower.
-    last_sent: (Offset, Offset),
-}
 
 struct StoreRead {
     fits: bool,
@@ -106,7 +41,9 @@ impl Replication {
         wait: Duration,
         memory: &mut ResponseMemory,
     ) -> Option<Vec<ReplicaUpdate>> {
-        let follower = self.followers.session(from, session, copies)?;
+        let follower = self
+            .followers
+            .session(from, session, copies, self.node.now())?;
         let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
         // If the call is cancelled, the follower's process may have ended.
         let mut watch = DisconnectGuard {
@@ -129,26 +66,31 @@ impl Replication {
     ) -> Vec<ReplicaUpdate> {
         let deadline = deadline(wait.min(PEER_FETCH_WAIT_MAX));
         let mut copies = follower.copies.lock().await;
-        copies.acknowledge(follower.node, moved, self.node.now());
+        copies.acknowledge(moved, self.node.now());
         let mut is_late = false;
         loop {
             // Created before the check, so that no notification is missed.
-            let notified = self.topics.shared.replication.notified();
+            let written = self.topics.shared.written.notified();
             copies.find(|asked| self.led_in(asked.topic, asked.partition));
             let updates = copies.with_updates();
             if !updates.is_empty() {
                 memory.take(&self.node.budget, max_bytes).await;
-                let parts = self
-                    .next_parts(&mut copies, follower.node, updates, max_bytes)
-                    .await;
+                let node = follower.signal.follower;
+                let mut parts = self.next_parts(&mut copies, node, updates, max_bytes).await;
                 if !parts.is_empty() {
+                    parts.extend(copies.commits());
                     return parts;
                 }
             }
             if is_late || self.node.is_closed() {
                 return copies.commits();
             }
-            is_late = timeout_at(deadline, notified).await.is_err();
+            tokio::select! {
+                biased;
+                () = follower.signal.wake.notified() => {}
+                () = written, if !copies.are_all_asleep() => {}
+                () = sleep_until(deadline) => is_late = true,
+            }
         }
     }
 
@@ -228,153 +170,6 @@ impl Drop for DisconnectGuard<'_> {
             let replication = Arc::clone(self.replication);
             runtime.spawn(async move { replication.watchdog.check_alive(follower).await });
         }
-    }
-}
-
-impl SessionReplicas {
-    fn acknowledge(&mut self, node: NodeId, moved: &[ChangedReplica], now: Instant) {
-        self.turn = self.turn.wrapping_add(1);
-        self.all
-            .iter_mut()
-            .for_each(|entry| entry.is_unreadable = false);
-        for ChangedReplica { place, extent } in moved {
-            if let Some(entry) = self.all.get_mut(*place as usize) {
-                entry.asked.extent = *extent;
-                entry.acknowledge(node, now);
-            }
-        }
-        let is_due = |last: Instant| now.since(last) >= REFRESH_INTERVAL;
-        if self.refreshed.is_none_or(is_due) {
-            self.refreshed = Some(now);
-            self.all
-                .iter()
-                .for_each(|entry| entry.acknowledge(node, now));
-        }
-    }
-
-    /// Resolves each entry to the local replica that this node now leads, if any.
-    fn find(&mut self, led_for: impl Fn(&FollowedReplica) -> Option<Arc<Replica>>) {
-        for entry in &mut self.all {
-            let epoch = entry.asked.partition.epoch;
-            let known = entry.replica.as_ref();
-            if known.is_none_or(|partition| partition.leader_epoch() != epoch) {
-                entry.replica = led_for(&entry.asked);
-                entry.fits = false;
-            }
-        }
-    }
-
-    /// Returns the session indexes of the replicas that have updates, rotated for fairness.
-    fn with_updates(&self) -> Vec<usize> {
-        let updates = self.all.iter().enumerate();
-        let updates = updates.filter(|(_, entry)| entry.has_update());
-        let mut updates: Vec<usize> = updates.map(|(place, _)| place).collect();
-        let turn = self.turn % updates.len().max(1);
-        updates.rotate_left(turn);
-        updates
-    }
-
-    /// Returns an update for each replica whose high watermark advanced since the last response.
-    fn commits(&mut self) -> Vec<ReplicaUpdate> {
-        let copies = self.all.iter_mut().enumerate();
-        let parts = copies.filter_map(|(place, entry)| {
-            let committed = entry.replica.as_ref()?.end();
-            let has_advanced = entry.fits && committed > entry.last_sent.1;
-            has_advanced.then(|| entry.part(place, NextStep::Batches(Vec::new())))?
-        });
-        parts.collect()
-    }
-}
-
-impl SessionReplica {
-    fn new(asked: FollowedReplica) -> Self {
-        Self {
-            last_sent: (asked.extent.start, Offset::ZERO),
-            asked,
-            replica: None,
-            fits: false,
-            is_unreadable: false,
-        }
-    }
-
-    fn acknowledge(&self, node: NodeId, now: Instant) {
-        let Some(partition) = self.replica.as_ref().filter(|_| self.fits) else {
-            return;
-        };
-        if partition.leader_epoch() == self.asked.partition.epoch {
-            let FollowerLog { start, end, .. } = self.asked.extent;
-            partition.follower_synced(node, start, end, now);
-        }
-    }
-
-    fn has_update(&self) -> bool {
-        let Some(replica) = self.replica.as_ref().filter(|_| !self.is_unreadable) else {
-            return false;
-        };
-        let end = self.asked.extent.end;
-        !self.fits || end < replica.start() || end < replica.synced_end() || self.has_new_start()
-    }
-
-    /// Returns true if the leader has deleted records that the follower may still have.
-    fn has_new_start(&self) -> bool {
-        let replica = self.replica.as_ref();
-        replica.is_some_and(|replica| replica.start() > self.last_sent.0)
-    }
-
-    /// Returns the next batches, or `None` if that needs the store.
-    fn kept_in_memory(&self, bytes_max: usize) -> Option<Vec<Batch>> {
-        let replica = self.replica.as_ref().filter(|_| self.fits)?;
-        let end = self.asked.extent.end;
-        if end < replica.start() {
-            return None;
-        }
-        if end >= replica.synced_end() || bytes_max == 0 {
-            return Some(Vec::new());
-        }
-        let kept = replica.cache.tail.batches(end, bytes_max)?;
-        (kept.first()?.header().base_offset == end).then_some(kept)
-    }
-
-    fn reading(&self, place: usize) -> Option<(usize, Arc<Replica>, FollowerLog, bool)> {
-        let replica = Arc::clone(self.replica.as_ref()?);
-        Some((place, replica, self.asked.extent, self.fits))
-    }
-
-    fn found(
-        &mut self,
-        place: usize,
-        node: NodeId,
-        read: Result<StoreRead, ReadError>,
-        now: Instant,
-    ) -> Option<ReplicaUpdate> {
-        match read {
-            Ok(StoreRead { fits, next }) => {
-                let is_new = fits && !self.fits;
-                self.fits = fits;
-                if is_new {
-                    self.acknowledge(node, now);
-                }
-                let updates = self.has_new_start().then(|| NextStep::Batches(Vec::new()));
-                self.part(place, next.or(updates)?)
-            }
-            Err(error) => {
-                let partition = self.asked.partition.index;
-                tracing::warn!(topic = %self.asked.topic, %partition, %node, %error, "could not read the log for a follower");
-                self.is_unreadable = true;
-                None
-            }
-        }
-    }
-
-    fn part(&mut self, place: usize, next: NextStep) -> Option<ReplicaUpdate> {
-        let replica = self.replica.as_ref()?;
-        self.last_sent = (replica.start(), replica.end());
-        Some(ReplicaUpdate {
-            place: u32::try_from(place).ok()?,
-            start: self.last_sent.0,
-            committed: self.last_sent.1,
-            next,
-        })
     }
 }
 

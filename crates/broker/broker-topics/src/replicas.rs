@@ -11,6 +11,7 @@ use broker_partitions::log_reader::{LogReader, Visibility};
 use broker_partitions::metadata::{Metadata, MetadataError, SavedProducers, TopicRow};
 use broker_partitions::node::Node;
 use broker_partitions::node::counts::Counts;
+use broker_partitions::replica::idle::UnsettledPartitions;
 use broker_partitions::replica::ids::{IdPool, IdTable};
 use broker_partitions::replica::jumps::RollbackTime;
 use broker_partitions::replica::origin::GrownLogs;
@@ -45,8 +46,9 @@ pub type Prefill =
 #[derive(Debug, Clone)]
 pub struct ReplicaResources {
     pub(crate) counts: Arc<Counts>,
-    /// Notified when followers have new batches to fetch.
-    pub replication: Arc<Notify>,
+    /// Notified when a batch of a replicated partition is on disk.
+    pub written: Arc<Notify>,
+    pub unsettled: Arc<UnsettledPartitions>,
     pub grown: Arc<GrownLogs>,
     pub rollback: Arc<RollbackTime>,
     fresh_bytes: Arc<AtomicUsize>,
@@ -231,7 +233,8 @@ impl Topics {
                 .holds_user_records()
                 .then(|| Arc::clone(&self.node.headroom)),
             bytes_max: Arc::clone(&topic.state.bytes_max),
-            replication: Arc::clone(&shared.replication),
+            written: Arc::clone(&shared.written),
+            unsettled: Arc::clone(&shared.unsettled),
             grown: is_own.then(|| Arc::clone(&shared.grown)),
             closed: Arc::clone(&topic.state.superseded),
             follows_others: topic.needs_leaders()
@@ -405,7 +408,8 @@ impl ReplicaResources {
             counts: Arc::clone(&node.counts),
             grown: Arc::default(),
             rollback: Arc::default(),
-            replication: Arc::default(),
+            written: Arc::default(),
+            unsettled: Arc::default(),
             fresh_bytes: Arc::default(),
             partial: Arc::default(),
             ids: IdPool::new(Arc::clone(&node.clock), node.options.memory.limit.bytes),

@@ -181,7 +181,6 @@ impl Admin {
     /// Waits until all in-sync replicas have applied the deletion, so that a failover cannot bring the records back.
     async fn until_deleted(&self, replica: &Replica, before: Offset) -> Result<(), FetchError> {
         let until = Instant::now() + DELETE_TIMEOUT;
-        self.topics.shared.replication.notify_waiters();
         while !replica.is_deleted_before(before) {
             if Instant::now() >= until || self.node.is_closed() {
                 return Err(FetchError::Unavailable(Outage::DeletionNotReplicated));

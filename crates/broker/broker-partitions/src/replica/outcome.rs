@@ -13,6 +13,7 @@ use seglog::AppendError;
 use tokio::sync::oneshot;
 use wire::{Batch, BatchHeader};
 
+use super::idle::Idle;
 use super::{Log, Replica};
 
 /// The cause for batches that were uncommitted when leadership moved.
@@ -23,6 +24,7 @@ pub type AppendOutcome = Result<Receipt, PublishError>;
 #[derive(Debug)]
 pub(super) struct Outcomes {
     pub(super) replica: replica::Replica,
+    pub(super) idle: Idle,
     /// The attempt and first offset of failed writes that are not rolled back yet.
     lost_from: Option<(u64, Offset)>,
     /// Retries of batches whose local write is still in flight. They share the outcome of the original, whose attempt
@@ -178,11 +180,12 @@ impl Replica {
         self.extent.bytes.fetch_add(size, Ordering::Relaxed);
         let end = next_of(header);
         self.extent.synced_end.store(end.get(), Ordering::SeqCst);
+        self.wake(outcomes, None);
         outcomes.replica.synced(end);
         if let Some(grown) = &self.context.grown {
             grown.note(self.id);
         } else if self.is_replicated() {
-            self.context.replication.notify_waiters();
+            self.context.written.notify_waiters();
         }
         self.commit(outcomes)
     }
@@ -227,6 +230,7 @@ impl Replica {
     }
 
     pub fn follower_synced(&self, node: NodeId, start: Offset, end: Offset, now: Instant) {
+        self.wake(&mut self.outcomes.lock(), Some(node));
         self.update(|machine| {
             machine.follower_synced(node, end, now);
             machine.set_follower_start(node, start);
@@ -237,6 +241,7 @@ impl Replica {
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut replica::Replica) -> T) -> T {
         let mut outcomes = self.outcomes.lock();
         let before = self.end();
+        outcomes.count_heartbeats();
         let result = change(&mut outcomes.replica);
         let due = self.commit(&mut outcomes);
         drop(outcomes);
@@ -323,9 +328,10 @@ impl Replica {
 }
 
 impl Outcomes {
-    pub(super) const fn new(replica: replica::Replica) -> Self {
+    pub(super) fn new(replica: replica::Replica) -> Self {
         Self {
             replica,
+            idle: Idle::default(),
             lost_from: None,
             retries: BTreeMap::new(),
             waiting: VecDeque::new(),

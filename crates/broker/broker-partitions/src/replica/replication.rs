@@ -260,17 +260,16 @@ impl Replica {
 
     /// Returns true if no in-sync replica retains records before `start`.
     pub fn is_deleted_before(&self, start: Offset) -> bool {
-        !self.is_replicated() || self.outcomes.lock().replica.is_deleted_before(start)
+        !self.is_replicated() || self.update(|machine| machine.is_deleted_before(start))
     }
 
     pub fn lags(&self, now: Instant) -> Vec<Lag> {
-        let start = self.start();
-        self.outcomes.lock().replica.lags(now, start)
+        self.update(|machine| machine.lags(now, self.start()))
     }
 
     /// Returns each follower's last reported end offset, and the time of the report. Empty unless this node leads.
     pub fn follower_ends(&self) -> Vec<(NodeId, Offset, Instant)> {
-        self.outcomes.lock().replica.follower_ends().collect()
+        self.update(|machine| machine.follower_ends().collect())
     }
 
     /// Returns the time for which this node has led with an unchanged ISR.
@@ -298,7 +297,7 @@ impl Replica {
 
     pub fn silent_followers(&self, now: Instant, since: Duration) -> Vec<NodeId> {
         if self.is_replicated() {
-            self.outcomes.lock().replica.silent(now, since)
+            self.update(|machine| machine.silent(now, since))
         } else {
             Vec::new()
         }

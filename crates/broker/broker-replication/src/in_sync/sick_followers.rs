@@ -33,6 +33,10 @@ impl SickFollowers {
         this
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.unable_to_write.is_empty() && self.in_headroom.is_empty() && self.slow.is_empty()
+    }
+
     /// Returns the nodes that must not be in a partition's ISR. A slow disk may work again already, so it stays if the
     /// partition needs it for a commit or for a second replica.
     pub(super) fn excluded(&self, replica: &Replica, agreed: &PartitionState) -> BTreeSet<NodeId> {

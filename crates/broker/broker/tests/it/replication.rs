@@ -11,6 +11,7 @@ mod follower_reads;
 mod forwarding;
 mod groups;
 mod hung_disk;
+mod idle;
 mod ids;
 mod leadership;
 mod minority;

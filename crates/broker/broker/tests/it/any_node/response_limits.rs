@@ -34,12 +34,13 @@ async fn queued_responses_use_bounded_memory() {
         send_large(&nodes[1], &name, partition, 1, 900_000).await;
     }
     hub.congest(NodeId(1));
-    let poll = Poll {
+    // Equal polls would share one response.
+    let poll = |number| Poll {
         partitions: Some(vec![PartitionIndex(partition)]),
-        max_records: POLL_RECORDS_MAX,
+        max_records: POLL_RECORDS_MAX - number,
         ..wait(&name, Start::Earliest)
     };
-    let polls = [(); POLLS].map(|()| nodes[0].spawn_poll(poll.clone()));
+    let polls: [_; POLLS] = std::array::from_fn(|number| nodes[0].spawn_poll(poll(number)));
     let is_full = || hub.queued_bytes_max() > PEER_ANSWER_BYTES_PER_NODE_MAX * 3 / 4;
     eventually("responses are queued", is_full).await;
     // Small responses bypass the queue.

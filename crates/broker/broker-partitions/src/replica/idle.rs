@@ -1,0 +1,209 @@
+//! Lets the leader of an idle partition do no work for it.
+//!
+//! A follower that has everything *sleeps*: its fetch session stops looking at the partition, and the session's fetches count as
+//! its heartbeats. A partition whose followers all sleep is *settled*, and its ISR is not checked. Any change undoes both.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use catalog::PartitionState;
+use model::{Instant, LeaderEpoch, NodeId, Offset, PartitionId};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::Replica;
+use super::outcome::Outcomes;
+
+/// The part of a follower's fetch session that its sleeping replicas share.
+#[derive(Debug)]
+pub struct SessionSignal {
+    pub follower: NodeId,
+    last_fetch: AtomicU64,
+    is_closed: AtomicBool,
+    /// The session indexes of the replicas that were woken.
+    woken: Mutex<Vec<usize>>,
+    pub wake: Notify,
+}
+
+/// A follower's replica that has all records.
+#[derive(Debug)]
+pub struct Sleeper {
+    pub session: Arc<SessionSignal>,
+    /// The index in the session.
+    pub place: usize,
+    pub epoch: LeaderEpoch,
+    pub start: Offset,
+    pub end: Offset,
+    /// The leader's start offset, as the follower knows it.
+    pub leader_start: Offset,
+}
+
+/// The partitions that are no longer settled.
+#[derive(Debug, Default)]
+pub struct UnsettledPartitions(Mutex<BTreeSet<PartitionId>>);
+
+#[derive(Debug, Default)]
+pub(super) struct Idle {
+    /// Each with the latest fetch that the state machine knows of.
+    sleepers: Vec<(Sleeper, Instant)>,
+    is_settled: bool,
+}
+
+impl SessionSignal {
+    pub fn new(follower: NodeId, now: Instant) -> Arc<Self> {
+        Arc::new(Self {
+            follower,
+            last_fetch: now.as_nanos().into(),
+            is_closed: AtomicBool::new(false),
+            woken: Mutex::default(),
+            wake: Notify::new(),
+        })
+    }
+
+    pub fn last_fetch(&self) -> Instant {
+        Instant::from_nanos(self.last_fetch.load(Ordering::SeqCst))
+    }
+
+    /// Confirms the positions of all sleepers. Call it after reporting those that have changed.
+    pub fn note_fetch(&self, now: Instant) {
+        self.last_fetch.fetch_max(now.as_nanos(), Ordering::SeqCst);
+    }
+
+    pub fn close(&self) {
+        self.is_closed.store(true, Ordering::SeqCst);
+    }
+
+    pub fn take_woken(&self) -> Vec<usize> {
+        std::mem::take(&mut self.woken.lock())
+    }
+}
+
+impl UnsettledPartitions {
+    pub fn take(&self) -> BTreeSet<PartitionId> {
+        std::mem::take(&mut self.0.lock())
+    }
+
+    pub(super) fn add(&self, id: PartitionId) {
+        self.0.lock().insert(id);
+    }
+}
+
+impl Replica {
+    /// Puts a follower to sleep, unless it lacks anything. The caller has just reported its position.
+    pub fn sleep(&self, sleeper: Sleeper) -> bool {
+        let mut outcomes = self.outcomes.lock();
+        let has_all = outcomes.replica.leads()
+            && self.leader_epoch() == sleeper.epoch
+            && self.start() <= sleeper.leader_start
+            && self.synced_end() == sleeper.end;
+        if has_all {
+            let known = sleeper.session.last_fetch();
+            outcomes.idle.sleepers.push((sleeper, known));
+        }
+        has_all
+    }
+
+    /// Marks the partition as settled if all followers are in sync, asleep, and have fetched within `silence`.
+    pub fn settle(&self, agreed: &PartitionState, now: Instant, silence: Duration) -> bool {
+        let mut outcomes = self.outcomes.lock();
+        outcomes.count_heartbeats();
+        let sleeps = |node: &NodeId| {
+            let mut sleepers = outcomes.idle.sleepers.iter();
+            sleepers.any(|(it, at)| it.session.follower == *node && now.since(*at) < silence)
+        };
+        let mut followers = agreed.replicas.iter().filter(|it| **it != self.context.me);
+        outcomes.idle.is_settled = followers.all(|it| agreed.isr.contains(it) && sleeps(it));
+        outcomes.idle.is_settled
+    }
+
+    /// Wakes one follower, or all. Call it before the change, so that earlier fetches count for the earlier state.
+    pub(super) fn wake(&self, outcomes: &mut Outcomes, follower: Option<NodeId>) {
+        outcomes.count_heartbeats();
+        outcomes
+            .idle
+            .sleepers
+            .retain(|(Sleeper { session, place, .. }, _)| {
+                let stays = follower.is_some_and(|it| it != session.follower);
+                if !stays {
+                    session.woken.lock().push(*place);
+                    session.wake.notify_one();
+                }
+                stays
+            });
+        if std::mem::take(&mut outcomes.idle.is_settled) {
+            self.context.unsettled.add(self.id);
+        }
+    }
+}
+
+impl Outcomes {
+    /// Passes the latest fetch of each sleeper's session to the state machine.
+    pub(super) fn count_heartbeats(&mut self) {
+        self.idle.sleepers.retain_mut(|(sleeper, known)| {
+            let session = &sleeper.session;
+            let (is_closed, fetched) = (
+                session.is_closed.load(Ordering::SeqCst),
+                session.last_fetch(),
+            );
+            if std::mem::replace(known, fetched) < fetched {
+                self.replica
+                    .follower_synced(session.follower, sleeper.end, fetched);
+                self.replica
+                    .set_follower_start(session.follower, sleeper.start);
+            }
+            !is_closed
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::Mode;
+
+    use super::super::testing::{offset, partition, replica};
+    use super::*;
+
+    const SILENCE: Duration = Duration::from_millis(300);
+
+    #[tokio::test]
+    async fn a_settled_partition_needs_no_reports_until_it_changes() {
+        let (nodes, end) = (vec![NodeId(0), NodeId(1)], offset(5));
+        let agreed = PartitionState {
+            replicas: nodes.clone(),
+            isr: nodes,
+            leader: Some(NodeId(0)),
+            leader_epoch: LeaderEpoch(0),
+            epoch: 0,
+        };
+        let (replica, began) = (replica(partition(1, 0), Mode::Leader, end), Instant::ZERO);
+        replica.agree(&agreed, began);
+        let (session, unsettled) = (
+            SessionSignal::new(NodeId(1), began),
+            &replica.context.unsettled,
+        );
+        let sleeper = |end| Sleeper {
+            session: Arc::clone(&session),
+            place: 7,
+            epoch: agreed.leader_epoch,
+            start: Offset::ZERO,
+            end,
+            leader_start: Offset::ZERO,
+        };
+        assert_eq!(unsettled.take(), [replica.id].into());
+        assert!(!replica.sleep(sleeper(offset(4))) && !replica.settle(&agreed, began, SILENCE));
+        replica.follower_synced(NodeId(1), Offset::ZERO, end, began);
+        assert!(replica.sleep(sleeper(end)) && replica.settle(&agreed, began, SILENCE));
+
+        let later = began.after(Duration::from_secs(3600));
+        session.note_fetch(later);
+        assert!(session.take_woken().is_empty() && unsettled.take().is_empty());
+        replica.moved_start(offset(1));
+        assert_eq!(
+            (session.take_woken(), unsettled.take()),
+            (vec![7], [replica.id].into())
+        );
+        assert_eq!(replica.next_isr(later, Duration::ZERO, |_| false), None);
+    }
+}

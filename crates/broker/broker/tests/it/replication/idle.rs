@@ -1,0 +1,57 @@
+//! Partitions that have been idle for long, so that their followers sleep.
+
+use tokio::time::{Instant, sleep};
+
+use super::*;
+
+const IDLE: Duration = Duration::from_secs(60);
+
+async fn idle() -> (Replicas, NodeId) {
+    let it = Replicas::new(3, Some(3), three_replicas()).await;
+    it.send_retrying(it.leader(), "first").await;
+    sleep(IDLE).await;
+    let follower = it.other_than(it.leader());
+    (it, follower)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_record_and_a_deletion_reach_all_replicas_at_once() {
+    let (it, follower) = idle().await;
+    let before = it.state();
+    for text in ["a", "b"] {
+        let began = Instant::now();
+        assert_eq!(it.send(it.leader(), text).await.unwrap().copies, 3);
+        assert_eq!(began.elapsed(), Duration::ZERO);
+        // Another topic makes the followers start new sessions.
+        it.nodes[0].add_topic(text, 3).await;
+        sleep(IDLE).await;
+    }
+    let began = Instant::now();
+    let leader = it.node(it.leader());
+    leader
+        .delete_records(&it.name, it.id.index, offset(2))
+        .await
+        .unwrap();
+    assert!(began.elapsed() < Duration::from_millis(50));
+    assert_eq!((it.start(follower), it.state()), (offset(2), before));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_follower_leaves_the_in_sync_set_and_returns() {
+    let (it, follower) = idle().await;
+    for _ in 0..2 {
+        it.hub.cut(follower, true);
+        eventually("it leaves", || !it.in_sync().contains(&follower)).await;
+        it.hub.cut(follower, false);
+        eventually("it returns", || it.in_sync().contains(&follower)).await;
+        sleep(IDLE).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fenced_follower_leaves_the_in_sync_set_although_it_fetches() {
+    let (it, follower) = idle().await;
+    it.hub.fence(follower, true);
+    sleep(Duration::from_millis(200)).await;
+    assert!(!it.in_sync().contains(&follower));
+}
