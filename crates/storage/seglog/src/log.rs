@@ -19,6 +19,7 @@
 //! `stored.rs` define the formats.
 
 mod backlog;
+mod buffers;
 mod checkpoint;
 mod close;
 mod commit;

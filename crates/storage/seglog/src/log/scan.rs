@@ -10,6 +10,7 @@ use wire::batch::HEADER_BYTES;
 
 use crate::DiskFile;
 
+use super::buffers::ReadBuffer;
 use super::stored::{STORED_HEADER_BYTES, Seed, StoredHeader, StoredHeaderBytes};
 
 /// The read size when searching for the next valid header after corruption.
@@ -173,8 +174,8 @@ impl Scan {
         let read_from = position + known.len() as u64;
         let left = usize::try_from(self.end - read_from).unwrap_or(usize::MAX);
         let read = left.min(self.want.max(bytes).saturating_sub(known.len()));
-        let mut buffer = vec![0; known.len() + read];
-        let (front, rest) = buffer.split_at_mut(known.len());
+        let mut buffer = ReadBuffer::new(known.len() + read);
+        let (front, rest) = buffer.as_mut().split_at_mut(known.len());
         front.copy_from_slice(known);
         let result = if self.streams {
             self.file.stream_from(rest, read_from)
@@ -189,7 +190,7 @@ impl Scan {
             }
             Err(error) => return Err(error),
         }
-        self.buffer = Bytes::from(buffer);
+        self.buffer = buffer.freeze();
         self.buffer_at = position;
         Ok(true)
     }

@@ -23,7 +23,7 @@ use super::stored::{Seed, StoredBatch, StoredHeader, StoredHeaderBytes};
 pub(super) use extension::Extension;
 
 /// Preallocation doubles the file's space, in steps within these bounds.
-const RESERVE_STEP_MIN: u64 = 128 * 1024;
+const RESERVE_STEP_MIN: u64 = 4 * 1024;
 const RESERVE_STEP_MAX: u64 = 32 << 20;
 
 /// Writes of at least this size bypass the page cache. Smaller ones do not, because the next write may have to read
