@@ -13,9 +13,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "follower-cuts-at-its-committed-end",
         file: "broker/broker-replication/src/follow.rs",
-        find: "self.until_written(replicas).await;",
-        replace: "self.until_written(replicas).await;
-        for copy in replicas.iter() {
+        find: "self.until_written(&list.all()).await;",
+        replace: "self.until_written(&list.all()).await;
+        for copy in list.all().iter() {
             let partition = Arc::clone(&copy.replica);
             let any = LeaderEpoch(u32::MAX);
             self.node.try_on_disk(move |store| partition.truncate_diverged(store, partition.end(), any)).await?;

@@ -55,6 +55,8 @@ pub const VERSION_OF_CONSUMPTION: u8 = 17;
 pub const VERSION_OF_PARKING: u8 = 17;
 /// Adds the histories and the connections of a node. The cluster version is not raised for them.
 pub const VERSION_OF_HISTORY: u8 = 17;
+/// Adds replicas to a running fetch session. The cluster version is not raised for it.
+pub const VERSION_OF_GROWING_SESSIONS: u8 = 17;
 pub const VERSION_OF_CLOCKS: u8 = 8;
 
 pub const VERSION_OF_AGES: u8 = 8;

@@ -6,6 +6,7 @@
 
 mod extents;
 mod ids;
+mod lanes;
 mod pacing;
 mod producers;
 
@@ -13,18 +14,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_partitions::partition::Partition;
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::ids::marker::is_marked;
-use broker_partitions::revision::RevisionWatcher;
-use broker_partitions::topic::Topic;
 use model::{LeaderEpoch, NodeId, Offset};
 use seglog::StoreError;
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::extents::{listed, moved};
+use self::lanes::LaneReplicas;
 use super::Replication;
 use crate::message::{Lane, NextStep, ReplicaUpdate, Session};
 use crate::rpc;
@@ -34,11 +32,9 @@ const WAIT: Duration = Duration::from_millis(150);
 /// A response that is this much overdue triggers a liveness check of the leader.
 const LATE: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+const EXTEND_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// The retry interval while the local store rejects appends.
 const FULL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The minimum interval between two listings of all replicas, per replica. A few times the cost of listing one.
-const LIST_INTERVAL_PER_REPLICA: Duration = Duration::from_micros(10);
-const LIST_INTERVAL_MIN: Duration = Duration::from_millis(2);
 /// The longest pause between two large catch-up fetches.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
@@ -55,211 +51,71 @@ struct AppliedResponse {
     bytes: usize,
 }
 
-/// A rate limit for listing all replicas, which is too slow to repeat after every catalog change.
-#[derive(Debug)]
-struct ListingPacer {
-    listed: Instant,
-    replicas: usize,
-}
-
-impl ListingPacer {
-    fn new(replicas: usize) -> Self {
-        Self {
-            listed: Instant::now(),
-            replicas,
-        }
-    }
-
-    fn next(&self) -> Instant {
-        let replicas = u32::try_from(self.replicas).unwrap_or(u32::MAX);
-        match LIST_INTERVAL_PER_REPLICA.saturating_mul(replicas) {
-            // Skip a pause that is shorter than the timer's resolution.
-            short if short < LIST_INTERVAL_MIN => self.listed,
-            pause => self.listed + pause,
-        }
-    }
-}
-
-async fn until(time: Instant) {
-    if time > Instant::now() {
-        sleep_until(time).await;
-    }
-}
-
-/// Returns the leader, lane and epoch from which this node replicates a partition, if it is a follower.
-fn source_of(partition: &Partition, me: NodeId) -> Option<((NodeId, Lane), LeaderEpoch)> {
-    partition.with_agreed(|agreed| {
-        let leader = agreed
-            .leader
-            .filter(|it| *it != me && agreed.is_held_by(me))?;
-        let lane = match agreed.isr.contains(&me) {
-            true => Lane::Live,
-            false => Lane::CatchUp,
-        };
-        Some(((leader, lane), agreed.leader_epoch))
-    })
-}
-
-/// Returns the replicas that can be appended to. A disk that is full has room only for the internal topics.
-fn writable(mut replicas: Vec<FollowerReplica>, is_full: bool) -> Vec<FollowerReplica> {
-    replicas.retain(|it| !is_full || it.replica.is_internal());
-    replicas
-}
-
-fn are_same(some: &[FollowerReplica], others: &[FollowerReplica]) -> bool {
-    let is_same = |(a, b): (&FollowerReplica, &FollowerReplica)| {
-        Arc::ptr_eq(&a.replica, &b.replica) && a.epoch == b.epoch
-    };
-    some.len() == others.len() && some.iter().zip(others).all(is_same)
-}
-
 impl Replication {
-    pub async fn follow_leaders(self: Arc<Self>, mut stopped: RevisionWatcher) {
-        let mut news = self.topics.applied.replica_watcher();
-        let mut tasks: BTreeMap<(NodeId, Lane), JoinHandle<()>> = BTreeMap::new();
+    async fn fetch_until_failure(&self, leader: NodeId, lane: Lane, list: &LaneReplicas) -> String {
         loop {
-            news.mark_seen();
-            let topics = self.topics.replicated();
-            let pace = ListingPacer::new(topics.len());
-            tasks.retain(|_, task| !task.is_finished());
-            for (leader, lane) in self.active_lanes(&topics) {
-                let follow = || tokio::spawn(Arc::clone(&self).follow_leader(leader, lane));
-                tasks.entry((leader, lane)).or_insert_with(follow);
-            }
-            drop(topics);
-            tokio::select! {
+            let number = u64::from_ne_bytes(self.node.random_bytes()) | 1;
+            let (session, count) = (Session { lane, number }, list.all().len());
+            let ended = tokio::select! {
                 biased;
-                () = stopped.changed() => break,
-                () = async { news.changed().await; until(pace.next()).await } => {}
-                // Poll too, to restart a fetch task that exited after the last catalog change.
-                () = sleep(Duration::from_secs(1)) => {}
-            }
-        }
-        for task in tasks.into_values() {
-            task.abort();
-            let _ = task.await;
-        }
-    }
-
-    /// Fetches from one leader for as long as this lane has replicas.
-    async fn follow_leader(self: Arc<Self>, leader: NodeId, lane: Lane) {
-        let mut news = self.topics.applied.replica_watcher();
-        let mut changed = None;
-        loop {
-            let replicas = changed.take().unwrap_or_else(|| {
-                news.mark_seen();
-                self.replicas_led_by(leader, lane)
-            });
-            if replicas.is_empty() {
-                return;
-            }
-            let is_full = self.node.headroom.is_reached();
-            let replicas = Arc::new(writable(replicas, is_full));
-            if replicas.is_empty() || !self.node.can_write_state() {
-                // Stop fetching, so as to leave the ISR: a node that cannot write must not be elected leader.
-                sleep(FULL_RETRY_INTERVAL).await;
-                continue;
-            }
-            let mut pace = ListingPacer::new(replicas.len());
-            let fetching = self.fetch_until_failure(leader, lane, &replicas);
-            tokio::pin!(fetching);
-            loop {
-                tokio::select! {
-                    biased;
-                    () = async { news.changed().await; until(pace.next()).await } => {
-                        news.mark_seen();
-                        let listed = self.replicas_led_by(leader, lane);
-                        if !are_same(&replicas, &writable(listed.clone(), is_full)) {
-                            changed = Some(listed);
-                            break;
-                        }
-                        pace = ListingPacer::new(replicas.len());
-                    }
-                    () = self.until_headroom_is_free(), if is_full => break,
-                    why = &mut fetching => {
-                        tracing::debug!(%leader, catching_up = lane == Lane::CatchUp, why, "replication fetch failed");
-                        if self.node.can_write_state() {
-                            self.watchdog.check_alive(leader).await;
-                            let ids = replicas.iter().map(|copy| copy.replica.id);
-                            self.watchdog.replace_if_fenced(leader, ids).await;
-                            sleep(RETRY_INTERVAL).await;
-                        }
-                        break;
-                    }
-                }
-            }
-        }
-    }
-
-    async fn until_headroom_is_free(&self) {
-        while self.node.headroom.is_reached() {
-            sleep(FULL_RETRY_INTERVAL).await;
-        }
-    }
-
-    fn active_lanes(&self, topics: &[Arc<Topic>]) -> BTreeSet<(NodeId, Lane)> {
-        let (me, mut lanes) = (self.node.id(), BTreeSet::new());
-        for partition in self.partitions_to_follow(topics) {
-            if let Some((lane, _)) = source_of(partition, me)
-                && !lanes.contains(&lane)
-                && partition.replica().is_some()
-            {
-                lanes.insert(lane);
-            }
-        }
-        lanes
-    }
-
-    fn replicas_led_by(&self, leader: NodeId, lane: Lane) -> Vec<FollowerReplica> {
-        let (me, topics) = (self.node.id(), self.topics.replicated());
-        let replicas = self.partitions_to_follow(&topics).filter_map(|partition| {
-            let (_, epoch) = source_of(partition, me).filter(|(it, _)| *it == (leader, lane))?;
-            let replica = partition.replica()?;
-            Some(FollowerReplica { replica, epoch })
-        });
-        replicas.collect()
-    }
-
-    /// Returns the partitions to consider for replication: none while the node is leaving.
-    fn partitions_to_follow<'a>(
-        &self,
-        topics: &'a [Arc<Topic>],
-    ) -> impl Iterator<Item = &'a Partition> {
-        let topics = if self.node.is_leaving() { &[] } else { topics };
-        topics.iter().flat_map(|topic| topic.partitions.iter())
-    }
-
-    async fn fetch_until_failure(
-        &self,
-        leader: NodeId,
-        lane: Lane,
-        replicas: &Arc<Vec<FollowerReplica>>,
-    ) -> String {
-        loop {
-            if let Err(why) = self.fetch_in_session(leader, lane, replicas).await {
+                ended = self.fetch_in_session(leader, session, list, count) => ended,
+                ended = self.extend_session(leader, session, list, count) => ended,
+            };
+            if let Err(why) = ended {
                 return why;
             }
         }
     }
 
-    /// Runs one fetch session. Returns `Ok` when the leader no longer knows the session.
+    /// Adds the replicas from the index `first` on to a running session, as they appear. Ends only with an error.
+    async fn extend_session(
+        &self,
+        leader: NodeId,
+        session: Session,
+        list: &LaneReplicas,
+        mut first: usize,
+    ) -> Result<(), String> {
+        loop {
+            let replicas = Arc::new(list.added_from(first).await);
+            self.until_written(&replicas).await;
+            let extents = self
+                .extents_of(&replicas, &(0..replicas.len()).collect())
+                .await?;
+            let place = u32::try_from(first).map_err(|error| error.to_string())?;
+            // The session's first fetch may still be on its way. If the session is lost, its next fetch finds out.
+            while !rpc::extend(
+                &self.remote,
+                leader,
+                session,
+                place,
+                listed(&replicas, &extents),
+            )
+            .await?
+            {
+                sleep(EXTEND_RETRY_INTERVAL).await;
+            }
+            first += replicas.len();
+        }
+    }
+
+    /// Runs one fetch session, which begins with `count` replicas. Returns `Ok` when the leader no longer knows it.
     async fn fetch_in_session(
         &self,
         leader: NodeId,
-        lane: Lane,
-        replicas: &Arc<Vec<FollowerReplica>>,
+        session: Session,
+        list: &LaneReplicas,
+        count: usize,
     ) -> Result<(), String> {
-        let number = u64::from_ne_bytes(self.node.random_bytes()) | 1;
-        let session = Session { lane, number };
-        self.until_written(replicas).await;
-        let mut changed: BTreeSet<usize> = (0..replicas.len()).collect();
+        let lane = session.lane;
+        self.until_written(&list.all()).await;
+        let mut changed: BTreeSet<usize> = (0..count).collect();
         let (mut begins, mut backlogs) = (true, BTreeMap::new());
         let mut reported_starts = BTreeMap::new();
         loop {
-            let extents = self.extents_of(replicas, &changed).await?;
+            let extents = self.extents_of(&list.all(), &changed).await?;
             reported_starts.extend(extents.iter().map(|(place, log)| (*place, log.start)));
             let listing = if begins {
-                (listed(replicas, &extents), Vec::new())
+                (listed(&list.all(), &extents), Vec::new())
             } else {
                 (Vec::new(), moved(&extents))
             };
@@ -275,6 +131,7 @@ impl Replication {
             let Some(parts) = self.or_check_alive(leader, answer).await? else {
                 return Ok(());
             };
+            let replicas = &list.all();
             if lane == Lane::CatchUp {
                 self.pace_rebuild(replicas, &parts, &mut backlogs).await;
             }

@@ -54,6 +54,12 @@ pub enum Request {
         topic: TopicId,
         partitions: Vec<PartitionIndex>,
     },
+    /// Adds replicas to a session, from the index `first` on. Their updates arrive with the session's fetches.
+    Extend {
+        session: Session,
+        first: u32,
+        replicas: Vec<FollowedReplica>,
+    },
 }
 
 #[derive(Debug)]
@@ -81,6 +87,7 @@ wire::coded! { Rpc:
         23 => Producers { topic, partition },
         135 => IdWindow { topic, partition },
         144 => HandOver { topic, partitions },
+        145 => Extend { session, first, replicas },
     }
     enum Response {
         4 => Fetched(parts),
@@ -148,6 +155,14 @@ impl RpcHandler for Replication {
                         .await
                         .map_or(Response::UnknownSession, Response::Updates)
                 }
+                Request::Extend {
+                    session,
+                    first,
+                    replicas,
+                } => match self.followers.extend(caller, session, first, replicas) {
+                    true => Response::Updates(Vec::new()),
+                    false => Response::UnknownSession,
+                },
                 Request::Repair {
                     topic,
                     partition,
@@ -171,6 +186,32 @@ impl RpcHandler for Replication {
                 }
             })
         })
+    }
+}
+
+/// Adds replicas to a session. Returns false if the leader does not know the session.
+pub(crate) async fn extend(
+    remote: &Remote,
+    leader: NodeId,
+    session: Session,
+    first: u32,
+    replicas: Vec<FollowedReplica>,
+) -> Result<bool, String> {
+    let (revision, request) = (
+        remote.cluster.catalog().revision(),
+        Request::Extend {
+            session,
+            first,
+            replicas,
+        },
+    );
+    match remote
+        .request(leader, revision, request, CALL_TIMEOUT)
+        .await
+    {
+        Ok(Response::Updates(_)) => Ok(true),
+        Ok(Response::UnknownSession) => Ok(false),
+        other => Err(unexpected(leader, other).to_string()),
     }
 }
 

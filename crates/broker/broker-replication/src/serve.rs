@@ -71,6 +71,7 @@ impl Replication {
         loop {
             // Created before the check, so that no notification is missed.
             let written = self.topics.shared.written.notified();
+            copies.take_added(follower);
             copies.find(|asked| self.led_in(asked.topic, asked.partition));
             let updates = copies.with_updates();
             if !updates.is_empty() {

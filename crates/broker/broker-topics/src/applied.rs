@@ -12,6 +12,7 @@ use model::{Offset, PartitionId, TopicId};
 use parking_lot::Mutex;
 
 use super::Topics;
+use super::followed::FollowedChanges;
 use super::replicas::ReplicaOpenError;
 
 /// A revision that no catalog reaches. Set at shutdown to release all waiters.
@@ -23,8 +24,7 @@ pub struct AppliedCatalog {
     pub inventory: tokio::sync::Mutex<Inventory>,
     /// The catalog revision that this node has applied.
     pub done: Revision,
-    /// Advanced when a topic changes in which this node is a follower.
-    pub copies: Revision,
+    pub followed: FollowedChanges,
     /// Topics whose local replicas could not be opened, with the cause.
     pub failures: Mutex<BTreeMap<TopicId, ReplicaOpenError>>,
 }
@@ -95,7 +95,7 @@ impl AppliedCatalog {
         Self {
             inventory: tokio::sync::Mutex::new(inventory),
             done: Revision::default(),
-            copies: Revision::default(),
+            followed: FollowedChanges::default(),
             failures: Mutex::default(),
         }
     }
@@ -107,12 +107,6 @@ impl AppliedCatalog {
 
     pub fn watcher(&self) -> RevisionWatcher {
         self.done.watcher()
-    }
-
-    /// Returns a watcher for changes to the partitions that this node follows, which spares a scan of all topics on
-    /// other changes.
-    pub fn replica_watcher(&self) -> RevisionWatcher {
-        self.copies.watcher()
     }
 
     pub fn revision(&self) -> u64 {

@@ -6,6 +6,7 @@ pub mod change;
 pub mod change_log;
 mod configuration;
 mod expected;
+pub mod followed;
 mod id_windows;
 pub mod internal;
 pub mod last_known;
@@ -73,6 +74,7 @@ pub struct Topics {
 struct Maps {
     by_name: BTreeMap<TopicName, Arc<Topic>>,
     by_id: BTreeMap<TopicId, Arc<Topic>>,
+    gossip: BTreeMap<TopicId, GossipTopic>,
     /// Topics in which this node holds a replica of a replicated partition.
     replicated: BTreeMap<TopicId, Arc<Topic>>,
     /// The subset of those in which this node leads such a partition.
@@ -147,8 +149,7 @@ impl Topics {
 
     /// Returns all gossip topics, including internal and superseded ones.
     pub fn gossip_topics(&self) -> Vec<GossipTopic> {
-        let topics = self.with_internal();
-        topics.iter().filter_map(Topic::as_gossip).collect()
+        self.maps.read().gossip.values().cloned().collect()
     }
 
     pub fn replica(&self, id: PartitionId) -> Option<Arc<Replica>> {
@@ -163,8 +164,7 @@ impl Topics {
         self.maps.read().replicated.values().cloned().collect()
     }
 
-    /// Returns the topics in which this node leads a replicated partition. Indexed, because it is called many times a
-    /// second.
+    /// Returns the topics in which this node leads a replicated partition.
     pub fn led(&self) -> Vec<Arc<Topic>> {
         self.maps.read().led.values().cloned().collect()
     }
@@ -183,6 +183,8 @@ impl Topics {
     pub fn insert(&self, topic: &Arc<Topic>, is_hidden: bool) {
         let mut maps = self.maps.write();
         maps.by_id.insert(topic.id, Arc::clone(topic));
+        maps.gossip
+            .extend(topic.as_gossip().map(|it| (topic.id, it)));
         if !topic.is_superseded() && !is_hidden {
             maps.by_name.insert(topic.name.clone(), Arc::clone(topic));
         }
@@ -197,6 +199,7 @@ impl Topics {
     pub fn remove(&self, topic: &Topic) {
         let mut maps = self.maps.write();
         maps.by_id.remove(&topic.id);
+        maps.gossip.remove(&topic.id);
         maps.replicated.remove(&topic.id);
         maps.led.remove(&topic.id);
         maps.forget_name(topic);

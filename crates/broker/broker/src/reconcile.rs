@@ -92,7 +92,7 @@ impl Reconciler {
         self.add_slots(&mut inventory);
         self.topics.applied.done.raise(catalog.revision());
         if has_followers {
-            self.topics.applied.copies.advance();
+            self.topics.applied.followed.add(&due);
         }
         is_imported && inventory.undropped.is_empty() && self.topics.applied.is_complete()
     }

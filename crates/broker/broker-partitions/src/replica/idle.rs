@@ -167,7 +167,7 @@ mod tests {
 
     const SILENCE: Duration = Duration::from_millis(300);
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_settled_partition_needs_no_reports_until_it_changes() {
         let (nodes, end) = (vec![NodeId(0), NodeId(1)], offset(5));
         let agreed = PartitionState {

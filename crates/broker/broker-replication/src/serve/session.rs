@@ -35,6 +35,8 @@ struct Sessions {
 pub(super) struct FetchSession {
     pub(super) signal: Arc<SessionSignal>,
     number: u64,
+    /// The number of replicas, and those that no fetch has seen yet.
+    added: Mutex<(usize, Vec<FollowedReplica>)>,
     pub(super) copies: tokio::sync::Mutex<SessionReplicas>,
 }
 
@@ -58,6 +60,7 @@ impl Followers {
         let signal = SessionSignal::new(node, now);
         let follower = Arc::new(FetchSession {
             number: session.number,
+            added: Mutex::new((copies.len(), Vec::new())),
             copies: tokio::sync::Mutex::new(SessionReplicas {
                 awake: (0..copies.len()).collect(),
                 all: copies.into_iter().map(SessionReplica::new).collect(),
@@ -76,6 +79,29 @@ impl Followers {
             sessions.has_replaced = true;
         }
         Some(follower)
+    }
+
+    /// Adds replicas to a session, unless an earlier attempt has. Returns false if the session is unknown.
+    pub(crate) fn extend(
+        &self,
+        node: NodeId,
+        session: Session,
+        first: u32,
+        replicas: Vec<FollowedReplica>,
+    ) -> bool {
+        let sessions = self.0.lock();
+        let known = sessions.latest.get(&(node, session.lane));
+        let Some((known, _)) = known.filter(|(known, _)| known.number == session.number) else {
+            return false;
+        };
+        let (count, unseen) = &mut *known.added.lock();
+        let end = first as usize + replicas.len();
+        if first as usize == *count {
+            *count = end;
+            unseen.extend(replicas);
+            known.signal.wake.notify_one();
+        }
+        end <= *count
     }
 
     /// Returns true if a session has ended or fallen silent since the last call, so that it no longer vouches for its sleepers.
@@ -119,6 +145,13 @@ pub(super) struct SessionReplica {
 }
 
 impl SessionReplicas {
+    pub(super) fn take_added(&mut self, session: &FetchSession) {
+        let added = std::mem::take(&mut session.added.lock().1);
+        self.awake
+            .extend(self.all.len()..self.all.len() + added.len());
+        self.all.extend(added.into_iter().map(SessionReplica::new));
+    }
+
     pub(super) fn acknowledge(&mut self, moved: &[ChangedReplica], now: Instant) {
         let node = self.signal.follower;
         self.turn = self.turn.wrapping_add(1);

@@ -22,8 +22,10 @@ async fn a_record_and_a_deletion_reach_all_replicas_at_once() {
         let began = Instant::now();
         assert_eq!(it.send(it.leader(), text).await.unwrap().copies, 3);
         assert_eq!(began.elapsed(), Duration::ZERO);
-        // Another topic makes the followers start new sessions.
-        it.nodes[0].add_topic(text, 3).await;
+        // A deleted topic makes the followers start new sessions.
+        let other = it.nodes[0].add_topic(text, 3).await;
+        sleep(IDLE).await;
+        it.nodes[0].delete_topic(&other).await.unwrap();
         sleep(IDLE).await;
     }
     let began = Instant::now();
@@ -54,4 +56,23 @@ async fn a_fenced_follower_leaves_the_in_sync_set_although_it_fetches() {
     it.hub.fence(follower, true);
     sleep(Duration::from_millis(200)).await;
     assert!(!it.in_sync().contains(&follower));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_traffic_for_a_new_topic_does_not_grow_with_the_other_partitions() {
+    let mut traffic = Vec::new();
+    for partitions in [3, 600] {
+        let (hub, nodes) = Hub::with_options(3, three_replicas()).await;
+        nodes[0].add_topic("idle", partitions).await;
+        sleep(IDLE).await;
+        hub.take_traffic(nodes[1].id);
+        let (name, began) = (nodes[0].add_topic("new", 3).await, Instant::now());
+        for partition in 0..3 {
+            nodes[0].send_one(&name, partition, "a").await;
+        }
+        assert!(began.elapsed() < Duration::from_millis(50));
+        sleep(Duration::from_secs(1)).await;
+        traffic.push(hub.take_traffic(nodes[1].id).0);
+    }
+    assert!(traffic[1] < 2 * traffic[0], "{traffic:?}");
 }

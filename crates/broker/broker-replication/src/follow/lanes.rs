@@ -1,0 +1,222 @@
+//! Runs a task for each lane, and keeps its list of replicas current.
+//!
+//! The replicas of a new topic join the running session. Any other change starts a new session, which lists all replicas.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_partitions::partition::Partition;
+use broker_partitions::revision::{Revision, RevisionWatcher};
+use broker_partitions::topic::Topic;
+use broker_remote::version::VERSION_OF_GROWING_SESSIONS;
+use broker_topics::followed::FollowedWatcher;
+use model::{LeaderEpoch, NodeId, TopicId};
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::{FULL_RETRY_INTERVAL, FollowerReplica, RETRY_INTERVAL};
+use crate::Replication;
+use crate::message::Lane;
+
+/// The minimum interval between two listings of all replicas, per replica. A few times the cost of listing one.
+const LIST_INTERVAL_PER_REPLICA: Duration = Duration::from_micros(10);
+/// A shorter interval is skipped, because it is below the timer's resolution.
+const LIST_INTERVAL_MIN: Duration = Duration::from_millis(2);
+
+type Source = (NodeId, Lane);
+
+/// The replicas of a lane, by their index in its sessions. The list only grows.
+#[derive(Debug, Default)]
+pub(super) struct LaneReplicas {
+    all: Mutex<Arc<Vec<FollowerReplica>>>,
+    count: Revision,
+}
+
+impl LaneReplicas {
+    pub(super) fn all(&self) -> Arc<Vec<FollowerReplica>> {
+        Arc::clone(&self.all.lock())
+    }
+
+    /// Waits until there is a replica at the index `first`, and returns those from there on.
+    pub(super) async fn added_from(&self, first: usize) -> Vec<FollowerReplica> {
+        self.count.reached(first as u64 + 1).await;
+        self.all.lock().get(first..).unwrap_or_default().to_vec()
+    }
+
+    fn extend(&self, replicas: &[FollowerReplica]) {
+        let mut all = self.all.lock();
+        Arc::make_mut(&mut all).extend_from_slice(replicas);
+        self.count.raise(all.len() as u64);
+    }
+}
+
+impl Replication {
+    pub async fn follow_leaders(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut changes = self.topics.applied.followed.watcher();
+        let (mut tasks, mut running, mut changed) = (JoinSet::new(), BTreeSet::new(), None);
+        loop {
+            let topics = self.topics_to_follow(changed.as_ref());
+            let sources = topics
+                .iter()
+                .flat_map(|it| self.followed_in(it))
+                .map(|(source, _)| source);
+            for source in sources.filter(|it| running.insert(*it)) {
+                tasks.spawn(Arc::clone(&self).follow_leader(source));
+            }
+            drop(topics);
+            changed = tokio::select! {
+                biased;
+                () = stopped.changed() => return tasks.shutdown().await,
+                changed = changes.changed() => changed,
+                Some(Ok(source)) = tasks.join_next() => {
+                    // The lane may have got new replicas while its task ended.
+                    running.remove(&source);
+                    None
+                }
+            };
+        }
+    }
+
+    /// Fetches from one leader for as long as this lane has replicas.
+    async fn follow_leader(self: Arc<Self>, source @ (leader, lane): Source) -> Source {
+        loop {
+            let changes = self.topics.applied.followed.watcher();
+            let topics = self.topics_to_follow(None);
+            let mut known = BTreeMap::from_iter(
+                topics
+                    .iter()
+                    .map(|it| (it.id, self.replicas_from(it, source))),
+            );
+            drop(topics);
+            known.retain(|_, replicas| !replicas.is_empty());
+            if known.is_empty() {
+                return source;
+            }
+            let (list, is_full) = (LaneReplicas::default(), self.node.headroom.is_reached());
+            known
+                .values()
+                .for_each(|it| list.extend(writable(it, is_full)));
+            if list.all().is_empty() || !self.node.can_write_state() {
+                // Stop fetching, so as to leave the ISR: a node that cannot write must not be elected leader.
+                sleep(FULL_RETRY_INTERVAL).await;
+                continue;
+            }
+            let why = tokio::select! {
+                biased;
+                () = self.until_outdated(source, changes, known, &list, is_full) => continue,
+                () = self.until_headroom_is_free(), if is_full => continue,
+                why = self.fetch_until_failure(leader, lane, &list) => why,
+            };
+            tracing::debug!(%leader, catching_up = lane == Lane::CatchUp, why, "replication fetch failed");
+            if self.node.can_write_state() {
+                self.watchdog.check_alive(leader).await;
+                let replicas = list.all();
+                let ids = replicas.iter().map(|copy| copy.replica.id);
+                self.watchdog.replace_if_fenced(leader, ids).await;
+                sleep(RETRY_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Adds the replicas of new topics to the list. Returns after any other change of the lane, but not too often.
+    async fn until_outdated(
+        &self,
+        source: Source,
+        mut changes: FollowedWatcher<'_>,
+        mut known: BTreeMap<TopicId, Vec<FollowerReplica>>,
+        list: &LaneReplicas,
+        is_full: bool,
+    ) {
+        let listed = Instant::now();
+        'changes: while let Some(changed) = changes.changed().await
+            && !self.node.is_leaving()
+        {
+            for id in changed {
+                let replicas = self
+                    .topics
+                    .any_by_id(id)
+                    .map(|it| self.replicas_from(&it, source));
+                let replicas = replicas.unwrap_or_default();
+                match known.get(&id) {
+                    Some(known) if are_same(known, &replicas) => {}
+                    None if replicas.is_empty() => {}
+                    None if self
+                        .remote
+                        .has_announced(source.0, VERSION_OF_GROWING_SESSIONS) =>
+                    {
+                        list.extend(writable(&replicas, is_full));
+                        known.insert(id, replicas);
+                    }
+                    _ => break 'changes,
+                }
+            }
+        }
+        let count = u32::try_from(list.all().len()).unwrap_or(u32::MAX);
+        let interval = LIST_INTERVAL_PER_REPLICA.saturating_mul(count);
+        if interval >= LIST_INTERVAL_MIN {
+            sleep_until(listed + interval).await;
+        }
+    }
+
+    async fn until_headroom_is_free(&self) {
+        while self.node.headroom.is_reached() {
+            sleep(FULL_RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Returns these topics, or else all replicated ones. Returns none while the node is leaving.
+    fn topics_to_follow(&self, ids: Option<&BTreeSet<TopicId>>) -> Vec<Arc<Topic>> {
+        match ids {
+            _ if self.node.is_leaving() => Vec::new(),
+            Some(ids) => ids
+                .iter()
+                .filter_map(|id| self.topics.any_by_id(*id))
+                .collect(),
+            None => self.topics.replicated(),
+        }
+    }
+
+    fn followed_in(&self, topic: &Topic) -> impl Iterator<Item = (Source, FollowerReplica)> {
+        topic.partitions.iter().filter_map(|partition| {
+            let (source, epoch) = source_of(partition, self.node.id())?;
+            let replica = partition.replica()?;
+            Some((source, FollowerReplica { replica, epoch }))
+        })
+    }
+
+    fn replicas_from(&self, topic: &Topic, source: Source) -> Vec<FollowerReplica> {
+        let followed = self.followed_in(topic).filter(|(it, _)| *it == source);
+        followed.map(|(_, replica)| replica).collect()
+    }
+}
+
+/// Returns the leader, lane and epoch from which this node replicates a partition, if it is a follower.
+fn source_of(partition: &Partition, me: NodeId) -> Option<(Source, LeaderEpoch)> {
+    partition.with_agreed(|agreed| {
+        let leader = agreed
+            .leader
+            .filter(|it| *it != me && agreed.is_held_by(me))?;
+        let lane = match agreed.isr.contains(&me) {
+            true => Lane::Live,
+            false => Lane::CatchUp,
+        };
+        Some(((leader, lane), agreed.leader_epoch))
+    })
+}
+
+/// Returns the replicas of a topic if they can be appended to. A disk that is full has room only for the internal topics.
+fn writable(replicas: &[FollowerReplica], is_full: bool) -> &[FollowerReplica] {
+    match is_full && !replicas.iter().all(|it| it.replica.is_internal()) {
+        true => &[],
+        false => replicas,
+    }
+}
+
+fn are_same(some: &[FollowerReplica], others: &[FollowerReplica]) -> bool {
+    let is_same = |(a, b): (&FollowerReplica, &FollowerReplica)| {
+        Arc::ptr_eq(&a.replica, &b.replica) && a.epoch == b.epoch
+    };
+    some.len() == others.len() && some.iter().zip(others).all(is_same)
+}

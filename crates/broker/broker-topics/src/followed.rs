@@ -1,0 +1,53 @@
+//! Reports the changes of the topics in which this node is a follower, so that replication need not scan all of them.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use broker_partitions::revision::Revision;
+use model::TopicId;
+use model::limits::TOPIC_CHANGES_REMEMBERED_MAX;
+use parking_lot::Mutex;
+
+#[derive(Debug, Default)]
+pub struct FollowedChanges {
+    /// The number of changes so far. Raised under the lock.
+    count: Revision,
+    /// The topics of the latest ones.
+    topics: Mutex<VecDeque<TopicId>>,
+}
+
+#[derive(Debug)]
+pub struct FollowedWatcher<'a> {
+    changes: &'a FollowedChanges,
+    seen: u64,
+}
+
+impl FollowedChanges {
+    pub fn add(&self, changed: &BTreeSet<TopicId>) {
+        let mut topics = self.topics.lock();
+        topics.extend(changed);
+        let excess = topics.len().saturating_sub(TOPIC_CHANGES_REMEMBERED_MAX);
+        topics.drain(..excess);
+        self.count.raise(self.count.get() + changed.len() as u64);
+    }
+
+    /// Returns a watcher for the changes from now on.
+    pub fn watcher(&self) -> FollowedWatcher<'_> {
+        FollowedWatcher {
+            changes: self,
+            seen: self.count.get(),
+        }
+    }
+}
+
+impl FollowedWatcher<'_> {
+    /// Waits for changes, and returns their topics, or `None` if there were too many to remember. Cancel safe.
+    pub async fn changed(&mut self) -> Option<BTreeSet<TopicId>> {
+        self.changes.count.reached(self.seen + 1).await;
+        let topics = self.changes.topics.lock();
+        let before = std::mem::replace(&mut self.seen, self.changes.count.get());
+        let first = topics
+            .len()
+            .checked_sub(usize::try_from(self.seen - before).ok()?)?;
+        Some(topics.range(first..).copied().collect())
+    }
+}
