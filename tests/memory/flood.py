@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from connection import Connection, Refused, http_request
 from node import QUICK_S, Node
-from waiting import Failure
+from waiting import Failure, NotYet
 
 # A case floods the node, and returns the check that the restarted node has what it accepted.
 Check = Callable[[], None]
@@ -63,7 +63,7 @@ def expect_refusal(request: Callable[[], object], pattern: str) -> None:
 
 def expect_between(actual: float, least: float, most: float, what: str) -> None:
     if not least <= actual <= most:
-        raise Failure(f"{what}: expected {least} to {most}, got {actual}")
+        raise NotYet(f"{what}: expected {least} to {most}, got {actual}")
 
 
 def long_name(prefix: str, number: int) -> str:
