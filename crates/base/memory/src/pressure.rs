@@ -15,8 +15,10 @@ use crate::pool::{Pool, PoolRegistry};
 
 /// The usage, in percent of the limit, at which memory pressure begins.
 const PRESSURE_PERCENT: u64 = 60;
-/// Below this limit, transparent huge pages are disabled.
-const HUGE_PAGES_FROM: u64 = 1024 << 20;
+/// Transparent huge pages need this limit, and this usage. A single live byte pins one of 2 MiB, which wastes 25 MiB in an
+/// idle node, and up to 100 MiB with many clients.
+const HUGE_PAGES_LIMIT_MIN: u64 = 1024 << 20;
+const HUGE_PAGES_USAGE_MIN: u64 = 32 << 20;
 /// The sampling intervals below and above 50 % usage.
 const SLOW_INTERVAL: Duration = Duration::from_millis(500);
 const FAST_INTERVAL: Duration = Duration::from_millis(25);
@@ -32,17 +34,18 @@ pub(crate) fn add(pool: &Pool) {
     POOLS.add(pool);
 }
 
-/// Starts the thread that samples memory usage, unless the limit is more than a node ever uses.
+/// Starts the thread that samples memory usage. It ends early if the limit is more than a node ever uses.
 pub fn watch(limit: MemoryLimit) {
-    if limit.bytes >= ALL {
-        return;
-    }
-    if usable(limit) < HUGE_PAGES_FROM {
-        // A single live byte pins a 2 MiB huge page, which wastes up to 100 MiB with many clients.
-        NATIVE.disable_huge_pages();
-    }
+    NATIVE.allow_huge_pages(false);
     let watch = move || {
-        loop {
+        let mut awaits_huge_pages = usable(limit) >= HUGE_PAGES_LIMIT_MIN;
+        while awaits_huge_pages || limit.bytes < ALL {
+            if awaits_huge_pages
+                && taken(LimitSource::Machine).is_none_or(|it| it >= HUGE_PAGES_USAGE_MIN)
+            {
+                awaits_huge_pages = false;
+                NATIVE.allow_huge_pages(true);
+            }
             let taken = taken(limit.source).unwrap_or(0) * 100 / limit.bytes.max(1);
             let is_under_pressure = taken >= PRESSURE_PERCENT;
             UNDER_PRESSURE.store(is_under_pressure, Ordering::Relaxed);

@@ -67,7 +67,7 @@ pub trait Platform: fmt::Debug + Send + Sync {
         None
     }
 
-    fn disable_huge_pages(&self) {}
+    fn allow_huge_pages(&self, _is_allowed: bool) {}
 
     fn prefer_huge_pages(&self, _pages: &MmapMut) {}
 

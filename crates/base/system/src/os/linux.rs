@@ -82,9 +82,9 @@ impl Platform for Linux {
         cgroup::memory_limit(Path::new("/"))
     }
 
-    fn disable_huge_pages(&self) {
+    fn allow_huge_pages(&self, is_allowed: bool) {
         // Ignore errors: a kernel without huge page support may reject the call.
-        let _ = rustix::thread::disable_transparent_huge_pages(true);
+        let _ = rustix::thread::disable_transparent_huge_pages(!is_allowed);
     }
 
     fn prefer_huge_pages(&self, pages: &MmapMut) {
