@@ -2,7 +2,7 @@
 //!
 //! A *hold* is a commit at the start of a partition. Classic members do not see it, so they still choose where they begin.
 
-use broker_api::{ClassicError, CommittedOffset, Start};
+use broker_api::{ClassicError, Start};
 use groups::consumer_protocol::decode_assignment;
 use groups::{Assignment, Commit, CommitRequest, GroupName, MemberFence, Request};
 
@@ -74,6 +74,6 @@ impl Groups {
     }
 }
 
-pub(super) fn is_hold(commit: &CommittedOffset) -> bool {
+pub(super) fn is_hold(commit: &Commit) -> bool {
     &*commit.metadata == HOLD_METADATA
 }

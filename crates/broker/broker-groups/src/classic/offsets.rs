@@ -109,10 +109,11 @@ impl Groups {
                 // The position in one partition depends on the link in which the group began.
                 _ => all_partitions(&chain),
             };
-            let commits = coordinator.commits_with_metadata(group, needed)?;
+            let mut commits = coordinator.commits_with_metadata(group, needed)?;
+            commits.retain(|_, it| !is_hold(it));
             let commits = ChainCommits::new(&chain, &commits);
             for index in indexes {
-                if let Some(offset) = commits.offset(index).filter(|it| !is_hold(it)) {
+                if let Some(offset) = commits.offset(index) {
                     offsets.insert(&name, index, offset);
                 }
             }

@@ -203,4 +203,8 @@ async fn a_consumed_topic_waits_for_a_group_that_left_before_its_first_commit() 
     let mut member = Member::alone(&server, "late", "range", &[0]).await;
     assert_eq!(member.commit(0, 2).await, None);
     until(records, |it| *it == 1).await;
+
+    server.repartition(2).await;
+    Member::alone(&server, "new", "range", &[0, 1]).await;
+    assert_eq!(fetch(&mut connection, "new", &[0, 1]).await, [-1, -1]);
 }
