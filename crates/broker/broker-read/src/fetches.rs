@@ -125,6 +125,14 @@ impl Fetches {
         leaderless.is_empty() && fetches.iter().all(|it| self.calls.is_fetching(it))
     }
 
+    pub(crate) fn has_leader_down(&self) -> bool {
+        let mut leaders = self
+            .partitions
+            .iter()
+            .filter_map(|it| self.topic.partition(*it)?.with_agreed(|it| it.leader));
+        leaders.any(|it| self.calls.remote.cluster.is_down(it))
+    }
+
     /// Abandons the fetches in flight.
     pub(crate) fn restart(&mut self) {
         self.in_flight.clear();

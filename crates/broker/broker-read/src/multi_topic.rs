@@ -9,6 +9,7 @@
 
 mod ready;
 mod round;
+mod watches;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

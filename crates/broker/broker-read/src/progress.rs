@@ -77,7 +77,8 @@ impl<O: Output> Read<O> {
 
     /// Sets the partitions to fetch remotely. Returns true if the leaders' first responses are due.
     ///
-    /// A read that can join other reads' long polls defers them until there are records. All those reads then share them.
+    /// A read that can join other reads' long polls defers them until there are records, or a leader is down. All those reads
+    /// then share them.
     pub(super) fn follow_leaders(
         &mut self,
         calls: &Arc<SharedCalls>,
@@ -100,7 +101,9 @@ impl<O: Output> Read<O> {
                 }
             }
         }
-        self.has_only_joined && self.scan.has_updates()
+        self.has_only_joined
+            && (self.scan.has_updates()
+                || self.fetches.as_ref().is_some_and(|it| it.has_leader_down()))
     }
 
     /// Fetches once from all leaders without waiting for new records, so that the fastest leader does not fill every

@@ -35,7 +35,7 @@ static ENCODING: Encoding = Encoding {
         let mut part = SubscribeResponse::default();
         match item {
             Delivery::Record(delivered) => {
-                part.records.push(record(String::new(), delivered.clone()))
+                part.records.push(record(String::new(), delivered.clone()));
             }
             Delivery::Gap(missing) => part.gaps.push(gap(String::new(), *missing)),
             Delivery::Unavailable(_) => {}

@@ -288,11 +288,11 @@ impl Session {
             };
             match item {
                 Delivery::Record(record) if record.record.size() > WHOLE_BYTES_MAX => {
-                    self.send_in_parts(subscription, record, cursor).await?
+                    self.send_in_parts(subscription, record, cursor).await?;
                 }
                 item => {
                     self.feed(&item_frame(subscription.label(), &item, cursor))
-                        .await?
+                        .await?;
                 }
             }
         }

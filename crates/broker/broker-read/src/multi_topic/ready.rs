@@ -11,15 +11,13 @@ use broker_api::error::Outage;
 use broker_api::{UNRESOLVED_END, UNRESOLVED_START};
 use broker_partitions::topic::Topic;
 use broker_partitions::waiters::MultiWaiter;
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt as _, StreamExt as _};
 use model::limits::PEER_FETCH_WAIT_MAX;
 use model::{NodeId, Offset, PartitionIndex, TopicId};
 use tokio::time::{Instant, sleep_until, timeout};
 use wire::cursor::Cursor;
 
+use super::watches::{Remote, Watches};
 use super::{Backoff, UnavailablePartitions};
-use crate::progress::FIRST_RESPONSE_WAIT;
 use crate::{ReadService, SLOW_LEADER_WAIT};
 
 /// The time after which a leader that has not sent its first response counts as unavailable.
@@ -48,7 +46,7 @@ pub struct Readiness {
 #[derive(Default)]
 struct Plan<'a> {
     local: Vec<(&'a Lane, Vec<(PartitionIndex, Offset)>)>,
-    remote: BTreeMap<NodeId, Vec<(&'a Lane, Cursor)>>,
+    remote: Remote<'a>,
 }
 
 impl Lane {
@@ -85,31 +83,8 @@ impl ReadService {
         until = until.min(backoff.resume_at().unwrap_or(until));
         let active = lanes.iter().filter(|it| !backoff.is_paused(it.topic.id));
         let Plan { local, remote } = self.plan(active, reads_followers, &mut found.outages);
-        let cursors = |node: &NodeId| {
-            Vec::from_iter(
-                remote
-                    .get(node)
-                    .into_iter()
-                    .flatten()
-                    .map(|(_, it)| it.clone()),
-            )
-        };
-        let watch = |node: NodeId, wait: Duration| {
-            self.calls
-                .watch(node, cursors(&node), wait)
-                .map(move |it| (node, wait, it))
-        };
-        // All leaders first respond without waiting, so that the fastest one does not fill every response. A reader that can
-        // join the long polls of others defers that until a topic is ready.
-        let wait = until.saturating_duration_since(began);
-        let (mut joined, mut silent): (BTreeSet<NodeId>, BTreeSet<NodeId>) =
-            remote.keys().partition(|node| {
-                wait > FIRST_RESPONSE_WAIT && self.calls.is_watching(**node, &cursors(node), wait)
-            });
-        let first_calls = silent.iter().map(|node| watch(*node, Duration::ZERO));
-        let mut calls: FuturesUnordered<_> = first_calls
-            .chain(joined.iter().map(|node| watch(*node, wait)))
-            .collect();
+        let mut watches =
+            Watches::start(&self.calls, remote, until.saturating_duration_since(began));
         let (mut waiter, mut changes, mut ready_at) = (None, self.topics.changes(), None);
         let mut interrupt = pin!(interrupt);
         loop {
@@ -117,14 +92,13 @@ impl ReadService {
             let ready = ready.filter(|(lane, at)| self.is_ready(lane, at, reads_followers));
             found.ready.extend(ready.map(|(lane, _)| lane.topic.id));
             if !found.ready.is_empty() {
-                calls.extend(joined.iter().map(|node| watch(*node, Duration::ZERO)));
-                silent.append(&mut joined);
+                watches.confirm();
             }
             if !found.outages.is_empty() {
                 until = until.min(began + UNAVAILABLE_RETRY_INTERVAL);
             }
             let now = Instant::now();
-            let limit = match (found.ready.is_empty(), silent.is_empty()) {
+            let limit = match (found.ready.is_empty(), watches.have_all_responded()) {
                 (true, true) => until,
                 (true, false) => began + FIRST_RESPONSE_TIMEOUT,
                 (false, true) => now,
@@ -140,24 +114,14 @@ impl ReadService {
             tokio::select! {
                 biased;
                 () = &mut interrupt => return found,
-                Some((node, waited, answer)) = calls.next() => {
-                    if waited.is_zero() {
-                        silent.remove(&node);
-                    }
-                    let wait = until.saturating_duration_since(Instant::now());
-                    match answer {
-                        Ok(ready) if ready.is_empty() && !wait.is_zero() => calls.push(watch(node, wait)),
-                        Ok(ready) => found.ready.extend(ready),
-                        Err(why) => found.report(remote.get(&node), &why),
-                    }
-                }
+                Some(response) = watches.next() => watches.handle(response, until, &mut found),
                 () = registered.notified() => {}
                 () = changes.changed() => {}
                 () = sleep_until(limit) => {}
             }
         }
-        for node in silent.iter().filter(|_| ready_at.is_none()) {
-            found.report(remote.get(node), &Outage::LeaderTimeout);
+        if ready_at.is_none() {
+            watches.report_silent(&mut found);
         }
         found
     }
@@ -230,15 +194,6 @@ impl ReadService {
         };
         lane.covers.is_some_and(is_outgrown)
             || local.iter().any(|at| has_updates(topic, *at, followers))
-    }
-}
-
-impl Readiness {
-    fn report(&mut self, watched: Option<&Vec<(&Lane, Cursor)>>, why: &Outage) {
-        for (lane, cursor) in watched.into_iter().flatten() {
-            let partitions = cursor.positions().iter().map(|(index, _)| *index);
-            self.outages.add(&lane.topic, partitions, why);
-        }
     }
 }
 

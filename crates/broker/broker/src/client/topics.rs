@@ -80,7 +80,7 @@ impl<'a> Client {
                 // Planned only now, because a new number of partitions gives the topic a new id.
                 match (changes.deletes_consumed, changes.is_compacted) {
                     (None, Some(is_on)) => {
-                        drop(services.topics.set_compaction(name, is_on, permit).await?)
+                        services.topics.set_compaction(name, is_on, permit).await?;
                     }
                     _ => {
                         let plan = services.topics.plan_cleanup(name, &changes).await?;

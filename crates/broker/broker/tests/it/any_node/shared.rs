@@ -132,3 +132,45 @@ async fn records_that_were_fetched_before_their_deletion_are_not_served() {
     let polled = broker.poll(wait(&name, start)).await.unwrap();
     assert_eq!((polled.records.len(), polled.gaps.len()), (0, 1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn polls_that_join_earlier_ones_report_a_leader_that_is_down() {
+    let (hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
+    let (broker, short) = (&nodes[0].broker, Duration::from_secs(4));
+    let start = Start::Cursor(broker.resolve(&name, &Start::Earliest).await.unwrap());
+    let pattern = broker
+        .poll_topics(from("*", Start::Latest))
+        .await
+        .unwrap()
+        .cursor;
+    let polls = async |wait| {
+        let one = broker.poll(broker::Poll {
+            wait,
+            ..super::wait(&name, start.clone())
+        });
+        let start = MultiStart::After(pattern.clone());
+        let (one, all) = join(
+            one,
+            broker.poll_topics(MultiPoll {
+                start,
+                wait,
+                ..from("*", Start::Latest)
+            }),
+        )
+        .await;
+        (
+            one.unwrap().unavailable.len(),
+            all.unwrap().unavailable.len(),
+        )
+    };
+    let later = async {
+        sleep(short / 2).await;
+        hub.pause(NodeId(2));
+        let down = async {
+            sleep(short / 4).await;
+            hub.set_down(NodeId(2), true);
+        };
+        join(polls(short), down).await.0
+    };
+    assert_eq!(join(polls(short), later).await.1, (1, 1));
+}

@@ -1,0 +1,126 @@
+//! One reader's `Watch` calls, one to each leader of its topics.
+//!
+//! All leaders first respond without waiting, so that the fastest one does not fill every response. A reader that can join the
+//! long polls of others defers that until a topic is ready.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use broker_api::error::Outage;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use model::{NodeId, TopicId};
+use tokio::time::Instant;
+use wire::cursor::Cursor;
+
+use super::ready::{Lane, Readiness};
+use crate::SharedCalls;
+use crate::progress::FIRST_RESPONSE_WAIT;
+
+/// The positions to watch at each leader.
+pub(super) type Remote<'a> = BTreeMap<NodeId, Vec<(&'a Lane, Cursor)>>;
+/// A leader, whether the call was a long poll, and the ready topics.
+type Response = (NodeId, bool, Result<Vec<TopicId>, Outage>);
+
+pub(super) struct Watches<'a> {
+    shared: &'a SharedCalls,
+    remote: Remote<'a>,
+    calls: FuturesUnordered<BoxFuture<'static, Response>>,
+    /// The leaders whose first response is deferred, and those whose first response is awaited.
+    joined: BTreeSet<NodeId>,
+    silent: BTreeSet<NodeId>,
+}
+
+impl<'a> Watches<'a> {
+    pub(super) fn start(shared: &'a SharedCalls, remote: Remote<'a>, wait: Duration) -> Self {
+        let leaders = Vec::from_iter(remote.keys().copied());
+        let mut this = Self {
+            shared,
+            remote,
+            calls: FuturesUnordered::new(),
+            joined: BTreeSet::new(),
+            silent: BTreeSet::new(),
+        };
+        for node in leaders {
+            if wait > FIRST_RESPONSE_WAIT && shared.is_watching(node, &this.cursors(node), wait) {
+                this.joined.insert(node);
+                this.send(node, wait);
+            } else {
+                this.send(node, Duration::ZERO);
+            }
+        }
+        this
+    }
+
+    /// Asks for the first responses that were deferred.
+    pub(super) fn confirm(&mut self) {
+        for node in std::mem::take(&mut self.joined) {
+            self.send(node, Duration::ZERO);
+        }
+    }
+
+    pub(super) fn have_all_responded(&self) -> bool {
+        self.silent.is_empty()
+    }
+
+    /// Returns `None` if no call is in flight. Cancel safe.
+    pub(super) async fn next(&mut self) -> Option<Response> {
+        self.calls.next().await
+    }
+
+    pub(super) fn handle(
+        &mut self,
+        (node, has_waited, ready): Response,
+        until: Instant,
+        found: &mut Readiness,
+    ) {
+        if !has_waited {
+            self.silent.remove(&node);
+        }
+        let wait = until.saturating_duration_since(Instant::now());
+        match ready {
+            Ok(ready) if ready.is_empty() && !wait.is_zero() => self.send(node, wait),
+            Ok(ready) => found.ready.extend(ready),
+            Err(why) => {
+                self.joined.remove(&node);
+                self.report(node, &why, found);
+            }
+        }
+    }
+
+    /// Reports the leaders that have not responded. A joined long poll says nothing about its leader, so membership does.
+    pub(super) fn report_silent(&self, found: &mut Readiness) {
+        for node in &self.silent {
+            self.report(*node, &Outage::LeaderTimeout, found);
+        }
+        for node in self
+            .joined
+            .iter()
+            .filter(|it| self.shared.remote.cluster.is_down(**it))
+        {
+            self.report(*node, &Outage::Down(*node), found);
+        }
+    }
+
+    fn send(&mut self, node: NodeId, wait: Duration) {
+        self.silent.extend(wait.is_zero().then_some(node));
+        let call = self.shared.watch(node, self.cursors(node), wait);
+        self.calls.push(
+            call.map(move |ready| (node, !wait.is_zero(), ready))
+                .boxed(),
+        );
+    }
+
+    fn cursors(&self, node: NodeId) -> Vec<Cursor> {
+        let watched = self.remote.get(&node).into_iter().flatten();
+        watched.map(|(_, cursor)| cursor.clone()).collect()
+    }
+
+    fn report(&self, node: NodeId, why: &Outage, found: &mut Readiness) {
+        for (lane, cursor) in self.remote.get(&node).into_iter().flatten() {
+            let partitions = cursor.positions().iter().map(|(index, _)| *index);
+            found.outages.add(&lane.topic, partitions, why);
+        }
+    }
+}
