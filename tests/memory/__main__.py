@@ -12,12 +12,14 @@ from pathlib import Path
 
 import groups
 import lists
+import outsiders
+import processes
 import topics
 from flood import Case, expect_between
 from node import MIB, QUICK_S, LightClient, Node, memory_limit
 from waiting import Failure, eventually
 
-CASES = lists.CASES | groups.CASES | topics.CASES
+CASES = lists.CASES | groups.CASES | topics.CASES | outsiders.CASES
 
 
 def main() -> int:
@@ -41,12 +43,14 @@ def main() -> int:
 def passes(program: Path, name: str) -> bool:
     directory, started = Path(tempfile.mkdtemp(prefix="hark-memory-")), time.monotonic()
     with memory_limit() as limit:
-        node = Node(program, directory, limit)
+        node = Node(program, directory, limit, outsiders.OPTIONS.get(name, []))
         light = LightClient(node)
         try:
             failure = run(CASES[name], node, light)
         finally:
             node.kill()
+            for other in node.companions:
+                processes.kill(other)
     figures = f"{time.monotonic() - started:3.0f} s, peak {node.peak_bytes // MIB:3} MiB, light client {light.slowest_s:.1f} s"
     print(f"{'FAILED' if failure else 'ok':6} {name:18} {figures}", flush=True)
     if failure:

@@ -2,6 +2,7 @@
 
 import os
 import re
+import subprocess
 import threading
 import time
 from collections.abc import Iterator
@@ -22,19 +23,22 @@ QUICK_S = 5
 
 
 class Node:
-    def __init__(self, program: Path, directory: Path, limit: str) -> None:
-        self.address = processes.free_address()
+    def __init__(self, program: Path, directory: Path, limit: str, options: list[str]) -> None:
+        self.program = program
+        self.address, self.peer_address = processes.free_address(), processes.free_address()
+        # Other nodes, which end with the case.
+        self.companions: list[subprocess.Popen[str]] = []
         self.log = directory / "log"
         self.peak_bytes = 0
         self._command = [
             *("sh", "-ec", f'ulimit -c 0; {limit}; exec "$0" "$@"', str(program), "serve", "--data", str(directory / "data")),
-            *("--http", self.address, "--peer-address", processes.free_address()),
+            *("--http", self.address, "--peer-address", self.peer_address, *options),
             *("--rebalance-delay", "1ms", "--trusted-proxy", "127.0.0.1"),
         ]
 
     def start(self) -> None:
         self.process = processes.start(self._command, self.log)
-        until("the node is ready", self._is_ready)
+        until("the node is ready", self.is_ready)
         expect(self.metric('hark_memory_max_bytes{for="groups"}'), 64 * MIB, "the budget for groups")
 
     def kill(self) -> None:
@@ -73,7 +77,7 @@ class Node:
             raise Failure(f"there is no metric {name}")
         return round(sum(map(float, values)))
 
-    def _is_ready(self) -> bool:
+    def is_ready(self) -> bool:
         self.measure()
         self.check_alive()
         with suppress(OSError, Failure):
