@@ -326,7 +326,7 @@ impl State {
                 false => Next::Alone,
             })
         });
-        // A feed that nobody reads may have stopped in a predecessor of the subscriber's topic.
+        // The head of an idle feed may be in a predecessor of the subscriber's topic.
         let is_behind = |head: &Cursor| {
             !is_passed(head, cursor) && (head.topic() == cursor.topic() || self.read.is_some())
         };
