@@ -107,15 +107,16 @@ impl Gossip {
             .map(|it| it.header().last_offset.saturating_add(1));
         self.note_replicated(log.id, sent_end.unwrap_or(start));
         let end = log.synced_end();
-        let produced = batches.iter().map(Batch::header);
-        let produced = produced.filter(|it| it.producer.is_some() && it.base_offset >= end);
-        let produced: Vec<BatchHeader> = produced.collect();
+        let headers: Vec<BatchHeader> = batches.iter().map(Batch::header).collect();
+        let is_produced = |it: &BatchHeader| it.producer.is_some() && it.last_offset >= end;
+        let produced: Vec<BatchHeader> = headers.iter().copied().filter(is_produced).collect();
         // Pair duplicates before the batches become visible to consumers.
         self.note_duplicates(log.id, &produced).await;
-        if log.synced_end() < start {
-            let begun = Arc::clone(log);
+        let restarts = log.restart_offset(start, &headers).is_some();
+        if restarts {
+            let log = Arc::clone(log);
             self.node
-                .try_on_disk(move |store| begun.begin_at(store, start))
+                .try_on_disk(move |store| log.restart(store, start, &headers))
                 .await?;
         }
         let Some(copied) = log.take(&*self.node.store, batches) else {
@@ -123,6 +124,13 @@ impl Gossip {
         };
         if !copied.await.unwrap_or(false) {
             return Err("the store rejected the batches".to_owned());
+        }
+        if restarts {
+            // The first batch may begin with deleted records.
+            let (log, start) = (Arc::clone(log), start.max(end).min(log.synced_end()));
+            self.node
+                .try_on_disk(move |store| log.delete_before(store, start))
+                .await?;
         }
         // Check again: another origin log may have stored the same batches concurrently.
         self.note_duplicates(log.id, &produced).await;

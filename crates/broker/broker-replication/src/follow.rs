@@ -250,11 +250,7 @@ impl Replication {
                 if start > replica.start() && start <= replica.synced_end() {
                     // Delete the same records as the leader, so that a failover cannot bring them back.
                     self.node
-                        .try_on_disk(move |store| {
-                            let bounds = store.delete_before(replica.id, start)?;
-                            replica.shrunk(store, bounds.start);
-                            Ok::<_, StoreError>(())
-                        })
+                        .try_on_disk(move |store| replica.delete_before(store, start))
                         .await?;
                 }
                 Ok(copied)

@@ -9,9 +9,9 @@ use broker_api::error::PublishError;
 use broker_api::{Acks, Receipt};
 use model::{LeaderEpoch, Offset, OriginEpoch, PartitionId, Timestamp};
 use parking_lot::Mutex;
-use seglog::Store;
+use seglog::{Store, StoreError};
 use tokio::sync::{Notify, oneshot};
-use wire::{Batch, EpochStart};
+use wire::{Batch, BatchHeader, EpochStart};
 
 use super::jumps::epoch_start;
 use super::producers::Verdict;
@@ -53,6 +53,36 @@ impl Replica {
         let first = OriginEpoch::after(previous_end.max(elsewhere), now).first_offset();
         let marker = epoch_start(previous_end, now)?.placed_at(first, self.leader_epoch());
         self.store_jump(&mut log, store, (marker, Acks::Leader))
+    }
+
+    /// Returns the offset at which this log must restart to continue with the batches of another node, whose copy
+    /// begins at `start`. Batches are stored whole, so that is the base of a batch that was partly deleted.
+    pub fn restart_offset(&self, start: Offset, batches: &[BatchHeader]) -> Option<Offset> {
+        let end = self.synced_end();
+        let wanted = end.max(start);
+        let is_cut = |it: &&BatchHeader| it.base_offset < wanted && wanted <= it.last_offset;
+        let at = batches.iter().find(is_cut).map(|it| it.base_offset);
+        let is_empty = self.start() == end;
+        (end < start || is_empty && at.is_some()).then(|| at.unwrap_or(start))
+    }
+
+    /// Moves the log's end to its [restart offset](Self::restart_offset), unless another transfer got there first.
+    /// May block.
+    pub fn restart(
+        &self,
+        store: &dyn Store,
+        start: Offset,
+        batches: &[BatchHeader],
+    ) -> Result<(), StoreError> {
+        let mut log = self.log.lock();
+        self.apply_losses(&mut log);
+        let at = self.restart_offset(start, batches);
+        if let Some(at) = at.filter(|_| log.next == self.synced_end()) {
+            self.set_end(&mut log, store, at)?;
+            self.measure(store);
+            self.update(|machine| machine.synced(at));
+        }
+        Ok(())
     }
 
     /// Appends batches of another node's origin log, skipping known ones and stopping at a gap.

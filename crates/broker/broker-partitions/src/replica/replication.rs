@@ -174,6 +174,11 @@ impl Replica {
     /// Discards all records, and restarts the log at the leader's start offset.
     pub fn begin_at(&self, store: &dyn Store, start: Offset) -> Result<(), StoreError> {
         self.end_at(store, start)?;
+        self.delete_before(store, start)
+    }
+
+    /// Deletes the records before `start`, unless they are gone. May block.
+    pub fn delete_before(&self, store: &dyn Store, start: Offset) -> Result<(), StoreError> {
         if self.start() < start {
             let bounds = store.delete_before(self.id, start)?;
             self.shrunk(store, bounds.start);
@@ -191,7 +196,16 @@ impl Replica {
         if log.leads && !self.is_origin_log() {
             return Ok(());
         }
-        self.apply_losses(&mut log);
+        self.set_end(&mut log, store, end)
+    }
+
+    pub(super) fn set_end(
+        &self,
+        log: &mut Log,
+        store: &dyn Store,
+        end: Offset,
+    ) -> Result<(), StoreError> {
+        self.apply_losses(log);
         let bounds = store.set_end(self.id, end);
         // Invalidate even after an error, because the truncation may have been partial.
         self.cache.partial.forget();

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use broker::{Broker, Deletion, Reconfiguration, TopicChanges};
-use model::{Mode, TopicName};
-use test_broker::until;
+use model::{Mode, PartitionId, TopicName};
+use seglog::Store as _;
+use test_broker::{options, until};
 
 use crate::calls::Calls as _;
 use crate::cluster::{Hub, until_applied};
@@ -63,6 +64,45 @@ async fn a_node_that_was_away_empties_its_replica_of_a_gossip_topic() {
     for node in &nodes {
         until_stored(&node.broker, &name, &["unseen"]).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_was_away_copies_a_gossip_log_that_begins_inside_a_batch() {
+    // The node lacks the partly deleted batch alone, or earlier ones too.
+    for missed in [0, 2] {
+        let (hub, nodes, name) = Hub::with_gossip_topic(2, 2).await;
+        nodes[0].send(&name, &["a"]).await;
+        until_stored(&nodes[1].broker, &name, &["a"]).await;
+        hub.cut(nodes[1].id, true);
+        for _ in 0..missed {
+            nodes[0].send(&name, &["missed"]).await;
+        }
+        let kept = &nodes[0].send(&name, &["b", "c", "d"]).await[1];
+        nodes[0]
+            .delete_before(&name, kept.partition, kept.offset)
+            .await;
+        hub.cut(nodes[1].id, false);
+        until_stored(&nodes[1].broker, &name, &["c", "d"]).await;
+        nodes[0].send(&name, &["e"]).await;
+        until_stored(&nodes[1].broker, &name, &["c", "d", "e"]).await;
+    }
+}
+
+/// A node may learn a log's start before it gets any batch, as when a slow link carries the batch in fragments.
+#[tokio::test(start_paused = true)]
+async fn an_empty_gossip_log_that_ends_inside_a_batch_continues() {
+    let (hub, mut nodes, name) = Hub::with_gossip_topic(2, 2).await;
+    nodes[0].send(&name, &["a"]).await;
+    until_stored(&nodes[1].broker, &name, &["a"]).await;
+    let away = hub.crash(nodes.remove(1));
+    let kept = &nodes[0].send(&name, &["b", "c", "d"]).await[1];
+    let topic = nodes[0].topic_detailed(&name).await.unwrap().id;
+    let index = kept.partition;
+    away.store
+        .set_end(PartitionId { topic, index }, kept.offset)
+        .unwrap();
+    let back = hub.restart(away, options()).await;
+    until_stored(&back.broker, &name, &["c", "d"]).await;
 }
 
 #[tokio::test(start_paused = true)]
