@@ -82,10 +82,6 @@ pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
     fn begin_sending(&self, range: Range<u64>) {
         let _ = range;
     }
-    /// Hints that the first `len` bytes, which are synced, can be evicted from the page cache.
-    fn forget(&self, len: u64) {
-        let _ = len;
-    }
     /// Preallocates space up to `len` without changing the length, so that later writes are cheap and cannot hit a full
     /// disk. May do nothing if the file system lacks support.
     fn reserve(&self, len: u64) -> io::Result<()>;

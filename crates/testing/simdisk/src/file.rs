@@ -3,7 +3,6 @@
 use std::fmt;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use model::Timestamp;
 use system::DiskFile;
@@ -51,10 +50,6 @@ impl DiskFile for SimFile {
         run(&self.machine, |world| {
             world.write_at(self.inode, &self.path, parts, position)
         })
-    }
-
-    fn forget(&self, _len: u64) {
-        self.machine.evictions.fetch_add(1, Ordering::Relaxed);
     }
 
     fn reserve(&self, len: u64) -> io::Result<()> {

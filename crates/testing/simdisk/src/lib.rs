@@ -29,7 +29,6 @@ mod world;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use model::Rng;
@@ -55,7 +54,6 @@ struct Machine {
     world: Mutex<World>,
     // The observer has its own lock, so that it can inspect the disk.
     observer: Mutex<Option<Observer>>,
-    evictions: AtomicU64,
 }
 
 impl SimDisk {
@@ -67,7 +65,6 @@ impl SimDisk {
         let machine = Machine {
             world: Mutex::new(world),
             observer: Mutex::new(None),
-            evictions: AtomicU64::new(0),
         };
         Self {
             machine: Arc::new(machine),
@@ -132,11 +129,6 @@ impl SimDisk {
 
     pub fn forget_copies(&self) {
         self.machine.world.lock().forget_copies();
-    }
-
-    /// Returns the number of calls of [`DiskFile::forget`], which has no other effect.
-    pub fn evictions(&self) -> u64 {
-        self.machine.evictions.load(Ordering::Relaxed)
     }
 
     pub fn set_sync_cost(&self, cost: Duration) {

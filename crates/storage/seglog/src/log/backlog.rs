@@ -6,6 +6,9 @@ use std::sync::Arc;
 use super::group::JournalPosition;
 use super::partition::Partition;
 
+/// A smaller backlog is flushed less often.
+pub(super) const SMALL_BACKLOG_BYTES: usize = 256 * 1024;
+
 pub(super) struct CommittedGroup {
     pub(super) sequence: u64,
     /// The position after the group. The next group starts there, or in another file.

@@ -23,8 +23,6 @@ pub(super) use table::{PartitionRow, SegmentRow, Table};
 
 /// The checkpoint is stored twice, so that one flipped bit does not destroy the store.
 pub(super) const COPIES: [&str; 2] = ["checkpoint", "checkpoint.copy"];
-/// Synced files stay open after a checkpoint only if they use at most 1/n of the open-file budget.
-const WARM_SHARE: usize = 4;
 /// Concurrent segment syncs. The number is low because they delay the journal's sync.
 const SYNCS_AT_ONCE: usize = 2;
 /// Concurrent segment syncs while a caller or commit waits for the checkpoint. Syncing a growing file waits for a
@@ -38,14 +36,6 @@ pub(super) struct CheckpointState {
     pub(super) journal: u64,
     /// The sequence number of the first group that the checkpoint does not cover.
     pub(super) next_sequence: u64,
-    /// The files that the checkpoint synced. They stay in the page cache until the next checkpoint, for readers that
-    /// lag slightly.
-    pub(super) warm: Vec<CachedFile>,
-}
-
-pub(super) struct CachedFile {
-    file: Arc<dyn DiskFile>,
-    bytes: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,7 +50,6 @@ pub(super) enum CheckpointMode {
 struct Snapshot {
     table: Table,
     files: Vec<Arc<dyn DiskFile>>,
-    warm: Vec<CachedFile>,
     names: BTreeSet<String>,
     removable: RemovableFiles,
     /// The segments that may be written in place once the checkpoint is durable.
@@ -100,10 +89,7 @@ impl Log {
         let written = write_copies(self, &table);
         // The segments are synced even if writing the checkpoint failed.
         drop(snapshot.files);
-        for cold in std::mem::replace(&mut last.warm, snapshot.warm) {
-            cold.file.forget(cold.bytes);
-        }
-        self.flushing.lock().held = last.warm.len();
+        self.flushing.lock().held = 0;
         match written {
             Ok(()) => {}
             Err(Failure::Full) => {
@@ -150,18 +136,7 @@ impl Log {
             dirty, names, end, ..
         } = &mut *flushing;
         let dirty = std::mem::take(dirty);
-        // With many active partitions, close the synced files: descriptors are scarcer than page cache.
-        let stays_warm = dirty.len() <= files_max / WARM_SHARE;
-        // Do not keep removed segments open, or their space would not be freed.
-        let stays = dirty
-            .iter()
-            .filter(|(id, _)| stays_warm && !removable.has_segment(**id));
-        let warm = stays.map(|(_, dirty)| CachedFile {
-            file: Arc::clone(&dirty.file),
-            bytes: dirty.segment.extent().bytes,
-        });
-        let warm = warm.collect();
-        let files = dirty.into_values().map(|dirty| dirty.file).collect();
+        let files = dirty.into_values().collect();
         let clean = save == CheckpointMode::Closing;
         let allows_extents = !clean && self.wants_extents.load(Ordering::Relaxed);
         let partitions = self.all_partitions();
@@ -180,7 +155,6 @@ impl Log {
             },
             extensible: extensible.collect(),
             files,
-            warm,
             names: std::mem::take(names),
             removable,
         })

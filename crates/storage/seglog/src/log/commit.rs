@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::backlog::CommittedGroup;
+use super::backlog::{CommittedGroup, SMALL_BACKLOG_BYTES};
 use super::group::group_bytes;
 use super::journal::{Journal, Space, WrittenGroup};
 use super::partition::Partition;
@@ -161,8 +161,9 @@ impl Log {
         for done in dones {
             done(Ok(()));
         }
-        // Wake the flush thread when the backlog becomes non-empty or large. In between, its timer is running.
-        if unflushed >= self.options.flush_from_bytes() || unflushed == bytes {
+        // Wake the flush thread when the backlog begins, stops being small, or is large. In between, its timer is running.
+        let has_grown = (unflushed - bytes..unflushed).contains(&(SMALL_BACKLOG_BYTES - 1));
+        if unflushed == bytes || has_grown || unflushed >= self.options.flush_from_bytes() {
             self.wakes.flush.notify();
         }
     }

@@ -32,8 +32,8 @@ pub(super) struct FlushState {
     pub(super) end: JournalPosition,
     /// The segment files with unsynced writes. They are written and synced through these descriptors, because a
     /// reopened descriptor might not report a writeback error.
-    pub(super) dirty: BTreeMap<(PartitionId, Offset), DirtySegment>,
-    /// The number of files that the checkpoint step holds open, to sync them or to keep them cached.
+    pub(super) dirty: BTreeMap<(PartitionId, Offset), Arc<dyn DiskFile>>,
+    /// The number of files that the checkpoint step holds open to sync them.
     pub(super) held: usize,
     /// Directories with unsynced entries.
     pub(super) names: BTreeSet<String>,
@@ -53,11 +53,6 @@ impl FlushState {
         let segment = run.segment.as_ref();
         segment.is_some_and(|it| self.dirty.contains_key(&(it.partition, it.base)))
     }
-}
-
-pub(super) struct DirtySegment {
-    pub(super) segment: Arc<Segment>,
-    pub(super) file: Arc<dyn DiskFile>,
 }
 
 type OpenSegment = (Arc<Segment>, Arc<dyn DiskFile>);
@@ -236,11 +231,9 @@ impl Log {
             flushing.names.insert(directory(partition.id));
         }
         // Mark the file dirty before the write, because a partial write dirties it too.
-        let dirty = DirtySegment {
-            segment: Arc::clone(&segment),
-            file: Arc::clone(&file),
-        };
-        flushing.dirty.insert((partition.id, segment.base), dirty);
+        flushing
+            .dirty
+            .insert((partition.id, segment.base), Arc::clone(&file));
         segment
             .append(
                 &*file,
@@ -282,7 +275,7 @@ impl Log {
         segment: &Arc<Segment>,
     ) -> Result<Option<Arc<dyn DiskFile>>, Failure> {
         match flushing.dirty.get(&(segment.partition, segment.base)) {
-            Some(dirty) => Ok(Some(Arc::clone(&dirty.file))),
+            Some(dirty) => Ok(Some(Arc::clone(dirty))),
             None => self.file_of(segment),
         }
     }

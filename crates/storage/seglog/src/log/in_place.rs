@@ -26,8 +26,6 @@ use super::{Log, StepOutcome};
 const GROUP_RUNS_MIN: usize = 4;
 /// The largest flush backlog, in groups, that a commit writes ahead of its runs.
 const BACKLOG_GROUPS_MAX: usize = 2;
-/// A segment stays in the page cache until it has grown by this many full groups without a read.
-const UNREAD_GROUPS_MAX: u64 = 2;
 const SYNCS_AT_ONCE: usize = 4;
 
 type ClaimedRun = (Extension, Arc<dyn DiskFile>);
@@ -66,9 +64,7 @@ impl Log {
 
     fn write_runs(&self, runs: Vec<Run>) -> Result<Vec<Extension>, Failure> {
         let (extensions, files): (Vec<_>, Vec<_>) = self.claim_all(runs)?.into_iter().unzip();
-        let idle_bytes = UNREAD_GROUPS_MAX * self.options.group_commit_bytes as u64;
         for (extension, file) in extensions.iter().zip(&files) {
-            extension.evict_unless_read(&**file, idle_bytes);
             extension
                 .write(&**file, self.options.send_from_bytes)
                 .map_err(|error| Failure::of_write("cannot write a segment", &error))?;

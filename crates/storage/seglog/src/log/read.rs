@@ -17,14 +17,16 @@ use super::{Log, LogStore};
 /// Extra bytes for a read that starts at an index entry, which may precede the wanted batch.
 const INDEX_SLACK_BYTES: usize = 64 * 1024;
 const READ_BYTES_MAX: usize = 32 << 20;
+/// Large reads of all but this many of a partition's newest segments evict their pages, so that a replay displaces nothing.
+const RECENT_SEGMENTS: usize = 8;
 
 enum Source {
     End,
     Memory(Vec<StoredBatch>),
-    /// The batch is in a segment. `newest` marks the active one, whose pages stay cached for other lagging readers.
+    /// The batch is in a segment. The pages of a recent one stay cached for other readers.
     File {
         segment: Arc<Segment>,
-        newest: bool,
+        is_recent: bool,
     },
     /// The offset lies in the unused range between two epochs of an origin log. Holds the offset of the next batch.
     Later(Offset),
@@ -90,8 +92,8 @@ pub(super) fn read(
             at: from,
             resume_at,
         }),
-        Source::File { segment, newest } => {
-            match from_segment(log, &segment, newest, from, max_bytes) {
+        Source::File { segment, is_recent } => {
+            match from_segment(log, &segment, is_recent, from, max_bytes) {
                 Ok(batches) => Ok(batches),
                 Err(fault) => retry_or_report(log, partition, &segment, from, max_bytes, fault),
             }
@@ -123,10 +125,7 @@ fn source_of(state: &State, from: Offset, max_bytes: usize) -> Result<Source, Re
     Ok(match state.segments.range(..=from).next_back() {
         Some((base, segment)) if from < segment.extent().end => Source::File {
             segment: Arc::clone(segment),
-            newest: state
-                .segments
-                .last_key_value()
-                .is_some_and(|(last, _)| last == base),
+            is_recent: state.segments.range(*base..).nth(RECENT_SEGMENTS).is_none(),
         },
         _ => {
             let next = state.segments.range(from..).next().map(|(base, _)| *base);
@@ -187,7 +186,7 @@ fn from_memory(
 fn from_segment(
     log: &Log,
     segment: &Arc<Segment>,
-    newest: bool,
+    is_recent: bool,
     from: Offset,
     max_bytes: usize,
 ) -> Result<Vec<Batch>, Fault> {
@@ -196,7 +195,7 @@ fn from_segment(
     let slack = if sequential { 0 } else { INDEX_SLACK_BYTES };
     let mut scan = segment
         .scan(&log.files, max_bytes + slack)?
-        .streaming(!newest);
+        .streaming(!is_recent);
     if let Some(leftover) = log.files.take_leftover(segment, start) {
         scan = scan.with(start, leftover);
     }

@@ -138,7 +138,6 @@ fn assemble(
         generation: table.generation,
         journal: table.journal,
         next_sequence: table.next_sequence,
-        warm: Vec::new(),
     };
     let partitions = table
         .partitions

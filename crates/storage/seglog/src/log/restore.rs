@@ -72,7 +72,7 @@ impl Log {
         }
         let dirty = flushing.dirty.get(&(partition, segment.base));
         let file = match dirty {
-            Some(dirty) => Arc::clone(&dirty.file),
+            Some(dirty) => Arc::clone(dirty),
             None => self.file_to_restore(&segment).map_err(failed)?,
         };
         let written = segment.write_at(&*file, &stored, hole.bytes.start);

@@ -63,11 +63,6 @@ impl Garbage {
 }
 
 impl RemovableFiles {
-    pub(super) fn has_segment(&self, (partition, base): (PartitionId, Offset)) -> bool {
-        let is_it = |it: &Arc<Segment>| it.partition == partition && it.base == base;
-        self.segments.iter().any(is_it)
-    }
-
     pub(super) const fn is_empty(&self) -> bool {
         self.segments.is_empty() && self.partitions.is_empty()
     }

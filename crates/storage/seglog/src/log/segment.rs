@@ -26,10 +26,6 @@ pub(super) use extension::Extension;
 const RESERVE_STEP_MIN: u64 = 4 * 1024;
 const RESERVE_STEP_MAX: u64 = 32 << 20;
 
-/// Writes of at least this size bypass the page cache. Smaller ones do not, because the next write may have to read
-/// back the shared last page.
-const STREAM_FROM_BYTES: u64 = 1 << 20;
-
 pub(super) struct Segment {
     pub(super) partition: PartitionId,
     pub(super) base: Offset,
@@ -61,7 +57,6 @@ struct SegmentState {
     index_from_file: bool,
     /// The offset and position at which the last read ended. The next read usually starts there.
     hint: Option<(Offset, u64)>,
-    length_at_last_read: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,7 +111,6 @@ impl Segment {
             index: Index::from(extent.bytes, extent.max_timestamp),
             index_from_file: false,
             hint: None,
-            length_at_last_read: None,
         };
         Self {
             partition,
@@ -237,10 +231,6 @@ impl Segment {
         self.reserve(file, from + bytes, segment_bytes)?;
         self.write_at(file, batches, from)?;
         self.extend(batches);
-        if bytes >= STREAM_FROM_BYTES {
-            // A streaming write starts its own writeback, so mark the range as started.
-            self.take_unsent(0);
-        }
         Ok(())
     }
 
@@ -262,11 +252,7 @@ impl Segment {
         batches: &[StoredBatch],
         position: u64,
     ) -> io::Result<()> {
-        let bytes = StoredBatch::total_bytes(batches);
-        self.with_parts(batches, |parts| match bytes >= STREAM_FROM_BYTES {
-            true => file.stream_at(parts, position),
-            false => file.write_at(parts, position),
-        })
+        self.with_parts(batches, |parts| file.write_at(parts, position))
     }
 
     /// Calls `write` with the stored header and the frame of each batch.

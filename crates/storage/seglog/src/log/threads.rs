@@ -16,11 +16,14 @@ use crate::{
     RetentionCutoff, Sealer, Store, StoreError,
 };
 
+use super::backlog::SMALL_BACKLOG_BYTES;
 use super::waits::Blocker;
 use super::{Log, LogOptions, Stats, StepOutcome};
 
 /// The time that the flush thread waits for more batches, so that one write flushes many.
 const FLUSH_DELAY: Duration = Duration::from_millis(10);
+/// The same for a backlog below [`SMALL_BACKLOG_BYTES`], whose flush costs mostly the wakeup.
+const SMALL_FLUSH_DELAY: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum interval between checkpoints, if anything has changed.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
@@ -277,8 +280,15 @@ fn run_flush(log: &Log, stopping: &StopFlags) {
         };
         let waited = since.elapsed();
         let enough = unflushed.is_some_and(|bytes| bytes >= log.options.flush_from_bytes());
-        if !enough && waited < FLUSH_DELAY {
-            log.wakes.flush.wait(seen, FLUSH_DELAY - waited);
+        let is_small =
+            unflushed < Some(SMALL_BACKLOG_BYTES) && !log.waits.is_blocked_by(Blocker::Journal);
+        let delay = if is_small {
+            SMALL_FLUSH_DELAY
+        } else {
+            FLUSH_DELAY
+        };
+        if !enough && waited < delay {
+            log.wakes.flush.wait(seen, delay - waited);
             continue;
         }
         match log.flush_step() {

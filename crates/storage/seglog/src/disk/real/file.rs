@@ -143,11 +143,6 @@ impl DiskFile for RealFile {
         self.drop_pages(whole(range.start), whole(range.end));
     }
 
-    fn forget(&self, len: u64) {
-        // Keep the last partial page, which the next append writes again.
-        self.drop_pages(0, len - len % PAGE_BYTES);
-    }
-
     fn reserve(&self, len: u64) -> io::Result<()> {
         // Allocate only beyond the current length: XFS demands free space for the whole range, even where blocks exist.
         let from = self.len()?;

@@ -39,7 +39,6 @@ fn streaming_moves_the_same_bytes() {
         let file = disk.create("f").unwrap();
         file.stream_at(&[&[1; 9000], &[2; 10]], 3).unwrap();
         file.sync_data().unwrap();
-        file.forget(9013);
         let mut read = vec![0; 9010];
         file.stream_from(&mut read, 3).unwrap();
         assert_eq!(read, [vec![1; 9000], vec![2; 10]].concat());

@@ -51,15 +51,6 @@ impl Extension {
         self.before.end
     }
 
-    /// Evicts the segment from the page cache, unless it has grown by at most `idle_bytes` since its last read. The
-    /// kernel then reuses the pages for the next write, which is cheaper than touching new memory.
-    pub(in super::super) fn evict_unless_read(&self, file: &dyn DiskFile, idle_bytes: u64) {
-        let length_at_last_read = self.segment.state.lock().length_at_last_read;
-        if length_at_last_read.is_none_or(|length| length + idle_bytes < self.before.bytes) {
-            file.forget(self.before.bytes);
-        }
-    }
-
     /// Writes the batches to the page cache, where followers and consumers will find them. Writeback starts after
     /// every `piece_bytes`, so that the disk works while the rest is copied.
     pub(in super::super) fn write(&self, file: &dyn DiskFile, piece_bytes: u64) -> io::Result<()> {
@@ -76,7 +67,7 @@ impl Extension {
         });
         for piece in pieces {
             let bytes = StoredBatch::total_bytes(piece);
-            segment.with_parts(piece, |parts| file.write_at(parts, position))?;
+            segment.write_at(file, piece, position)?;
             file.begin_sending(position..position + bytes);
             position += bytes;
         }

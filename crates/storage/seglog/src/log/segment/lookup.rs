@@ -84,9 +84,7 @@ impl Segment {
     }
 
     pub(in super::super) fn set_hint(&self, offset: Offset, position: u64) {
-        let mut state = self.state.lock();
-        state.hint = Some((offset, position));
-        state.length_at_last_read = Some(state.extent.bytes);
+        self.state.lock().hint = Some((offset, position));
     }
 
     /// Discards the index and its file if the index was loaded from that file, which may be stale. Returns true if it

@@ -53,20 +53,6 @@ fn a_large_append_is_written_once_and_survives_a_power_failure() {
 }
 
 #[test]
-fn runs_stay_cached_only_while_the_segment_is_read() {
-    let rig = rig();
-    let evicts = |base: u64| {
-        let before = rig.disk.evictions();
-        rig.append(base..base + 1, LARGE);
-        rig.disk.evictions() > before
-    };
-    assert!(evicts(1), "an unread segment is evicted");
-    rig.check_records(0..2, LARGE);
-    assert!(!evicts(2) && !evicts(3));
-    assert!((4..20).any(evicts), "the reader has left");
-}
-
-#[test]
 fn small_and_large_appends_keep_their_order() {
     let rig = rig();
     let sizes = [(1, 10), (2, LARGE), (3, 10), (4, LARGE), (5, 10)];
