@@ -70,6 +70,7 @@ use crate::session::Session;
 mod messages {
     pub(super) use kafka_protocol::messages::*;
 
+    pub(super) use super::fetch::FetchResponseWithBatches;
     pub(super) use super::produce::{AnyProduceRequest, AnyProduceResponse};
 }
 
@@ -132,7 +133,7 @@ const SERVED: &[Api] = served! {
     InitProducerId 0..=4 => init_producer_id(InitProducerIdRequest) -> InitProducerIdResponse,
 
     // Fetching.
-    Fetch 4..=17 => fetch(FetchRequest) -> FetchResponse,
+    Fetch 4..=17 => fetch(FetchRequest) -> FetchResponseWithBatches,
     ListOffsets 1..=10 => list_offsets(ListOffsetsRequest) -> ListOffsetsResponse,
     OffsetForLeaderEpoch 2..=4 => offset_for_leader_epoch(OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse,
 

@@ -24,17 +24,12 @@ impl FetchTurn {
         }
     }
 
-    /// `limit` is the node's limit for the response. A large batch may leave up to half of it unused.
-    pub(crate) fn note(&self, topics: &[FetchableTopicResponse], limit: usize) {
-        let bytes = |topic: &FetchableTopicResponse| -> usize {
-            topic
-                .partitions
-                .iter()
-                .filter_map(|it| Some(it.records.as_ref()?.len()))
-                .sum()
-        };
-        if topics.len() > 1 && topics.iter().map(bytes).sum::<usize>() >= limit / 2 {
-            let last = topics.iter().rfind(|it| bytes(it) > 0);
+    /// `sizes` has the bytes of each topic's records. `limit` is the node's limit for the response, of which a large batch
+    /// may leave up to half unused.
+    pub(crate) fn note(&self, topics: &[FetchableTopicResponse], sizes: &[usize], limit: usize) {
+        if topics.len() > 1 && sizes.iter().sum::<usize>() >= limit / 2 {
+            let last = sizes.iter().rposition(|bytes| *bytes > 0);
+            let last = last.and_then(|at| topics.get(at));
             // Copied, because a slice would keep the request's frame alive.
             *self.0.lock() =
                 last.map(|it| (it.topic_id, TopicName(it.topic.as_str().to_owned().into())));

@@ -10,13 +10,14 @@
 //! - There are no transactions, so the last stable offset is the high watermark.
 //! - A request with a replica id is served like a consumer's.
 
+mod response;
+
 use std::cell::OnceCell;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use broker::{ChainPart, ChainPosition, ChainRead, FetchError, TopicKey};
-use bytes::{BufMut as _, Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
@@ -26,6 +27,8 @@ use model::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use tokio::time::Instant;
 use wire::{Batch, CompactedRange};
 
+pub(crate) use self::response::FetchResponseWithBatches;
+use self::response::PartitionRecords;
 use crate::brokers;
 use crate::convert::{topic_id, topic_name};
 use crate::error::{Close, read_error};
@@ -37,8 +40,6 @@ const FIRST_VERSION_WITH_FILLERS: i16 = 11;
 const FIRST_VERSION_WITH_IDS: i16 = 13;
 /// The session epochs of a full request: one that needs no session, and one that would open it.
 const FULL_REQUEST_EPOCHS: [i32; 2] = [-1, 0];
-/// The size of a batch's base offset and length, which the leader epoch follows.
-const LEADER_EPOCH_AT: usize = 12;
 
 /// A partition's position and its replica in the consumer's rack, or the error that keeps it from being read.
 type Planned = Result<(ChainPosition, Option<NodeId>), ResponseError>;
@@ -46,10 +47,11 @@ type Planned = Result<(ChainPosition, Option<NodeId>), ResponseError>;
 pub(super) async fn handle(
     cx: &Context,
     request: FetchRequest,
-) -> Result<Option<FetchResponse>, Close> {
+) -> Result<Option<FetchResponseWithBatches>, Close> {
     if !FULL_REQUEST_EPOCHS.contains(&request.session_epoch) {
         let code = ResponseError::FetchSessionIdNotFound.code();
-        return Ok(Some(FetchResponse::default().with_error_code(code)));
+        let (response, records) = (FetchResponse::default().with_error_code(code), Vec::new());
+        return Ok(Some(FetchResponseWithBatches { response, records }));
     }
     let mut topics = distinct(request.topics);
     cx.session.fetch_turn.reorder(&mut topics);
@@ -84,24 +86,39 @@ pub(super) async fn handle(
     let mut rows = planned.into_iter().filter_map(|planned| match planned {
         Ok((position, nearby)) => Some(match (parts.next()?, nearby) {
             // The read has shown that the offset is valid, which a follower cannot tell.
-            (Ok(part), Some(node)) if node != me => referral(&part, node),
+            (Ok(part), Some(node)) if node != me => (referral(&part, node), Vec::new()),
             (part, _) => row(cx, position, part),
         }),
-        Err(code) => Some(failed(code)),
+        Err(code) => Some((failed(code), Vec::new())),
     });
-    let responses = topics.into_iter().map(|topic| {
-        let rows = topic.partitions.iter().zip(rows.by_ref());
-        let rows = rows.map(|(asked, row)| row.with_partition_index(asked.partition));
-        FetchableTopicResponse::default()
-            .with_partitions(rows.collect())
+    let (mut all, mut sizes) = (FetchResponseWithBatches::default(), Vec::new());
+    let limit = cx.door.share().bytes();
+    for topic in topics {
+        let (mut partitions, mut bytes) = (Vec::with_capacity(topic.partitions.len()), 0);
+        for (asked, (row, batches)) in topic.partitions.iter().zip(rows.by_ref()) {
+            partitions.push(row.with_partition_index(asked.partition));
+            let read_bytes_max = size(asked.partition_max_bytes.min(request.max_bytes)).min(limit);
+            bytes += all
+                .records
+                .push_mut(PartitionRecords {
+                    batches,
+                    read_bytes_max,
+                })
+                .bytes();
+        }
+        let topic = FetchableTopicResponse::default()
+            .with_partitions(partitions)
             .with_topic(topic.topic)
-            .with_topic_id(topic.topic_id)
-    });
-    let (responses, limit) = (Vec::from_iter(responses), cx.door.share().bytes());
-    if size(request.max_bytes) > limit {
-        cx.session.fetch_turn.note(&responses, limit);
+            .with_topic_id(topic.topic_id);
+        all.response.responses.push(topic);
+        sizes.push(bytes);
     }
-    Ok(Some(FetchResponse::default().with_responses(responses)))
+    if size(request.max_bytes) > limit {
+        cx.session
+            .fetch_turn
+            .note(&all.response.responses, &sizes, limit);
+    }
+    Ok(Some(all))
 }
 
 /// Keeps each partition once, as Kafka does: in the place of its first mention, with the values of its last.
@@ -225,7 +242,11 @@ async fn read_or_wait(
     Ok(cx.client().read_chains(&read).await)
 }
 
-fn row(cx: &Context, asked: ChainPosition, part: Result<ChainPart, FetchError>) -> PartitionData {
+fn row(
+    cx: &Context,
+    asked: ChainPosition,
+    part: Result<ChainPart, FetchError>,
+) -> (PartitionData, Vec<Batch>) {
     let code = match part {
         Ok(part) => {
             let needs_filler = part.batches.is_empty()
@@ -235,29 +256,31 @@ fn row(cx: &Context, asked: ChainPosition, part: Result<ChainPart, FetchError>) 
                 true => Vec::from_iter(filler(part.next)),
                 false => part.batches,
             };
-            let row = PartitionData::default().with_records(Some(records(&batches)));
-            return with_bounds(row, part.start, part.end);
+            return (
+                with_bounds(PartitionData::default(), part.start, part.end),
+                batches,
+            );
         }
         Err(FetchError::OutOfRange { start, end, .. }) => {
-            return with_bounds(failed(ResponseError::OffsetOutOfRange), start, end);
+            let row = with_bounds(failed(ResponseError::OffsetOutOfRange), start, end);
+            return (row, Vec::new());
         }
         Err(FetchError::UnknownTopic(_)) if cx.version >= FIRST_VERSION_WITH_IDS => {
             ResponseError::UnknownTopicId
         }
         Err(error) => read_error(&error),
     };
-    match code {
+    let code = match code {
         ResponseError::KafkaStorageError if cx.version < FIRST_VERSION_WITH_STORAGE_ERRORS => {
-            failed(ResponseError::NotLeaderOrFollower)
+            ResponseError::NotLeaderOrFollower
         }
-        code => failed(code),
-    }
+        code => code,
+    };
+    (failed(code), Vec::new())
 }
 
 fn referral(part: &ChainPart, node: NodeId) -> PartitionData {
-    let row = PartitionData::default()
-        .with_records(Some(Bytes::new()))
-        .with_preferred_read_replica(i32::from(node.0).into());
+    let row = PartitionData::default().with_preferred_read_replica(i32::from(node.0).into());
     with_bounds(row, part.start, part.end)
 }
 
@@ -282,17 +305,4 @@ fn filler(next: Offset) -> Option<Batch> {
         epoch: LeaderEpoch(0),
     };
     gap.to_batch()
-}
-
-/// Concatenates batches, and clears their leader epochs, which the checksum does not cover. Epochs start again in a
-/// successor, and librdkafka never commits a position whose epoch is lower than that of its last commit.
-fn records(batches: &[Batch]) -> Bytes {
-    let mut all = BytesMut::with_capacity(batches.iter().map(|it| it.bytes().len()).sum());
-    for batch in batches {
-        let (front, rest) = batch.bytes().split_at(LEADER_EPOCH_AT);
-        all.put_slice(front);
-        all.put_i32(-1);
-        all.put_slice(rest.get(size_of::<i32>()..).unwrap_or_default());
-    }
-    all.freeze()
 }

@@ -1,0 +1,189 @@
+//! Encodes a fetch response without copying its large batches.
+//!
+//! The library wants a partition's records in one piece. So it encodes the response without them, and they are spliced in.
+
+use bytes::BytesMut;
+use kafka_protocol::error::Result;
+use kafka_protocol::messages::FetchResponse;
+use kafka_protocol::protocol::buf::ByteBufMut;
+use kafka_protocol::protocol::{Encodable, HeaderVersion};
+use wire::Batch;
+
+const FIRST_FLEXIBLE_VERSION: i16 = 12;
+/// The size of a batch's base offset and length, which the leader epoch follows.
+const LEADER_EPOCH_AT: usize = 12;
+/// A smaller batch is cheaper to copy than to write as a slice of its own.
+const SHARED_FROM_BYTES: usize = 8 * 1024;
+
+#[derive(Debug, Default)]
+pub(crate) struct FetchResponseWithBatches {
+    /// Has empty records and no tagged fields.
+    pub(super) response: FetchResponse,
+    /// One for each partition of the response, in order.
+    pub(super) records: Vec<PartitionRecords>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct PartitionRecords {
+    pub(super) batches: Vec<Batch>,
+    /// The most that was read for them. The batches may be slices of a buffer of this size.
+    pub(super) read_bytes_max: usize,
+}
+
+impl Encodable for FetchResponseWithBatches {
+    fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> Result<()> {
+        let mut empty = BytesMut::new();
+        self.response.encode(&mut empty, version)?;
+        let is_flexible = version >= FIRST_FLEXIBLE_VERSION;
+        let empty_field_bytes = if is_flexible { 1 } else { size_of::<i32>() };
+        let mut done = 0;
+        let ends = self.ends_of_records(empty.len(), version)?;
+        for (end, records) in ends.into_iter().zip(&self.records) {
+            buf.put_slice(empty.get(done..end - empty_field_bytes).unwrap_or_default());
+            records.encode(buf, is_flexible);
+            done = end;
+        }
+        buf.put_slice(empty.get(done..).unwrap_or_default());
+        Ok(())
+    }
+
+    fn compute_size(&self, version: i16) -> Result<usize> {
+        let mut encoded = Vec::new();
+        self.encode(&mut encoded, version)?;
+        Ok(encoded.len())
+    }
+}
+
+impl HeaderVersion for FetchResponseWithBatches {
+    fn header_version(version: i16) -> i16 {
+        FetchResponse::header_version(version)
+    }
+}
+
+impl FetchResponseWithBatches {
+    /// Returns the position after each partition's empty records. Topics, partitions and records are each the last
+    /// field of their parent, apart from the count of tagged fields.
+    fn ends_of_records(&self, length: usize, version: i16) -> Result<Vec<usize>> {
+        let tag_count_bytes = usize::from(version >= FIRST_FLEXIBLE_VERSION);
+        let (mut ends, mut topic_end) = (Vec::new(), length - tag_count_bytes);
+        for topic in self.response.responses.iter().rev() {
+            let mut partition_end = topic_end - tag_count_bytes;
+            for partition in topic.partitions.iter().rev() {
+                ends.push(partition_end - tag_count_bytes);
+                partition_end -= partition.compute_size(version)?;
+            }
+            topic_end -= topic.compute_size(version)?;
+        }
+        ends.reverse();
+        Ok(ends)
+    }
+}
+
+impl PartitionRecords {
+    pub(super) fn bytes(&self) -> usize {
+        self.batches.iter().map(|it| it.bytes().len()).sum()
+    }
+
+    /// Clears the batches' leader epochs, which the checksum does not cover. Epochs start again in a successor, and
+    /// librdkafka never commits a position whose epoch is lower than that of its last commit.
+    fn encode(&self, buf: &mut impl ByteBufMut, is_flexible: bool) {
+        let length = u32::try_from(self.bytes()).unwrap_or(u32::MAX);
+        match is_flexible {
+            true => put_unsigned_varint(buf, length.saturating_add(1)),
+            false => buf.put_u32(length),
+        }
+        // The memory budget counts only the response, so it must not keep a much larger buffer alive.
+        let may_share = self.bytes() >= self.read_bytes_max / 2;
+        for bytes in self.batches.iter().map(Batch::bytes) {
+            buf.put_slice(bytes.get(..LEADER_EPOCH_AT).unwrap_or_default());
+            buf.put_i32(-1);
+            let rest = bytes.slice(LEADER_EPOCH_AT + size_of::<i32>()..);
+            match may_share && rest.len() >= SHARED_FROM_BYTES {
+                true => buf.put_shared_bytes(rest),
+                false => buf.put_slice(&rest),
+            }
+        }
+    }
+}
+
+fn put_unsigned_varint(buf: &mut impl ByteBufMut, mut value: u32) {
+    while value >= 0x80 {
+        buf.put_u8(value.to_le_bytes()[0] | 0x80);
+        value >>= 7;
+    }
+    buf.put_u8(value.to_le_bytes()[0]);
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Buf as _;
+    use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+    use kafka_protocol::protocol::SegmentedBuf;
+    use model::{Record, Timestamp};
+    use wire::BatchBuilder;
+
+    use super::*;
+
+    fn batch(bytes: usize) -> Batch {
+        let mut builder = BatchBuilder::new(Timestamp::default());
+        let value = Some(vec![7; bytes].into());
+        builder
+            .push(&Record {
+                value,
+                ..Record::default()
+            })
+            .unwrap();
+        builder.build().unwrap()
+    }
+
+    /// Returns a response with batches of these sizes, and the same in the library's form.
+    fn responses(topics: &[&[&[usize]]]) -> (FetchResponseWithBatches, FetchResponse) {
+        let (mut ours, mut whole) = (
+            FetchResponseWithBatches::default(),
+            FetchResponse::default(),
+        );
+        for partitions in topics {
+            let mut topic = FetchableTopicResponse::default();
+            topic.partitions = vec![PartitionData::default(); partitions.len()];
+            ours.response.responses.push(topic.clone());
+            for (partition, sizes) in topic.partitions.iter_mut().zip(*partitions) {
+                let batches = Vec::from_iter(sizes.iter().copied().map(batch));
+                let without_epoch =
+                    |it: &Batch| [&it.bytes()[..12], &[0xff; 4], &it.bytes()[16..]].concat();
+                partition.records = Some(batches.iter().flat_map(without_epoch).collect());
+                let read_bytes_max = 50_000;
+                ours.records.push(PartitionRecords {
+                    batches,
+                    read_bytes_max,
+                });
+            }
+            whole.responses.push(topic);
+        }
+        (ours, whole)
+    }
+
+    #[test]
+    fn every_version_has_the_bytes_that_the_library_writes() {
+        let (ours, whole) = responses(&[&[&[], &[1, 30_000, 2]], &[], &[&[60], &[9_000], &[]]]);
+        for version in 4..=17 {
+            let (mut found, mut expected) = (SegmentedBuf::new(), Vec::new());
+            ours.encode(&mut found, version).unwrap();
+            whole.encode(&mut expected, version).unwrap();
+            assert!(
+                found.copy_to_bytes(found.remaining()) == expected,
+                "version {version}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_batch_is_shared_only_if_it_fills_much_of_its_buffer() {
+        for (size, is_shared) in [(30_000, true), (9_000, false)] {
+            let (mut ours, _) = responses(&[&[&[size]]]);
+            let mut encoded = SegmentedBuf::new();
+            ours.encode(&mut encoded, 17).unwrap();
+            let batch = ours.records.remove(0).batches.remove(0);
+            assert_eq!(!batch.bytes().is_unique(), is_shared, "{size}");
+        }
+    }
+}
