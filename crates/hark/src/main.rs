@@ -11,6 +11,7 @@ use std::process::ExitCode;
 use terminal::exit::{Exit, Outcome};
 
 fn main() -> ExitCode {
+    serve::allow_huge_pages(false);
     redact::register(cli::secrets::in_environment());
     let cli = cli::parse();
     match run(cli) {
@@ -31,6 +32,8 @@ fn run(cli: cli::Cli) -> Outcome {
     };
     if matches!(command, cli::Command::Serve(_)) {
         serve::limit_malloc_arenas();
+    } else {
+        serve::allow_huge_pages(true);
     }
     terminal::advice::repeat_options(&cli.connection);
     let mut values = cli.values;

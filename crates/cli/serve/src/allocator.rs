@@ -8,6 +8,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 use memory::{LimitSource, MemoryLimit};
+use system::os::NATIVE;
 
 /// Publishing a small message makes dozens of small allocations across threads. The allocator is declared here because
 /// the crate `hark` is not optimised.
@@ -20,6 +21,11 @@ const ARENA_MAX: &str = "MALLOC_ARENA_MAX";
 const RESTARTED: &str = "_HARK_RESTARTED";
 /// With at least this much memory, the process is not restarted to limit glibc's `malloc` arenas.
 const AMPLE_BYTES: u64 = 4 << 30;
+
+/// Sets whether new memory may use transparent huge pages. They pin 2 MiB each, so a node begins without them.
+pub fn allow_huge_pages(is_allowed: bool) {
+    NATIVE.allow_huge_pages(is_allowed);
+}
 
 /// Restarts the process with a single `malloc` arena if its memory is limited. Returns if that is unnecessary or fails.
 ///

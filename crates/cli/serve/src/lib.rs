@@ -19,7 +19,7 @@ mod serve;
 mod sources;
 mod supervisor;
 
-pub use allocator::limit_malloc_arenas;
+pub use allocator::{allow_huge_pages, limit_malloc_arenas};
 pub use data_directory::{lock_directory, standalone_broker};
 pub use options::{EngineArg, ServeOptions};
 pub use plan::storage_keys;
