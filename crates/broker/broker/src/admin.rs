@@ -113,11 +113,17 @@ impl Admin {
         let mut earlier: Vec<_> = predecessors.collect();
         let last = earlier.iter().position(|(_, end)| before <= *end);
         let last = last.and_then(|at| earlier.drain(at..).next());
-        let last = last.map_or(topic, |(predecessor, _)| predecessor);
+        let last = last.map_or_else(|| Arc::clone(&topic), |(predecessor, _)| predecessor);
+        let has_origin_logs =
+            !last.needs_leaders() || earlier.iter().any(|(it, _)| !it.needs_leaders());
         // The topic that holds the offset comes first, so that an offset out of range deletes nothing.
         let remaining = self.delete_records_of(&last, index, before).await?;
         for (predecessor, end) in earlier {
             Box::pin(self.delete_records_of(&predecessor, index, end)).await?;
+        }
+        if has_origin_logs && before > Offset::ZERO {
+            Box::pin(self.record_origin_starts(&topic, [(index, before)].into())).await?;
+            Box::pin(self.trim_everywhere(topic.id)).await;
         }
         Ok(remaining)
     }

@@ -108,7 +108,15 @@ impl Trimmer {
             .replicas_of(topic)
             .into_iter()
             .filter(|it| it.is_origin_log());
-        replicas.filter_map(|it| cut(it, &before)).collect()
+        let cuts = replicas.filter_map(|it| cut(it, &before));
+        // Records above a final offset are late, and have yet to move to the successor.
+        let within_link = |(replica, before): Cut| {
+            let catalog = self.node.catalog();
+            let succession = catalog.succession(replica.id.topic);
+            let end = succession.and_then(|it| it.end_of(replica.id.index));
+            (replica, end.map_or(before, |end| end.min(before)))
+        };
+        cuts.map(within_link).collect()
     }
 
     async fn consumed_cuts(&self, topics: &[TopicId], is_disk_full: bool) -> (Vec<Cut>, bool) {

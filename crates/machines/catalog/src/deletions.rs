@@ -1,5 +1,7 @@
 //! The properties that make nodes delete records before retention by age or size would.
 
+use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
@@ -11,6 +13,7 @@ use crate::{Catalog, Properties, Refusal};
 pub const RETENTION_POLICY: &str = "retention.policy";
 pub const CONSUMED: &str = "consumed";
 /// The offsets before which every node deletes its replicas of a topic's origin logs: `PARTITION:OFFSET`, joined by commas.
+/// An update only raises them, so that concurrent deletions do not undo each other.
 pub const EMPTIED_PROPERTY: &str = "hark.emptied";
 
 impl Catalog {
@@ -19,18 +22,8 @@ impl Catalog {
     }
 
     pub fn emptied_before(&self, topic: TopicId) -> Vec<(PartitionIndex, Offset)> {
-        let position = |text: &str| {
-            let (index, offset) = text.split_once(':')?;
-            Some((
-                PartitionIndex(index.parse().ok()?),
-                Offset::new(offset.parse().ok()?)?,
-            ))
-        };
         let text = self.properties_of(topic).get(EMPTIED_PROPERTY);
-        text.map_or("", String::as_str)
-            .split(',')
-            .filter_map(position)
-            .collect()
+        emptied_offsets(text.map_or("", String::as_str)).collect()
     }
 
     /// Returns the topics that have this property.
@@ -39,6 +32,31 @@ impl Catalog {
         all.filter(move |(_, it)| it.contains_key(property))
             .map(|(id, _)| *id)
     }
+}
+
+/// Returns the value of [`EMPTIED_PROPERTY`] for these offsets.
+pub fn emptied_text(offsets: &BTreeMap<PartitionIndex, Offset>) -> String {
+    Vec::from_iter(offsets.iter().map(|(index, at)| format!("{index}:{at}"))).join(",")
+}
+
+/// Returns the value of [`EMPTIED_PROPERTY`] that has the higher offset of each partition.
+pub(crate) fn raise_emptied(known: &str, update: &str) -> String {
+    let mut highest = BTreeMap::new();
+    for (index, at) in emptied_offsets(known).chain(emptied_offsets(update)) {
+        let known = highest.entry(index).or_insert(at);
+        *known = at.max(*known);
+    }
+    emptied_text(&highest)
+}
+
+fn emptied_offsets(text: &str) -> impl Iterator<Item = (PartitionIndex, Offset)> {
+    text.split(',').filter_map(|entry| {
+        let (index, offset) = entry.split_once(':')?;
+        Some((
+            PartitionIndex(index.parse().ok()?),
+            Offset::new(offset.parse().ok()?)?,
+        ))
+    })
 }
 
 pub fn has_consumed_policy(properties: &Properties) -> bool {

@@ -46,7 +46,8 @@ pub use admit::PeerIdentity;
 pub use codec::{decode_result, encode_result};
 pub use command::{Command, Outcome, PartitionChange, Registration, TopicDefinition, TopicUpdate};
 pub use deletions::{
-    CONSUMED, EMPTIED_PROPERTY, RETENTION_POLICY, check_retention_policy, has_consumed_policy,
+    CONSUMED, EMPTIED_PROPERTY, RETENTION_POLICY, check_retention_policy, emptied_text,
+    has_consumed_policy,
 };
 pub use edge::{VERSION_OF_EDGES, edge_boot_id, is_edge_boot, knows_edges};
 pub use encryption::{Encryption, EncryptionRequired, UnencryptedNodes};

@@ -11,9 +11,9 @@ use broker_api::{Start, map_of};
 use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_CONSUMPTION;
 use broker_topics::chain::Chain;
-use catalog::EMPTIED_PROPERTY;
+use catalog::{EMPTIED_PROPERTY, emptied_text};
 use futures_util::future::join_all;
-use model::{Mode, Offset, PartitionIndex, TopicName};
+use model::{Mode, Offset, PartitionIndex, TopicId, TopicName};
 
 use super::logs::TRIMMED_AT_ONCE;
 use super::{Admin, rpc};
@@ -36,7 +36,7 @@ impl Admin {
             }
         }
         if !logs.is_empty() {
-            self.empty_origin_logs(chain.current(), logs).await?;
+            self.record_origin_starts(chain.current(), logs).await?;
         }
         led.retain(|(_, (_, end))| *end > Offset::ZERO);
         for chunk in led.chunks(TRIMMED_AT_ONCE) {
@@ -48,15 +48,17 @@ impl Admin {
                 .into_iter()
                 .try_for_each(|it| it.map(drop))?;
         }
-        let (id, revision) = (chain.current().id, self.node.catalog().revision());
-        self.trimmer.trim_emptied(id).await;
-        let hubs = self
-            .node
-            .other_hubs()
-            .into_iter()
-            .filter(|it| self.node.is_up(*it));
-        join_all(hubs.map(|node| rpc::trim_emptied(&self.remote, node, revision, id))).await;
+        self.trim_everywhere(chain.current().id).await;
         Ok(())
+    }
+
+    /// Makes the nodes that respond apply a deletion now. The others do when they learn of it.
+    pub(super) async fn trim_everywhere(&self, id: TopicId) {
+        let revision = self.node.catalog().revision();
+        self.trimmer.trim_emptied(id).await;
+        let hubs = self.node.other_hubs().into_iter();
+        let hubs = hubs.filter(|it| self.node.is_up(*it));
+        join_all(hubs.map(|node| rpc::trim_emptied(&self.remote, node, revision, id))).await;
     }
 
     async fn led_ends(
@@ -108,18 +110,16 @@ impl Admin {
         ends
     }
 
-    async fn empty_origin_logs(
+    /// Has the catalog raise the offsets before which every node deletes its replicas of these origin logs.
+    pub(super) async fn record_origin_starts(
         &self,
         topic: &Topic,
-        mut ends: BTreeMap<PartitionIndex, Offset>,
+        starts: BTreeMap<PartitionIndex, Offset>,
     ) -> Result<(), TopicError> {
         self.remote.require_version(VERSION_OF_CONSUMPTION).await?;
-        raise(&mut ends, self.node.catalog().emptied_before(topic.id));
-        let ends = Vec::from_iter(ends.iter().map(|(index, end)| format!("{index}:{end}")));
         self.topics
-            .set_own_property(topic, EMPTIED_PROPERTY, ends.join(","))
-            .await?;
-        Ok(())
+            .set_own_property(topic, EMPTIED_PROPERTY, emptied_text(&starts))
+            .await
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use broker::{Broker, Deletion, Reconfiguration, TopicChanges};
+use futures_util::future::join_all;
 use model::{Mode, PartitionId, TopicName};
 use seglog::Store as _;
 use test_broker::{options, until};
@@ -149,4 +150,35 @@ async fn a_preview_names_what_a_change_would_delete_and_changes_nothing() {
         );
     }
     assert_eq!(node.topic_detailed(&name).await.unwrap(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn deleted_records_of_a_gossip_topic_leave_every_node() {
+    let (hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
+    let kept = &nodes[0].send(&name, &["a", "b"]).await[1];
+    for node in &nodes {
+        until_stored(&node.broker, &name, &["a", "b"]).await;
+    }
+    hub.set_down(nodes[2].id, true);
+    nodes[1]
+        .delete_before(&name, kept.partition, kept.offset)
+        .await;
+    assert_eq!(texts(&nodes[0].read_all(&name).await), ["b"]);
+    hub.set_down(nodes[2].id, false);
+    until_stored(&nodes[2].broker, &name, &["b"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_deletions_in_a_gossip_topic_all_reach_a_node_that_was_away() {
+    let (hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
+    let mut kept = Vec::new();
+    for node in &nodes[..2] {
+        kept.push(node.send(&name, &["a", "b"]).await.remove(1));
+    }
+    until_stored(&nodes[2].broker, &name, &["a", "a", "b", "b"]).await;
+    hub.set_down(nodes[2].id, true);
+    let deletions = nodes.iter().zip(&kept);
+    join_all(deletions.map(|(node, it)| node.delete_before(&name, it.partition, it.offset))).await;
+    hub.set_down(nodes[2].id, false);
+    until_stored(&nodes[2].broker, &name, &["b", "b"]).await;
 }

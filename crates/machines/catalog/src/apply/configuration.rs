@@ -9,9 +9,10 @@ use model::{Mode, NodeId, TopicId};
 
 use super::set_membership;
 use super::topics::{NewTopic, Placement, initial_state};
+use crate::deletions::raise_emptied;
 use crate::{
-    Catalog, Outcome, Refusal, ReplicationSettings, Topic, TopicDefinition, TopicUpdate,
-    check_retention_policy,
+    Catalog, EMPTIED_PROPERTY, Outcome, Refusal, ReplicationSettings, Topic, TopicDefinition,
+    TopicUpdate, check_retention_policy,
 };
 
 impl Catalog {
@@ -49,6 +50,10 @@ impl Catalog {
         let mut properties = self.properties_of(id).clone();
         for (name, value) in &update.properties {
             match value {
+                Some(value) if name == EMPTIED_PROPERTY => {
+                    let known = properties.get(name).map_or("", |it| it.as_str());
+                    properties.insert(name.clone(), raise_emptied(known, value))
+                }
                 Some(value) => properties.insert(name.clone(), value.clone()),
                 None => properties.remove(name),
             };
