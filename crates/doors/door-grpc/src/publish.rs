@@ -6,7 +6,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use broker::{Acks, DeliveryTime, Publish};
+use broker::{Acks, DeliveryTime};
 use bytes::{Bytes, BytesMut};
 use door::Door;
 use door::round::{self, Message, MessageReceipt, no_receipt};
@@ -30,19 +30,9 @@ pub(crate) async fn one(door: Door, payload: Payload) -> Result<Bytes, GrpcError
         .one::<PublishRequest>(door.budget(), door.limits().body_bytes_max)
         .await?;
     let message = message_of(request)?;
-    if message.due.is_some() {
-        let mut outcomes = round::publish::<GrpcError>(door.client(), vec![Ok(message)]).await;
-        let receipt = outcomes.pop().ok_or_else(no_receipt)??;
-        return Ok(frames::encode(&any_receipt(receipt)));
-    }
-    let publish = Publish {
-        topic: message.topic.clone(),
-        partition: message.partition,
-        records: vec![message.record],
-    };
-    let receipts = door.client().publish(publish, message.acks).await?;
-    let first = receipts.first().ok_or_else(no_receipt)?;
-    Ok(frames::encode(&receipt(&message.topic, first)))
+    let mut outcomes = round::publish::<GrpcError>(door.client(), vec![Ok(message)]).await;
+    let receipt = outcomes.pop().ok_or_else(no_receipt)??;
+    Ok(frames::encode(&any_receipt(receipt)))
 }
 
 pub(crate) async fn stream(

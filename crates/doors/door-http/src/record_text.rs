@@ -9,7 +9,7 @@ use model::{Header, TopicName};
 use serde::Serialize;
 
 /// Records up to this size are serialized in one step.
-pub(crate) const WHOLE_BYTES_MAX: usize = 16 * 1024;
+pub(crate) const WHOLE_BYTES_MAX: usize = listener::PIECE_BYTES;
 /// Number of input bytes that are encoded per step. A multiple of 3, so that base64 needs no padding in between.
 const STEP_BYTES: usize = 3 * 1024;
 

@@ -52,6 +52,31 @@ struct Lane {
 /// Publishes a round, and returns one outcome per message, in order. A message that is an error keeps its place.
 pub async fn publish<E: From<Refusal>>(
     client: &Client,
+    mut messages: Vec<Result<Message, E>>,
+) -> Vec<Result<MessageReceipt, E>> {
+    if matches!(messages.as_slice(), [Ok(Message { due: None, .. })])
+        && let Some(Ok(message)) = messages.pop()
+    {
+        return vec![publish_one(client, message).await.map_err(E::from)];
+    }
+    Box::pin(publish_waves(client, messages)).await
+}
+
+/// The short path of a sender that waits for each receipt.
+async fn publish_one(client: &Client, message: Message) -> Outcome {
+    let publish = Publish {
+        partition: message.partition,
+        ..Publish::new(&message.topic, vec![message.record])
+    };
+    let receipt = client.publish(publish, message.acks).await?.pop();
+    Ok(MessageReceipt::Published(
+        message.topic,
+        receipt.ok_or_else(no_receipt)?,
+    ))
+}
+
+async fn publish_waves<E: From<Refusal>>(
+    client: &Client,
     messages: Vec<Result<Message, E>>,
 ) -> Vec<Result<MessageReceipt, E>> {
     let mut outcomes = Vec::with_capacity(messages.len());

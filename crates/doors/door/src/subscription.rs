@@ -33,6 +33,12 @@ use crate::{Door, ReadOptions};
 const PREFETCH_RECORDS_MAX: usize = 1024;
 /// With more partitions than this, cursors are long, so only the last record of each fetch carries one.
 const CURSOR_PER_RECORD_PARTITIONS_MAX: usize = 64;
+/// A long cursor of several topics is sent at most this often, for each of its entries, unless the records outweigh it.
+/// Records that arrive in between share the next cursor.
+const CURSOR_INTERVAL_PER_ENTRY: Duration = Duration::from_micros(100);
+const CURSOR_INTERVAL_MAX: Duration = Duration::from_millis(200);
+/// The approximate length of one entry in such a cursor.
+const CURSOR_ENTRY_BYTES: usize = 16;
 /// Maximum wait of a poll while partitions are unavailable, so that their recovery is noticed soon.
 const UNAVAILABLE_RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Approximate memory overhead of one buffered record.
@@ -60,6 +66,8 @@ pub struct Subscription {
     unavailable: Vec<(Option<TopicName>, PartitionIndex)>,
     /// The time of the broker's last response.
     polled: Instant,
+    /// The earliest time for the next poll.
+    next_poll: Instant,
     _slot: ReaderSlot,
 }
 
@@ -177,6 +185,7 @@ impl Subscription {
             availability_change: None,
             unavailable: Vec::new(),
             polled: Instant::now(),
+            next_poll: Instant::now(),
             _slot: slot,
         }
     }
@@ -222,6 +231,9 @@ impl Subscription {
         let until = Instant::now() + wait;
         if let Some(is_filled) = self.fill_from_feed(until).await? {
             return Ok(is_filled);
+        }
+        if self.next_poll > Instant::now() {
+            Box::pin(sleep_until(self.next_poll.min(until))).await;
         }
         self.prefetch(until.saturating_duration_since(Instant::now()))
             .await?;
@@ -363,6 +375,7 @@ impl Subscription {
     /// Buffers a page, and moves the cursor to the position before its items.
     fn accept(&mut self, page: Page, memory: Reservation) {
         self.polled = Instant::now();
+        self.next_poll = self.polled + pause_after(&page);
         if page.awaits_assignment() {
             if matches!(self.cursor, Position::Unknown) {
                 self.cursor = page.end;
@@ -408,6 +421,20 @@ pub fn memory_cost(sizes: impl Iterator<Item = usize>) -> usize {
         _ => UNCOUNTED_BYTES + 1,
     };
     sizes.map(memory_cost).sum()
+}
+
+/// Returns the time to wait before the next poll, so that a long cursor does not follow every single record.
+fn pause_after(page: &Page) -> Duration {
+    match page.end {
+        Position::Several(_, entries)
+            if entries > CURSOR_PER_RECORD_PARTITIONS_MAX
+                && (1..entries * CURSOR_ENTRY_BYTES).contains(&page.memory_cost()) =>
+        {
+            let entries = u32::try_from(entries).unwrap_or(u32::MAX);
+            CURSOR_INTERVAL_MAX.min(CURSOR_INTERVAL_PER_ENTRY * entries)
+        }
+        _ => Duration::ZERO,
+    }
 }
 
 /// Returns the cursor with only the `wanted` partitions. Fails if the topic exists, and lacks one of them.

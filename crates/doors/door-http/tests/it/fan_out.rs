@@ -65,11 +65,12 @@ async fn early_late_and_slow_subscribers_get_every_message_once_across_changes_o
             return texts(&events(&node, STREAM, None, |it| texts(it).len() >= all.len()).await);
         }
         let frames = over_socket(&node, all.len(), PAUSE * (n % 3)).await;
-        Vec::from_iter(
-            frames
-                .iter()
-                .map(|it| it["record"]["message"].as_str().unwrap().to_owned()),
-        )
+        Vec::from_iter(frames.iter().map(|it| {
+            it["record"]["message"]
+                .as_str()
+                .unwrap_or_else(|| panic!("{it}"))
+                .to_owned()
+        }))
     };
     let (seen, ()) = join(join_all((0..12).map(subscriber)), publishing).await;
     for (n, seen) in seen.into_iter().enumerate() {

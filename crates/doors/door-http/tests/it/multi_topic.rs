@@ -1,8 +1,12 @@
 //! Polls, event streams and WebSockets with several topics and patterns.
 
-use serde_json::{Value, json};
+use std::time::Duration;
 
-use crate::node::{cursor, node};
+use futures_util::future::join;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use crate::node::{cursor, node, waiting_polls};
 use crate::stream::{Event, events};
 use crate::ws::{next, open, send};
 
@@ -140,6 +144,33 @@ async fn a_stream_resumes_after_any_event() {
         expected.sort();
         assert!(rest == expected, "after event {at}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn frequent_messages_share_a_long_cursor_and_the_last_one_has_it() {
+    const MESSAGES: usize = 200;
+    let node = node().await;
+    node.create(json!({"name": "t.wide", "partitions": 500}))
+        .await;
+    for partition in 0..500 {
+        let record = json!({"topic": "t.wide", "partition": partition, "message": "old"});
+        node.post_ok("/publish", record).await;
+    }
+    let with_data = |events: &[Event]| events.iter().filter(|it| it.data.is_some()).count();
+    let streamed = events(&node, "/topics/t.*/stream", None, |it| {
+        with_data(it) == MESSAGES
+    });
+    let publishing = async {
+        waiting_polls(&node, 1).await;
+        for _ in 0..MESSAGES {
+            node.publish("t.wide", "new").await;
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    let (events, ()) = join(streamed, publishing).await;
+    let cursors = events.iter().filter(|it| it.id.is_some()).count();
+    assert!(cursors < MESSAGES / 10, "{cursors}");
+    assert!(events.last().unwrap().id.is_some());
 }
 
 #[tokio::test(start_paused = true)]
