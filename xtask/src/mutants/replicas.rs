@@ -128,6 +128,22 @@ pub(super) const MUTANTS: &[Mutant] = &[
         why: "once a bug in Hark: a producer that had moved on got an out-of-order error",
     },
     Mutant {
+        name: "restarted-leader-keeps-its-epoch",
+        file: "broker/broker-partitions/src/replica/unsynced.rs",
+        find: "self.spend_before(UNKNOWN);",
+        replace: "",
+        caught_by: &["L1", "L2", "L4"],
+        why: "a follower may have a batch that the leader had not synced when it crashed",
+    },
+    Mutant {
+        name: "sleeping-follower-is-not-woken",
+        file: "broker/broker-partitions/src/replica/idle.rs",
+        find: "session.woken.lock().push(*place);",
+        replace: "let _ = place;",
+        caught_by: &["V4", "V5"],
+        why: "the session is notified, but no longer looks at the partition",
+    },
+    Mutant {
         name: "group-commits-are-on-one-disk",
         file: "broker/broker-coordinator/src/log.rs",
         find: "replica.append(store, batch, Acks::All, memory)",

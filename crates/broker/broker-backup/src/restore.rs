@@ -26,6 +26,7 @@ impl Backups {
         self.node.registration.check().map_err(TopicError::from)?;
         let topic = self.hidden_topic(append.log.topic).await?;
         let replica = led_locally(&topic, append.log.index)?;
+        replica.until_epoch_is_usable().await;
         let memory = Arc::new(
             self.node
                 .budget

@@ -24,6 +24,7 @@ pub mod tail;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+pub mod unsynced;
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -49,6 +50,7 @@ use self::partial::PartialBatchCache;
 use self::producers::{ProducerTable, Producers};
 pub use self::skipped::SkippedOffsets;
 use self::tail::TailCache;
+use self::unsynced::SpentEpochs;
 use crate::ages::AgeMarks;
 use crate::node::counts::{Counts, TopicCounts};
 use crate::node::headroom::{Admission, Headroom};
@@ -95,11 +97,15 @@ struct Watermarks {
     end: AtomicU64,
     /// One past the last record that is durable on this node.
     synced_end: AtomicU64,
+    /// One past the last record that was offered to followers before it was durable, or zero.
+    unsynced_end: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct Role {
     leader_epoch: AtomicU32,
+    /// Earlier epochs are [spent](unsynced).
+    first_usable_epoch: AtomicU32,
     serves: AtomicBool,
     /// True during a leadership transfer, which rejects appends.
     resigns: AtomicBool,
@@ -131,9 +137,10 @@ pub struct ReplicaContext {
     pub headroom: Option<Arc<Headroom>>,
     /// The size from which the partition refuses publishes.
     pub bytes_max: Arc<AtomicU64>,
-    /// Notified when a batch of a replicated partition is on disk.
+    /// Notified when a batch of a replicated partition is offered to followers, and when it is on disk.
     pub written: Arc<Notify>,
     pub unsettled: Arc<UnsettledPartitions>,
+    pub spent_epochs: Arc<SpentEpochs>,
     pub mode: Mode,
     /// Notified when the log grows. Set only for this node's own origin log.
     pub grown: Option<Arc<GrownLogs>>,
@@ -206,6 +213,7 @@ impl Replica {
                 bytes: AtomicU64::new(held.bytes),
                 end: AtomicU64::new(held.bounds.start.get()),
                 synced_end: AtomicU64::new(held.bounds.end.get()),
+                unsynced_end: AtomicU64::new(0),
             },
             context,
         }
@@ -298,6 +306,9 @@ impl Replica {
         let mut outcomes = self.outcomes.lock();
         self.wake(&mut outcomes, None);
         outcomes.replica.apply_state(agreed, log.next, now);
+        if !log.leads {
+            self.withdraw_unsynced(&mut outcomes);
+        }
         if log.leads && has_others {
             self.context.unsettled.add(self.id);
         }
@@ -367,10 +378,7 @@ impl Replica {
         let mut log = self.log.lock();
         loop {
             self.apply_losses(&mut log);
-            // Checked under the lock that guards the epoch, so that no batch is written in the next leader's epoch.
-            if !log.leads || self.role.resigns.load(Ordering::Acquire) {
-                return Err(deposed());
-            }
+            self.check_leads(&log)?;
             let attempt = log.attempt;
             let judged = match id.map(|id| log.ids.find(id)) {
                 Some(Err(PublishError::IdReused)) => return Ok(self.reused_id()),
@@ -417,6 +425,17 @@ impl Replica {
         }
     }
 
+    /// Checks under the lock that guards the epoch, so that no batch is written in the next leader's epoch.
+    fn check_leads(&self, log: &Log) -> Result<(), PublishError> {
+        if !log.leads || self.role.resigns.load(Ordering::Acquire) {
+            return Err(deposed());
+        }
+        match self.is_spent(self.leader_epoch()) {
+            true => Err(PublishError::LeaderUnavailable(Outage::EpochUnconfirmed)),
+            false => Ok(()),
+        }
+    }
+
     fn store(
         self: &Arc<Self>,
         log: &mut Log,
@@ -444,7 +463,11 @@ impl Replica {
             this.finish(attempt, (kept, acks), result, reply);
             drop((budget, admission));
         });
+        let offered = self.offers_unsynced().then(|| batch.clone());
         store.append(self.id, batch, done)?;
+        if let Some(batch) = offered {
+            self.offer(attempt, batch);
+        }
         self.context.counts.appends.start();
         log.next = next;
         log.last_epoch = Some(header.leader_epoch);

@@ -21,6 +21,15 @@ pub(super) struct Entry {
 }
 
 impl Entry {
+    /// Returns the entry of a publish's only record, which has this index in its batch.
+    pub(super) const fn only(index: u32, timestamp: Timestamp) -> Self {
+        Self {
+            batch: 0,
+            index,
+            timestamp,
+        }
+    }
+
     pub(super) fn receipt(
         &self,
         outcomes: &[AppendOutcome],
@@ -100,7 +109,7 @@ pub fn unfit(error: BatchError, max: usize) -> PublishError {
 }
 
 /// Returns an upper bound on a record's encoded size: a length takes at most five bytes, and a delta ten.
-fn size_at_most(record: &Record) -> usize {
+pub(super) fn size_at_most(record: &Record) -> usize {
     let headers = record.headers.len() * 10;
     record.size() + headers + 40
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! records ─► check ─► batches ─► accept ─► local replica ──────► outcome ─► receipts
-//!                                       └► forward to its leader ─┘
+//!                  └► merge ───┘        └► forward to its leader ─┘
 //! ```
 
 pub mod adoption;
@@ -14,6 +14,7 @@ mod forward;
 mod forwarder;
 mod gossiped;
 mod ids;
+mod merge;
 pub(crate) mod producer_ids;
 mod republish;
 mod retried;
@@ -23,7 +24,7 @@ pub mod sources;
 mod successor;
 pub mod switching;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use broker_access::Permit;
@@ -48,6 +49,7 @@ use self::check::{AppendOptions, CheckedPublish, Route, check_flags, check_size}
 use self::forward::ForwardedBatch;
 use self::forwarder::{Forwarder, too_late};
 use self::gossiped::{drained, is_drained};
+use self::merge::{Lanes, mergeable};
 use self::producer_ids::ProducerIds;
 use self::sources::Publishers;
 
@@ -58,6 +60,8 @@ pub struct PublishService {
     node: Arc<Node>,
     remote: Remote,
     forwarder: Forwarder,
+    lanes: Lanes,
+    this: Weak<Self>,
     topics: Arc<Topics>,
     gossip: Arc<Gossip>,
     pub(crate) producer_ids: ProducerIds,
@@ -76,7 +80,9 @@ impl PublishService {
         topics: Arc<Topics>,
         gossip: Arc<Gossip>,
     ) -> Arc<Self> {
-        Arc::new(Self {
+        Arc::new_cyclic(|this| Self {
+            this: this.clone(),
+            lanes: Lanes::default(),
             producer_ids: ProducerIds::new(Arc::clone(&node.cluster), node.metadata.clone()),
             publishers: Publishers::default(),
             forwarder: Forwarder::new(remote.clone(), node.counts.clone()),
@@ -141,11 +147,19 @@ impl PublishService {
     ) -> Result<Published, PublishError> {
         let checked = &self.check(topic, acks).await?;
         let now = checked.time(self.node.time());
-        let (batches, entries) =
-            build(checked, &publish, now).inspect_err(|_| self.count_refusal())?;
         // Keep the records for a retry: a remote leader may report that the topic changed its mode.
-        let publish = topic.has_copies().then_some(publish);
-        let outcomes = self.append_all(checked, batches).await;
+        let keeps_records = topic.has_copies();
+        let (outcomes, entries, publish) = if let Some(record) = mergeable(checked, &publish) {
+            let appended = self.append_merged(topic, checked, (&publish, record), now);
+            let (outcome, entry) = appended.await.inspect_err(|_| self.count_refusal())?;
+            (vec![outcome], vec![entry], keeps_records.then_some(publish))
+        } else {
+            let (batches, entries) =
+                build(checked, &publish, now).inspect_err(|_| self.count_refusal())?;
+            let publish = keeps_records.then_some(publish);
+            let outcomes = Box::pin(self.append_all(checked, batches)).await;
+            (outcomes, entries, publish)
+        };
         let refusals = outcomes.iter().filter_map(|it| it.as_ref().err());
         // Report the first error, but prefer one that says that records may have been written.
         let refusal = refusals.min_by_key(|it| match it {
@@ -361,6 +375,7 @@ impl PublishService {
             true => self.node.registration.check_not_replaced()?,
             false => self.check_replicas(replica, acks)?,
         }
+        replica.until_epoch_is_usable().await;
         // This may write to `hark.db`. Do it before reserving memory that other partitions need too.
         let has_id = is_marked(&batch);
         if has_id {

@@ -177,7 +177,8 @@ impl Switching {
 
 fn end_of_led(topic: &Topic, partition: PartitionIndex) -> Result<FinalOffset, WaitingFor> {
     match topic.led(partition) {
-        Some(led) if led.is_drained() => Ok(FinalOffset {
+        // In a spent epoch, a follower may have records after this end, and commit them later.
+        Some(led) if led.is_drained() && !led.is_spent(led.leader_epoch()) => Ok(FinalOffset {
             partition,
             leader_epoch: led.leader_epoch(),
             end: led.end(),

@@ -8,6 +8,7 @@
 //! A waiting read holds its positions, a waiter and a timer. Rare steps and steps that need the disk are boxed, so that
 //! ten thousand waiting reads take little memory.
 
+mod ahead;
 mod browse;
 mod by_time;
 mod chain;
@@ -47,6 +48,8 @@ use futures_util::future::{BoxFuture, FusedFuture};
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use self::ahead::AheadReader;
+pub use self::ahead::ReadAhead;
 pub use self::decode::{Decoder, detached};
 pub use self::fetches::FetchSize;
 pub use self::output::Output;
@@ -71,6 +74,7 @@ pub struct ReadService {
     pub node: Arc<Node>,
     pub remote: Remote,
     pub calls: Arc<SharedCalls>,
+    pub ahead: Arc<ReadAhead>,
     pub topics: Arc<Topics>,
     pub replication: Arc<Replication>,
     pub gossip: Arc<Gossip>,
@@ -330,12 +334,27 @@ impl ReadService {
         mut read: Box<Read<O>>,
     ) -> Result<Box<Read<O>>, FetchError> {
         loop {
-            let now = self.node.time();
-            let scan = self
-                .node
-                .on_disk(move |store| (read.scan.run(Some(store), &|| now), read));
-            let scanned;
-            (scanned, read) = scan.await?;
+            let (now, ahead) = (self.node.time(), Arc::clone(&self.ahead));
+            let scan = self.node.on_disk(move |store| {
+                let reader = AheadReader {
+                    ahead: &ahead,
+                    store,
+                    topic: Arc::clone(&read.scan.topic),
+                    next: Default::default(),
+                };
+                (
+                    read.scan.run(Some(&reader), &|| now),
+                    reader.next.take(),
+                    read,
+                )
+            });
+            let (scanned, next);
+            (scanned, next, read) = scan.await?;
+            // A reader that decodes seldom takes all that was read.
+            if !O::POLICY.decompresses {
+                next.into_iter()
+                    .for_each(|it| self.ahead.start(&self.node, it));
+            }
             let ScanOutcome::Damaged(damaged) = scanned? else {
                 return Ok(read);
             };

@@ -21,6 +21,8 @@ impl ReadService {
         next: TopicId,
     ) -> Result<Arc<Topic>, FetchError> {
         self.topics.refresh_if_unknown(next).await?;
+        // The successor's local replicas may still be opening, and would be reported as unavailable.
+        let _ = self.topics.until_applied().await;
         let gone = || FetchError::UnknownTopic(TopicRef::from(&finished.name));
         let next = self.topics.by_id(next).ok_or_else(gone)?;
         match finished.places_keys() && next.places_keys() {

@@ -153,7 +153,7 @@ impl Replication {
                 .extend(self.led_replicas().map(|(_, it, _)| it.id));
         }
         let (me, catalog, mut found) = (self.node.id(), self.node.catalog(), Vec::new());
-        let is_mine = |state: &PartitionState| state.is_led_by(me) && state.replicas.len() > 1;
+        let is_mine = |state: &PartitionState| has_followers_of(me, state);
         watched.partitions.retain(|id| {
             let topic = self.topics.any_by_id(id.topic);
             let partition = topic.as_ref().and_then(|it| it.partition(id.index));
@@ -240,13 +240,18 @@ impl Replication {
         topics.flat_map(move |topic| {
             let partitions = topic.partitions.iter().filter_map(|partition| {
                 let agreed = partition.agreed();
-                let is_mine = agreed.is_led_by(me) && agreed.replicas.len() > 1;
-                let partition = partition.replica().filter(|_| is_mine)?;
+                let partition = partition
+                    .replica()
+                    .filter(|_| has_followers_of(me, &agreed))?;
                 Some((topic.id, partition, agreed))
             });
             partitions.collect::<Vec<_>>()
         })
     }
+}
+
+fn has_followers_of(leader: NodeId, state: &PartitionState) -> bool {
+    state.is_led_by(leader) && state.replicas.len() > 1
 }
 
 pub(crate) fn change(

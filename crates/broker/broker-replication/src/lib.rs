@@ -3,6 +3,7 @@
 //! [`scrub`] and [`repair`] after damage.
 
 pub(crate) mod elections;
+mod epochs;
 mod follow;
 mod in_sync;
 pub mod message;

@@ -278,7 +278,7 @@ impl Topics {
     }
 
     /// Waits until this node has applied the catalog that it knows.
-    pub(crate) async fn until_applied(&self) -> Result<(), TopicError> {
+    pub async fn until_applied(&self) -> Result<(), TopicError> {
         let followed = self.applied.reached(self.node.catalog().revision());
         if timeout(APPLY_TIMEOUT, followed).await.is_err() {
             return Err(TopicError::Unavailable(Outage::ChangeNotApplied));

@@ -18,6 +18,7 @@ use broker_partitions::replica::origin::GrownLogs;
 use broker_partitions::replica::partial::{NodeBatchCache, PartialBatchCache};
 use broker_partitions::replica::producers::ProducerTable;
 use broker_partitions::replica::tail::TailCache;
+use broker_partitions::replica::unsynced::SpentEpochs;
 use broker_partitions::replica::{
     RecoveredState, Replica, ReplicaCaches, ReplicaContext, SkippedOffsets,
 };
@@ -46,9 +47,10 @@ pub type Prefill =
 #[derive(Debug, Clone)]
 pub struct ReplicaResources {
     pub(crate) counts: Arc<Counts>,
-    /// Notified when a batch of a replicated partition is on disk.
+    /// Notified when a batch of a replicated partition is offered to followers, and when it is on disk.
     pub written: Arc<Notify>,
     pub unsettled: Arc<UnsettledPartitions>,
+    pub spent_epochs: Arc<SpentEpochs>,
     pub grown: Arc<GrownLogs>,
     pub rollback: Arc<RollbackTime>,
     fresh_bytes: Arc<AtomicUsize>,
@@ -106,12 +108,13 @@ impl Topics {
                 Ok(held) => held?,
                 Err(_) => return Err(TopicError::Stopped(StoreFailure::Stopping).into()),
             };
-            inventory.rows.insert(row.id, row);
+            let before = inventory.rows.insert(row.id, row);
             for (index, held) in held {
                 let id = topic.partition_id(index);
                 inventory.saved_producers.remove(&id);
                 inventory.id_windows.remove(&id);
-                self.open_replica(topic, id, held);
+                let is_inherited = before.as_ref().is_some_and(|it| it.held.contains(&index));
+                self.open_replica(topic, id, held, is_inherited);
             }
             Ok(())
         })
@@ -213,7 +216,13 @@ impl Topics {
         is_later && agreed.leader == Some(self.node.id()) && !topic.name.is_internal()
     }
 
-    fn open_replica(&self, topic: &Topic, id: PartitionId, mut held: RecoveredState) {
+    fn open_replica(
+        &self,
+        topic: &Topic,
+        id: PartitionId,
+        mut held: RecoveredState,
+        is_inherited: bool,
+    ) {
         held.marks = self.ages.of(id, held.bounds);
         let shared = &self.shared;
         let is_own = !topic.needs_leaders() && self.node.own_slot() == Some(id.index);
@@ -235,6 +244,7 @@ impl Topics {
             bytes_max: Arc::clone(&topic.state.bytes_max),
             written: Arc::clone(&shared.written),
             unsettled: Arc::clone(&shared.unsettled),
+            spent_epochs: Arc::clone(&shared.spent_epochs),
             grown: is_own.then(|| Arc::clone(&shared.grown)),
             closed: Arc::clone(&topic.state.superseded),
             follows_others: topic.needs_leaders()
@@ -256,6 +266,9 @@ impl Topics {
         if replica.snapshot.id_window_start.lock().is_some() {
             let with_ids = &self.snapshots.with_ids;
             with_ids.lock().push(Arc::downgrade(&replica));
+        }
+        if is_inherited {
+            replica.inherit();
         }
         replica.require(topic.in_sync_min());
         if let Some(partition) = topic.partition(id.index) {
@@ -410,6 +423,7 @@ impl ReplicaResources {
             rollback: Arc::default(),
             written: Arc::default(),
             unsettled: Arc::default(),
+            spent_epochs: Arc::default(),
             fresh_bytes: Arc::default(),
             partial: Arc::default(),
             ids: IdPool::new(Arc::clone(&node.clock), node.options.memory.limit.bytes),

@@ -121,6 +121,7 @@ impl Services {
             node: node.clone(),
             remote: remote.clone(),
             calls: SharedCalls::new(remote.clone()),
+            ahead: Arc::default(),
             topics: topics.clone(),
             replication: replication.clone(),
             gossip: gossip.clone(),
@@ -217,6 +218,7 @@ impl Services {
         tasks.spawn(&self.topics, Topics::balance_replicas);
         tasks.spawn(&self.replication, Replication::follow_leaders);
         tasks.spawn(&self.replication, Replication::watch_followers);
+        tasks.spawn(&self.replication, Replication::renew_epochs);
         tasks.spawn(&self.replication, Replication::rebuild_replicas);
         tasks.spawn(&self.replication, Replication::scrub_regularly);
         tasks.spawn(&self.watchdog, Watchdog::watch_disk);

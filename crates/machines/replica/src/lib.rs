@@ -1,6 +1,6 @@
 //! The replication state machine of one partition replica.
 //!
-//! The **leader** assigns offsets, and the **followers** fetch the records that it has on disk. A record is
+//! The **leader** assigns offsets, and the **followers** fetch its records. A record is
 //! **committed** once every in-sync replica (the ISR) has it on disk. Only then is it acknowledged and visible to
 //! consumers, so any ISR member can become leader without losing an acknowledged record.
 //!

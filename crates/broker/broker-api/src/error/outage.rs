@@ -81,6 +81,8 @@ pub enum Outage {
     },
     #[error("another node leads the partition since it was written here")]
     LeaderChanged,
+    #[error("the leader could not write it to its disk, but another copy may have it")]
+    WriteFailedOnLeader,
     #[error("the leader was replaced before it answered")]
     OldLeaderSilent,
     #[error("its leader has not answered in time")]

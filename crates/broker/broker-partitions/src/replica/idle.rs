@@ -97,7 +97,7 @@ impl Replica {
         let has_all = outcomes.replica.leads()
             && self.leader_epoch() == sleeper.epoch
             && self.start() <= sleeper.leader_start
-            && self.synced_end() == sleeper.end;
+            && self.offered_end() == sleeper.end;
         if has_all {
             let known = sleeper.session.last_fetch();
             outcomes.idle.sleepers.push((sleeper, known));
@@ -193,7 +193,7 @@ mod tests {
         };
         assert_eq!(unsettled.take(), [replica.id].into());
         assert!(!replica.sleep(sleeper(offset(4))) && !replica.settle(&agreed, began, SILENCE));
-        replica.follower_synced(NodeId(1), Offset::ZERO, end, began);
+        replica.follower_synced((NodeId(1), agreed.leader_epoch), Offset::ZERO..end, began);
         assert!(replica.sleep(sleeper(end)) && replica.settle(&agreed, began, SILENCE));
 
         let later = began.after(Duration::from_secs(3600));

@@ -49,7 +49,8 @@ impl Replica {
         self.apply_losses(&mut log);
         let (base, jump) = (batch.header().base_offset, EpochStart::read(&batch));
         let continues = jump.map_or(base, |it| it.previous_end) == log.next;
-        if !log.leads || self.role.resigns.load(Ordering::Acquire) || !continues {
+        self.check_leads(&log)?;
+        if !continues {
             return Err(deposed());
         }
         let batch = batch.placed_at(base, self.leader_epoch());

@@ -4,16 +4,19 @@
 //! write is only recorded here; the next holder of `log` rolls it back.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use broker_api::error::{Outage, PublishError};
 use broker_api::{Acks, NodeSet, Receipt};
-use model::{Instant, NodeId, Offset, Timestamp};
+use model::{Instant, LeaderEpoch, NodeId, Offset, Timestamp};
 use seglog::AppendError;
 use tokio::sync::oneshot;
 use wire::{Batch, BatchHeader};
 
 use super::idle::Idle;
+use super::unsynced::Unsynced;
 use super::{Log, Replica};
 
 /// The cause for batches that were uncommitted when leadership moved.
@@ -25,6 +28,7 @@ pub type AppendOutcome = Result<Receipt, PublishError>;
 pub(super) struct Outcomes {
     pub(super) replica: replica::Replica,
     pub(super) idle: Idle,
+    pub(super) unsynced: Unsynced,
     /// The attempt and first offset of failed writes that are not rolled back yet.
     lost_from: Option<(u64, Offset)>,
     /// Retries of batches whose local write is still in flight. They share the outcome of the original, whose attempt
@@ -80,7 +84,7 @@ impl Due {
 impl Replica {
     /// Handles the completion of a leader's local write. Runs on the store's thread, in offset order.
     pub(super) fn finish(
-        &self,
+        self: &Arc<Self>,
         attempt: u64,
         (batch, acks): (Batch, Acks),
         result: Result<(), AppendError>,
@@ -93,8 +97,13 @@ impl Replica {
                 let base = header.base_offset;
                 tracing::debug!(partition = %self.id, %base, %error, "append refused");
                 self.context.counts.publishes_failed.add(1);
-                let retries = self.lost(attempt, base);
-                let error = PublishError::from_append(error, self.id);
+                let mut outcomes = self.outcomes.lock();
+                let error = match self.lose_unsynced(&mut outcomes, base) {
+                    true => PublishError::OutcomeUnknown(Outage::WriteFailedOnLeader),
+                    false => PublishError::from_append(error, self.id),
+                };
+                let retries = outcomes.lose(attempt, base);
+                drop(outcomes);
                 for reply in retries.into_iter().chain([reply]) {
                     let _ = reply.send(Err(error.clone()));
                 }
@@ -168,7 +177,7 @@ impl Replica {
             }
             Err(error) => {
                 tracing::debug!(partition = %self.id, %error, "could not write a replicated batch");
-                drop(self.lost(attempt, header.base_offset));
+                drop(self.outcomes.lock().lose(attempt, header.base_offset));
             }
         }
     }
@@ -182,6 +191,7 @@ impl Replica {
         self.extent.synced_end.store(end.get(), Ordering::SeqCst);
         self.wake(outcomes, None);
         outcomes.replica.synced(end);
+        outcomes.unsynced.synced(end);
         if let Some(grown) = &self.context.grown {
             grown.note(self.id);
         } else if self.is_replicated() {
@@ -229,20 +239,41 @@ impl Replica {
         Due(waiting.map(|waiting| (waiting, unknown())).collect())
     }
 
-    pub fn follower_synced(&self, node: NodeId, start: Offset, end: Offset, now: Instant) {
-        self.wake(&mut self.outcomes.lock(), Some(node));
-        self.update(|machine| {
-            machine.follower_synced(node, end, now);
-            machine.set_follower_start(node, start);
+    /// Records a follower's report of the offsets that it has on disk, unless that concerns another epoch.
+    pub fn follower_synced(
+        &self,
+        (node, epoch): (NodeId, LeaderEpoch),
+        held: Range<Offset>,
+        now: Instant,
+    ) {
+        self.update_outcomes(|outcomes| {
+            if self.leader_epoch() == epoch {
+                self.wake(outcomes, Some(node));
+                outcomes.replica.follower_synced(node, held.end, now);
+                outcomes.replica.set_follower_start(node, held.start);
+            }
         });
+    }
+
+    /// Queries the state machine, once it knows of the heartbeats of sleeping followers.
+    pub(super) fn query<T>(&self, read: impl FnOnce(&replica::Replica) -> T) -> T {
+        let mut outcomes = self.outcomes.lock();
+        outcomes.count_heartbeats();
+        read(&outcomes.replica)
     }
 
     /// Applies a change to the state machine, then acknowledges and exposes any newly committed records.
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut replica::Replica) -> T) -> T {
+        self.update_outcomes(|outcomes| {
+            outcomes.count_heartbeats();
+            change(&mut outcomes.replica)
+        })
+    }
+
+    fn update_outcomes<T>(&self, change: impl FnOnce(&mut Outcomes) -> T) -> T {
         let mut outcomes = self.outcomes.lock();
         let before = self.end();
-        outcomes.count_heartbeats();
-        let result = change(&mut outcomes.replica);
+        let result = change(&mut outcomes);
         let due = self.commit(&mut outcomes);
         drop(outcomes);
         due.send();
@@ -250,15 +281,6 @@ impl Replica {
             self.context.waiters.notify(self.id.index);
         }
         result
-    }
-
-    fn lost(&self, attempt: u64, base: Offset) -> Vec<oneshot::Sender<AppendOutcome>> {
-        let mut outcomes = self.outcomes.lock();
-        // Failures of one attempt arrive in order, so the first one has the lowest offset.
-        if outcomes.lost_from.is_none_or(|lost| lost.0 < attempt) {
-            outcomes.lost_from = Some((attempt, base));
-        }
-        outcomes.take_retries(attempt, base)
     }
 
     /// Attaches a retry to the outcome of its original batch. Returns `None` if the original's write just failed.
@@ -285,7 +307,7 @@ impl Replica {
             let _ = reply.send(Ok(receipt));
         } else if let Some(waiting) = waiting.filter(|it| it.receipt.offset == base) {
             waiting.retries.push(reply);
-        } else if outcomes.lost_from.is_some_and(|lost| lost.0 == log.attempt) {
+        } else if outcomes.has_lost(log.attempt) {
             return None;
         } else {
             let retries = outcomes.retries.entry((log.attempt, base));
@@ -332,10 +354,24 @@ impl Outcomes {
         Self {
             replica,
             idle: Idle::default(),
+            unsynced: Unsynced::default(),
             lost_from: None,
             retries: BTreeMap::new(),
             waiting: VecDeque::new(),
         }
+    }
+
+    pub(super) fn has_lost(&self, attempt: u64) -> bool {
+        self.lost_from.is_some_and(|lost| lost.0 == attempt)
+    }
+
+    /// Records a failed write, and returns the retries that waited for it.
+    fn lose(&mut self, attempt: u64, base: Offset) -> Vec<oneshot::Sender<AppendOutcome>> {
+        // Failures of one attempt arrive in order, so the first one has the lowest offset.
+        if self.lost_from.is_none_or(|lost| lost.0 < attempt) {
+            self.lost_from = Some((attempt, base));
+        }
+        self.take_retries(attempt, base)
     }
 
     fn take_retries(&mut self, attempt: u64, base: Offset) -> Vec<oneshot::Sender<AppendOutcome>> {
@@ -343,6 +379,6 @@ impl Outcomes {
     }
 }
 
-fn next_of(header: &BatchHeader) -> Offset {
+pub(super) fn next_of(header: &BatchHeader) -> Offset {
     header.last_offset.saturating_add(1)
 }

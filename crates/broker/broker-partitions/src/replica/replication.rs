@@ -265,7 +265,8 @@ impl Replica {
         tip: LogEnd,
     ) -> Result<LogMatch, ReadError> {
         let (start, outcomes) = (self.start(), self.outcomes.lock());
-        if outcomes.replica.can_skip_compare(follower, tip, start) {
+        if outcomes.replica.can_skip_compare(follower, tip, start) || self.has_sent(&outcomes, tip)
+        {
             return Ok(LogMatch::Matches);
         }
         drop(outcomes);
@@ -274,16 +275,16 @@ impl Replica {
 
     /// Returns true if no in-sync replica retains records before `start`.
     pub fn is_deleted_before(&self, start: Offset) -> bool {
-        !self.is_replicated() || self.update(|machine| machine.is_deleted_before(start))
+        !self.is_replicated() || self.query(|machine| machine.is_deleted_before(start))
     }
 
     pub fn lags(&self, now: Instant) -> Vec<Lag> {
-        self.update(|machine| machine.lags(now, self.start()))
+        self.query(|machine| machine.lags(now, self.start()))
     }
 
     /// Returns each follower's last reported end offset, and the time of the report. Empty unless this node leads.
     pub fn follower_ends(&self) -> Vec<(NodeId, Offset, Instant)> {
-        self.update(|machine| machine.follower_ends().collect())
+        self.query(|machine| machine.follower_ends().collect())
     }
 
     /// Returns the time for which this node has led with an unchanged ISR.
@@ -311,7 +312,7 @@ impl Replica {
 
     pub fn silent_followers(&self, now: Instant, since: Duration) -> Vec<NodeId> {
         if self.is_replicated() {
-            self.update(|machine| machine.silent(now, since))
+            self.query(|machine| machine.silent(now, since))
         } else {
             Vec::new()
         }

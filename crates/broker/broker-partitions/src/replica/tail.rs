@@ -87,6 +87,11 @@ impl DecodedBatch {
     }
 }
 
+/// Returns the limit of each of a node's caches of batches.
+pub fn cache_bytes_max() -> usize {
+    TAIL_CACHE_BYTES_MAX.min(expanded().bytes_max() / 16)
+}
+
 /// Bytes counted against the node's cache limit until dropped.
 #[derive(Debug)]
 struct Charge {
@@ -106,7 +111,7 @@ impl Charge {
     /// Adds bytes. Returns false if they would exceed the node's limit.
     fn add(&self, bytes: usize) -> bool {
         let before = self.node_bytes.fetch_add(bytes, Ordering::Relaxed);
-        if before + bytes > TAIL_CACHE_BYTES_MAX.min(expanded().bytes_max() / 16) {
+        if before + bytes > cache_bytes_max() {
             self.node_bytes.fetch_sub(bytes, Ordering::Relaxed);
             return false;
         }

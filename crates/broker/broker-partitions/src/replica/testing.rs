@@ -85,6 +85,7 @@ pub fn replica(id: PartitionId, mode: Mode, end: Offset) -> Replica {
         producer_memory: memory::FairPool::new(1 << 20),
         written: Arc::default(),
         unsettled: Arc::default(),
+        spent_epochs: Arc::default(),
         grown: None,
         closed: Arc::default(),
         follows_others: false,

@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use broker_api::{FetchedPartition, is_unresolved};
-use memory::expanded;
-use model::limits::TAIL_CACHE_BYTES_MAX;
+use broker_partitions::replica::tail::cache_bytes_max;
 use model::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use tokio::time::Instant;
 use wire::Batch;
@@ -77,7 +76,7 @@ impl RecentBatches {
     }
 
     fn evict(&mut self) {
-        let bytes_max = TAIL_CACHE_BYTES_MAX.min(expanded().bytes_max() / 16);
+        let bytes_max = cache_bytes_max();
         while let Some((_, key)) = self
             .arrivals
             .pop_front_if(|(at, _)| self.bytes > bytes_max || at.elapsed() > LIFETIME)

@@ -1,6 +1,7 @@
 //! Runs a task for each lane, and keeps its list of replicas current.
 //!
-//! The replicas of a new topic join the running session. Any other change starts a new session, which lists all replicas.
+//! The replicas of a new topic join the running session, and those of a deleted one stay in it for a while. Any other change
+//! starts a new session, which lists all replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use broker_topics::followed::FollowedWatcher;
 use model::{LeaderEpoch, NodeId, TopicId};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::{FULL_RETRY_INTERVAL, FollowerReplica, RETRY_INTERVAL};
 use crate::Replication;
@@ -22,6 +23,8 @@ use crate::message::Lane;
 
 /// The minimum interval between two listings of all replicas, per replica. A few times the cost of listing one.
 const LIST_INTERVAL_PER_REPLICA: Duration = Duration::from_micros(10);
+/// The time for which a session keeps the replicas of a deleted topic, per replica in the session.
+const DELETED_KEPT_PER_REPLICA: Duration = Duration::from_millis(1);
 /// A shorter interval is skipped, because it is below the timer's resolution.
 const LIST_INTERVAL_MIN: Duration = Duration::from_millis(2);
 
@@ -129,23 +132,30 @@ impl Replication {
         list: &LaneReplicas,
         is_full: bool,
     ) {
-        let listed = Instant::now();
-        'changes: while let Some(changed) = changes.changed().await
-            && !self.node.is_leaving()
-        {
+        let (listed, mut due) = (Instant::now(), None);
+        let count = || u32::try_from(list.all().len()).unwrap_or(u32::MAX);
+        'changes: loop {
+            let changed = match due {
+                Some(due) => timeout_at(due, changes.changed()).await.unwrap_or(None),
+                None => changes.changed().await,
+            };
+            let Some(changed) = changed.filter(|_| !self.node.is_leaving()) else {
+                break;
+            };
+            let can_grow = self
+                .remote
+                .has_announced(source.0, VERSION_OF_GROWING_SESSIONS);
             for id in changed {
-                let replicas = self
-                    .topics
-                    .any_by_id(id)
-                    .map(|it| self.replicas_from(&it, source));
+                let topic = self.topics.any_by_id(id);
+                let replicas = topic.as_ref().map(|it| self.replicas_from(it, source));
                 let replicas = replicas.unwrap_or_default();
                 match known.get(&id) {
                     Some(known) if are_same(known, &replicas) => {}
+                    Some(_) if can_grow && self.node.catalog().is_deleted(id) => {
+                        due.get_or_insert(Instant::now() + DELETED_KEPT_PER_REPLICA * count());
+                    }
                     None if replicas.is_empty() => {}
-                    None if self
-                        .remote
-                        .has_announced(source.0, VERSION_OF_GROWING_SESSIONS) =>
-                    {
+                    None if can_grow => {
                         list.extend(writable(&replicas, is_full));
                         known.insert(id, replicas);
                     }
@@ -153,8 +163,7 @@ impl Replication {
                 }
             }
         }
-        let count = u32::try_from(list.all().len()).unwrap_or(u32::MAX);
-        let interval = LIST_INTERVAL_PER_REPLICA.saturating_mul(count);
+        let interval = LIST_INTERVAL_PER_REPLICA.saturating_mul(count());
         if interval >= LIST_INTERVAL_MIN {
             sleep_until(listed + interval).await;
         }

@@ -255,10 +255,8 @@ impl SessionReplica {
         let Some(partition) = self.replica.as_ref().filter(|_| self.fits) else {
             return;
         };
-        if partition.leader_epoch() == self.asked.partition.epoch {
-            let FollowerLog { start, end, .. } = self.asked.extent;
-            partition.follower_synced(node, start, end, now);
-        }
+        let FollowerLog { start, end, .. } = self.asked.extent;
+        partition.follower_synced((node, self.asked.partition.epoch), start..end, now);
     }
 
     fn sleep(&self, session: &Arc<SessionSignal>, place: usize) -> bool {
@@ -280,7 +278,7 @@ impl SessionReplica {
             return false;
         };
         let end = self.asked.extent.end;
-        !self.fits || end < replica.start() || end < replica.synced_end() || self.has_new_start()
+        !self.fits || end < replica.start() || end < replica.offered_end() || self.has_new_start()
     }
 
     /// Returns true if the leader has deleted records that the follower may still have.
@@ -296,11 +294,19 @@ impl SessionReplica {
         if end < replica.start() {
             return None;
         }
-        if end >= replica.synced_end() || bytes_max == 0 {
+        if end >= replica.offered_end() || bytes_max == 0 {
             return Some(Vec::new());
         }
-        let kept = replica.cache.tail.batches(end, bytes_max)?;
-        (kept.first()?.header().base_offset == end).then_some(kept)
+        let mut kept = Vec::new();
+        if end < replica.synced_end() {
+            kept = replica.cache.tail.batches(end, bytes_max)?;
+            kept.first().filter(|it| it.header().base_offset == end)?;
+        }
+        let next = kept
+            .last()
+            .map(|it| it.header().last_offset.saturating_add(1));
+        replica.add_unsynced(&mut kept, next.unwrap_or(end), bytes_max);
+        Some(kept)
     }
 
     pub(super) fn reading(&self, place: usize) -> Option<(usize, Arc<Replica>, FollowerLog, bool)> {
@@ -325,6 +331,11 @@ impl SessionReplica {
                 let updates = self.has_new_start().then(|| NextStep::Batches(Vec::new()));
                 self.part(place, next.or(updates)?)
             }
+            // The topic was deleted.
+            Err(ReadError::NoPartition) => {
+                (self.replica, self.is_unreadable) = (None, true);
+                None
+            }
             Err(error) => {
                 let partition = self.asked.partition.index;
                 tracing::warn!(topic = %self.asked.topic, %partition, %node, %error, "could not read the log for a follower");
@@ -335,7 +346,12 @@ impl SessionReplica {
     }
 
     pub(super) fn part(&mut self, place: usize, next: NextStep) -> Option<ReplicaUpdate> {
-        let replica = self.replica.as_ref()?;
+        // Checked after the read: batches of a later epoch may not continue the follower's log.
+        let epoch = self.asked.partition.epoch;
+        let replica = self
+            .replica
+            .as_ref()
+            .filter(|it| it.leader_epoch() == epoch)?;
         self.last_sent = (replica.start(), replica.end());
         Some(ReplicaUpdate {
             place: u32::try_from(place).ok()?,

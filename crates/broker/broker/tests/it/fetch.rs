@@ -257,3 +257,29 @@ async fn several_topics_share_the_byte_limit() {
         2
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_is_read_ahead_once_and_a_deletion_still_holds() {
+    const BATCH_BYTES: usize = 300_000;
+    let (node, store) = Node::in_memory().await;
+    let name = node.add_topic("t", 1).await;
+    for _ in 0..6 {
+        node.send(&name, &[&"x".repeat(BATCH_BYTES)]).await;
+    }
+    let read = async |from| {
+        let mut request = fetch(&name, &[(0, from)]);
+        request.max_bytes = ReadAllowance::new(BATCH_BYTES + 1_000);
+        let row = node.fetch(request).await.remove(0);
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        row
+    };
+    let before = store.reads();
+    for from in 0..4 {
+        assert_eq!(bases(&read(from).await), [from]);
+        assert_eq!(store.reads() - before, from as usize + 2);
+    }
+    node.delete_before(&name, PartitionIndex(0), offset(5))
+        .await;
+    assert_code!(read(4).await.batches, "offset_out_of_range");
+    assert_eq!(bases(&read(5).await), [5]);
+}

@@ -1,6 +1,7 @@
 //! Publishing: partitioning, receipts and rejections.
 
 mod in_flight;
+mod merging;
 
 use std::collections::BTreeMap;
 

@@ -19,6 +19,7 @@ mod pending_write;
 mod producers;
 mod racks;
 mod rebuild;
+mod unsynced;
 
 use std::sync::Arc;
 use std::time::Duration;

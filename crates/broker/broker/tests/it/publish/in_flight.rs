@@ -38,8 +38,8 @@ async fn offsets_of_failed_appends_are_reused() {
     let name = node.add_topic("t", 2).await;
     for round in 0..10 {
         store.hold();
-        let send =
-            |number: u32| node.spawn_send(&name, number % 2, &[&format!("{round}.{number}")]);
+        // Single messages would share a batch.
+        let send = |number: u32| node.spawn_send(&name, number % 2, &["lost", "too"]);
         let publishes = Vec::from_iter((0..20).map(send));
         eventually("all are queued", || store.queued() == 20).await;
         store.fail_with(Some(AppendError::Full));

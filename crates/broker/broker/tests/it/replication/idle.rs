@@ -76,3 +76,25 @@ async fn the_traffic_for_a_new_topic_does_not_grow_with_the_other_partitions() {
     }
     assert!(traffic[1] < 2 * traffic[0], "{traffic:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn followers_do_not_list_all_partitions_for_each_deleted_topic() {
+    let mut traffic = Vec::new();
+    for deleted in [1, 5] {
+        let (hub, nodes) = Hub::with_options(3, three_replicas()).await;
+        nodes[0].add_topic("idle", 1_500).await;
+        let names =
+            join_all((0..deleted).map(async |n| nodes[0].add_topic(&format!("t{n}"), 3).await))
+                .await;
+        sleep(IDLE).await;
+        hub.take_traffic(nodes[1].id);
+        let until = Instant::now() + Duration::from_secs(2);
+        for name in names {
+            nodes[0].delete_topic(&name).await.unwrap();
+            sleep(Duration::from_millis(50)).await;
+        }
+        tokio::time::sleep_until(until).await;
+        traffic.push(hub.take_traffic(nodes[1].id).0);
+    }
+    assert!(traffic[1] < traffic[0] * 3 / 2, "{traffic:?}");
+}

@@ -1,0 +1,179 @@
+//! Lets followers fetch a batch while the leader still syncs it, so that a commit waits for one sync instead of two.
+//!
+//! A follower may then have a batch that the leader loses, in a crash or on a full disk. Logs are compared by offset and
+//! epoch, so the leader must not give those offsets to other records in the same epoch. Such an epoch is *spent*: the
+//! replica accepts no appends until the catalog has begun a new one. After a restart, every earlier epoch is spent.
+//!
+//! Internal topics do not take part, so that they never need the catalog to accept a write.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use catalog::PartitionState;
+use model::{LeaderEpoch, Offset};
+use parking_lot::Mutex;
+use replica::LogEnd;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+use wire::Batch;
+
+use super::Replica;
+use super::outcome::{Outcomes, next_of};
+
+/// The first usable epoch of a replica from an earlier boot, until the catalog is known to be current.
+const UNKNOWN: u32 = u32::MAX;
+const EPOCH_CHECK_INTERVAL: Duration = Duration::from_millis(2);
+const EPOCH_CHECKS_MAX: u32 = 1_500;
+
+/// The batches that the leader has passed to its store, and that are not durable yet.
+#[derive(Debug, Default)]
+pub(super) struct Unsynced {
+    batches: VecDeque<Batch>,
+    /// The offset after the last of them that a follower was given.
+    sent_end: Offset,
+}
+
+/// The replicas of a node whose epochs may be spent.
+#[derive(Debug, Default)]
+pub struct SpentEpochs {
+    replicas: Mutex<Vec<Weak<Replica>>>,
+    pub added: Notify,
+    /// True while the catalog does not begin new epochs, so that publishers need not wait for them.
+    pub is_stalled: AtomicBool,
+}
+
+impl SpentEpochs {
+    pub fn take(&self) -> Vec<Weak<Replica>> {
+        std::mem::take(&mut self.replicas.lock())
+    }
+}
+
+impl Replica {
+    /// Returns the offset after the last record that followers can fetch.
+    pub fn offered_end(&self) -> Offset {
+        let unsynced = Offset::new(self.extent.unsynced_end.load(Ordering::SeqCst));
+        unsynced.unwrap_or_default().max(self.synced_end())
+    }
+
+    /// Extends a follower's batches, which end at `next`, with unsynced ones. Only a first batch may exceed `bytes_max`.
+    pub fn add_unsynced(&self, batches: &mut Vec<Batch>, mut next: Offset, bytes_max: usize) {
+        let mut bytes = super::bytes_of(batches);
+        let unsynced = &mut self.outcomes.lock().unsynced;
+        let first = unsynced
+            .batches
+            .partition_point(|it| it.header().base_offset < next);
+        for batch in unsynced.batches.range(first..) {
+            bytes += batch.bytes().len();
+            if batch.header().base_offset != next || bytes > bytes_max && !batches.is_empty() {
+                break;
+            }
+            next = next_of(&batch.header());
+            unsynced.sent_end = unsynced.sent_end.max(next);
+            batches.push(batch.clone());
+        }
+    }
+
+    /// Returns true if a leader in this epoch must not append.
+    pub fn is_spent(&self, epoch: LeaderEpoch) -> bool {
+        epoch.0 < self.role.first_usable_epoch.load(Ordering::SeqCst)
+    }
+
+    /// Waits briefly while the catalog begins a new leader epoch in place of a spent one.
+    pub async fn until_epoch_is_usable(&self) {
+        let is_stalled = &self.context.spent_epochs.is_stalled;
+        for _ in 0..EPOCH_CHECKS_MAX {
+            if !self.is_spent(self.leader_epoch()) || is_stalled.load(Ordering::Relaxed) {
+                return;
+            }
+            Box::pin(sleep(EPOCH_CHECK_INTERVAL)).await;
+        }
+    }
+
+    /// Marks a replica that an earlier boot has had open.
+    pub fn inherit(self: &Arc<Self>) {
+        if self.may_offer_unsynced() {
+            self.spend_before(UNKNOWN);
+        }
+    }
+
+    /// Limits the epochs that an earlier boot may have used. `current` is from a catalog that lists this boot.
+    pub fn bound_inherited_epochs(&self, current: &PartitionState) {
+        let never_had_followers = current.replicas.len() == 1 && current.epoch == 0;
+        let first = match never_had_followers {
+            true => 0,
+            false => current.leader_epoch.0.saturating_add(1),
+        };
+        let (usable, order) = (&self.role.first_usable_epoch, Ordering::SeqCst);
+        let _known = usable.compare_exchange(UNKNOWN, first, order, order);
+    }
+
+    /// Offers a batch that the store has just accepted, unless its write has already ended. Call it under `log`.
+    pub(super) fn offer(&self, attempt: u64, batch: Batch) {
+        let header = batch.header();
+        let mut outcomes = self.outcomes.lock();
+        if outcomes.has_lost(attempt) || header.last_offset < self.synced_end() {
+            return;
+        }
+        self.wake(&mut outcomes, None);
+        let unsynced = &mut outcomes.unsynced;
+        unsynced.sent_end = unsynced.sent_end.min(header.base_offset);
+        unsynced.batches.push_back(batch);
+        let end = next_of(&header).get();
+        self.extent.unsynced_end.store(end, Ordering::SeqCst);
+        drop(outcomes);
+        self.context.written.notify_waiters();
+    }
+
+    pub(super) fn offers_unsynced(&self) -> bool {
+        self.may_offer_unsynced() && self.role.is_replicated.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn withdraw_unsynced(&self, outcomes: &mut Outcomes) {
+        outcomes.unsynced.batches = VecDeque::new();
+        self.extent.unsynced_end.store(0, Ordering::SeqCst);
+    }
+
+    /// Handles the failed write of the batch at `base`. Returns true if a follower may have it.
+    pub(super) fn lose_unsynced(self: &Arc<Self>, outcomes: &mut Outcomes, base: Offset) -> bool {
+        self.withdraw_unsynced(outcomes);
+        let was_sent = base < outcomes.unsynced.sent_end;
+        if was_sent && !self.is_spent(self.leader_epoch()) {
+            self.spend_before(self.leader_epoch().0.saturating_add(1));
+        }
+        was_sent
+    }
+
+    /// Returns true if a follower's log ends with a batch that it got from this leader, which may not be durable here yet.
+    /// The follower must not truncate it, because it may have confirmed it already.
+    pub(super) fn has_sent(&self, outcomes: &Outcomes, tip: LogEnd) -> bool {
+        tip.epoch == Some(self.leader_epoch())
+            && self.start() < tip.end
+            && tip.end <= outcomes.unsynced.sent_end
+    }
+
+    const fn may_offer_unsynced(&self) -> bool {
+        !self.is_origin_log() && !self.is_internal()
+    }
+
+    fn spend_before(self: &Arc<Self>, first_usable: u32) {
+        let usable = &self.role.first_usable_epoch;
+        usable.fetch_max(first_usable, Ordering::SeqCst);
+        let spent = &self.context.spent_epochs;
+        spent.replicas.lock().push(Arc::downgrade(self));
+        spent.added.notify_one();
+    }
+}
+
+impl Unsynced {
+    /// Drops the batches that are durable up to `end`.
+    pub(super) fn synced(&mut self, end: Offset) {
+        let is_durable = |it: &mut Batch| it.header().last_offset < end;
+        while self.batches.pop_front_if(is_durable).is_some() {}
+        if self.batches.is_empty() {
+            // An idle partition must not keep the capacity of its largest burst.
+            self.batches.shrink_to(4);
+        }
+    }
+}

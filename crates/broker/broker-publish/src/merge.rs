@@ -1,0 +1,268 @@
+//! Merges the single messages of concurrent publishers into one batch, which is forwarded, written and replicated once.
+//!
+//! A message goes at once if its partition has no such batch in flight. Otherwise it joins the next batch, which goes
+//! when the one in flight is committed. That adds little latency, because syncs and replication take turns anyway.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry as MapEntry;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::PublishError;
+use broker_api::{Acks, Publish, id_of};
+use broker_partitions::replica::AppendOutcome;
+use broker_partitions::topic::Topic;
+use model::{PartitionId, Record, Timestamp};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+use wire::BatchBuilder;
+use wire::batch::HEADER_BYTES;
+
+use super::PublishService;
+use super::batches::{Entry, size_at_most, unfit};
+use super::check::{AppendOptions, CheckedPublish, Route};
+
+const RECORD_BYTES_MAX: usize = 8 * 1024;
+const BATCH_BYTES_MAX: usize = 64 * 1024;
+/// The longest wait for the batch in flight, which may be slow.
+const WAIT_MAX: Duration = Duration::from_millis(10);
+
+/// The partition, and whether the receipts wait for all in-sync replicas.
+type Key = (PartitionId, bool);
+
+/// The partitions that have a batch in flight.
+#[derive(Debug, Default)]
+pub(crate) struct Lanes(Mutex<BTreeMap<Key, Lane>>);
+
+#[derive(Debug)]
+struct Lane {
+    in_flight: usize,
+    /// The batch that still takes messages, with the channel to the task that will append it.
+    next: Option<(MergedBatch, oneshot::Sender<MergedBatch>)>,
+}
+
+#[derive(Debug)]
+struct MergedBatch {
+    builder: BatchBuilder,
+    publishers: Vec<oneshot::Sender<AppendOutcome>>,
+}
+
+/// Counts a batch as in flight until it is dropped.
+struct Flight<'a>(&'a Lanes, Key);
+
+enum Admission<'a> {
+    Alone(Flight<'a>),
+    Merged {
+        index: u32,
+        outcome: oneshot::Receiver<AppendOutcome>,
+        /// Set for the first message of a batch. Yields the batch when it is due.
+        due: Option<oneshot::Receiver<MergedBatch>>,
+    },
+}
+
+/// Returns the record of a publish if it can share a batch with those of others.
+pub(super) fn mergeable<'a>(
+    checked: &CheckedPublish<'_>,
+    publish: &'a Publish,
+) -> Option<&'a Record> {
+    let [record] = publish.records.as_slice() else {
+        return None;
+    };
+    let is_small =
+        size_at_most(record) + HEADER_BYTES <= RECORD_BYTES_MAX.min(bytes_max(checked.topic));
+    let is_forwarded_whole = matches!(checked.route, Route::OtherNode(_));
+    (is_small && checked.acks != Acks::None && !is_forwarded_whole && id_of(record).is_none())
+        .then_some(record)
+}
+
+impl PublishService {
+    /// Appends a [`mergeable`] record. Returns the outcome of its batch, and its place there.
+    pub(super) async fn append_merged(
+        &self,
+        topic: &Arc<Topic>,
+        checked: &CheckedPublish<'_>,
+        (publish, record): (&Publish, &Record),
+        now: Timestamp,
+    ) -> Result<(AppendOutcome, Entry), PublishError> {
+        let index = checked.choose(publish.partition, record, &mut topic.spread())?;
+        let key = (topic.partition_id(index), checked.options.acks == Acks::All);
+        let (timestamp, max) = (record.timestamp.unwrap_or(now), bytes_max(topic));
+        let record = Record {
+            timestamp: Some(timestamp),
+            ..record.clone()
+        };
+        let (outcome, index) = match self.lanes.admit(key, &record, max)? {
+            Admission::Alone(_flight) => {
+                let builder = builder_with(&record, max)?;
+                let appended = self.append_built(topic, key, builder, checked.options);
+                (Box::pin(appended).await, 0)
+            }
+            Admission::Merged {
+                index,
+                outcome,
+                due,
+            } => {
+                if let Some((due, this)) = due.zip(self.this.upgrade()) {
+                    tokio::spawn(this.append_when_due(
+                        Arc::clone(topic),
+                        key,
+                        due,
+                        checked.options,
+                    ));
+                }
+                let stopping = |_| Err(PublishError::stopping());
+                (outcome.await.unwrap_or_else(stopping), index)
+            }
+        };
+        Ok((outcome, Entry::only(index, timestamp)))
+    }
+
+    async fn append_when_due(
+        self: Arc<Self>,
+        topic: Arc<Topic>,
+        key: Key,
+        mut due: oneshot::Receiver<MergedBatch>,
+        options: AppendOptions,
+    ) {
+        let merged = match timeout(WAIT_MAX, &mut due).await {
+            Ok(merged) => merged.ok(),
+            Err(_) => self.lanes.take_overdue(key, &mut due),
+        };
+        let Some(MergedBatch {
+            builder,
+            mut publishers,
+        }) = merged
+        else {
+            return;
+        };
+        let flight = Flight(&self.lanes, key);
+        // A batch that nobody waits for is cancelled like any publish, so that a stalled partition collects none.
+        let cancelled = async {
+            for publisher in &mut publishers {
+                publisher.closed().await;
+            }
+        };
+        let outcome = tokio::select! {
+            biased;
+            () = cancelled => return,
+            outcome = self.append_built(&topic, key, builder, options) => outcome,
+        };
+        drop(flight);
+        if outcome
+            .as_ref()
+            .is_err_and(|it| *it != PublishError::Superseded)
+        {
+            // The append has counted one failure.
+            let others = publishers.len().saturating_sub(1);
+            self.node.counts.publishes_failed.add(others as u64);
+        }
+        for publisher in publishers {
+            let _ = publisher.send(outcome.clone());
+        }
+    }
+
+    async fn append_built(
+        &self,
+        topic: &Topic,
+        (id, _): Key,
+        builder: BatchBuilder,
+        options: AppendOptions,
+    ) -> AppendOutcome {
+        let batch = builder.build().ok_or(PublishError::Empty)?;
+        let partition = topic
+            .partition(id.index)
+            .ok_or_else(PublishError::stopping)?;
+        let outcome = self.append_and_wait(topic, partition, batch, options).await;
+        outcome.map_err(|error| self.or_unknown_topic(error, topic))
+    }
+}
+
+impl Lanes {
+    fn admit(&self, key: Key, record: &Record, max: usize) -> Result<Admission<'_>, PublishError> {
+        let mut lanes = self.0.lock();
+        let lane = match lanes.entry(key) {
+            MapEntry::Occupied(lane) => lane.into_mut(),
+            MapEntry::Vacant(place) => {
+                place.insert(Lane {
+                    in_flight: 1,
+                    next: None,
+                });
+                return Ok(Admission::Alone(Flight(self, key)));
+            }
+        };
+        let ((publisher, outcome), size) = (oneshot::channel(), size_at_most(record));
+        if let Some((next, _)) = &mut lane.next
+            && next.builder.size() + size <= max
+        {
+            let index = next.builder.record_count();
+            next.builder
+                .push(record)
+                .map_err(|error| unfit(error, max))?;
+            next.publishers.push(publisher);
+            let due = None;
+            return Ok(Admission::Merged {
+                index,
+                outcome,
+                due,
+            });
+        }
+        let next = MergedBatch {
+            builder: builder_with(record, max)?,
+            publishers: vec![publisher],
+        };
+        lane.send_next();
+        let (task, due) = oneshot::channel();
+        lane.next = Some((next, task));
+        let (index, due) = (0, Some(due));
+        Ok(Admission::Merged {
+            index,
+            outcome,
+            due,
+        })
+    }
+
+    fn take_overdue(
+        &self,
+        key: Key,
+        due: &mut oneshot::Receiver<MergedBatch>,
+    ) -> Option<MergedBatch> {
+        let mut lanes = self.0.lock();
+        // If the batch was not sent meanwhile, it is still the lane's next one.
+        due.try_recv().ok().or_else(|| {
+            lanes.get_mut(&key)?.send_next();
+            due.try_recv().ok()
+        })
+    }
+}
+
+impl Lane {
+    fn send_next(&mut self) {
+        if let Some((merged, task)) = self.next.take() {
+            self.in_flight += usize::from(task.send(merged).is_ok());
+        }
+    }
+}
+
+impl Drop for Flight<'_> {
+    fn drop(&mut self) {
+        let Self(lanes, key) = self;
+        if let MapEntry::Occupied(mut lane) = lanes.0.lock().entry(*key) {
+            lane.get_mut().in_flight -= 1;
+            lane.get_mut().send_next();
+            if lane.get().in_flight == 0 {
+                lane.remove();
+            }
+        }
+    }
+}
+
+fn builder_with(record: &Record, max: usize) -> Result<BatchBuilder, PublishError> {
+    let mut builder = BatchBuilder::with_capacity(Timestamp::default(), size_at_most(record), max);
+    builder.push(record).map_err(|error| unfit(error, max))?;
+    Ok(builder)
+}
+
+fn bytes_max(topic: &Topic) -> usize {
+    topic.max_message_bytes().min(BATCH_BYTES_MAX)
+}

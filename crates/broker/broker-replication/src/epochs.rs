@@ -1,0 +1,85 @@
+//! Begins a new leader epoch for the partitions that this node leads in a [spent](broker_partitions::replica::unsynced) one.
+//!
+//! Only a change of leader begins an epoch, so another in-sync replica takes over. If there is none, this node resigns and
+//! takes the lead again.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use broker_partitions::node::until_catalog_change;
+use broker_partitions::replica::Replica;
+use broker_partitions::revision::RevisionWatcher;
+use broker_topics::placement::CHANGES_PER_COMMAND_MAX;
+use catalog::{Command, PartitionChange, PartitionState};
+
+use crate::in_sync::change;
+use crate::{PROPOSAL_TIMEOUT, Replication};
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+impl Replication {
+    pub async fn renew_epochs(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let spent = &self.topics.shared.spent_epochs;
+        let mut due = Vec::new();
+        let renew = async {
+            loop {
+                match due.is_empty() {
+                    true => spent.added.notified().await,
+                    false => until_catalog_change(&*self.node.cluster, RETRY_INTERVAL).await,
+                }
+                due.extend(spent.take());
+                // Only a catalog that lists this boot has every epoch that an earlier boot may have used.
+                if self.node.registration.check_boot().is_ok() {
+                    let is_stalled = !self.propose_epochs(&mut due).await;
+                    spent.is_stalled.store(is_stalled, Ordering::Relaxed);
+                }
+            }
+        };
+        stopped.unless_changed::<()>(renew).await;
+    }
+
+    /// Removes the replicas that need no new epoch, and proposes one for the others. Returns false if a proposal fails.
+    async fn propose_epochs(&self, due: &mut Vec<Weak<Replica>>) -> bool {
+        let (catalog, mut renewals) = (self.node.catalog(), Vec::new());
+        due.retain(|replica| {
+            let renewal = replica.upgrade().and_then(|replica| {
+                let state = catalog.partition(replica.id)?;
+                replica.bound_inherited_epochs(state);
+                let is_due =
+                    state.is_led_by(self.node.id()) && replica.is_spent(state.leader_epoch);
+                is_due.then(|| self.renewal(&replica, state))
+            });
+            renewal.map(|it| renewals.push(it)).is_some()
+        });
+        renewals.retain(|changes| !changes.is_empty());
+        for renewals in renewals.chunks(CHANGES_PER_COMMAND_MAX / 2) {
+            let changes = renewals.concat();
+            let command = Command::ChangePartitions { changes };
+            if let Err(error) = self.node.propose_within(PROPOSAL_TIMEOUT, command).await {
+                tracing::debug!(%error, "could not begin new leader epochs");
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Returns the changes that begin a new epoch. Returns none while the other in-sync replicas are down.
+    fn renewal(&self, replica: &Replica, state: &PartitionState) -> Vec<PartitionChange> {
+        let (me, isr) = (self.node.id(), state.isr.clone());
+        if isr != [me] {
+            let mut others = state.replicas.iter().copied().filter(|it| *it != me);
+            let next = others.find(|it| isr.contains(it) && self.node.is_up(*it));
+            return Vec::from_iter(next.map(|next| change(replica, state, isr, Some(next))));
+        }
+        // The second change also applies if another one has taken the place of the first. It then needs this node to be
+        // in sync, and claims that of no other node, so it loses no record.
+        let resign = change(replica, state, isr, None);
+        let lead = PartitionChange {
+            expected_epoch: state.epoch.saturating_add(1),
+            leader: Some(me),
+            ..resign.clone()
+        };
+        vec![resign, lead]
+    }
+}
