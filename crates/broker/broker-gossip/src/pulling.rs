@@ -60,18 +60,36 @@ impl Gossip {
             {
                 break;
             }
-            let others = self
-                .others_nearest_first(topic)
-                .into_iter()
-                .filter(|it| *it != source);
-            let mut responses = self.fetch_heads(topic, others).await.into_iter();
-            match responses.find(|(_, ahead)| ahead.iter().any(|(index, _)| *index == log.id.index))
-            {
-                Some((other, _)) => return self.pull(other, log).await.map(drop),
-                None => sleep(WITHHELD_RETRY_INTERVAL).await,
+            let mut other = self.other_ahead(source, topic, log).await;
+            if other.is_none() {
+                sleep(WITHHELD_RETRY_INTERVAL).await;
+                // If the transfer has ended meanwhile, the source would send the same records again.
+                other = self.other_ahead(source, topic, log).await;
+            }
+            if let Some(other) = other {
+                return self.pull(other, log).await.map(drop);
             }
         }
         Ok(())
+    }
+
+    /// Returns the nearest node other than `source` that has more of a log.
+    async fn other_ahead(
+        &self,
+        source: NodeId,
+        topic: &GossipTopic,
+        log: &Replica,
+    ) -> Option<NodeId> {
+        let others = self.others_nearest_first(topic).into_iter();
+        let responses = self
+            .fetch_heads(topic, others.filter(|it| *it != source))
+            .await;
+        let has_more =
+            |ahead: &[(PartitionIndex, Offset)]| ahead.iter().any(|it| it.0 == log.id.index);
+        responses
+            .into_iter()
+            .find(|(_, ahead)| has_more(ahead))
+            .map(|(node, _)| node)
     }
 
     /// Pulls the next batches of a log, and returns its end offset on the other node.
