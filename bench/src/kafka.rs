@@ -125,27 +125,30 @@ async fn measure(
         .to_vec();
     consumers.retain(|run| topic.run.load == Load::Produce && runs.contains(run));
     // Consumers come first, while the partitions have equal lengths.
-    if !consumers.is_empty() {
-        for _ in 0..plan.rounds {
-            let offsets = topic.spawn(load::fill).await?;
-            cluster.settle().await?;
-            for run in &consumers {
-                if run.load == Load::ConsumeOld {
-                    disk::evict(cluster.dir())?;
-                }
-                let offsets = offsets.clone();
-                report.add(
-                    run,
-                    topic.spawn(|topic| load::consume(topic, offsets)).await,
-                );
+    for round in 0.. {
+        consumers.retain(|run| report.needs_round(run, round, plan.rounds));
+        if consumers.is_empty() {
+            break;
+        }
+        let offsets = topic.spawn(load::fill).await?;
+        cluster.settle().await?;
+        for run in &consumers {
+            if run.load == Load::ConsumeOld {
+                disk::evict(cluster.dir())?;
             }
+            let offsets = offsets.clone();
+            report.add(
+                run,
+                topic.spawn(|topic| load::consume(topic, offsets)).await,
+            );
         }
     }
-    if runs.contains(&topic.run) {
-        for _ in 0..plan.rounds {
-            cluster.settle().await?;
-            report.add(&topic.run, Ok(write(topic, plan.length).await?));
+    for round in 0.. {
+        if !runs.contains(&topic.run) || !report.needs_round(&topic.run, round, plan.rounds) {
+            break;
         }
+        cluster.settle().await?;
+        report.add(&topic.run, Ok(write(topic, plan.length).await?));
     }
     Ok(())
 }

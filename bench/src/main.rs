@@ -115,8 +115,11 @@ async fn compare(args: &Args) -> Result<()> {
 async fn compare_with_nats(args: &Args, runs: &[Run], report: &mut Report) {
     let (programs, dir, plan) = (&args.programs, &args.dir, &args.plan);
     let mut backlogs = vec![queue::FIRST_BACKLOG; runs.len()];
-    for _ in 0..plan.rounds {
+    for round in 0..plan.rounds + report::EXTRA_ROUNDS {
         for (run, backlog) in runs.iter().zip(&mut backlogs) {
+            if !report.needs_round(run, round, plan.rounds) {
+                continue;
+            }
             let outcome = match run.load {
                 Load::FanOut => fan_out::run(run, programs, dir, plan.length).await,
                 load if load.is_queue() => {

@@ -13,6 +13,10 @@ use anyhow::Result;
 use crate::figure::{self, Figures, Metric, Summary};
 use crate::run::{Kind, Load, Peer, Run};
 
+/// A run whose results differ by more than this share of their median gets extra rounds.
+const RANGE_MAX: f64 = 0.3;
+pub(crate) const EXTRA_ROUNDS: u32 = 2;
+
 #[derive(Debug, Default)]
 pub(crate) struct Report {
     samples: Vec<(Run, Figures)>,
@@ -40,6 +44,13 @@ impl Report {
                 self.failures.push(*run);
             }
         }
+    }
+
+    /// Returns true if a run needs the round with this index: a planned one, or an extra one because its results differ.
+    pub(crate) fn needs_round(&self, run: &Run, round: u32, planned: u32) -> bool {
+        let headline = headlines(run.load).first();
+        let spread = headline.and_then(|metric| self.summary(*run, *metric)?.spread);
+        round < planned || round < planned + EXTRA_ROUNDS && spread > Some(RANGE_MAX / 2.0)
     }
 
     /// Returns each measured or failed run once, in order.
@@ -119,4 +130,22 @@ pub(crate) fn note(text: &str) {
     let seconds = BEGAN.elapsed().as_secs_f64();
     // Progress messages are optional, so ignore write errors.
     drop(writeln!(std::io::stderr(), "[{seconds:6.1}] {text}"));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_run_whose_rounds_differ_gets_extra_ones() {
+        let run = Run::servers(Kind::Kafka, 1).with_load(Load::Produce);
+        for (rates, expected) in [([90.0, 100.0, 115.0], 3), ([80.0, 100.0, 115.0], 5)] {
+            let report = Report {
+                samples: rates.map(|rate| (run, vec![(Metric::Rate, rate)])).into(),
+                failures: Vec::new(),
+            };
+            let rounds = (0..9).filter(|round| report.needs_round(&run, *round, 3));
+            assert_eq!(rounds.count(), expected);
+        }
+    }
 }
