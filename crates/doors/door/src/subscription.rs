@@ -335,6 +335,7 @@ impl Subscription {
                 else {
                     break;
                 };
+                subscriber.deliver(&page)?;
                 self.accept(page, memory);
                 if self.has_more() {
                     return Ok(Some(true));

@@ -119,7 +119,9 @@ impl Subscriber {
                 }
                 if let Some(next) = state.find(cursor) {
                     drop(state);
-                    return self.admit(next, cursor);
+                    let is_own = matches!(next, Next::Page(_))
+                        && client.has_duplicates(&feed.key.0, cursor)?;
+                    return Ok(if is_own { Next::Alone } else { next });
                 }
                 let is_near = |head: &Cursor| {
                     head == cursor || head.topic() == cursor.topic() && reads < CATCH_UP_READS_MAX
@@ -180,17 +182,11 @@ impl Subscriber {
         }
     }
 
-    /// Checks and counts a page.
-    fn admit(&self, next: Next, cursor: &Cursor) -> Result<Next, GroupError> {
-        let (client, topic) = (self.door.client(), &self.feed.key.0);
-        if let Next::Page(page) = &next {
-            if client.has_duplicates(topic, cursor)? {
-                return Ok(Next::Alone);
-            }
-            let sizes = page.items.iter().filter_map(super::Delivery::record_bytes);
-            client.deliver_shared(topic, (sizes.clone().count(), sizes.sum()))?;
-        }
-        Ok(next)
+    /// Checks and counts the delivery of a page.
+    pub(super) fn deliver(&self, page: &Page) -> Result<(), GroupError> {
+        let sizes = page.items.iter().filter_map(super::Delivery::record_bytes);
+        let size = (sizes.clone().count(), sizes.sum());
+        Ok(self.door.client().deliver_shared(&self.feed.key.0, size)?)
     }
 }
 
