@@ -20,6 +20,10 @@ impl PublishService {
     pub fn check_replicas(&self, replica: &Replica, acks: Acks) -> Result<(), PublishError> {
         self.node.registration.check()?;
         if let Some((in_sync, needed)) = replica.isr_shortfall() {
+            // Followers with full disks leave the ISR, and this node could not take the batch either.
+            if self.node.headroom.is_reached() && !replica.is_internal() {
+                return Err(PublishError::Full);
+            }
             let why = Outage::BelowMinIsr { in_sync, needed };
             return Err(PublishError::LeaderUnavailable(why));
         }
