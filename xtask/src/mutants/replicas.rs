@@ -136,12 +136,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
         why: "a follower may have a batch that the leader had not synced when it crashed",
     },
     Mutant {
-        name: "sleeping-follower-is-not-woken",
+        name: "sleeping-follower-has-everything",
         file: "broker/broker-partitions/src/replica/idle.rs",
-        find: "session.woken.lock().push(*place);",
-        replace: "let _ = place;",
-        caught_by: &["V4", "V5"],
-        why: "the session is notified, but no longer looks at the partition",
+        find: "self.replica.follower_synced(session.follower, sleeper.end, fetched);",
+        replace: "self.replica.follower_synced(session.follower, Offset::MAX, fetched);",
+        caught_by: &["L1"],
+        why: "a heartbeat confirms only the records that the follower had when it fell asleep",
     },
     Mutant {
         name: "group-commits-are-on-one-disk",

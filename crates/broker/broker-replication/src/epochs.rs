@@ -64,10 +64,14 @@ impl Replication {
         true
     }
 
-    /// Returns the changes that begin a new epoch. Returns none while the other in-sync replicas are down.
+    /// Returns the changes that begin a new epoch. Returns none while no other in-sync replica can take over.
     fn renewal(&self, replica: &Replica, state: &PartitionState) -> Vec<PartitionChange> {
         let (me, isr) = (self.node.id(), state.isr.clone());
         if isr != [me] {
+            // Records that were acknowledged by this node alone must reach the next leader first.
+            if !replica.is_written() || !replica.is_drained() {
+                return Vec::new();
+            }
             let mut others = state.replicas.iter().copied().filter(|it| *it != me);
             let next = others.find(|it| isr.contains(it) && self.node.is_up(*it));
             return Vec::from_iter(next.map(|next| change(replica, state, isr, Some(next))));

@@ -63,12 +63,10 @@ async fn a_batch_is_committed_only_once_the_leader_has_synced_it_too() {
     assert_eq!((receipt.copies, receipt.leader_epoch), (3, epoch));
 }
 
-/// The number of followers that are away, and the records in the end. A follower that takes over commits the batch.
-const CASES: [(usize, &[&str]); 2] = [(1, &["a", "unsynced", "b"]), (2, &["a", "b"])];
-
 #[tokio::test(start_paused = true)]
 async fn a_leader_whose_write_fails_does_not_reuse_its_offsets_in_the_same_epoch() {
-    for (count, expected) in CASES {
+    // A follower that is up takes over, and commits the batch.
+    for (count, expected) in [(1, &["a", "unsynced", "b"][..]), (2, &["a", "b"])] {
         let (it, sending) = with_unsynced_batch().await;
         let (leader, away) = (it.node(it.leader()), take_down(&it, count));
         leader.store.fail_with(Some(AppendError::Full));
@@ -81,7 +79,7 @@ async fn a_leader_whose_write_fails_does_not_reuse_its_offsets_in_the_same_epoch
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_restarts_does_not_reuse_its_offsets_in_the_same_epoch() {
-    for (count, expected) in CASES {
+    for count in [1, 2] {
         let (mut it, sending) = with_unsynced_batch().await;
         let (leader, away) = (it.leader(), take_down(&it, count));
         sending.abort();
@@ -99,8 +97,35 @@ async fn a_leader_that_restarts_does_not_reuse_its_offsets_in_the_same_epoch() {
         it.hub.cut(leader, false);
         it.nodes
             .insert(place, it.hub.restart(crashed, options()).await);
-        converges(&it, &away, expected).await;
+        converges(&it, &away, &["a", "b"]).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_restarts_hands_over_the_records_that_only_it_has() {
+    let mut it = Replicas::new(3, Some(3), options()).await;
+    let leader = it.leader();
+    let followers = Vec::from_iter(it.nodes.iter().filter(|node| node.id != leader));
+    let stores = Vec::from_iter(followers.iter().map(|node| Arc::clone(&node.store)));
+    stores.iter().for_each(|store| store.hold());
+    // The followers fetch nothing more while they write the first record.
+    for text in ["a", "b"] {
+        let publish = publish_of(&it.name, &[text]);
+        it.node(leader)
+            .publish(publish, Acks::Leader)
+            .await
+            .unwrap();
+        sleep(Duration::from_millis(10)).await;
+    }
+    let place = usize::from(leader.0);
+    let crashed = it.hub.crash(it.nodes.remove(place));
+    it.nodes
+        .insert(place, it.hub.restart(crashed, options()).await);
+    sleep(Duration::from_millis(200)).await;
+    stores.iter().for_each(|store| store.release());
+    eventually("another node leads", || it.leader() != leader).await;
+    it.send_retrying(leader, "c").await;
+    assert_eq!(it.read(leader).await, ["a", "b", "c"]);
 }
 
 #[tokio::test(start_paused = true)]
