@@ -152,7 +152,9 @@ impl Replication {
                 match known.get(&id) {
                     Some(known) if are_same(known, &replicas) => {}
                     Some(_) if can_grow && self.node.catalog().is_deleted(id) => {
-                        due.get_or_insert(Instant::now() + DELETED_KEPT_PER_REPLICA * count());
+                        due.get_or_insert_with(|| {
+                            Instant::now() + DELETED_KEPT_PER_REPLICA * count()
+                        });
                     }
                     None if replicas.is_empty() => {}
                     None if can_grow => {

@@ -83,7 +83,7 @@ pub(super) async fn handle(
         read.wait = Duration::ZERO;
     }
     let mut parts = read_or_wait(cx, read).await?.into_iter();
-    let mut rows = planned.into_iter().filter_map(|planned| match planned {
+    let rows = planned.into_iter().filter_map(|planned| match planned {
         Ok((position, nearby)) => Some(match (parts.next()?, nearby) {
             // The read has shown that the offset is valid, which a follower cannot tell.
             (Ok(part), Some(node)) if node != me => (referral(&part, node), Vec::new()),
@@ -91,13 +91,23 @@ pub(super) async fn handle(
         }),
         Err(code) => Some((failed(code), Vec::new())),
     });
+    Ok(Some(respond(cx, topics, rows, request.max_bytes)))
+}
+
+/// Builds the response from one row for each requested partition.
+fn respond(
+    cx: &Context,
+    topics: Vec<FetchTopic>,
+    mut rows: impl Iterator<Item = (PartitionData, Vec<Batch>)>,
+    max_bytes: i32,
+) -> FetchResponseWithBatches {
     let (mut all, mut sizes) = (FetchResponseWithBatches::default(), Vec::new());
     let limit = cx.door.share().bytes();
     for topic in topics {
         let (mut partitions, mut bytes) = (Vec::with_capacity(topic.partitions.len()), 0);
         for (asked, (row, batches)) in topic.partitions.iter().zip(rows.by_ref()) {
             partitions.push(row.with_partition_index(asked.partition));
-            let read_bytes_max = size(asked.partition_max_bytes.min(request.max_bytes)).min(limit);
+            let read_bytes_max = size(asked.partition_max_bytes.min(max_bytes)).min(limit);
             bytes += all
                 .records
                 .push_mut(PartitionRecords {
@@ -113,12 +123,12 @@ pub(super) async fn handle(
         all.response.responses.push(topic);
         sizes.push(bytes);
     }
-    if size(request.max_bytes) > limit {
+    if size(max_bytes) > limit {
         cx.session
             .fetch_turn
             .note(&all.response.responses, &sizes, limit);
     }
-    Ok(Some(all))
+    all
 }
 
 /// Keeps each partition once, as Kafka does: in the place of its first mention, with the values of its last.
