@@ -145,6 +145,8 @@ async fn another_hub_takes_over_from_each_parent_that_fails() {
         it.until_read(other, count + 2).await;
         it.publish(other, 1).await;
         it.until_read(EDGE, count + 3).await;
+        // `other` fails next, and must not be the only hub with its message.
+        it.until_read(NodeId((hub.0 + 2) % 3), count + 3).await;
         it.hub.set_down(hub, false);
     }
 }
