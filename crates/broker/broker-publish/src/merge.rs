@@ -137,7 +137,7 @@ impl PublishService {
             return;
         };
         let flight = Flight(&self.lanes, key);
-        // A batch that nobody waits for is cancelled like any publish, so that a stalled partition collects none.
+        // Cancel the append once all publishers have cancelled, so that batches do not pile up on a stalled partition.
         let cancelled = async {
             for publisher in &mut publishers {
                 publisher.closed().await;
