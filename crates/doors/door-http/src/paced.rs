@@ -38,8 +38,6 @@ use crate::error::HttpError;
 use crate::record_text::{Encodings, RecordText, TextPosition};
 use crate::reply::{self, Reply};
 
-/// Number of bytes after which a response yields to other tasks, however fast its client is.
-const TURN_BYTES: usize = 64 * 1024;
 /// Maximum wait for the partition leader when evicted records are read again.
 const REREAD_TIMEOUT: Duration = Duration::from_secs(5);
 const RECORDS_BEGIN: &[u8] = b"{\"records\":[";
@@ -94,13 +92,10 @@ pub(crate) struct PacedResponse {
     /// Whether the first item's key and value are sent as text or base64. Kept across evictions.
     encodings: Option<Encodings>,
     items: Evictable<Items>,
-    yield_budget: YieldBudget,
+    /// The bytes sent in this turn.
+    sent: usize,
     end: Vec<u8>,
 }
-
-/// The number of bytes sent since the task last yielded.
-#[derive(Debug, Default)]
-pub(crate) struct YieldBudget(usize);
 
 #[derive(Debug)]
 pub(crate) struct RecordsLost;
@@ -137,7 +132,7 @@ impl PacedResponse {
             taken: TextPosition::default(),
             encodings: None,
             items: door.budget().keep(Items::new(items), bytes),
-            yield_budget: YieldBudget::default(),
+            sent: 0,
             end: Vec::new(),
             door: door.clone(),
         }
@@ -185,8 +180,11 @@ impl PacedResponse {
         if self.locations.is_empty() {
             piece.append(&mut self.end);
         }
-        let piece = self.yield_budget.give(piece).await;
-        (!piece.is_empty()).then_some(Ok(piece))
+        // Chunks that wait for a slow client are not counted against the budget, so drop their spare capacity.
+        piece.shrink_to_fit();
+        self.sent += piece.len();
+        self.door.budget().take_turns(&mut self.sent).await;
+        (!piece.is_empty()).then(|| Ok(piece.into()))
     }
 
     /// Serializes buffered items into `piece` until it is full. Returns false if none are buffered. The bytes are
@@ -275,25 +273,6 @@ impl PacedResponse {
         }
         self.items = self.door.budget().keep_in(memory, Items::new(items));
         Ok(())
-    }
-}
-
-impl YieldBudget {
-    /// Finishes a chunk, and spends its size.
-    pub(crate) async fn give(&mut self, mut piece: Vec<u8>) -> Bytes {
-        // Chunks that wait for a slow client are not counted against the budget, so drop their spare capacity.
-        piece.shrink_to_fit();
-        self.spend(piece.len()).await;
-        piece.into()
-    }
-
-    /// Yields to other tasks after every `TURN_BYTES`.
-    pub(crate) async fn spend(&mut self, bytes: usize) {
-        self.0 += bytes;
-        if self.0 > TURN_BYTES {
-            self.0 = 0;
-            tokio::task::yield_now().await;
-        }
     }
 }
 

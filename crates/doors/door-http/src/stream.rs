@@ -22,7 +22,7 @@ use crate::error::HttpError;
 use crate::event_source::EVENTS;
 use crate::follow::{FollowQuery, follow};
 use crate::input::{Params, Reader, Topics};
-use crate::paced::{PacedResponse, RecordsLost, YieldBudget};
+use crate::paced::{PacedResponse, RecordsLost};
 use crate::poll::multi_topic;
 use crate::record_text::WHOLE_BYTES_MAX;
 use crate::reply::{self, Reply};
@@ -68,7 +68,6 @@ pub(crate) async fn stream(
         let client = Client {
             door,
             connection: reader.connection,
-            yield_budget: YieldBudget::default(),
         };
         let begin = Step::Begin(client, subscription);
         let body = Body::from_stream(Box::pin(stream::unfold(begin, step)));
@@ -92,7 +91,6 @@ enum Step {
 struct Client {
     door: Door,
     connection: Arc<Connection>,
-    yield_budget: YieldBudget,
 }
 
 impl Client {
@@ -115,7 +113,7 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLost>, Step)> {
                 let head = format!("retry: {RETRY_MS}\nid: {}\n\n", subscription.cursor_text());
                 (Bytes::from(head), Step::Follow(client, subscription))
             }
-            Step::Follow(mut client, mut subscription) => {
+            Step::Follow(client, mut subscription) => {
                 let wait = client.wait(&mut subscription);
                 match client.door.unless_closing(wait).await {
                     Err(_) => return None,
@@ -126,10 +124,7 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLost>, Step)> {
                         (Bytes::from(block), Step::End)
                     }
                     Ok(Ok(true)) => match next_events(&client.door, &mut subscription) {
-                        Events::Small(text) => {
-                            client.yield_budget.spend(text.len()).await;
-                            (text, Step::Follow(client, subscription))
-                        }
+                        Events::Small(text) => (text, Step::Follow(client, subscription)),
                         Events::Large(paced) => {
                             step = Step::SendLarge(paced, client, subscription);
                             continue;

@@ -68,6 +68,8 @@ pub struct Subscription {
     polled: Instant,
     /// The earliest time for the next poll.
     next_poll: Instant,
+    /// The bytes delivered in this turn. A client that has caught up starts a new one.
+    sent: usize,
     _slot: ReaderSlot,
 }
 
@@ -186,6 +188,7 @@ impl Subscription {
             unavailable: Vec::new(),
             polled: Instant::now(),
             next_poll: Instant::now(),
+            sent: 0,
             _slot: slot,
         }
     }
@@ -225,6 +228,7 @@ impl Subscription {
     /// Waits until [`pop_encoded`](Self::pop_encoded) or else [`pop`](Self::pop) has an item. Returns false if `wait` elapses
     /// first, or the assignment changes. Cancel safe.
     pub async fn fill(&mut self, wait: Duration) -> Result<bool, GroupError> {
+        self.door.budget().take_turns(&mut self.sent).await;
         if self.has_more() {
             return Ok(true);
         }
@@ -250,7 +254,10 @@ impl Subscription {
         let is_next = self.unavailable.is_empty() && !self.has_more();
         match (&self.subscriber, &mut self.cursor) {
             (Some(subscriber), Position::One(cursor)) if is_next => {
-                subscriber.take_encoded(cursor, encoding, bytes_max)
+                let items = subscriber.take_encoded(cursor, encoding, bytes_max)?;
+                let is_behind = items.len() >= bytes_max;
+                self.sent = usize::from(is_behind) * (self.sent + items.len());
+                Some(items)
             }
             _ => None,
         }
@@ -265,6 +272,7 @@ impl Subscription {
             Some((prefetched.pop_front()?, prefetched.is_empty()))
         };
         let (item, is_last) = self.prefetched.with(next)??;
+        self.sent += item.record_bytes().unwrap_or(0) + OVERHEAD_BYTES;
         self.runs.pop_front_if(|run| run.left == 0);
         let topic = self.runs.front_mut().map(|run| {
             run.left -= 1;
@@ -375,7 +383,7 @@ impl Subscription {
 
     /// Buffers a page, and moves the cursor to the position before its items.
     fn accept(&mut self, page: Page, memory: Reservation) {
-        self.polled = Instant::now();
+        (self.polled, self.sent) = (Instant::now(), 0);
         self.next_poll = self.polled + pause_after(&page);
         if page.awaits_assignment() {
             if matches!(self.cursor, Position::Unknown) {

@@ -12,12 +12,15 @@ use memory::{Evictable, Memory, PoolFull, Reservation, UploadReservation};
 use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 
+use crate::turns::Turns;
 use crate::{LimitError, Limits, Listener};
 
 /// Responses up to this size are not counted against the budget: the connection limit bounds their total.
 pub const UNCOUNTED_BYTES: usize = 64 * 1024;
 /// Size of the chunks in which a large response is written.
 pub const PIECE_BYTES: usize = 16 * 1024;
+/// The number of bytes that a response sends before it lets other tasks run, however fast its client is.
+const TURN_BYTES: usize = 64 * 1024;
 /// Minimum time before the memory of a response that can be read again from the log is reclaimed.
 const EVICTION_DELAY: Duration = Duration::from_millis(100);
 /// Limits on the number of finished responses that wait for budget, and on their wait. They already occupy memory, so
@@ -32,6 +35,7 @@ pub struct Budget {
     responses_waiting: Semaphore,
     /// One permit per CPU.
     decompressions: Arc<Semaphore>,
+    turns: Turns,
 }
 
 impl Budget {
@@ -42,11 +46,20 @@ impl Budget {
             memory: Memory::new(listener.limits().memory),
             responses_waiting: Semaphore::new(RESPONSES_WAITING_MAX),
             decompressions: Arc::new(Semaphore::new(processors)),
+            turns: Turns::default(),
         }
     }
 
     pub const fn memory(&self) -> &Memory {
         &self.memory
+    }
+
+    /// Waits for a response's next turn if it has `sent` enough bytes in this one, and resets the count. Cancel safe.
+    pub async fn take_turns(&self, sent: &mut usize) {
+        if *sent >= TURN_BYTES {
+            Box::pin(self.turns.next()).await;
+            *sent = 0;
+        }
     }
 
     /// Reserves memory for a request, waiting up to the memory timeout.

@@ -17,6 +17,7 @@ mod shared_port;
 mod stream;
 mod timer;
 mod transport;
+mod turns;
 
 pub use accept::Listener;
 pub use blocks::BlockBuffer;
