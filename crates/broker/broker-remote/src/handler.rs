@@ -34,7 +34,7 @@ pub type Reply<'a, R> = BoxFuture<'a, Result<<R as RpcRequest>::Response, Reject
 pub async fn reserve(
     bytes: Bytes,
     to: NodeId,
-    memory: ResponseMemory,
+    mut memory: ResponseMemory,
     is_covered: bool,
     budget: &Budget,
 ) -> Bytes {
@@ -46,11 +46,8 @@ pub async fn reserve(
     if size <= PEER_ANSWER_BYTES_FREE || is_covered {
         return bytes;
     }
-    let memory = match memory.into_taken() {
-        Some(memory) => Some(memory),
-        None => budget.reserve_response(to, size).await,
-    };
-    let Some(mut memory) = memory else {
+    memory.take(budget, size).await;
+    let Some(mut memory) = memory.into_taken() else {
         return bytes;
     };
     memory.shrink_to(size);

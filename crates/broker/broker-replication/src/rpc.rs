@@ -148,6 +148,7 @@ impl RpcHandler for Replication {
                     max_bytes,
                     wait,
                 } => {
+                    memory.mark_as_replication();
                     let listing = (replicas, changed.as_slice());
                     let updates =
                         self.serve_follow(caller, session, listing, max_bytes, wait, memory);

@@ -2,6 +2,7 @@
 //!
 //! Local appends and forwarded appends have separate budgets. Otherwise two nodes whose memory is full of batches for
 //! each other would deadlock. Each peer may use only part of a budget, so an unresponsive one cannot starve the rest.
+//! Responses for readers may use only half of a peer's part, so that replication never queues behind all of them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +22,8 @@ pub struct Budget {
     local_bytes: usize,
     remote: PeerBudget,
     answers: PeerBudget,
+    /// The part of `answers` that responses may use unless they go to a follower.
+    for_readers: PerNode,
     pub(super) disk_reads: Arc<Semaphore>,
     /// One permit for each page that is being built, because a page holds the batches of several reads at once.
     pub browses: Semaphore,
@@ -37,20 +40,27 @@ pub struct Budget {
 struct PeerBudget {
     all: Arc<Semaphore>,
     all_bytes: usize,
+    per_node: PerNode,
+}
+
+#[derive(Debug)]
+struct PerNode {
     by_node: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
-    node_bytes: usize,
+    bytes: usize,
 }
 
 #[derive(Debug)]
 pub struct PeerPermit {
     of_node: OwnedSemaphorePermit,
     of_all: OwnedSemaphorePermit,
+    of_readers: Option<OwnedSemaphorePermit>,
 }
 
 /// The memory reserved for one response. The default value is for a local response, which needs no reservation.
 #[derive(Debug, Default)]
 pub struct ResponseMemory {
     to: Option<NodeId>,
+    is_replication: bool,
     taken: Option<PeerPermit>,
 }
 
@@ -69,6 +79,7 @@ impl Budget {
             groups: FairPool::new(plan.groups),
             remote: PeerBudget::new(plan.peer_appends, PEER_APPEND_BYTES_PER_NODE_MAX),
             answers: PeerBudget::new(plan.peer_answers, PEER_ANSWER_BYTES_PER_NODE_MAX),
+            for_readers: PerNode::new(plan.peer_answers.min(PEER_ANSWER_BYTES_PER_NODE_MAX) / 2),
         }
     }
 
@@ -86,10 +97,13 @@ impl Budget {
         taken.ok_or_else(PublishError::stopping)
     }
 
-    /// Reserves memory for a response to another node. Call it before reading the data, and while holding no other
-    /// reservation: a holder then waits only for the peer, which rules out deadlock.
-    pub async fn reserve_response(&self, to: NodeId, bytes: usize) -> Option<PeerPermit> {
-        self.answers.take(to, bytes).await
+    async fn reserve_for_reader(&self, to: NodeId, bytes: usize) -> Option<PeerPermit> {
+        let of_readers = Some(self.for_readers.take(to, bytes).await?);
+        let permit = self.answers.take(to, bytes).await?;
+        Some(PeerPermit {
+            of_readers,
+            ..permit
+        })
     }
 
     /// Reserves memory for building a list. One that exceeds the budget is built alone.
@@ -122,23 +136,19 @@ impl PeerBudget {
         Self {
             all: Arc::new(Semaphore::new(all_bytes)),
             all_bytes,
-            by_node: Mutex::default(),
-            node_bytes,
+            per_node: PerNode::new(node_bytes),
         }
     }
 
     async fn take(&self, node: NodeId, bytes: usize) -> Option<PeerPermit> {
-        let (of_node, bytes) = (self.of_node(node), bytes.min(self.node_bytes));
         // The per-peer permit comes first, so that waiting for a slow peer holds none of the shared budget.
-        let of_node = take(&of_node, bytes, self.node_bytes).await?;
-        let of_all = take(&self.all, bytes, self.all_bytes).await?;
-        Some(PeerPermit { of_node, of_all })
-    }
-
-    fn of_node(&self, node: NodeId) -> Arc<Semaphore> {
-        let mut by_node = self.by_node.lock();
-        let new = || Arc::new(Semaphore::new(self.node_bytes));
-        Arc::clone(by_node.entry(node).or_insert_with(new))
+        let of_node = self.per_node.take(node, bytes).await?;
+        let of_all = take(&self.all, of_node.num_permits(), self.all_bytes).await?;
+        Some(PeerPermit {
+            of_node,
+            of_all,
+            of_readers: None,
+        })
     }
 
     fn taken(&self) -> usize {
@@ -146,9 +156,25 @@ impl PeerBudget {
     }
 }
 
+impl PerNode {
+    fn new(bytes: usize) -> Self {
+        Self {
+            by_node: Mutex::default(),
+            bytes,
+        }
+    }
+
+    async fn take(&self, node: NodeId, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let new = || Arc::new(Semaphore::new(self.bytes));
+        let of_node = Arc::clone(self.by_node.lock().entry(node).or_insert_with(new));
+        take(&of_node, bytes, self.bytes).await
+    }
+}
+
 impl PeerPermit {
     pub fn shrink_to(&mut self, bytes: usize) {
-        for permit in [&mut self.of_node, &mut self.of_all] {
+        let permits = [&mut self.of_node, &mut self.of_all];
+        for permit in permits.into_iter().chain(&mut self.of_readers) {
             let surplus = permit.num_permits().saturating_sub(bytes);
             drop(permit.split(surplus));
         }
@@ -159,8 +185,14 @@ impl ResponseMemory {
     pub const fn to(node: NodeId) -> Self {
         Self {
             to: Some(node),
+            is_replication: false,
             taken: None,
         }
+    }
+
+    /// Lets the response pass those that wait for the readers' part of the budget.
+    pub const fn mark_as_replication(&mut self) {
+        self.is_replication = true;
     }
 
     /// Returns true if the response needs a reservation and has none yet.
@@ -168,10 +200,14 @@ impl ResponseMemory {
         self.to.is_some() && self.taken.is_none()
     }
 
-    /// Reserves `bytes`, unless the response is local or already has a reservation.
+    /// Reserves `bytes`, unless the response is local or already has a reservation. Call it before reading the data, and
+    /// while holding no other reservation: a holder then waits only for the peer, which rules out deadlock.
     pub async fn take(&mut self, of: &Budget, bytes: usize) {
         if let Some(to) = self.to.filter(|_| self.taken.is_none()) {
-            self.taken = of.reserve_response(to, bytes).await;
+            self.taken = match self.is_replication {
+                true => of.answers.take(to, bytes).await,
+                false => of.reserve_for_reader(to, bytes).await,
+            };
         }
     }
 
@@ -200,13 +236,15 @@ async fn take(memory: &Arc<Semaphore>, bytes: usize, max: usize) -> Option<Owned
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
+    use futures_util::future::join_all;
+    use tokio::task::unconstrained;
 
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn one_peer_cannot_exhaust_the_budget() {
         let budget = Budget::new(&MemoryPlan::default());
-        let reserve = |node, bytes| budget.reserve_response(NodeId(node), bytes);
+        let reserve = |node, bytes| budget.answers.take(NodeId(node), bytes);
         let first = reserve(1, usize::MAX).await.unwrap();
         let mut waiting = Box::pin(reserve(1, 1));
         assert!(waiting.as_mut().now_or_never().is_none());
@@ -223,6 +261,24 @@ mod tests {
         );
         drop(first);
         assert!(waiting.now_or_never().is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn replication_passes_the_readers_that_wait_for_memory() {
+        for peer_answers in [MemoryPlan::default().peer_answers, 8 << 20] {
+            let budget = Budget::new(&MemoryPlan {
+                peer_answers,
+                ..MemoryPlan::default()
+            });
+            let mut readers = Vec::from_iter((0..100).map(|_| ResponseMemory::to(NodeId(1))));
+            let takes = readers.iter_mut().map(|it| it.take(&budget, 1 << 20));
+            let mut all = Box::pin(unconstrained(join_all(takes)));
+            assert!(all.as_mut().now_or_never().is_none());
+
+            let mut follower = ResponseMemory::to(NodeId(1));
+            follower.mark_as_replication();
+            assert!(follower.take(&budget, 4 << 20).now_or_never().is_some());
+        }
     }
 
     #[tokio::test(start_paused = true)]
