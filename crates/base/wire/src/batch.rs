@@ -120,6 +120,11 @@ impl Batch {
         self.header
     }
 
+    /// Returns the offset after the last record.
+    pub const fn next_offset(&self) -> Offset {
+        self.header.next_offset()
+    }
+
     pub const fn bytes(&self) -> &Bytes {
         &self.bytes
     }

@@ -48,7 +48,7 @@ impl CompactedRange {
         let (_, record) = batch.records_in(batch.payload()).next()?.ok()?;
         let is_gap = record.key.as_deref() == Some(&KEY);
         is_gap.then(|| Self {
-            offsets: header.base_offset..header.last_offset.saturating_add(1),
+            offsets: header.base_offset..header.next_offset(),
             epoch: header.leader_epoch,
         })
     }

@@ -75,6 +75,11 @@ impl BatchHeader {
         size_of_first(bytes)?;
         Fields::read(head_of(bytes)?).check()
     }
+
+    /// Returns the offset after the last record.
+    pub const fn next_offset(&self) -> Offset {
+        self.last_offset.saturating_add(1)
+    }
 }
 
 /// Returns the size of the first batch in `bytes`, from [`HEADER_BYTES`] to [`BATCH_BYTES_MAX`]. Only the first 17

@@ -28,7 +28,8 @@ pub type AppendOutcome = Result<Receipt, PublishError>;
 pub(super) struct Outcomes {
     pub(super) replica: replica::Replica,
     pub(super) idle: Idle,
-    pub(super) unsynced: Unsynced,
+    /// `None` until the first batch is offered, which keeps unused replicas small.
+    pub(super) unsynced: Option<Box<Unsynced>>,
     /// The attempt and first offset of failed writes that are not rolled back yet.
     lost_from: Option<(u64, Offset)>,
     /// Retries of batches whose local write is still in flight. They share the outcome of the original, whose attempt
@@ -143,7 +144,7 @@ impl Replica {
             _ => (None, Some(reply)),
         };
         outcomes.waiting.push_back(PendingBatch {
-            end: next_of(&header),
+            end: header.next_offset(),
             receipt,
             reply,
             retries,
@@ -187,11 +188,13 @@ impl Replica {
             .unsaved_bytes
             .fetch_add(size, Ordering::Relaxed);
         self.extent.bytes.fetch_add(size, Ordering::Relaxed);
-        let end = next_of(header);
+        let end = header.next_offset();
         self.extent.synced_end.store(end.get(), Ordering::SeqCst);
         self.wake(outcomes, None);
         outcomes.replica.synced(end);
-        outcomes.unsynced.synced(end);
+        if let Some(unsynced) = &mut outcomes.unsynced {
+            unsynced.synced(end);
+        }
         if let Some(grown) = &self.context.grown {
             grown.note(self.id);
         } else if self.is_replicated() {
@@ -354,7 +357,7 @@ impl Outcomes {
         Self {
             replica,
             idle: Idle::default(),
-            unsynced: Unsynced::default(),
+            unsynced: None,
             lost_from: None,
             retries: BTreeMap::new(),
             waiting: VecDeque::new(),
@@ -377,8 +380,4 @@ impl Outcomes {
     fn take_retries(&mut self, attempt: u64, base: Offset) -> Vec<oneshot::Sender<AppendOutcome>> {
         self.retries.remove(&(attempt, base)).unwrap_or_default()
     }
-}
-
-pub(super) fn next_of(header: &BatchHeader) -> Offset {
-    header.last_offset.saturating_add(1)
 }

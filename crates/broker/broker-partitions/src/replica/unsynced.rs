@@ -20,7 +20,7 @@ use tokio::time::sleep;
 use wire::Batch;
 
 use super::Replica;
-use super::outcome::{Outcomes, next_of};
+use super::outcome::Outcomes;
 
 /// The first usable epoch of a replica from an earlier boot, until the catalog is known to be current.
 const UNKNOWN: u32 = u32::MAX;
@@ -60,7 +60,10 @@ impl Replica {
     /// Extends a follower's batches, which end at `next`, with unsynced ones. Only a first batch may exceed `bytes_max`.
     pub fn add_unsynced(&self, batches: &mut Vec<Batch>, mut next: Offset, bytes_max: usize) {
         let mut bytes = super::bytes_of(batches);
-        let unsynced = &mut self.outcomes.lock().unsynced;
+        let mut outcomes = self.outcomes.lock();
+        let Some(unsynced) = &mut outcomes.unsynced else {
+            return;
+        };
         let first = unsynced
             .batches
             .partition_point(|it| it.header().base_offset < next);
@@ -69,7 +72,7 @@ impl Replica {
             if batch.header().base_offset != next || bytes > bytes_max && !batches.is_empty() {
                 break;
             }
-            next = next_of(&batch.header());
+            next = batch.next_offset();
             unsynced.sent_end = unsynced.sent_end.max(next);
             batches.push(batch.clone());
         }
@@ -117,10 +120,10 @@ impl Replica {
             return;
         }
         self.wake(&mut outcomes, None);
-        let unsynced = &mut outcomes.unsynced;
+        let unsynced = outcomes.unsynced.get_or_insert_default();
         unsynced.sent_end = unsynced.sent_end.min(header.base_offset);
         unsynced.batches.push_back(batch);
-        let end = next_of(&header).get();
+        let end = header.next_offset().get();
         self.extent.unsynced_end.store(end, Ordering::SeqCst);
         drop(outcomes);
         self.context.written.notify_waiters();
@@ -131,14 +134,16 @@ impl Replica {
     }
 
     pub(super) fn withdraw_unsynced(&self, outcomes: &mut Outcomes) {
-        outcomes.unsynced.batches = VecDeque::new();
+        if let Some(unsynced) = &mut outcomes.unsynced {
+            unsynced.batches = VecDeque::new();
+        }
         self.extent.unsynced_end.store(0, Ordering::SeqCst);
     }
 
     /// Handles the failed write of the batch at `base`. Returns true if a follower may have it.
     pub(super) fn lose_unsynced(self: &Arc<Self>, outcomes: &mut Outcomes, base: Offset) -> bool {
         self.withdraw_unsynced(outcomes);
-        let was_sent = base < outcomes.unsynced.sent_end;
+        let was_sent = base < outcomes.sent_end();
         if was_sent && !self.is_spent(self.leader_epoch()) {
             self.spend_before(self.leader_epoch().0.saturating_add(1));
         }
@@ -150,7 +155,7 @@ impl Replica {
     pub(super) fn has_sent(&self, outcomes: &Outcomes, tip: LogEnd) -> bool {
         tip.epoch == Some(self.leader_epoch())
             && self.start() < tip.end
-            && tip.end <= outcomes.unsynced.sent_end
+            && tip.end <= outcomes.sent_end()
     }
 
     const fn may_offer_unsynced(&self) -> bool {
@@ -163,6 +168,12 @@ impl Replica {
         let spent = &self.context.spent_epochs;
         spent.replicas.lock().push(Arc::downgrade(self));
         spent.added.notify_one();
+    }
+}
+
+impl Outcomes {
+    fn sent_end(&self) -> Offset {
+        (self.unsynced.as_ref()).map_or(Offset::ZERO, |it| it.sent_end)
     }
 }
 
