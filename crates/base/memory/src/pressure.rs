@@ -37,9 +37,8 @@ pub(crate) fn add(pool: &Pool) {
     POOLS.add(pool);
 }
 
-/// Starts the thread that samples memory usage.
+/// Starts the thread that samples memory usage. It allows huge pages while a large node is busy.
 pub fn watch(limit: MemoryLimit) {
-    NATIVE.allow_huge_pages(false);
     let watch = move || {
         let mut worked = Duration::ZERO;
         loop {

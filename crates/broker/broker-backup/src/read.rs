@@ -239,9 +239,7 @@ impl Backups {
             {
                 Ok(mut batches) => {
                     batches.retain(|it| it.header().base_offset < end);
-                    page.next = batches
-                        .last()
-                        .map_or(end, |it| it.header().last_offset.saturating_add(1));
+                    page.next = batches.last().map_or(end, Batch::next_offset);
                     page.batches = visible(&topic, &read, batches);
                 }
                 Err(ReadError::Damaged { at, .. }) if self.replication.repair(id, at).await => {

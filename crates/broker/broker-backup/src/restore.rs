@@ -12,6 +12,7 @@ use broker_partitions::topic::{Topic, led_locally};
 use catalog::{Command, Refusal};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Offset, TopicId};
+use seglog::Store;
 use wire::Batch;
 
 use crate::Backups;
@@ -57,11 +58,8 @@ impl Backups {
     async fn trim(&self, replica: &Arc<Replica>, start: Offset) -> Result<(), TopicError> {
         if start > replica.start() {
             let replica = Arc::clone(replica);
-            let deleted = self.node.change_store(move |store| {
-                replica.shrunk(store, store.delete_before(replica.id, start)?.start);
-                Ok(())
-            });
-            deleted.await?;
+            let delete = move |store: &dyn Store| replica.delete_before(store, start);
+            self.node.change_store(delete).await?;
         }
         Ok(())
     }
@@ -172,7 +170,7 @@ fn continuation(
         all.extend(fill(end, header.base_offset)?);
         // This cluster gives the same producer ids to other producers, whose batches would count as retries.
         all.push(batch.without_signature().without_producer());
-        end = header.last_offset.saturating_add(1);
+        end = header.next_offset();
     }
     all.extend(fill(end, until)?);
     Ok(all)

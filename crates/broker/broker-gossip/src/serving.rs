@@ -102,9 +102,7 @@ impl Gossip {
             let noted = self.topics.note_producer(log, batch).await;
             noted.map_err(|error| error.to_string())?;
         }
-        let sent_end = batches
-            .last()
-            .map(|it| it.header().last_offset.saturating_add(1));
+        let sent_end = batches.last().map(Batch::next_offset);
         self.note_replicated(log.id, sent_end.unwrap_or(start));
         let end = log.synced_end();
         let headers: Vec<BatchHeader> = batches.iter().map(Batch::header).collect();

@@ -84,7 +84,7 @@ fn fill(
     let (done, results) = mpsc::channel();
     for batch in batches {
         let batch = batch.placed_at(next, epoch);
-        next = batch.header().last_offset.saturating_add(1);
+        next = batch.next_offset();
         let done = done.clone();
         let appended = store.append(id, batch, Box::new(move |result| drop(done.send(result))));
         appended.map_err(|error| invalid(&error))?;

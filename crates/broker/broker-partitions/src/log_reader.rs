@@ -129,7 +129,7 @@ impl Iterator for LogReader<'_> {
                 self.unread.start = self.unread.end;
                 break;
             }
-            self.unread.start = header.last_offset.saturating_add(1);
+            self.unread.start = header.next_offset();
             if self.visibility.includes(&header) {
                 return Some(Ok(batch));
             }

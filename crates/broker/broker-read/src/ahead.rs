@@ -64,9 +64,7 @@ impl Reader for AheadReader<'_> {
             Some(batches) => batches,
             None => self.store.read(id, from, max_bytes)?,
         };
-        let next = batches
-            .last()
-            .map(|it| it.header().last_offset.saturating_add(1));
+        let next = batches.last().map(Batch::next_offset);
         if let Some(from) = next.filter(|next| *next < replica.end())
             && bytes_of(&batches) >= READ_BYTES_MIN
         {
@@ -112,20 +110,23 @@ impl ReadAhead {
                 // An error is left for the reader to find.
                 let mut batches = store.read(id, from, bytes_max).unwrap_or_default();
                 batches.retain(|it| it.header().last_offset < committed);
-                let mut entries = kept.0.lock();
-                if let Some(entry) = entries
-                    .get_mut(&id)
-                    .filter(|it| it.from == from && it.version == version)
-                    && bytes_of(&batches) <= entry.bytes_max
-                {
-                    entry.batches = batches;
-                }
+                kept.fill(id, (from, version), batches);
             });
             drop(read.await);
             drop(node);
             sleep(KEPT_FOR).await;
             this.remove(id, from);
         });
+    }
+
+    /// Keeps the batches of a finished read, unless its reader has already arrived.
+    fn fill(&self, id: PartitionId, read: (Offset, u64), batches: Vec<Batch>) {
+        if let Some(entry) = self.0.lock().get_mut(&id)
+            && (entry.from, entry.version) == read
+            && bytes_of(&batches) <= entry.bytes_max
+        {
+            entry.batches = batches;
+        }
     }
 
     /// Returns what was read ahead from `from`. Ends that read in any case, because its reader has arrived.

@@ -204,10 +204,7 @@ impl Trimmer {
         // A restart cannot rebuild the producers' state from deleted records.
         self.topics.save_producers().await;
         let deletions = cuts.into_iter().map(|(replica, before)| {
-            self.node.try_on_disk(move |store| {
-                let bounds = store.delete_before(replica.id, before);
-                bounds.map(|bounds| replica.shrunk(store, bounds.start))
-            })
+            (self.node).try_on_disk(move |store| replica.delete_before(store, before))
         });
         if let Some(why) = join_all(deletions).await.into_iter().find_map(Result::err) {
             tracing::debug!(why, "could not delete finished records; retrying");

@@ -114,7 +114,7 @@ fn check_chunk(
         if header.base_offset < from || header.is_control {
             return Err(out_of_order());
         }
-        from = header.last_offset.saturating_add(1);
+        from = header.next_offset();
         if !due.is_empty() && header.record_count == 1 {
             let records = compress::records(batch).into_iter().flatten().flatten();
             ids.extend(records.filter_map(|(_, record)| due_id(&record, due)));

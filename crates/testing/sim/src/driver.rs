@@ -9,6 +9,7 @@ use model::{Offset, PartitionId, Timestamp};
 use parking_lot::Mutex;
 use seglog::PartitionSettings;
 use simdisk::SimDisk;
+use wire::Batch;
 
 use crate::batch::BatchShape;
 use crate::check::recovery;
@@ -269,7 +270,7 @@ impl Driver {
         let mut batches = std::iter::from_fn(|| {
             let read = (next < offsets.end).then(|| log.read(id, next, 1))?;
             let batch = read.map(|mut batches| batches.swap_remove(0));
-            let end = batch.as_ref().map(recovery::end_of);
+            let end = batch.as_ref().map(Batch::next_offset);
             next = end.unwrap_or(offsets.end);
             Some(batch)
         });
@@ -317,7 +318,7 @@ impl Driver {
         let from = share(partition, percent);
         match log.read(id, from, 1_500) {
             Ok(batches) => {
-                let end = batches.last().map_or(from, recovery::end_of);
+                let end = batches.last().map_or(from, Batch::next_offset);
                 recovery::holds_exactly(&batches, partition, from, end)?;
                 let acked = partition.acked_end();
                 let is_acked = end <= acked.max(from) || partition.new_end.is_some();

@@ -6,8 +6,9 @@
 use model::Rng;
 use seglog::{ReadError, StoreError};
 use simdisk::{Crash, SimDisk};
+use wire::Batch;
 
-use crate::check::recovery::{self, PartitionContents, StoreContents, end_of};
+use crate::check::recovery::{self, PartitionContents, StoreContents};
 use crate::check::{OrViolate, S3, Violation, ensure};
 use crate::driver::Driver;
 use crate::engine::{self, Log};
@@ -151,9 +152,10 @@ fn reads_are_exact_or_damaged(log: &Log, expected: &PartitionContents) -> Result
     while at < bounds.end {
         match log.read(id, at, 3_000) {
             Ok(batches) => {
-                let end = batches.last().map_or(at, end_of);
+                let end = batches.last().map_or(at, Batch::next_offset);
                 let wanted = expected.batches.iter();
-                let wanted = wanted.filter(|b| end_of(b) > at && b.header().base_offset < end);
+                let wanted =
+                    wanted.filter(|b| b.next_offset() > at && b.header().base_offset < end);
                 ensure(end > at && wanted.eq(&batches), S3, || {
                     format!("{id}: wrong at {at}")
                 })?;

@@ -77,7 +77,7 @@ impl Replica {
         });
         store.append(self.id, batch, done).ok()?;
         self.context.counts.appends.start();
-        log.next = header.last_offset.saturating_add(1);
+        log.next = header.next_offset();
         log.last_epoch = Some(header.leader_epoch);
         log.producers
             .record(&header, self.end(), self.context.follows_others);
@@ -378,7 +378,7 @@ impl EpochHistory for StoredHistory<'_> {
             let half = low.saturating_add(high.since(low) / 2);
             let header = self.batch(half)?.header();
             if header.leader_epoch <= epoch {
-                low = header.last_offset.saturating_add(1);
+                low = header.next_offset();
             } else {
                 // In the unused offsets before a jump, the batch lies beyond `half`.
                 high = header.base_offset.clamp(low, half);

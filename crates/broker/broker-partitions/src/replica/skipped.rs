@@ -61,5 +61,5 @@ impl SkippedOffsets {
 
 fn range_of(batch: &Batch) -> Option<Range<Offset>> {
     let start = EpochStart::read(batch)?;
-    Some(start.previous_end..batch.header().last_offset.saturating_add(1))
+    Some(start.previous_end..batch.next_offset())
 }

@@ -205,7 +205,7 @@ impl TailCache {
 impl Run {
     fn ends_before(&self, next: Offset) -> bool {
         let last = self.batches.back().map(|last| last.batch.header());
-        last.is_none_or(|last| last.last_offset.saturating_add(1) == next)
+        last.is_none_or(|last| last.next_offset() == next)
     }
 
     fn drop_first(&mut self) -> bool {

@@ -57,20 +57,20 @@ impl RecentBatches {
         let (Some(first), Some(last)) = (batches.first(), batches.last()) else {
             return;
         };
-        if after(last) < part.end && !self.batches.contains_key(&(log, from)) {
+        if last.next_offset() < part.end && !self.batches.contains_key(&(log, from)) {
             return;
         }
         if is_unresolved(from) || from < part.start {
             from = first.header().base_offset;
         }
         for batch in batches {
-            let key = (log, after(batch));
+            let key = (log, batch.next_offset());
             self.batches.entry(key).or_insert_with(|| {
                 self.bytes += cost(batch);
                 self.arrivals.push_back((Instant::now(), key));
                 (from, batch.clone())
             });
-            from = after(batch);
+            from = batch.next_offset();
         }
         self.evict();
     }
@@ -87,10 +87,6 @@ impl RecentBatches {
                 .map_or(0, |(_, batch)| cost(&batch));
         }
     }
-}
-
-fn after(batch: &Batch) -> Offset {
-    batch.header().last_offset.saturating_add(1)
 }
 
 fn cost(batch: &Batch) -> usize {

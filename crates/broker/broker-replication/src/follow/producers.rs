@@ -22,7 +22,7 @@ impl Replication {
         let Some(last) = batches.last() else {
             return Ok(());
         };
-        let up_to = last.header().last_offset.saturating_add(1);
+        let up_to = last.next_offset();
         if replica.lacks_producers(up_to, catches_up) {
             let at = replica.end();
             let from_leader = self.fetch_producers(leader, epoch, replica, at).await?;

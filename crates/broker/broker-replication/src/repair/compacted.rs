@@ -79,7 +79,7 @@ impl Replication {
                     fetched.iter().map(|it| clipped(it, &wanted)).collect();
                 let clipped = clipped.unwrap_or_default();
                 let Some(last) = clipped.last() else { break };
-                next = last.header().last_offset.saturating_add(1);
+                next = last.next_offset();
                 patch.extend(clipped);
                 if bytes_of(&patch) > bytes_max {
                     return Err("too much of a compacted segment is damaged".to_owned());
@@ -102,7 +102,7 @@ fn holes_in(
     let (mut holes, mut next) = (Vec::new(), offsets.start);
     while next < offsets.end {
         next = match store.read(id, next, READ_BYTES) {
-            Ok(batches) => batches.last().map_or(offsets.end, end_of),
+            Ok(batches) => batches.last().map_or(offsets.end, Batch::next_offset),
             Err(ReadError::Damaged { at, .. }) => {
                 let end = store
                     .damage_around(id, at)?
@@ -141,7 +141,7 @@ fn patched(
             }
         };
         batches.retain(|batch| batch.header().base_offset < retained.end);
-        next = batches.last().map_or(retained.end, end_of);
+        next = batches.last().map_or(retained.end, Batch::next_offset);
         let header = batches.first()?.header();
         let deleted = CompactedRange {
             offsets: covered..header.base_offset,
@@ -162,15 +162,11 @@ fn patched(
     runs.flatten()
 }
 
-fn end_of(batch: &Batch) -> Offset {
-    batch.header().last_offset.saturating_add(1)
-}
-
 /// Returns the part of a batch that lies in `range`, or `None` if it cannot be decoded.
 fn clipped(batch: &Batch, range: &Range<Offset>) -> Option<Batch> {
     let header = batch.header();
-    let offsets = header.base_offset.max(range.start)..end_of(batch).min(range.end);
-    if offsets == (header.base_offset..end_of(batch)) {
+    let offsets = header.base_offset.max(range.start)..header.next_offset().min(range.end);
+    if offsets == (header.base_offset..header.next_offset()) {
         return Some(batch.clone());
     }
     if let Some(gap) = CompactedRange::read(batch) {

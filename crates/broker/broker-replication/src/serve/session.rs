@@ -302,9 +302,7 @@ impl SessionReplica {
             kept = replica.cache.tail.batches(end, bytes_max)?;
             kept.first().filter(|it| it.header().base_offset == end)?;
         }
-        let next = kept
-            .last()
-            .map(|it| it.header().last_offset.saturating_add(1));
+        let next = kept.last().map(Batch::next_offset);
         replica.add_unsynced(&mut kept, next.unwrap_or(end), bytes_max);
         Some(kept)
     }

@@ -184,7 +184,7 @@ impl Store for MemoryEngine {
         let partition = self.partition(id).ok_or(ReadError::NoPartition)?;
         let mut batches = partition.batches.iter().map(|batch| batch.header());
         let batch = batches.find(|header| header.last_offset >= at).unwrap();
-        Ok(batch.base_offset..batch.last_offset.saturating_add(1))
+        Ok(batch.base_offset..batch.next_offset())
     }
 
     fn restore(&self, id: PartitionId, batches: Vec<Batch>) -> Result<(), StoreError> {

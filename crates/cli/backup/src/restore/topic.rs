@@ -146,10 +146,7 @@ impl Run {
 
     /// Returns the log's new end.
     async fn append(&self, append: Append) -> Outcome<Offset> {
-        let last = append
-            .batches
-            .last()
-            .map(|it| it.header().last_offset.saturating_add(1));
+        let last = append.batches.last().map(Batch::next_offset);
         let (index, expected) = (
             append.log.index,
             append.from.max(append.until).max(last.unwrap_or_default()),

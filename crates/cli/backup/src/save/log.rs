@@ -230,7 +230,7 @@ impl Plan {
 
 impl Pending {
     fn end(&self) -> Option<Offset> {
-        Some(self.batches.last()?.header().last_offset.saturating_add(1))
+        Some(self.batches.last()?.next_offset())
     }
 }
 

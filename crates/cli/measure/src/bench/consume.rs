@@ -146,7 +146,7 @@ async fn fetch(broker: &Broker, topic: &TopicName, at: &mut Offset) -> Outcome<u
     for partition in answer.while_doing("read")?.parts {
         for batch in partition.batches.while_doing("read a partition")? {
             bytes += batch.bytes().len() as u64;
-            *at = batch.header().last_offset.saturating_add(1);
+            *at = batch.next_offset();
         }
     }
     if bytes == 0 {

@@ -245,7 +245,7 @@ impl Scan<'_> {
                         break;
                     }
                     bytes += size;
-                    expected = batch.header().last_offset.saturating_add(1);
+                    expected = batch.next_offset();
                     batches.push(batch);
                 }
                 // Return the valid batches so far. The next read starts at the error and reports it.

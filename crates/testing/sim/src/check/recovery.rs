@@ -54,7 +54,7 @@ impl PartitionContents {
             let more = log
                 .read(id, at, 2_000)
                 .map_err(|error| unreadable(id, at, &error))?;
-            let next = more.last().map_or(at, end_of);
+            let next = more.last().map_or(at, Batch::next_offset);
             ensure(next > at, S2, || {
                 format!("{id}: reading at {at} of {bounds:?} gives {more:?}")
             })?;
@@ -71,10 +71,6 @@ impl PartitionContents {
 
 fn unreadable(id: PartitionId, at: Offset, error: &ReadError) -> Violation {
     Violation::new(S3, format!("{id} at {at} cannot be read: {error}"))
-}
-
-pub(crate) fn end_of(batch: &Batch) -> Offset {
-    batch.header().last_offset.saturating_add(1)
 }
 
 /// Checks S2. Created partitions exist and dropped partitions do not. Each partition holds a byte-exact prefix of its

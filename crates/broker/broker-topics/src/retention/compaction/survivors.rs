@@ -86,7 +86,7 @@ impl<'a> Survivors<'a> {
         if self.next < base {
             self.add_gap(self.next..base, epoch);
         }
-        self.next = header.last_offset.saturating_add(1);
+        self.next = header.next_offset();
         if let Some(gap) = CompactedRange::read(&batch) {
             self.add_gap(gap.offsets, epoch);
             return;
@@ -106,7 +106,7 @@ impl<'a> Survivors<'a> {
             if next < header.base_offset {
                 self.add_gap(next..header.base_offset, epoch);
             }
-            next = header.last_offset.saturating_add(1);
+            next = header.next_offset();
             self.keep(run);
         }
         if next < self.next {

@@ -48,7 +48,7 @@ fn thinned(all: &[Batch], offsets: &Range<Offset>, stays: impl Fn(&Batch) -> boo
         .filter(|batch| offsets.contains(&batch.header().base_offset));
     for batch in within.filter(|batch| stays(batch)) {
         thinned.extend(gap(next..batch.header().base_offset));
-        next = batch.header().last_offset.saturating_add(1);
+        next = batch.next_offset();
         thinned.push(batch.clone());
     }
     thinned.extend(gap(next..offsets.end));

@@ -65,7 +65,7 @@ impl StoredBatch {
         let header = batch.header();
         Some(Self {
             base: header.base_offset,
-            end: header.last_offset.saturating_add(1),
+            end: header.next_offset(),
             epoch: header.leader_epoch,
             number: number_in(batch.bytes())?,
         })

@@ -73,9 +73,7 @@ impl SimStore {
                 for batch in batches.iter().filter_map(StoredBatch::of) {
                     contents.add(partition, batch, &self.witness);
                 }
-                from = batches.last().map_or(bounds.end, |last| {
-                    last.header().last_offset.saturating_add(1)
-                });
+                from = batches.last().map_or(bounds.end, |last| last.next_offset());
             }
             contents.moved(partition, bounds);
         }
