@@ -48,7 +48,14 @@ impl Report {
 
     /// Returns true if a run needs the round with this index: a planned one, or an extra one because its results differ.
     pub(crate) fn needs_round(&self, run: &Run, round: u32, planned: u32) -> bool {
-        let headline = headlines(run.load).first();
+        let headline = match run.load {
+            // A round that times out is long, and its figures cover only a part of the deliveries.
+            Load::FanOut => match self.summary(*run, Metric::Undelivered) {
+                Some(undelivered) if undelivered.total > 0.0 => None,
+                _ => Some(&Metric::ServerCpu),
+            },
+            load => headlines(load).first(),
+        };
         let spread = headline.and_then(|metric| self.summary(*run, *metric)?.spread);
         round < planned || round < planned + EXTRA_ROUNDS && spread > Some(RANGE_MAX / 2.0)
     }
