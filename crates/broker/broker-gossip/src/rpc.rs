@@ -208,6 +208,7 @@ impl RpcHandler for Gossip {
         request: Request,
         memory: &'a mut ResponseMemory,
     ) -> Reply<'a, Request> {
+        memory.mark_as_replication();
         Box::pin(async move {
             // Large futures are boxed, because every request would otherwise take the memory of the largest arm.
             Ok(match request {

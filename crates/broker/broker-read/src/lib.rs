@@ -334,8 +334,10 @@ impl ReadService {
         mut read: Box<Read<O>>,
     ) -> Result<Box<Read<O>>, FetchError> {
         loop {
+            let turn = self.node.budget.begin_scan().await;
             let (now, ahead) = (self.node.time(), Arc::clone(&self.ahead));
             let scan = self.node.on_disk(move |store| {
+                let _turn = turn;
                 let reader = AheadReader {
                     ahead: &ahead,
                     store,

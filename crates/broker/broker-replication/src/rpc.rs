@@ -135,6 +135,7 @@ impl RpcHandler for Replication {
         request: Request,
         memory: &'a mut ResponseMemory,
     ) -> Reply<'a, Request> {
+        memory.mark_as_replication();
         Box::pin(async move {
             let led = |topic, partition| {
                 let replica = self.led_in(topic, partition);
@@ -148,7 +149,6 @@ impl RpcHandler for Replication {
                     max_bytes,
                     wait,
                 } => {
-                    memory.mark_as_replication();
                     let listing = (replicas, changed.as_slice());
                     let updates =
                         self.serve_follow(caller, session, listing, max_bytes, wait, memory);

@@ -15,7 +15,7 @@ use broker::{
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use listener::{ReaderSlot, UNCOUNTED_BYTES};
+use listener::{PIECE_BYTES, ReaderSlot, UNCOUNTED_BYTES};
 use memory::{Evictable, Reservation};
 use model::limits::{BATCH_BYTES_MAX, HEARTBEAT_INTERVAL_MAX};
 use model::{Offset, PartitionIndex, TopicId, TopicName};
@@ -383,7 +383,10 @@ impl Subscription {
 
     /// Buffers a page, and moves the cursor to the position before its items.
     fn accept(&mut self, page: Page, memory: Reservation) {
-        (self.polled, self.sent) = (Instant::now(), 0);
+        self.polled = Instant::now();
+        if page.memory_cost() < PIECE_BYTES {
+            self.sent = 0;
+        }
         self.next_poll = self.polled + pause_after(&page);
         if page.awaits_assignment() {
             if matches!(self.cursor, Position::Unknown) {

@@ -2,7 +2,7 @@
 //!
 //! Local appends and forwarded appends have separate budgets. Otherwise two nodes whose memory is full of batches for
 //! each other would deadlock. Each peer may use only part of a budget, so an unresponsive one cannot starve the rest.
-//! Responses for readers may use only half of a peer's part, so that replication never queues behind all of them.
+//! Only one response for each peer's readers waits for memory at a time, so replication never queues behind all of them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,9 +22,11 @@ pub struct Budget {
     local_bytes: usize,
     remote: PeerBudget,
     answers: PeerBudget,
-    /// The part of `answers` that responses may use unless they go to a follower.
-    for_readers: PerNode,
+    /// One permit for each peer, which a response for a reader holds while it waits for `answers`.
+    reader_queues: PerNode,
     pub(super) disk_reads: Arc<Semaphore>,
+    /// As many permits again. Readers queue here, so that other work on the disk waits only for a running read.
+    scans: Arc<Semaphore>,
     /// One permit for each page that is being built, because a page holds the batches of several reads at once.
     pub browses: Semaphore,
     lists: Arc<Semaphore>,
@@ -43,17 +45,17 @@ struct PeerBudget {
     per_node: PerNode,
 }
 
+/// A semaphore for each peer.
 #[derive(Debug)]
 struct PerNode {
     by_node: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
-    bytes: usize,
+    permits: usize,
 }
 
 #[derive(Debug)]
 pub struct PeerPermit {
     of_node: OwnedSemaphorePermit,
     of_all: OwnedSemaphorePermit,
-    of_readers: Option<OwnedSemaphorePermit>,
 }
 
 /// The memory reserved for one response. The default value is for a local response, which needs no reservation.
@@ -70,6 +72,7 @@ impl Budget {
             local: Arc::new(Semaphore::new(plan.appends)),
             local_bytes: plan.appends,
             disk_reads: Arc::new(Semaphore::new(plan.disk_reads)),
+            scans: Arc::new(Semaphore::new(plan.disk_reads)),
             browses: Semaphore::new(plan.disk_reads.div_ceil(DISK_READS_PER_BROWSE)),
             lists: Arc::new(Semaphore::new(plan.groups / 2)),
             list_bytes: plan.groups / 2,
@@ -79,7 +82,7 @@ impl Budget {
             groups: FairPool::new(plan.groups),
             remote: PeerBudget::new(plan.peer_appends, PEER_APPEND_BYTES_PER_NODE_MAX),
             answers: PeerBudget::new(plan.peer_answers, PEER_ANSWER_BYTES_PER_NODE_MAX),
-            for_readers: PerNode::new(plan.peer_answers.min(PEER_ANSWER_BYTES_PER_NODE_MAX) / 2),
+            reader_queues: PerNode::new(1),
         }
     }
 
@@ -98,12 +101,13 @@ impl Budget {
     }
 
     async fn reserve_for_reader(&self, to: NodeId, bytes: usize) -> Option<PeerPermit> {
-        let of_readers = Some(self.for_readers.take(to, bytes).await?);
-        let permit = self.answers.take(to, bytes).await?;
-        Some(PeerPermit {
-            of_readers,
-            ..permit
-        })
+        let _first_in_line = self.reader_queues.take(to, 1).await?;
+        self.answers.take(to, bytes).await
+    }
+
+    /// Waits for a reader's turn at the disk. Hold the permit until its read has ended.
+    pub async fn begin_scan(&self) -> Option<OwnedSemaphorePermit> {
+        take(&self.scans, 1, 1).await
     }
 
     /// Reserves memory for building a list. One that exceeds the budget is built alone.
@@ -144,11 +148,7 @@ impl PeerBudget {
         // The per-peer permit comes first, so that waiting for a slow peer holds none of the shared budget.
         let of_node = self.per_node.take(node, bytes).await?;
         let of_all = take(&self.all, of_node.num_permits(), self.all_bytes).await?;
-        Some(PeerPermit {
-            of_node,
-            of_all,
-            of_readers: None,
-        })
+        Some(PeerPermit { of_node, of_all })
     }
 
     fn taken(&self) -> usize {
@@ -157,24 +157,23 @@ impl PeerBudget {
 }
 
 impl PerNode {
-    fn new(bytes: usize) -> Self {
+    fn new(permits: usize) -> Self {
         Self {
             by_node: Mutex::default(),
-            bytes,
+            permits,
         }
     }
 
-    async fn take(&self, node: NodeId, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let new = || Arc::new(Semaphore::new(self.bytes));
+    async fn take(&self, node: NodeId, permits: usize) -> Option<OwnedSemaphorePermit> {
+        let new = || Arc::new(Semaphore::new(self.permits));
         let of_node = Arc::clone(self.by_node.lock().entry(node).or_insert_with(new));
-        take(&of_node, bytes, self.bytes).await
+        take(&of_node, permits, self.permits).await
     }
 }
 
 impl PeerPermit {
     pub fn shrink_to(&mut self, bytes: usize) {
-        let permits = [&mut self.of_node, &mut self.of_all];
-        for permit in permits.into_iter().chain(&mut self.of_readers) {
+        for permit in [&mut self.of_node, &mut self.of_all] {
             let surplus = permit.num_permits().saturating_sub(bytes);
             drop(permit.split(surplus));
         }
@@ -190,7 +189,7 @@ impl ResponseMemory {
         }
     }
 
-    /// Lets the response pass those that wait for the readers' part of the budget.
+    /// Lets the response pass the readers that wait for memory.
     pub const fn mark_as_replication(&mut self) {
         self.is_replication = true;
     }
@@ -236,8 +235,6 @@ async fn take(memory: &Arc<Semaphore>, bytes: usize, max: usize) -> Option<Owned
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
-    use futures_util::future::join_all;
-    use tokio::task::unconstrained;
 
     use super::*;
 
@@ -265,20 +262,18 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn replication_passes_the_readers_that_wait_for_memory() {
-        for peer_answers in [MemoryPlan::default().peer_answers, 8 << 20] {
-            let budget = Budget::new(&MemoryPlan {
-                peer_answers,
-                ..MemoryPlan::default()
-            });
-            let mut readers = Vec::from_iter((0..100).map(|_| ResponseMemory::to(NodeId(1))));
-            let takes = readers.iter_mut().map(|it| it.take(&budget, 1 << 20));
-            let mut all = Box::pin(unconstrained(join_all(takes)));
-            assert!(all.as_mut().now_or_never().is_none());
+        let budget = Budget::new(&MemoryPlan::default());
+        let reserve = |bytes| Box::pin(budget.reserve_for_reader(NodeId(1), bytes));
+        let sending = reserve(usize::MAX).await;
+        let mut readers = Vec::from_iter((0..50).map(|_| reserve(1 << 20)));
+        assert!(readers.iter_mut().all(|it| it.now_or_never().is_none()));
 
-            let mut follower = ResponseMemory::to(NodeId(1));
-            follower.mark_as_replication();
-            assert!(follower.take(&budget, 4 << 20).now_or_never().is_some());
-        }
+        let mut follower = ResponseMemory::to(NodeId(1));
+        follower.mark_as_replication();
+        let mut taken = Box::pin(follower.take(&budget, 4 << 20));
+        assert!(taken.as_mut().now_or_never().is_none());
+        drop(sending);
+        assert!(taken.now_or_never().is_some());
     }
 
     #[tokio::test(start_paused = true)]
