@@ -1,5 +1,9 @@
 //! The write queue of a connection, and the task that drains it.
+//!
+//! Frames leave in order, except that a small response passes the large frames that still wait. Otherwise a receipt would
+//! queue behind megabytes for readers.
 
+use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::sync::Arc;
@@ -20,6 +24,8 @@ use crate::protocol::Frame;
 
 /// Small frames are batched into writes of about this size.
 const BATCH_BYTES: usize = 64 * 1024;
+/// The number of frames that the writer takes from the queue at a time.
+const BATCH_FRAMES: usize = 256;
 /// Bodies up to this size are copied into the batch. Larger ones are written without a copy.
 const COPIED_BYTES_MAX: usize = 16 * 1024;
 /// The same on a very slow link. TLS delivers only whole records, so the receiver can measure a body only if its
@@ -37,6 +43,13 @@ const ITEM_BYTES: usize = size_of::<Item>();
 pub(crate) struct Outbox {
     sender: mpsc::UnboundedSender<Item>,
     queue: Arc<Queue>,
+}
+
+/// Whether a small frame may pass earlier ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Order {
+    Kept,
+    Free,
 }
 
 impl Outbox {
@@ -63,7 +76,7 @@ impl Outbox {
     /// Queues a response, or returns `false` if it is large and the queue is over its limit. This bounds the memory
     /// used for a peer that sends many requests and reads slowly.
     #[must_use]
-    pub(crate) fn offer(&self, answer: Frame) -> bool {
+    pub(crate) fn offer(&self, answer: Frame, order: Order) -> bool {
         let bytes = bytes_of(&answer);
         let is_small = bytes <= SMALL_BYTES_MAX;
         let has_place = |queued| {
@@ -73,7 +86,7 @@ impl Outbox {
         let queue = &self.queue.bytes;
         let is_taken = queue.fetch_update(Ordering::Relaxed, Ordering::Relaxed, has_place);
         if is_taken.is_ok() {
-            self.send(answer, None, bytes);
+            self.send(answer, None, bytes, order);
         }
         is_taken.is_ok()
     }
@@ -91,15 +104,16 @@ impl Outbox {
     fn put(&self, frame: Frame, ticket: Option<Arc<Ticket>>) {
         let bytes = bytes_of(&frame);
         self.queue.bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.send(frame, ticket, bytes);
+        self.send(frame, ticket, bytes, Order::Kept);
     }
 
-    fn send(&self, frame: Frame, ticket: Option<Arc<Ticket>>, bytes: usize) {
+    fn send(&self, frame: Frame, ticket: Option<Arc<Ticket>>, bytes: usize, order: Order) {
         // Sending fails only if the connection is closed, which the connection's loop reports.
         let _gone = self.sender.send(Item {
             frame,
             ticket,
             bytes,
+            order,
         });
     }
 }
@@ -134,19 +148,32 @@ impl OutboxReceiver {
             activity,
             stall,
             batch: BytesMut::new(),
+            queue: self.queue,
+            unflushed: 0,
         };
-        while let Some(item) = self.receiver.recv().await {
-            let mut bytes = item.bytes;
-            writer.write(item).await?;
-            while writer.batch.len() < BATCH_BYTES
-                && let Ok(item) = self.receiver.try_recv()
+        // The backlog is empty, or begins with a large frame.
+        let (mut arrived, mut backlog) = (Vec::new(), VecDeque::new());
+        loop {
+            if (backlog.is_empty() || !self.receiver.is_empty())
+                && self.receiver.recv_many(&mut arrived, BATCH_FRAMES).await == 0
             {
-                bytes += item.bytes;
+                break;
+            }
+            for item in arrived.drain(..) {
+                match item.is_large() || item.order == Order::Kept && !backlog.is_empty() {
+                    true => backlog.push_back(item),
+                    false => writer.write(item).await?,
+                }
+            }
+            let mut next = backlog.pop_front();
+            while let Some(item) = next {
                 writer.write(item).await?;
+                next = backlog.pop_front_if(|it| !it.is_large());
             }
             writer.flush().await?;
-            self.queue.bytes.fetch_sub(bytes, Ordering::Relaxed);
-            self.queue.drained.notify_one();
+            if backlog.is_empty() {
+                backlog.shrink_to(BATCH_FRAMES);
+            }
         }
         timeout(stall, writer.io.shutdown()).await?
     }
@@ -181,6 +208,13 @@ struct Item {
     frame: Frame,
     ticket: Option<Arc<Ticket>>,
     bytes: usize,
+    order: Order,
+}
+
+impl Item {
+    const fn is_large(&self) -> bool {
+        self.bytes > BATCH_BYTES
+    }
 }
 
 #[derive(Debug, Default)]
@@ -198,10 +232,22 @@ struct FrameWriter<W> {
     activity: Arc<Activity>,
     stall: Duration,
     batch: BytesMut,
+    queue: Arc<Queue>,
+    /// The bytes that are written, and still count as queued.
+    unflushed: usize,
 }
 
 impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     async fn write(&mut self, item: Item) -> io::Result<()> {
+        self.unflushed += item.bytes;
+        self.write_frame(item).await?;
+        if self.unflushed >= BATCH_BYTES {
+            self.flush().await?;
+        }
+        Ok(())
+    }
+
+    async fn write_frame(&mut self, item: Item) -> io::Result<()> {
         if item.ticket.as_ref().is_some_and(|ticket| !ticket.begin()) {
             return Ok(());
         }
@@ -224,8 +270,14 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     }
 
     async fn flush(&mut self) -> io::Result<()> {
-        self.write_batch().await?;
-        step(&self.activity, self.stall, self.io.flush()).await
+        if self.unflushed > 0 {
+            self.write_batch().await?;
+            step(&self.activity, self.stall, self.io.flush()).await?;
+            let bytes = std::mem::take(&mut self.unflushed);
+            self.queue.bytes.fetch_sub(bytes, Ordering::Relaxed);
+            self.queue.drained.notify_one();
+        }
+        Ok(())
     }
 
     async fn write_batch(&mut self) -> io::Result<()> {

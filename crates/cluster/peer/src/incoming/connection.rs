@@ -16,7 +16,7 @@ use crate::activity::Activity;
 use crate::error::Rejection;
 use crate::handshake::Session;
 use crate::link_meter::Direction;
-use crate::outbox::{Outbox, Writer};
+use crate::outbox::{Order, Outbox, Writer};
 use crate::protocol::{Frame, FrameError, Role};
 use crate::reader::{self, BudgetPermits, ReadError, ReadLimits, Received};
 use crate::transport::Transport;
@@ -185,7 +185,8 @@ impl<'a> Connection<'a> {
             Some(service) if !has_joined && !service.is_open_before_join() => {
                 self.not_taken(call, "only a node that has joined may ask this");
             }
-            Some(Service::Ping) => queue_response(&self.outbox, call, body),
+            // The echo shows the caller that all earlier responses have arrived.
+            Some(Service::Ping) => queue_response(&self.outbox, call, body, Order::Kept),
             Some(service) => return self.begin(call, service, body, held),
         }
         Ok(())
@@ -203,7 +204,7 @@ impl<'a> Connection<'a> {
         let caller = self.caller.clone();
         let answer = async move {
             let body = services.handle(caller, service, body).await;
-            queue_response(&outbox, call, body);
+            queue_response(&outbox, call, body, Order::Free);
             drop(held);
         };
         match self.calls.begin(call, answer) {
@@ -272,12 +273,12 @@ fn read_limits(server: &Server, session: &Session) -> ReadLimits {
     }
 }
 
-fn queue_response(outbox: &Outbox, call: u64, body: Bytes) {
+fn queue_response(outbox: &Outbox, call: u64, body: Bytes, order: Order) {
     let answer = Frame::Answer { call, body };
     let bytes = answer.wire_bytes();
     let reason = if bytes > limits::PEER_FRAME_BYTES_MAX {
         format!("an answer of {bytes} bytes is too large")
-    } else if outbox.offer(answer) {
+    } else if outbox.offer(answer, order) {
         return;
     } else {
         "too many answers are queued on this connection".to_owned()
