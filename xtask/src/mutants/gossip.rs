@@ -55,7 +55,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "retry-is-another-message",
-        file: "broker/broker-partitions/src/replica.rs",
+        file: "broker/broker-partitions/src/replica/append.rs",
         find: "if let Some(original) = judged? {",
         replace: "if let Some(original) = judged?.filter(|_| !self.is_origin_log()) {",
         caught_by: &["G2", "G7"],

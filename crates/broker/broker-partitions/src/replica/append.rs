@@ -1,0 +1,139 @@
+//! Appends a batch as the leader: checks it, assigns its offsets, and passes it to the store.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use broker_api::Acks;
+use broker_api::error::{Outage, PublishError};
+use seglog::{AppendError, Store};
+use tokio::sync::oneshot;
+use wire::Batch;
+
+use super::idempotence::check_producer;
+use super::ids::marker::Fingerprint;
+use super::{AppendOutcome, Log, Replica, deposed};
+use crate::node::headroom::Admission;
+
+/// A receiver for the outcome of a batch, or the store's immediate rejection.
+type Appending = Result<oneshot::Receiver<AppendOutcome>, AppendError>;
+
+impl Replica {
+    /// Appends a batch as the leader. The receiver gets the outcome once the batch is as durable as `acks` requires, or
+    /// has failed. Dropping the receiver does not cancel the append. `budget` is dropped when the local write
+    /// completes.
+    pub fn append(
+        self: &Arc<Self>,
+        store: &dyn Store,
+        mut batch: Batch,
+        acks: Acks,
+        budget: impl Send + Sync + 'static,
+    ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
+        let (budget, id) = (Arc::new(budget), Fingerprint::of(&batch));
+        let mut log = self.log.lock();
+        loop {
+            self.apply_losses(&mut log);
+            self.check_leads(&log)?;
+            let attempt = log.attempt;
+            let judged = match id.map(|id| log.ids.find(id)) {
+                Some(Err(PublishError::IdReused)) => return Ok(self.reused_id()),
+                Some(found) => Ok(found?),
+                None => check_producer(&log, &batch, self.is_origin_log()),
+            };
+            // A closed replica still answers retries of batches that it accepted.
+            if self.is_closed() && !matches!(judged, Ok(Some(_))) {
+                return Err(PublishError::Superseded);
+            }
+            if let Some(original) = judged? {
+                match self.follow(&log, original) {
+                    Some(reply) => return Ok(reply),
+                    // The write of the original batch just failed, so roll back and check the retry again.
+                    None => continue,
+                }
+            }
+            let bytes_max = self.context.bytes_max.load(Ordering::Relaxed);
+            // An empty log accepts a batch under any limit.
+            if self.bytes() >= bytes_max && self.start() < log.next {
+                return Err(PublishError::TopicFull { bytes_max });
+            }
+            if id.is_some() && !log.ids.has_room() {
+                return Err(PublishError::TooManyIds);
+            }
+            if batch
+                .header()
+                .producer
+                .is_some_and(|it| !log.producers.admit(it))
+            {
+                return Err(PublishError::TooManyProducers);
+            }
+            self.skip_rolled_back(&mut log, store)?;
+            // Assign the offset while the buffer is unshared, which avoids a copy.
+            batch = batch.placed_at(log.next, self.leader_epoch());
+            match self.store(&mut log, store, (batch.clone(), acks), Arc::clone(&budget)) {
+                Err(AppendError::OutOfOrder { .. }) if self.apply_losses(&mut log) > attempt => {}
+                Err(error) => return Err(PublishError::from_append(error, self.id)),
+                Ok(outcome) => {
+                    id.inspect(|id| log.ids.record(*id, &batch.header()));
+                    return Ok(outcome);
+                }
+            }
+        }
+    }
+
+    /// Checks under the lock that guards the epoch, so that no batch is written in the next leader's epoch.
+    pub(super) fn check_leads(&self, log: &Log) -> Result<(), PublishError> {
+        if !log.leads || self.role.resigns.load(Ordering::Acquire) {
+            return Err(deposed());
+        }
+        match self.is_spent(self.leader_epoch()) {
+            true => Err(PublishError::LeaderUnavailable(Outage::EpochUnconfirmed)),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) fn store(
+        self: &Arc<Self>,
+        log: &mut Log,
+        store: &dyn Store,
+        (batch, acks): (Batch, Acks),
+        budget: impl Send + 'static,
+    ) -> Appending {
+        let offsets = batch.header().last_offset.since(batch.header().base_offset) + 1;
+        let next = log.next.checked_add(offsets);
+        let Some(next) = next else {
+            return Err(AppendError::Stopped(
+                "the partition is out of offsets".to_owned(),
+            ));
+        };
+        let batch = match self.origin.signer.get() {
+            Some(signer) => signer.sign(self.id, batch),
+            None => batch,
+        };
+        let admission = self.admit(&batch)?;
+        let (reply, receiver) = oneshot::channel();
+        let header = batch.header();
+        let (this, kept, attempt) = (Arc::clone(self), batch.clone(), log.attempt);
+        let done = Box::new(move |result| {
+            this.context.counts.appends.finish();
+            this.finish(attempt, (kept, acks), result, reply);
+            drop((budget, admission));
+        });
+        let offered = self.offers_unsynced().then(|| batch.clone());
+        store.append(self.id, batch, done)?;
+        if let Some(batch) = offered {
+            self.offer(attempt, batch);
+        }
+        self.context.counts.appends.start();
+        log.next = next;
+        log.last_epoch = Some(header.leader_epoch);
+        log.producers
+            .record(&header, self.end(), self.context.follows_others);
+        Ok(receiver)
+    }
+
+    pub(super) fn admit(&self, batch: &Batch) -> Result<Option<Admission>, AppendError> {
+        let headroom = self.context.headroom.as_ref();
+        headroom
+            .map(|it| it.admit(batch.bytes().len() as u64))
+            .transpose()
+    }
+}
