@@ -1,11 +1,12 @@
 //! All nodes know which disk is full.
 
 use broker::{Condition, NodeHealth};
-use model::NodeId;
+use model::{ErrorCode, NodeId};
 use seglog::{AppendError, DiskSpace, Health};
 use test_broker::{eventually, options, until};
 
 use super::Replicas;
+use crate::fixtures::assert_code;
 
 #[tokio::test(start_paused = true)]
 async fn every_node_reports_a_full_disk() {
@@ -52,4 +53,24 @@ async fn every_node_reports_a_full_disk() {
     store.fail_with(None);
     store.set_health(Health::Ok);
     all_say(full, Condition::Ok).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_with_a_full_disk_reports_that_instead_of_its_missing_followers() {
+    let cluster = Replicas::new(3, Some(3), options()).await;
+    let leader = cluster.leader();
+    for follower in cluster.nodes.iter().filter(|node| node.id != leader) {
+        follower.store.set_health(Health::Full);
+        follower.store.fail_with(Some(AppendError::Full));
+    }
+    assert!(cluster.send(leader, "a").await.is_err());
+    eventually("the leader is alone", || cluster.in_sync() == [leader]).await;
+    assert_code!(cluster.send(leader, "b").await, "leader_unavailable");
+
+    cluster.node(leader).store.set_space(DiskSpace {
+        used_bytes: 1 << 30,
+        free_bytes: 0,
+    });
+    let send = async || cluster.send(leader, "c").await.unwrap_err().code();
+    until(send, |code| *code == ErrorCode::DiskFull).await;
 }
