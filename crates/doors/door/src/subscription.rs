@@ -255,8 +255,10 @@ impl Subscription {
         match (&self.subscriber, &mut self.cursor) {
             (Some(subscriber), Position::One(cursor)) if is_next => {
                 let items = subscriber.take_encoded(cursor, encoding, bytes_max)?;
-                let is_behind = items.len() >= bytes_max;
-                self.sent = usize::from(is_behind) * (self.sent + items.len());
+                self.sent = match items.len() < bytes_max {
+                    true => 0,
+                    false => self.sent + items.len(),
+                };
                 Some(items)
             }
             _ => None,
