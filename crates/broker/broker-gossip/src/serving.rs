@@ -105,19 +105,21 @@ impl Gossip {
         let sent_end = batches.last().map(Batch::next_offset);
         self.note_replicated(log.id, sent_end.unwrap_or(start));
         let end = log.synced_end();
-        let headers: Vec<BatchHeader> = batches.iter().map(Batch::header).collect();
+        let headers = batches.iter().map(Batch::header);
         let is_produced = |it: &BatchHeader| it.producer.is_some() && it.last_offset >= end;
-        let produced: Vec<BatchHeader> = headers.iter().copied().filter(is_produced).collect();
+        let produced: Vec<BatchHeader> = headers.filter(is_produced).collect();
         // Pair duplicates before the batches become visible to consumers.
         self.note_duplicates(log.id, &produced).await;
-        let restarts = log.restart_offset(start, &headers).is_some();
-        if restarts {
+        let restarts = log.restart_offset(start, &batches).is_some();
+        let copied = if restarts {
             let log = Arc::clone(log);
             self.node
-                .try_on_disk(move |store| log.restart(store, start, &headers))
-                .await?;
-        }
-        let Some(copied) = log.take(&*self.node.store, batches) else {
+                .try_on_disk(move |store| log.restart(store, start, batches))
+                .await?
+        } else {
+            log.take(&*self.node.store, batches)
+        };
+        let Some(copied) = copied else {
             return Ok(());
         };
         if !copied.await.unwrap_or(false) {

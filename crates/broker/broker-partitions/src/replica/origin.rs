@@ -17,7 +17,7 @@ use super::jumps::epoch_start;
 use super::producers::Verdict;
 use super::replication::WriteCompletion;
 use super::signer::Signer;
-use super::{AppendOutcome, Replica, SkippedOffsets};
+use super::{AppendOutcome, Log, Replica, SkippedOffsets};
 
 #[derive(Debug)]
 pub struct Origin {
@@ -57,32 +57,35 @@ impl Replica {
 
     /// Returns the offset at which this log must restart to continue with the batches of another node, whose copy
     /// begins at `start`. Batches are stored whole, so that is the base of a batch that was partly deleted.
-    pub fn restart_offset(&self, start: Offset, batches: &[BatchHeader]) -> Option<Offset> {
+    pub fn restart_offset(&self, start: Offset, batches: &[Batch]) -> Option<Offset> {
         let end = self.synced_end();
         let wanted = end.max(start);
-        let is_cut = |it: &&BatchHeader| it.base_offset < wanted && wanted <= it.last_offset;
-        let at = batches.iter().find(is_cut).map(|it| it.base_offset);
+        let is_cut = |it: &BatchHeader| it.base_offset < wanted && wanted <= it.last_offset;
+        let cut = batches.iter().map(Batch::header).find(is_cut);
+        let at = cut.map(|it| it.base_offset);
         let is_empty = self.start() == end;
         (end < start || is_empty && at.is_some()).then(|| at.unwrap_or(start))
     }
 
-    /// Moves the log's end to its [restart offset](Self::restart_offset), unless another transfer got there first.
-    /// May block.
+    /// Moves the log's end to its [restart offset](Self::restart_offset), unless another transfer got there first, and then
+    /// works like [`Self::take`]. May block.
+    ///
+    /// Both happen under one lock, so the caller that moves the end also awaits the write, and can delete what precedes `start`.
     pub fn restart(
-        &self,
+        self: &Arc<Self>,
         store: &dyn Store,
         start: Offset,
-        batches: &[BatchHeader],
-    ) -> Result<(), StoreError> {
+        batches: Vec<Batch>,
+    ) -> Result<Option<WriteCompletion>, StoreError> {
         let mut log = self.log.lock();
         self.apply_losses(&mut log);
-        let at = self.restart_offset(start, batches);
+        let at = self.restart_offset(start, &batches);
         if let Some(at) = at.filter(|_| log.next == self.synced_end()) {
             self.set_end(&mut log, store, at)?;
             self.measure(store);
             self.update(|machine| machine.synced(at));
         }
-        Ok(())
+        Ok(self.take_into(&mut log, store, batches))
     }
 
     /// Appends batches of another node's origin log, skipping known ones and stopping at a gap.
@@ -91,8 +94,16 @@ impl Replica {
         store: &dyn Store,
         batches: Vec<Batch>,
     ) -> Option<WriteCompletion> {
-        let mut log = self.log.lock();
-        let attempt = self.apply_losses(&mut log);
+        self.take_into(&mut self.log.lock(), store, batches)
+    }
+
+    fn take_into(
+        self: &Arc<Self>,
+        log: &mut Log,
+        store: &dyn Store,
+        batches: Vec<Batch>,
+    ) -> Option<WriteCompletion> {
+        let attempt = self.apply_losses(log);
         let mut last = None;
         for batch in batches {
             let size = batch.bytes().len() as u64;
@@ -103,7 +114,7 @@ impl Replica {
             self.context.counts.bytes_copied.add(size);
             let copied = self
                 .continues(&batch, log.next)
-                .then(|| self.store_replicated(&mut log, store, batch, attempt));
+                .then(|| self.store_replicated(log, store, batch, attempt));
             match copied.flatten() {
                 Some(copied) => last = Some(copied),
                 None => break,
