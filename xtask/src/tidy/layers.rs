@@ -63,7 +63,7 @@ const EXCLUDED: &[(&str, &str)] = &[
 ];
 
 /// Crates that cannot use files, sockets, clocks or threads.
-const NO_STD: &str = "model wire overlay catalog replica groups queue archive";
+const NO_STD: &str = "model wire overlay catalog replica groups queue transactions archive";
 
 struct Package<'a> {
     name: &'a str,

@@ -11,6 +11,7 @@ pub(crate) const ALL: u64 = 4096 << 20;
 
 const GROUP_BYTES_MAX: usize = 512 * MIB;
 const PRODUCER_BYTES_MAX: usize = 384 * MIB;
+const TRANSACTION_BYTES_MAX: usize = 512 * MIB;
 const DUPLICATE_BYTES_MAX: usize = 128 * MIB;
 
 /// The minimum with which a node can serve messages of every size under any client behaviour.
@@ -45,6 +46,8 @@ pub struct MemoryPlan {
     pub groups: usize,
     /// The sequence numbers of idempotent producers.
     pub producers: usize,
+    /// Transactional ids, and the open and aborted transactions of partitions.
+    pub transactions: usize,
     /// The batches that a gossip topic may have in two origin logs.
     pub duplicates: usize,
     /// The number of concurrent disk reads. Each may load a whole batch.
@@ -79,6 +82,7 @@ impl MemoryPlan {
             queues: part(limits::QUEUE_BYTES_MAX, 48 * MIB),
             groups: part(GROUP_BYTES_MAX, 64 * MIB),
             producers: part(PRODUCER_BYTES_MAX, 48 * MIB),
+            transactions: part(TRANSACTION_BYTES_MAX, 80 * MIB),
             duplicates: part(DUPLICATE_BYTES_MAX, 16 * MIB),
             disk_reads: part(limits::DISK_READS_MAX, 2),
             connections: part(limits::HTTP_CONNECTIONS_MAX, 500),

@@ -59,8 +59,8 @@ pub struct TopicName(String);
 /// The name prefix given to a topic when a successor topic takes over its name.
 pub const PREDECESSOR_PREFIX: &str = "__was.";
 #[rustfmt::skip]
-const INTERNAL: [&str; 8] = [
-    "__groups", "__progress", "__scheduled", "__subscriptions", "__cluster_metadata", "__consumer_offsets", "__share_group_state", "__transaction_state",
+const INTERNAL: [&str; 9] = [
+    "__groups", "__progress", "__scheduled", "__subscriptions", "__transactions", "__cluster_metadata", "__consumer_offsets", "__share_group_state", "__transaction_state",
 ];
 
 impl TopicName {

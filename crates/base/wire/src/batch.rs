@@ -23,7 +23,9 @@ pub use header::{
 pub use records::Records;
 pub use signature::Signature;
 
-use header::{APPEND_TIME_BIT, CONTROL_BIT, CRC_COVERS_FROM, Fields, head_of, wire_epoch};
+use header::{
+    APPEND_TIME_BIT, CONTROL_BIT, CRC_COVERS_FROM, Fields, TRANSACTIONAL_BIT, head_of, wire_epoch,
+};
 
 /// A complete batch whose size, checksum and counts have been validated. The records are validated during iteration.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -156,6 +158,16 @@ impl Batch {
         self
     }
 
+    /// Makes the batch part of its producer's transaction.
+    #[must_use]
+    pub fn in_transaction(mut self) -> Self {
+        self.header.is_transactional = true;
+        self.bytes = with_checksum(rewritten(self.bytes, |fields| {
+            fields.attributes |= TRANSACTIONAL_BIT;
+        }));
+        self
+    }
+
     /// Gives all records the time of the append instead of their own timestamps.
     #[must_use]
     pub fn appended_at(mut self, now: Timestamp) -> Self {
@@ -168,13 +180,15 @@ impl Batch {
         self
     }
 
-    /// Removes the producer, or the marker of a message id, so that no later batch counts as a retry of this one.
+    /// Removes the producer and its transaction, or the marker of a message id, so that no later batch counts as a retry of
+    /// this one.
     #[must_use]
     pub fn without_producer(mut self) -> Self {
         let producer = |it: Fields| (it.producer_id, it.producer_epoch, it.base_sequence);
         if head_of(&self.bytes).is_ok_and(|head| producer(Fields::read(head)) != (-1, -1, -1)) {
-            self.header.producer = None;
+            (self.header.producer, self.header.is_transactional) = (None, false);
             self.bytes = with_checksum(rewritten(self.bytes, |fields| {
+                fields.attributes &= !TRANSACTIONAL_BIT;
                 (
                     fields.producer_id,
                     fields.producer_epoch,

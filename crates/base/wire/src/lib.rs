@@ -21,6 +21,7 @@ mod reader;
 pub mod segment;
 mod selector;
 mod spread;
+pub mod transaction;
 mod varint;
 
 pub use batch::{Batch, BatchBuilder, BatchError, BatchHeader, Compression};

@@ -8,9 +8,8 @@ use std::time::Duration;
 use model::{Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 use wire::Batch;
 
-use super::ReadAllowance;
+use super::{Isolation, ReadAllowance};
 
-/// A topic's name, or the id of its chain.
 /// The topic for which a publisher has built a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExpectedTopic {
@@ -38,6 +37,7 @@ impl From<Option<TopicId>> for ExpectedTopic {
     }
 }
 
+/// A topic's name, or the id of its chain.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicKey {
     Name(TopicName),
@@ -58,6 +58,7 @@ pub struct ChainRead {
     pub reports_skips: bool,
     /// True if this node's in-sync replicas serve the read, up to the high watermark known here, instead of the leaders.
     pub reads_followers: bool,
+    pub isolation: Isolation,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,6 +79,8 @@ pub struct ChainPart {
     pub start: Offset,
     /// The high watermark of the partition's last link.
     pub end: Offset,
+    /// The last stable offset. If another node has the partition, it and `end` are both the end of the read's isolation.
+    pub stable_end: Offset,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -45,6 +45,8 @@ pub enum OffsetError {
     UnknownPartition,
     #[error("a member of the group subscribes to the topic")]
     Subscribed,
+    #[error("an open transaction may change the commit")]
+    Unstable,
     #[error(transparent)]
     Refused(groups::Error),
 }

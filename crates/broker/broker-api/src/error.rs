@@ -1,7 +1,7 @@
 //! One error enum per operation. Variants carry typed causes, and each has a stable [`code`](PublishError::code) that
 //! the doors expose.
 
-use model::{Offset, PartitionId, PartitionIndex, TopicName};
+use model::{Offset, PartitionId, PartitionIndex, ProducerId, TopicName};
 use seglog::{AppendError, StoreError};
 use thiserror::Error;
 
@@ -23,6 +23,7 @@ mod node;
 mod outage;
 mod queue;
 pub(crate) mod schedule;
+mod transaction;
 mod trim;
 
 pub use self::access::AccessError;
@@ -38,6 +39,7 @@ pub use self::node::{Corruption, ForeignData, NodeError, NodeNameError, OpenErro
 pub use self::outage::Outage;
 pub use self::queue::QueueError;
 pub use self::schedule::ScheduleError;
+pub use self::transaction::TransactionError;
 pub use self::trim::TrimError;
 
 /// The maximum size of a message id.
@@ -151,6 +153,18 @@ pub enum PublishError {
     Fenced,
     #[error("out of order: the next sequence number of this producer is {expected}, not {given}")]
     OutOfOrder { expected: i32, given: i32 },
+    /// The log's leader must ask the transaction's coordinator first. `producer` is the id under which it stores the batch.
+    #[error("the transaction has not begun in this partition; try again")]
+    NotAdmitted {
+        log: PartitionId,
+        producer: ProducerId,
+    },
+    #[error("this producer has an open transaction, and the batch is not part of it")]
+    OutsideTransaction,
+    #[error(
+        "topic '{0}' is in gossip mode, which has no transactions; set hark.mode=leader (`hark topic alter --mode leader`), or publish without a transaction"
+    )]
+    TransactionInGossip(TopicRef),
     #[error("a message has at most one id, of 1 to {max} bytes (the limit is fixed)", max = ID_BYTES_MAX)]
     InvalidId,
     #[error(
@@ -196,13 +210,13 @@ codes!(PublishError, Self::Topic(inner) => inner {
     Self::Partition { .. } => UnknownPartition;
     Self::Empty => EmptyPublish;
     Self::TooLarge { .. } => MessageTooLarge;
-    Self::Invalid(_) => InvalidBatch;
+    Self::Invalid(_) | Self::OutsideTransaction | Self::TransactionInGossip(_) => InvalidBatch;
     Self::Undecodable { .. } => Undecodable;
     Self::Fenced => ProducerFenced;
     Self::OutOfOrder { .. } => OutOfOrderSequence;
     Self::InvalidId => InvalidRequest;
     Self::IdReused => IdReused;
-    Self::TooManyIds | Self::TooManyProducers => Busy;
+    Self::TooManyIds | Self::TooManyProducers | Self::NotAdmitted { .. } => Busy;
     Self::TopicFull { .. } => TopicFull;
     Self::Partial { .. } => PartlyPublished;
     Self::LeaderUnavailable(_) | Self::Superseded => LeaderUnavailable;

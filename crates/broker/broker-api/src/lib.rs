@@ -28,6 +28,7 @@ mod share;
 mod stats;
 mod timestamps;
 mod totals;
+mod transactions;
 
 use std::time::Duration;
 
@@ -71,6 +72,7 @@ pub use self::share::ReadAllowance;
 pub use self::stats::*;
 pub use self::timestamps::*;
 pub use self::totals::{Predecessor, Totals};
+pub use self::transactions::*;
 use crate::error::{InvalidSetting, PublishError, TopicError};
 
 #[derive(Debug, Clone)]

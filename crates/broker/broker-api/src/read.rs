@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use wire::Batch;
 use wire::cursor::Cursor;
 
-use super::ReadAllowance;
+use super::{Isolation, ReadAllowance};
 use crate::error::FetchError;
 
 /// A long-polling read of one topic.
@@ -31,6 +31,7 @@ pub struct ReadRequest {
     /// True if the reader has already received these records, so that they are not counted as delivered again.
     pub is_repeated: bool,
     pub mode: ReadMode,
+    pub isolation: Isolation,
 }
 
 /// The effect of a read on the node's subscriptions to gossip topics.
@@ -153,7 +154,7 @@ pub struct FetchedPartition {
     pub index: PartitionIndex,
     /// The first retained offset.
     pub start: Offset,
-    /// The high watermark.
+    /// The offset at which the read ends: the high watermark, or the last stable offset.
     pub end: Offset,
     pub batches: Result<Vec<Batch>, FetchError>,
 }
@@ -175,7 +176,7 @@ pub struct PartitionBatches {
     pub from: Offset,
     /// The first retained offset.
     pub start: Offset,
-    /// The high watermark.
+    /// The offset at which the read ends: the high watermark, or the last stable offset.
     pub end: Offset,
     pub batches: Result<Vec<Batch>, FetchError>,
 }
@@ -203,6 +204,7 @@ impl ReadRequest {
             copy: None,
             is_repeated: false,
             mode: ReadMode::default(),
+            isolation: Isolation::Committed,
         }
     }
 }

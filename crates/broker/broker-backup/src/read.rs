@@ -9,7 +9,6 @@ use archive::contents::{Access, DelayedMessage, Log};
 use archive::{BatchPage, Read, Request, Response};
 use broker_api::SCHEDULED_PAGE_MAX;
 use broker_api::error::{BackupError, FetchError, Outage, TopicError};
-use broker_partitions::log_reader::Visibility;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::lookup::read_failed;
@@ -26,6 +25,7 @@ use crate::Backups;
 const PAGE_BYTES: usize = 2 << 20;
 /// The time that a leader waits for its followers to commit what it has acknowledged alone.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+const TRANSACTION_WAIT: Duration = Duration::from_secs(2);
 const COMMIT_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Backups {
@@ -122,7 +122,15 @@ impl Backups {
         for (replica, end) in replicas.iter().zip(ends) {
             until_committed(replica, end).await?;
         }
-        Ok(replicas.iter().map(|it| it.start()..it.end()).collect())
+        let bounds = Vec::from_iter(replicas.iter().map(|it| it.start()..it.end()));
+        // A transaction that is still open when it is read is left out, and most end soon.
+        let until = Instant::now() + TRANSACTION_WAIT;
+        for (replica, bounds) in replicas.iter().zip(&bounds) {
+            while replica.stable_end() < bounds.end && Instant::now() < until {
+                sleep(COMMIT_CHECK_INTERVAL).await;
+            }
+        }
+        Ok(bounds)
     }
 
     /// Combines the replicas of all nodes. Returns the nodes that did not answer although their logs may have grown.
@@ -240,6 +248,7 @@ impl Backups {
                 Ok(mut batches) => {
                     batches.retain(|it| it.header().base_offset < end);
                     page.next = batches.last().map_or(end, Batch::next_offset);
+                    batches.retain(|it| replica.delivers(&it.header()));
                     page.batches = visible(&topic, &read, batches);
                 }
                 Err(ReadError::Damaged { at, .. }) if self.replication.repair(id, at).await => {
@@ -270,7 +279,7 @@ pub(crate) async fn until_committed(replica: &Replica, end: Offset) -> Result<()
     Ok(())
 }
 
-/// Keeps the batches that a group would read.
+/// Drops the duplicates that a group would skip.
 fn visible(topic: &Arc<Topic>, read: &Read, mut batches: Vec<Batch>) -> Vec<Batch> {
     let ends = Vec::from_iter((0..).map(PartitionIndex).zip(read.ends.iter().copied()));
     batches.retain(|batch| {
@@ -278,7 +287,7 @@ fn visible(topic: &Arc<Topic>, read: &Read, mut batches: Vec<Batch>) -> Vec<Batc
         let is_duplicate = topic
             .duplicates()
             .is_some_and(|it| it.is_second(at) && it.is_passed(at, &ends));
-        Visibility::Published.includes(&batch.header()) && !is_duplicate
+        !is_duplicate
     });
     batches.into_iter().map(Batch::without_signature).collect()
 }

@@ -7,10 +7,12 @@
 //! A [`StateTopic`] routes a key to a node. There, the [`Host`] has the service replay the partition's [`StateLog`] when
 //! the node becomes its leader, and ends the coordinator when the node is deposed.
 
+mod growth;
 mod host;
 mod log;
 mod topic;
 
+pub use self::growth::LogGrowth;
 pub use self::host::{Absence, Coordinator, Driver, Host, LOCAL_PARTITION, Loading, Service};
-pub use self::log::{Chunk, PendingAppend, Replayed, StateLog};
+pub use self::log::{Chunk, PendingAppend, Replayed, StateLog, batches};
 pub use self::topic::{Location, StateTopic};

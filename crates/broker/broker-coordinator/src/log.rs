@@ -3,17 +3,17 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use broker_api::Acks;
-use broker_api::error::{Outage, PublishError, StoreFailure};
+use broker_api::error::{PublishError, StoreFailure};
 use broker_partitions::blocking::unblock;
 use broker_partitions::log_reader::{LogReader, Visibility, unreadable};
 use broker_partitions::node::Node;
 use broker_partitions::replica::{AppendOutcome, Replica};
 use broker_replication::Replication;
-use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Record};
+use model::limits::BATCH_BYTES_DEFAULT;
+use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Record, Timestamp};
 use seglog::{AppendError, ReadError, Store};
 use tokio::sync::oneshot;
-use wire::Batch;
+use wire::{Batch, BatchBuilder, BatchError};
 
 use crate::LOCAL_PARTITION;
 
@@ -51,11 +51,7 @@ pub struct PendingAppend(Pending);
 #[derive(Debug)]
 enum Pending {
     Local(PartitionId, oneshot::Receiver<Result<(), AppendError>>),
-    Replicated {
-        outcome: oneshot::Receiver<AppendOutcome>,
-        epoch: LeaderEpoch,
-        at: Option<Offset>,
-    },
+    Replicated(oneshot::Receiver<AppendOutcome>),
 }
 
 impl StateLog {
@@ -105,6 +101,21 @@ impl StateLog {
     pub fn is_current(&self) -> bool {
         let leader = self.leader.as_ref();
         leader.is_none_or(|(replica, epoch)| replica.serves() && replica.leader_epoch() == *epoch)
+    }
+
+    /// Returns the leader epoch in which this node opened the log; `None` for the local log.
+    pub fn epoch(&self) -> Option<LeaderEpoch> {
+        self.leader.as_ref().map(|(_, epoch)| *epoch)
+    }
+
+    /// Returns true if no other node has become the leader, which the cluster must confirm unless there is no other replica.
+    pub async fn is_confirmed(&self) -> bool {
+        match &self.leader {
+            Some((replica, epoch)) if replica.is_replicated() => {
+                self.node.is_epoch_now(self.id, *epoch).await
+            }
+            _ => self.is_current(),
+        }
     }
 
     /// Applies all records to `state`, off the async workers.
@@ -167,7 +178,7 @@ impl StateLog {
         }
     }
 
-    /// Appends a batch. With `at`, which a local log requires, its commit fails unless it starts at that offset. `memory`
+    /// Appends a batch. With `at`, which a local log requires, it is refused unless it would start at that offset. `memory`
     /// is dropped after the local write.
     pub fn append(
         &self,
@@ -184,9 +195,8 @@ impl StateLog {
             accepted.map_err(|error| PublishError::from_append(error, self.id))?;
             return Ok(PendingAppend(Pending::Local(self.id, written)));
         };
-        let outcome = replica.append(store, batch, Acks::All, memory)?;
-        let epoch = *epoch;
-        Ok(PendingAppend(Pending::Replicated { outcome, epoch, at }))
+        let outcome = replica.append_state(store, batch, (*epoch, at), memory)?;
+        Ok(PendingAppend(Pending::Replicated(outcome)))
     }
 
     pub async fn delete_before(&self, start: Offset) -> Result<(), String> {
@@ -236,13 +246,24 @@ impl PendingAppend {
                 Ok(()) => Ok(1),
                 Err(error) => Err(PublishError::from_append(error, id)),
             },
-            Pending::Replicated { outcome, epoch, at } => {
-                let receipt = outcome.await.map_err(gone)??;
-                match receipt.leader_epoch == epoch && at.is_none_or(|at| at == receipt.offset) {
-                    true => Ok(receipt.copies),
-                    false => Err(PublishError::OutcomeUnknown(Outage::LeaderChanged)),
-                }
-            }
+            Pending::Replicated(outcome) => Ok(outcome.await.map_err(gone)??.copies),
         }
     }
+}
+
+/// Packs records into batches of about the default size.
+pub fn batches(
+    now: Timestamp,
+    records: impl Iterator<Item = Record>,
+) -> Result<Vec<Batch>, BatchError> {
+    let mut built = Vec::new();
+    let mut builder = BatchBuilder::new(now);
+    for record in records {
+        if builder.size() > BATCH_BYTES_DEFAULT {
+            built.extend(std::mem::replace(&mut builder, BatchBuilder::new(now)).build());
+        }
+        builder.push(&record)?;
+    }
+    built.extend(builder.build());
+    Ok(built)
 }

@@ -61,7 +61,10 @@ impl StateTopic {
 
     /// Returns the coordinator of `key`, if the topic exists and the key's partition has a leader.
     pub fn locate(&self, catalog: &Catalog, key: &[u8]) -> Option<Location> {
-        let index = self.partition_of(catalog, key)?;
+        self.locate_partition(catalog, self.partition_of(catalog, key)?)
+    }
+
+    pub fn locate_partition(&self, catalog: &Catalog, index: PartitionIndex) -> Option<Location> {
         let state = self.state(catalog, index)?;
         Some(Location {
             node: state.leader?,

@@ -6,6 +6,7 @@
 mod holds;
 pub(crate) mod links;
 mod offsets;
+mod staged;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -96,6 +97,30 @@ impl Groups {
             ClassicRequest::FetchOffsets { group, partitions } => {
                 let offsets = self.fetch_offsets(coordinator, &group, partitions);
                 offsets.map(ClassicResponse::Offsets)
+            }
+            ClassicRequest::FetchStableOffsets { group, partitions } => {
+                // In this order, so that a transaction which ends in between is not missed.
+                let unstable = self.unstable_partitions(coordinator, &group);
+                let offsets = self.fetch_offsets(coordinator, &group, partitions);
+                offsets.map(|offsets| ClassicResponse::StableOffsets { offsets, unstable })
+            }
+            ClassicRequest::Stage {
+                group,
+                fence,
+                transaction,
+                offsets,
+            } => {
+                let failures =
+                    self.stage_offsets(coordinator, (group, fence), transaction, offsets);
+                failures.await.map(ClassicResponse::Failures)
+            }
+            ClassicRequest::EndTransaction {
+                group,
+                transaction,
+                outcome,
+            } => {
+                let ended = self.end_transaction(coordinator, group, transaction, outcome);
+                ended.await.map(|()| ClassicResponse::Ended)
             }
             ClassicRequest::DeleteOffsets { group, partitions } => {
                 let failures = self.delete_offsets(coordinator, &group, partitions);

@@ -11,7 +11,9 @@ use groups::StateRecord;
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
 use seglog::{ReadError, Store, StoreError};
 
-use super::log::{batches, decode, encode};
+use broker_coordinator::batches;
+
+use super::log::{decode, encode};
 
 /// Returns the id of the legacy groups log, which is the same in every data directory.
 pub const fn legacy_log() -> PartitionId {

@@ -205,9 +205,9 @@ impl Coordinator {
             return receiver;
         }
         let creates = match &request {
-            Request::Join(Join { group, .. }) | Request::Commit(CommitRequest { group, .. }) => {
-                Some(group)
-            }
+            Request::Join(Join { group, .. })
+            | Request::Commit(CommitRequest { group, .. })
+            | Request::Stage(_, CommitRequest { group, .. }) => Some(group),
             _ => None,
         };
         if creates.is_some_and(|group| self.queues.get(group).is_some()) {

@@ -114,7 +114,12 @@ impl Coordinator {
             group: &slot.group,
             members: OnceCell::new(),
         };
-        self.with_deliveries(slot, |deliveries, now| deliveries.claim(now, claim, &view))
+        let mut grant =
+            self.with_deliveries(slot, |deliveries, now| deliveries.claim(now, claim, &view));
+        // The previous owner's open transaction may still commit these records.
+        let unstable = self.unstable_partitions(&slot.group);
+        grant.partitions.retain(|id| !unstable.contains(id));
+        grant
     }
 
     /// Makes a classic member the reader of partitions. Returns false while another member holds any of them.

@@ -20,7 +20,6 @@ mod duplicate_names;
 mod error;
 mod extents;
 mod fallback;
-mod growth;
 mod handover;
 mod index;
 mod initial_offsets;

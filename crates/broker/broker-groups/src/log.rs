@@ -6,16 +6,13 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker_api::error::PublishError;
-use broker_coordinator::{PendingAppend, StateLog};
+use broker_coordinator::{LogGrowth, PendingAppend, StateLog, batches};
 use broker_partitions::replica::Replica;
 use groups::{CoordinatorLoader, StateRecord};
-use model::limits::BATCH_BYTES_DEFAULT;
 use model::{Instant, Offset, Record, Timestamp};
 use tokio::sync::Notify;
-use wire::{Batch, BatchBuilder, BatchError};
 
 use super::clock::CoordinatorClock;
-use super::growth::LogGrowth;
 use super::queues::{QueueLoaders, is_queue_record};
 
 /// The groups and the queues of a log that is being replayed.
@@ -95,6 +92,13 @@ impl Log {
         self.stored.as_ref().is_none_or(StateLog::is_current)
     }
 
+    pub(super) async fn is_confirmed(&self) -> bool {
+        match &self.stored {
+            Some(stored) => stored.is_confirmed().await,
+            None => true,
+        }
+    }
+
     /// Returns the offset after the last committed record.
     pub(super) fn end(&self) -> Offset {
         let replica = self.stored.as_ref().and_then(StateLog::replica);
@@ -137,22 +141,6 @@ impl Log {
         }
         pending
     }
-}
-
-pub(super) fn batches(
-    now: Timestamp,
-    records: impl Iterator<Item = Record>,
-) -> Result<Vec<Batch>, BatchError> {
-    let mut built = Vec::new();
-    let mut builder = BatchBuilder::new(now);
-    for record in records {
-        if builder.size() > BATCH_BYTES_DEFAULT {
-            built.extend(std::mem::replace(&mut builder, BatchBuilder::new(now)).build());
-        }
-        builder.push(&record)?;
-    }
-    built.extend(builder.build());
-    Ok(built)
 }
 
 pub(super) fn encode(record: &StateRecord) -> Record {

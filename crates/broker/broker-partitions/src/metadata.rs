@@ -10,6 +10,7 @@
 //! | `awaited` | each subscription that waits for its topic or its node |
 //! | `provisional` | each gossip topic that was created without a majority |
 //! | `producers` | each partition that an idempotent producer has written to: a [snapshot](SavedProducers) |
+//! | `transactions`, `aborted` | each partition that has had a transaction: a snapshot; each aborted transaction in its log |
 //! | `id_windows` | each partition that has had message ids: the offset from which a restart rebuilds them |
 //! | `replicated_ends` | each origin log of this node: the offset up to which another node has had it |
 //! | `edge_reports` | each edge node that this hub has seen: when, and how many messages it had not sent |
@@ -30,6 +31,7 @@ pub mod rows;
 mod schema;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -48,6 +50,17 @@ use statedb::StateDb;
 use self::rows::SavedAges;
 use crate::blocking::unblock;
 use crate::writes::WriteCounter;
+
+/// The tables whose rows belong to one partition.
+const PARTITION_TABLES: [&str; 7] = [
+    "held",
+    "producers",
+    "transactions",
+    "aborted",
+    "id_windows",
+    "ages",
+    "replicated_ends",
+];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicRow {
@@ -224,10 +237,10 @@ insert.execute(params![topic.id.as_bytes(), index])?;
         })
     }
 
-    /// Removes partitions with their producer snapshots, id windows and age marks.
+    /// Removes partitions with all their rows.
     pub fn release(&self, partitions: &[PartitionId]) -> rusqlite::Result<()> {
         self.change(|change| {
-            for table in ["held", "producers", "id_windows", "ages", "replicated_ends"] {
+            for table in PARTITION_TABLES {
                 let delete = format!("DELETE FROM {table} WHERE topic = ?1 AND partition = ?2");
                 let mut delete = change.prepare(&delete)?;
                 for PartitionId { topic, index } in partitions {
@@ -241,14 +254,12 @@ insert.execute(params![topic.id.as_bytes(), index])?;
     pub fn delete_topic(&self, id: TopicId) -> rusqlite::Result<()> {
         self.change(|change| {
             change.execute("DELETE FROM topics WHERE id = ?1", [id.as_bytes()])?;
-            change.execute("DELETE FROM held WHERE topic = ?1", [id.as_bytes()])?;
-            change.execute("DELETE FROM producers WHERE topic = ?1", [id.as_bytes()])?;
-            change.execute("DELETE FROM id_windows WHERE topic = ?1", [id.as_bytes()])?;
-            change.execute(
-                "DELETE FROM replicated_ends WHERE topic = ?1",
-                [id.as_bytes()],
-            )?;
-            change.execute("DELETE FROM ages WHERE topic = ?1", [id.as_bytes()])?;
+            for table in PARTITION_TABLES {
+                change.execute(
+                    &format!("DELETE FROM {table} WHERE topic = ?1"),
+                    [id.as_bytes()],
+                )?;
+            }
             Ok(())
         })
     }

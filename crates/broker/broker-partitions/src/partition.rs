@@ -152,7 +152,7 @@ impl Partition {
 
     pub fn describe(&self) -> PartitionDescription {
         let (agreed, led) = (self.agreed(), self.complete_replica());
-        let skipped = |it: &Arc<Replica>| it.origin.skipped.within(&(it.start()..it.end()));
+        let skipped = |it: &Arc<Replica>| it.count_without_messages(&(it.start()..it.end()));
         PartitionDescription {
             index: self.index,
             leader: agreed.leader,

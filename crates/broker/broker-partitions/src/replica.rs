@@ -25,6 +25,7 @@ pub mod tail;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+pub mod transactions;
 pub mod unsynced;
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -48,6 +49,7 @@ use self::partial::PartialBatchCache;
 use self::producers::{ProducerTable, Producers};
 pub use self::skipped::SkippedOffsets;
 use self::tail::TailCache;
+use self::transactions::Transactions;
 use self::unsynced::SpentEpochs;
 use crate::ages::AgeMarks;
 use crate::node::counts::{Counts, TopicCounts};
@@ -66,6 +68,7 @@ pub struct Replica {
     extent: Watermarks,
     pub snapshot: Snapshot,
     pub origin: Origin,
+    transactions: OnceLock<Box<Transactions>>,
 }
 
 /// The caches that let readers bypass the store.
@@ -210,6 +213,7 @@ impl Replica {
                 synced_end: AtomicU64::new(held.bounds.end.get()),
                 unsynced_end: AtomicU64::new(0),
             },
+            transactions: OnceLock::new(),
             context,
         }
     }
@@ -218,7 +222,7 @@ impl Replica {
         Offset::new(self.extent.start.load(Ordering::SeqCst)).unwrap_or_default()
     }
 
-    /// Returns the high watermark. Readers see only the records before it.
+    /// Returns the high watermark. Readers see at most the records before it; see [`Self::stable_end`].
     pub fn end(&self) -> Offset {
         Offset::new(self.extent.end.load(Ordering::SeqCst)).unwrap_or_default()
     }
@@ -349,6 +353,7 @@ impl Replica {
     /// Updates the start offset and size after a deletion. May block.
     pub fn shrunk(&self, store: &dyn Store, start: Offset) {
         if self.moved_start(start) {
+            self.forget_transactions_before(start);
             self.measure(store);
         }
     }

@@ -7,11 +7,12 @@ use broker_api::error::OpenError;
 use broker_api::{Delivered, sort_by};
 use model::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, TopicName};
 use replica::continuity::FIRST_ORIGIN_EPOCH;
-use seglog::{ReadError, Store};
+use seglog::{Bounds, ReadError, Store};
 use wire::{Batch, EpochStart};
 
 use crate::log_reader::{LogReader, Visibility};
 use crate::metadata::{Metadata, TopicRow};
+use crate::replica::transactions::{TransactionTable, replay};
 
 /// A topic in a data directory. A topic that changed its mode or partition count appears as several with the same name.
 #[derive(Debug, Clone)]
@@ -52,7 +53,8 @@ impl StoredTopic {
     /// Passes each message to `take`, partition by partition, and stops at its first error. Returns the parts that
     /// could not be read.
     ///
-    /// Includes messages that were not yet replicated, whether or not they were acknowledged.
+    /// Includes messages that were not yet replicated, whether or not they were acknowledged. Omits those of
+    /// aborted and open transactions.
     pub fn read<E>(
         &self,
         store: &dyn Store,
@@ -64,6 +66,7 @@ impl StoredTopic {
                 id,
                 store,
                 is_origin_log: false,
+                transactions: None,
                 seen: &mut seen,
                 unreadable: &mut unreadable,
             };
@@ -77,6 +80,8 @@ struct PartitionScan<'a> {
     id: PartitionId,
     store: &'a dyn Store,
     is_origin_log: bool,
+    /// The outcomes of the log's transactions, from the first batch of one on.
+    transactions: Option<TransactionTable>,
     /// The batches read from origin logs so far, for skipping duplicates that two nodes accepted.
     seen: &'a mut BTreeSet<BatchKey>,
     unreadable: &'a mut Vec<Unreadable>,
@@ -95,7 +100,11 @@ impl PartitionScan<'_> {
         let mut batches = LogReader::new(self.store, self.id, offsets, Visibility::Stored);
         while let Some(batch) = batches.next() {
             match batch {
-                Ok(batch) => self.read_batch(&batch, bounds.start, take)?,
+                Ok(batch) => {
+                    if !self.is_withheld(&batch, bounds) {
+                        self.read_batch(&batch, bounds.start, take)?;
+                    }
+                }
                 Err(ReadError::Damaged { at, .. }) => {
                     self.record_unreadable(at, "the records are damaged".to_owned());
                 }
@@ -103,6 +112,30 @@ impl PartitionScan<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns true for a batch of a transaction that the log does not commit. Reports those that are still open.
+    fn is_withheld(&mut self, batch: &Batch, bounds: Bounds) -> bool {
+        let header = batch.header();
+        if self.transactions.is_none() && header.transactional_producer().is_some() {
+            let before = TransactionTable::empty_until(header.base_offset.max(bounds.start));
+            let mut table = match replay(self.store, (self.id, bounds), Some(before), true) {
+                Ok(table) => table,
+                Err(error) => {
+                    self.record_unreadable(header.base_offset, error.to_string());
+                    return true;
+                }
+            };
+            table.settle(bounds.end);
+            for open in table.open() {
+                let why = "a transaction was still open, so its records are left out";
+                self.record_unreadable(open.first, why.to_owned());
+            }
+            self.transactions = Some(table);
+        }
+        self.transactions
+            .as_ref()
+            .is_some_and(|it| it.withholds(&header))
     }
 
     fn read_batch<E>(

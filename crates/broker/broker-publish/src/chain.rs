@@ -10,19 +10,21 @@ use broker_api::error::{Outage, PublishError};
 use broker_api::{Acks, Receipt};
 use broker_partitions::replica::ids::marker::unmark;
 use broker_partitions::topic::Topic;
-use model::PartitionIndex;
+use model::{PartitionIndex, ProducerId};
 use tokio::sync::Notify;
 use tokio::time::timeout;
+use transactions::{Participant, Target, coordinator_of, routed_like};
 use wire::Batch;
+use wire::batch::Producer;
 
 use super::PublishService;
 use super::check::check_flags;
-use super::successor::with_derived_producer;
+use super::successor::{derived_id, with_derived_producer};
 
 /// A shorter timeout would fail appends to healthy partitions, because every replica syncs.
 const REPLICATION_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct ChainAppend<'a> {
     pub partition: PartitionIndex,
     pub batch: Batch,
@@ -35,12 +37,14 @@ pub struct ChainAppend<'a> {
 }
 
 impl PublishService {
+    /// The caller must have checked the client's right to a transaction that the batch `is_in_transaction`.
     pub async fn append_to_chain(
         &self,
         topic: &Arc<Topic>,
         mut append: ChainAppend<'_>,
+        is_in_transaction: bool,
     ) -> Result<Option<Receipt>, PublishError> {
-        check_flags(&append.batch)?;
+        check_flags(&append.batch, is_in_transaction)?;
         append.batch = unmark(append.batch)?;
         let appended = self.append_to_current(Arc::clone(topic), &append);
         let needs_followers = matches!(append.acks, Acks::Usual | Acks::All);
@@ -81,6 +85,9 @@ impl PublishService {
                 return Ok(Some(original));
             }
         }
+        if !topic.needs_leaders() && batch.header().transactional_producer().is_some() {
+            return Err(PublishError::TransactionInGossip((&topic.name).into()));
+        }
         if let Some((replica, producer)) = topic.led(index).zip(batch.header().producer)
             && self.may_have_late_batches(topic)
         {
@@ -106,6 +113,39 @@ fn place(link: &Topic, partition: PartitionIndex, batch: &Batch) -> (PartitionIn
         true => PartitionIndex(partition.0 % link.partition_count().max(1)),
         false => PartitionIndex(0),
     };
-    let batch = with_derived_producer(link.partition_id(partition), batch.clone());
+    let batch = match batch.header().transactional_producer() {
+        Some(producer) => {
+            let id = derived_transactional_id(link, partition, producer.id);
+            batch.clone().produced_by(Producer { id, ..producer })
+        }
+        None => with_derived_producer(link.partition_id(partition), batch.clone()),
+    };
     (index, batch)
+}
+
+/// Returns the log that takes a transaction's batches for a partition of the chain. A gossip topic has none.
+pub fn participant(
+    link: &Topic,
+    partition: PartitionIndex,
+    producer: ProducerId,
+) -> Option<Participant> {
+    let index = PartitionIndex(partition.0 % link.partition_count().max(1));
+    link.needs_leaders().then(|| Participant {
+        target: Target::Log(link.partition_id(index)),
+        producer: match index == partition {
+            true => producer,
+            false => derived_transactional_id(link, partition, producer),
+        },
+    })
+}
+
+fn derived_transactional_id(
+    link: &Topic,
+    partition: PartitionIndex,
+    producer: ProducerId,
+) -> ProducerId {
+    routed_like(
+        derived_id(link.partition_id(partition), producer),
+        coordinator_of(producer),
+    )
 }

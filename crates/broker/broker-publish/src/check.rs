@@ -202,13 +202,16 @@ pub fn extreme_timestamps(batch: &Batch) -> Option<[Timestamp; 2]> {
     times.reduce(|[oldest, newest], [time, _]| [oldest.min(time), newest.max(time)])
 }
 
-/// Rejects attribute bits that clients may not set. Transactions are not supported, but Kafka's transaction markers are
-/// allowed: they hold no messages, and occur in batches mirrored from Kafka.
-pub(super) fn check_flags(batch: &Batch) -> Result<(), PublishError> {
+/// Rejects attribute bits that clients may not set. Kafka's transaction markers are allowed: they hold no messages, and occur
+/// in batches mirrored from Kafka.
+pub(super) fn check_flags(batch: &Batch, in_transaction: bool) -> Result<(), PublishError> {
     let header = batch.header();
     let is_mark = batch.is_kafka_control();
     let forbidden = [
-        (header.is_transactional && !is_mark, TRANSACTIONAL_BIT),
+        (
+            header.is_transactional && !is_mark && !in_transaction,
+            TRANSACTIONAL_BIT,
+        ),
         (header.is_control && !is_mark, CONTROL_BIT),
         (header.is_signed, SIGNED_BIT),
     ];

@@ -208,7 +208,7 @@ impl PublishService {
         acks: Acks,
         permit: Permit<'_>,
     ) -> Result<Option<Receipt>, PublishError> {
-        check_flags(&batch)?;
+        check_flags(&batch, false)?;
         let batch = unmark(batch)?;
         let topic = match expected.id() {
             Some(id) if self.topics.any_by_id(id).is_none() && self.topics.is_merged(id).await => {
@@ -399,6 +399,7 @@ impl PublishService {
             Ok(answer) => Ok(answer),
             // No failure: this is how a predecessor says that it does not know the id.
             Err(PublishError::Superseded) if has_id => Err(PublishError::Superseded),
+            Err(error @ PublishError::NotAdmitted { .. }) => Err(error),
             Err(refusal) => {
                 self.count_refusal();
                 Err(Box::pin(self.confirm_refusal(replica, refusal)).await)

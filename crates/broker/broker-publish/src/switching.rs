@@ -176,15 +176,15 @@ impl Switching {
 }
 
 fn end_of_led(topic: &Topic, partition: PartitionIndex) -> Result<FinalOffset, WaitingFor> {
-    match topic.led(partition) {
-        // In a spent epoch, a follower may have records after this end, and commit them later.
-        Some(led) if led.is_drained() && !led.is_spent(led.leader_epoch()) => Ok(FinalOffset {
-            partition,
-            leader_epoch: led.leader_epoch(),
-            end: led.end(),
-            is_proven: !led.is_rolled_back(),
-        }),
-        Some(_) => Err(WaitingFor::ThisNode),
-        None => Err(WaitingFor::Others),
-    }
+    let led = topic.led(partition).ok_or(WaitingFor::Others)?;
+    // In a spent epoch, a follower may have records after this end, and commit them later.
+    let end = led
+        .final_end()
+        .filter(|_| !led.is_spent(led.leader_epoch()));
+    Ok(FinalOffset {
+        partition,
+        leader_epoch: led.leader_epoch(),
+        end: end.ok_or(WaitingFor::ThisNode)?,
+        is_proven: !led.is_rolled_back(),
+    })
 }

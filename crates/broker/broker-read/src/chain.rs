@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{ChainPart, ChainRead, ReadMode, deadline};
+use broker_api::{ChainPart, ChainRead, Isolation, ReadMode, deadline};
 use broker_topics::chain::Chain;
 use model::TopicId;
 use tokio::time::Instant;
@@ -80,9 +80,7 @@ impl ReadService {
                 break;
             }
         }
-        let mut parts = Box::pin(self.finish(readers, request.reads_followers))
-            .await
-            .into_iter();
+        let mut parts = Box::pin(self.finish(readers, request)).await.into_iter();
         let mut all = Vec::new();
         for ((_, positions), chain) in request.topics.iter().zip(chains) {
             match chain {
@@ -148,7 +146,7 @@ impl ReadService {
     async fn skip_deleted(&self, readers: &mut [PartitionReader]) -> bool {
         let missed = readers.iter().filter(|it| it.missed_start().is_some());
         let logs = missed.flat_map(PartitionReader::earlier_logs).collect();
-        let mut bounds = Bounds::default();
+        let mut bounds = Bounds::new(Isolation::Uncommitted);
         self.find_bounds(logs, &mut bounds).await;
         let mut has_moved = false;
         for reader in readers {
@@ -188,18 +186,21 @@ impl ReadService {
     async fn finish(
         &self,
         readers: Vec<PartitionReader>,
-        reads_followers: bool,
+        request: &ChainRead,
     ) -> Vec<Result<ChainPart, FetchError>> {
-        let mut bounds = Bounds::default();
+        let mut bounds = Bounds::new(request.isolation);
         for reader in &readers {
             if let Some((log, offsets)) = reader.log().zip(reader.part.bounds.clone()) {
                 bounds.insert(log.id(), offsets);
             } else if let Some(log) = reader
                 .log()
-                .filter(|it| reads_followers && it.topic.needs_leaders())
+                .filter(|it| request.reads_followers && it.topic.needs_leaders())
                 && let Some(replica) = log.topic.in_sync_replica(log.index)
             {
-                bounds.insert(log.id(), replica.start()..replica.end());
+                bounds.insert(
+                    log.id(),
+                    replica.start()..replica.visible_end(request.isolation),
+                );
             }
         }
         let logs = readers.iter().filter_map(PartitionReader::last_open_log);
@@ -260,7 +261,7 @@ fn open_link(
         slots.collect(),
         size,
         &round.request.share,
-        round.request.reads_followers,
+        (round.request.reads_followers, round.request.isolation),
         round.until,
     ))
 }

@@ -4,7 +4,7 @@ use std::borrow::Borrow;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{Delivered, Gap, GapReason, Order, Polled, truncated_copy};
+use broker_api::{Delivered, Gap, GapReason, Isolation, Order, Polled, truncated_copy};
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::partial::{CacheEntry, PartialBatch};
 use broker_partitions::replica::tail::DecodedBatch;
@@ -254,6 +254,7 @@ impl Decoder {
         }
         if let BatchSource::Store(replica, version) = source
             && span.next <= partial_batch.last
+            && span.isolation == Isolation::Committed
         {
             replica
                 .cache

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::FetchedPartition;
 use broker_api::error::{FetchError, Outage};
+use broker_api::{FetchedPartition, Isolation};
 use broker_partitions::topic::Topic;
 use broker_remote::{PartitionEpoch, RpcError, no_leader};
 use futures_util::StreamExt;
@@ -33,6 +33,7 @@ pub(crate) struct Fetches {
     calls: Arc<SharedCalls>,
     topic: Arc<Topic>,
     size: FetchSize,
+    isolation: Isolation,
     /// Sorted.
     partitions: Vec<PartitionIndex>,
     /// Partitions without a fetch in flight.
@@ -70,11 +71,13 @@ impl Fetches {
         topic: &Arc<Topic>,
         partitions: Vec<PartitionIndex>,
         size: FetchSize,
+        isolation: Isolation,
     ) -> Self {
         Self {
             calls: Arc::clone(calls),
             topic: Arc::clone(topic),
             size,
+            isolation,
             idle: partitions.iter().copied().collect(),
             partitions,
             in_flight: FuturesUnordered::new(),
@@ -207,6 +210,7 @@ impl Fetches {
                 leader,
                 revision: leaders.revision,
                 topic: self.topic.id,
+                isolation: self.isolation,
                 size: self.size.share(led.len(), self.partitions.len()),
                 positions: lowest_positions(led, &positions),
                 wait: wait.min(PEER_FETCH_WAIT_MAX),
@@ -236,6 +240,7 @@ impl Fetches {
 
 /// Runs a fetch. If the partitions have moved, retries with their new leaders, which must all respond.
 async fn run(calls: Arc<SharedCalls>, fetch: LeaderFetch) -> FetchResult {
+    let isolation = fetch.isolation;
     let (topic, size) = (fetch.topic, fetch.size);
     let mut positions = Vec::from_iter(fetch.positions.iter().map(|(it, at)| (it.index, *at)));
     match calls.fetch(fetch).await {
@@ -251,6 +256,7 @@ async fn run(calls: Arc<SharedCalls>, fetch: LeaderFetch) -> FetchResult {
     }
     let fetches = leaders.others.into_iter().map(|(leader, led)| {
         calls.fetch(LeaderFetch {
+            isolation,
             leader,
             revision: leaders.revision,
             topic,

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{FetchedPartition, PartitionBatches, ReadAllowance, deadline};
+use broker_api::{FetchedPartition, Isolation, PartitionBatches, ReadAllowance, deadline};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
 use futures_util::FutureExt as _;
 use model::limits::PEER_FETCH_WAIT_MAX;
 use model::{Offset, PartitionIndex, Timestamp};
-use wire::{Batch, BatchBuilder};
+use wire::{Batch, BatchBuilder, CompactedRange};
 
 use super::scan::resolved;
 use super::stored::BatchCollector;
@@ -31,12 +31,14 @@ impl ReadService {
         &self,
         topic: Arc<Topic>,
         mut positions: Vec<(PartitionIndex, Offset)>,
-        size: FetchSize,
+        (size, isolation): (FetchSize, Isolation),
         mut wait: Duration,
         memory: &mut ResponseMemory,
     ) -> Result<Vec<FetchedPartition>, FetchError> {
         for (index, next) in &mut positions {
-            let bounds = topic.led(*index).map(|it| (it.start(), it.end()));
+            let bounds = topic
+                .led(*index)
+                .map(|it| (it.start(), it.visible_end(isolation)));
             let (start, end) = bounds.unwrap_or_default();
             if *next < start {
                 // The requested offset was deleted. Respond at once, so that the caller can report the gap.
@@ -48,10 +50,22 @@ impl ReadService {
             ReadAllowance::new(size.max_bytes),
             BatchCollector::new(1, Arc::default()),
         );
-        let scan = Scan::new(topic, positions, ReadPurpose::Peer, max_bytes, output);
+        let mut scan = Scan::new(
+            Arc::clone(&topic),
+            positions,
+            ReadPurpose::Peer,
+            max_bytes,
+            output,
+        );
+        scan.isolation = isolation;
         let read = Read::new(scan, deadline(wait.min(PEER_FETCH_WAIT_MAX)));
         let never = pin!(pending().fuse());
-        let parts = self.wait(read, memory, never).await?.take_parts();
+        let mut parts = self.wait(read, memory, never).await?.take_parts();
+        if isolation == Isolation::Committed {
+            parts
+                .iter_mut()
+                .for_each(|part| replace_aborted(&topic, part));
+        }
 
         let records = size.max_records.and_then(|it| u32::try_from(it).ok());
         let trim_to =
@@ -70,6 +84,29 @@ impl ReadService {
             true => self.node.on_disk(move |_| parts.collect()).await,
             false => Ok(parts.collect()),
         }
+    }
+}
+
+/// Replaces aborted batches by gaps, which move the reader past them.
+fn replace_aborted(topic: &Topic, part: &mut PartitionBatches) {
+    let (Ok(batches), replica) = (&mut part.batches, topic.replica(part.index)) else {
+        return;
+    };
+    let Some(replica) = replica else {
+        return batches.clear();
+    };
+    for batch in batches
+        .iter_mut()
+        .filter(|it| replica.withholds(&it.header()))
+    {
+        let header = batch.header();
+        let gap = CompactedRange {
+            offsets: header.base_offset..header.next_offset(),
+            epoch: header.leader_epoch,
+        };
+        *batch = gap
+            .to_batch()
+            .unwrap_or_else(|| unreachable!("a gap can span any batch"));
     }
 }
 
@@ -94,6 +131,10 @@ fn trim(batches: &[Batch], from: Offset, records: u32) -> Vec<Batch> {
             break;
         }
         if header.last_offset < from {
+            continue;
+        }
+        if header.is_control {
+            all.push(batch.clone());
             continue;
         }
         let part = match header.base_offset >= from && header.record_count <= left {

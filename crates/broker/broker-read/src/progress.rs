@@ -89,7 +89,13 @@ impl<O: Output> Read<O> {
             Some(fetches) if fetches.partitions() == partitions => {}
             _ => {
                 let size = self.scan.output.fetch_size(self.scan.max_bytes.bytes());
-                let fetches = Box::new(Fetches::new(calls, &self.scan.topic, partitions, size));
+                let fetches = Box::new(Fetches::new(
+                    calls,
+                    &self.scan.topic,
+                    partitions,
+                    size,
+                    self.scan.isolation,
+                ));
                 if self.fetches.is_none() {
                     let wait = self.deadline.saturating_duration_since(Instant::now());
                     self.has_only_joined = !O::POLICY.reports_positions

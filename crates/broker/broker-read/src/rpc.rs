@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{Delivered, Extent, FetchedPartition, Poll, Polled, ReadRequest, Start};
+use broker_api::{
+    Delivered, Extent, FetchedPartition, Isolation, Poll, Polled, ReadRequest, Start,
+};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::partition::extent;
 use broker_remote::codec::Rpc;
@@ -18,7 +20,9 @@ use model::{NodeId, Offset, PartitionIndex, TopicId};
 use wire::cursor::Cursor;
 
 pub use self::calls::{DESCRIBE_TIMEOUT, extents, log_extents, logs};
-pub(crate) use self::calls::{fetch, last, poll, resolve, search_key, watch};
+pub(crate) use self::calls::{
+    fetch, has_transactions, last, poll, resolve, search_key, visible_extents, watch,
+};
 use crate::{FetchSize, ReadService};
 
 #[derive(Debug)]
@@ -26,13 +30,9 @@ pub enum Request {
     /// Long-polls for batches at these positions, for at most `wait`. A position before the log start reads from the
     /// start. Offset 2⁶³ − 1 means the current end, and 2⁶³ − 2 the log start. With `max_records`, large batches are
     /// trimmed to that many records per partition.
-    Fetch {
-        topic: TopicId,
-        positions: Vec<(PartitionEpoch, Offset)>,
-        max_bytes: u32,
-        max_records: Option<u32>,
-        wait: Duration,
-    },
+    Fetch(LogFetch),
+    /// Like `Fetch`, up to the high watermark and with aborted batches. Supported from version 18 on.
+    FetchUncommitted(LogFetch),
     /// Resolves a start position, which must not be a cursor, to offsets.
     Resolve {
         topic: TopicId,
@@ -66,6 +66,15 @@ pub enum Request {
 }
 
 #[derive(Debug)]
+pub struct LogFetch {
+    topic: TopicId,
+    positions: Vec<(PartitionEpoch, Offset)>,
+    max_bytes: u32,
+    max_records: Option<u32>,
+    wait: Duration,
+}
+
+#[derive(Debug)]
 pub enum Response {
     /// One part per requested position, in order.
     Fetched(Vec<FetchedPartition>),
@@ -84,7 +93,8 @@ pub enum Response {
 
 wire::coded! { Rpc:
     enum Request {
-        2 => Fetch { topic, positions, max_bytes, max_records, wait },
+        2 => Fetch(fetch),
+        180 => FetchUncommitted(fetch),
         3 => Resolve { topic, partitions, start },
         4 => Extents { topic, partitions },
         5 => Last { topic, partitions },
@@ -93,6 +103,7 @@ wire::coded! { Rpc:
         130 => Watch { cursors, wait },
         150 => Logs { topic },
     }
+    struct LogFetch { topic, positions, max_bytes, max_records, wait }
     enum Response {
         4 => Fetched(parts),
         5 => Resolved(positions),
@@ -115,9 +126,10 @@ impl RpcRequest for Request {
 
     fn destination(&self) -> Destination {
         match self {
-            Self::Fetch {
-                topic, positions, ..
-            } => Destination::Leader(*topic, positions.iter().map(|(led, _)| *led).collect()),
+            Self::Fetch(fetch) | Self::FetchUncommitted(fetch) => Destination::Leader(
+                fetch.topic,
+                fetch.positions.iter().map(|(led, _)| *led).collect(),
+            ),
             Self::Resolve {
                 topic, partitions, ..
             }
@@ -132,9 +144,10 @@ impl RpcRequest for Request {
 
     fn wait_mut(&mut self) -> Option<&mut Duration> {
         match self {
-            Self::Fetch { wait, .. } | Self::Watch { wait, .. } | Self::Poll(Poll { wait, .. }) => {
-                Some(wait)
-            }
+            Self::Fetch(LogFetch { wait, .. })
+            | Self::FetchUncommitted(LogFetch { wait, .. })
+            | Self::Watch { wait, .. }
+            | Self::Poll(Poll { wait, .. }) => Some(wait),
             _ => None,
         }
     }
@@ -158,18 +171,11 @@ impl RpcHandler for ReadService {
         memory: &'a mut ResponseMemory,
     ) -> Reply<'a, Request> {
         match request {
-            Request::Fetch {
-                topic,
-                positions,
-                max_bytes,
-                max_records,
-                wait,
-            } => {
-                let size = FetchSize {
-                    max_bytes: max_bytes as usize,
-                    max_records: max_records.map(|count| count as usize),
-                };
-                Box::pin(self.serve_fetch(topic, positions, size, wait, memory))
+            Request::Fetch(fetch) => {
+                Box::pin(self.serve_fetch(fetch, Isolation::Committed, memory))
+            }
+            Request::FetchUncommitted(fetch) => {
+                Box::pin(self.serve_fetch(fetch, Isolation::Uncommitted, memory))
             }
             Request::Resolve {
                 topic,
@@ -223,16 +229,30 @@ impl RpcHandler for ReadService {
 impl ReadService {
     async fn serve_fetch(
         self: &Arc<Self>,
-        topic: TopicId,
-        positions: Vec<(PartitionEpoch, Offset)>,
-        size: FetchSize,
-        wait: Duration,
+        fetch: LogFetch,
+        isolation: Isolation,
         memory: &mut ResponseMemory,
     ) -> Result<Response, Rejection> {
+        let LogFetch {
+            topic,
+            positions,
+            wait,
+            ..
+        } = fetch;
+        let size = FetchSize {
+            max_bytes: fetch.max_bytes as usize,
+            max_records: fetch.max_records.map(|count| count as usize),
+        };
         let led: Vec<PartitionEpoch> = positions.iter().map(|(led, _)| *led).collect();
         let led_topic = || self.topics.led_topic(topic, &led);
         let positions = positions.into_iter().map(|(led, at)| (led.index, at));
-        let parts = self.read_for_peer(led_topic()?, positions.collect(), size, wait, memory);
+        let parts = self.read_for_peer(
+            led_topic()?,
+            positions.collect(),
+            (size, isolation),
+            wait,
+            memory,
+        );
         let parts = match parts.await {
             Ok(parts) => parts,
             Err(error) => return Ok(Response::FetchFailed(error)),

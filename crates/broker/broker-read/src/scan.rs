@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use broker_api::error::{FetchError, StoreFailure};
 use broker_api::{
-    FetchedPartition, Gap, GapReason, ReadAllowance, UNRESOLVED_END, UNRESOLVED_START,
+    FetchedPartition, Gap, GapReason, Isolation, ReadAllowance, UNRESOLVED_END, UNRESOLVED_START,
     is_unresolved,
 };
 use broker_partitions::log_reader::Visibility;
@@ -21,6 +21,7 @@ use model::{Offset, PartitionIndex, Timestamp};
 use seglog::{ReadError, Reader};
 use wire::Batch;
 use wire::cursor::Cursor;
+use wire::transaction::Marker;
 
 use super::output::{BatchSource, Output};
 
@@ -30,9 +31,9 @@ pub enum ReadPurpose {
     Cursor,
     /// Like `Cursor`, for a group member that reads only some of the partitions.
     Group,
-    /// A client that tracks its own offsets. It gets every batch, and sees missing records as errors.
+    /// A client that tracks its own offsets. It gets every batch but those that transactions hide, and sees missing records as errors.
     Exact,
-    /// Like `Exact`, for another node. The read ends if this node stops leading one of the partitions.
+    /// Like `Exact`, for another node, which needs every offset accounted for. The read ends if this node stops leading one of the partitions.
     Peer,
     /// Like `Exact`, but it skips control batches and duplicates as `Group` does.
     Chain,
@@ -46,6 +47,7 @@ pub struct Scan<O> {
     pub positions: Vec<(PartitionIndex, Offset)>,
     pub output: O,
     pub(super) purpose: ReadPurpose,
+    pub(super) isolation: Isolation,
     pub(super) max_bytes: ReadAllowance,
     /// Reads local follower replicas up to their high watermark, instead of fetching from the leaders.
     pub(super) reads_followers: bool,
@@ -70,8 +72,11 @@ pub struct Span<'a> {
     pub(super) slot: usize,
     pub(super) partition: PartitionIndex,
     pub(super) next: Offset,
-    /// The high watermark when the pass reached the partition.
+    /// The visible end when the pass reached the partition.
     pub(super) end: Offset,
+    pub(super) isolation: Isolation,
+    /// The local replica. A remote leader has already left out what it withholds.
+    replica: Option<&'a Replica>,
     purpose: ReadPurpose,
     topic: &'a Topic,
     positions: &'a [(PartitionIndex, Offset)],
@@ -103,6 +108,7 @@ impl<O: Output> Scan<O> {
             positions,
             output,
             purpose,
+            isolation: Isolation::Committed,
             max_bytes,
             beyond_repair: Vec::new(),
             fetched: BTreeMap::new(),
@@ -167,9 +173,9 @@ impl<O: Output> Scan<O> {
     pub(super) fn has_updates_at(&self, (index, next): (PartitionIndex, Offset)) -> bool {
         match (self.local(index), self.fetched.get(&index)) {
             (Some(replica), _) if self.may_lag(&replica, next) => {
-                is_unresolved(next) || next < replica.end()
+                is_unresolved(next) || next < replica.visible_end(self.isolation)
             }
-            (Some(replica), _) => next != replica.end(),
+            (Some(replica), _) => next != replica.visible_end(self.isolation),
             (None, part) => part.is_some_and(|part| {
                 next < part.end || is_unresolved(next) || part.batches.is_err()
             }),
@@ -255,7 +261,9 @@ impl<O: Output> Scan<O> {
         store: Option<&dyn Reader>,
     ) -> Result<(), Stop> {
         let (local, fetched) = (self.local(partition), self.fetched.get(&partition));
-        let bounds = local.as_ref().map(|it| (it.start(), it.end()));
+        let bounds = local
+            .as_ref()
+            .map(|it| (it.start(), it.visible_end(self.isolation)));
         let Some((start, end)) = bounds.or_else(|| fetched.map(|it| (it.start, it.end))) else {
             return Ok(());
         };
@@ -265,6 +273,8 @@ impl<O: Output> Scan<O> {
             // A position before the partition's first offset means that nothing of it was read.
             next: resolved(next, start, end).max(start.min(self.topic.first_offset(partition))),
             end,
+            isolation: self.isolation,
+            replica: local.as_deref(),
             purpose: self.purpose,
             topic: &self.topic,
             positions: &self.positions,
@@ -304,13 +314,19 @@ impl<O: Output> Scan<O> {
 }
 
 impl Span<'_> {
-    /// Skips a control batch, or a duplicate that the reader gets from another origin log. Returns true if it did.
+    /// Skips a control batch, an aborted one, or a duplicate that the reader gets from another origin log. Returns true if it did.
     pub(super) fn skips(&mut self, batch: &Batch) -> bool {
         let header = batch.header();
         let at = (self.partition, header.base_offset);
         let duplicates = self.topic.duplicates();
         let skips = match self.purpose {
-            ReadPurpose::Exact | ReadPurpose::Peer => false,
+            ReadPurpose::Peer => false,
+            _ if self.isolation == Isolation::Committed
+                && self.replica.is_some_and(|it| it.withholds(&header)) =>
+            {
+                true
+            }
+            ReadPurpose::Exact => Marker::read(batch).is_some(),
             _ if !Visibility::Published.includes(&header) => true,
             // A partly read batch is always finished.
             _ if self.next > header.base_offset => false,

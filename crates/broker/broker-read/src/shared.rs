@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::Outage;
-use broker_api::{FetchedPartition, is_unresolved};
+use broker_api::{FetchedPartition, Isolation, is_unresolved};
 use broker_remote::{PartitionEpoch, Remote, RpcError};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -26,7 +26,7 @@ pub(crate) type FetchResult = Result<Vec<FetchedPartition>, RpcError>;
 type WatchKey = (NodeId, Vec<(TopicId, Vec<(PartitionIndex, Offset)>)>);
 type FetchKey = (
     TopicId,
-    FetchSize,
+    (FetchSize, Isolation),
     Vec<(PartitionIndex, LeaderEpoch, Offset)>,
 );
 
@@ -47,6 +47,7 @@ pub(crate) struct LeaderFetch {
     /// In the order in which the leader serves them.
     pub(crate) positions: Vec<(PartitionEpoch, Offset)>,
     pub(crate) size: FetchSize,
+    pub(crate) isolation: Isolation,
     pub(crate) wait: Duration,
 }
 
@@ -98,11 +99,12 @@ impl SharedCalls {
 
     /// Asks the leader only for the batches that follow the recent ones.
     async fn fetch_after_recent(self: Arc<Self>, mut fetch: LeaderFetch) -> FetchResult {
-        let (topic, size) = (fetch.topic, fetch.size);
+        let (topic, size, isolation) = (fetch.topic, fetch.size, fetch.isolation);
         let log = |partition: PartitionEpoch| LogKey {
             topic,
             index: partition.index,
             epoch: partition.epoch,
+            isolation,
             may_be_trimmed: size.max_records.is_some(),
         };
         let mut asked = Vec::with_capacity(fetch.positions.len());
@@ -136,7 +138,7 @@ impl LeaderFetch {
                 .map(|(it, at)| (it.index, it.epoch, *at)),
         );
         positions.sort_unstable();
-        (self.topic, self.size, positions)
+        (self.topic, (self.size, self.isolation), positions)
     }
 }
 

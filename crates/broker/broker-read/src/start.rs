@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep_until};
 use wire::cursor::Cursor;
 
 use super::scan::resolved;
+use super::stored::unanswered;
 use super::{Output, Read, ReadPurpose, ReadService, Scan};
 use crate::rpc;
 
@@ -66,6 +67,7 @@ impl ReadService {
         };
         let mut scan = Scan::new(topic, positions, purpose, request.max_bytes.clone(), output);
         scan.reads_followers |= request.copy == Some(self.node.id());
+        scan.isolation = request.isolation;
         Ok(Read::new(scan, until))
     }
 
@@ -256,6 +258,32 @@ impl ReadService {
         Ok(positions)
     }
 
+    /// Like [`Self::all_positions`] for the latest position, but past open transactions.
+    pub async fn high_watermarks(
+        &self,
+        topic: &Arc<Topic>,
+        partitions: &[PartitionIndex],
+    ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
+        if !topic.needs_leaders() {
+            return self.all_positions(topic, partitions, &Start::Latest).await;
+        }
+        let local = |index: &PartitionIndex| Some(topic.complete_replica(*index)?.end());
+        let remote = partitions
+            .iter()
+            .filter(|it| local(it).is_none())
+            .copied()
+            .collect();
+        let remote = rpc::extents(&self.remote, topic.id, remote).await;
+        let end = |index: &PartitionIndex| {
+            let end = local(index).or_else(|| Some(remote.get(index)?.as_ref().ok()?.end));
+            Ok((
+                *index,
+                end.ok_or_else(|| FetchError::LeaderUnavailable(unanswered(topic, *index)))?,
+            ))
+        };
+        partitions.iter().map(end).collect()
+    }
+
     /// Queries the leaders of all partitions concurrently.
     pub(super) fn positions_anywhere<'a>(
         &'a self,
@@ -408,7 +436,7 @@ fn origin_log_end(topic: &Topic, index: PartitionIndex, start: &Start) -> Option
 
 /// Resolves a start position in a local replica. The caller handles timestamps, which need the disk.
 fn position_in(local: &Replica, from: &Start) -> Position {
-    let (partition, start, end) = (local.id.index, local.start(), local.end());
+    let (partition, start, end) = (local.id.index, local.start(), local.stable_end());
     match *from {
         // The origin logs of one topic have unrelated offset ranges.
         Start::Offset(wanted) if local.is_origin_log() => Ok(wanted.clamp(start, end)),

@@ -154,7 +154,9 @@ impl Read<BatchCollector> {
         let scan = &mut self.scan;
         let mut parts = Vec::with_capacity(scan.positions.len());
         for (slot, &(index, next)) in scan.positions.iter().enumerate() {
-            let local = scan.local(index).map(|it| (it.start(), it.end()));
+            let local = scan
+                .local(index)
+                .map(|it| (it.start(), it.visible_end(scan.isolation)));
             let bounds = local.or_else(|| scan.output.bounds.get(&index).copied());
             // Unknown bounds must not look like those of an empty partition.
             let is_unknown = bounds.is_none() && !scan.topic.is_local(index);

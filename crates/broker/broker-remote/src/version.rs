@@ -57,6 +57,8 @@ pub const VERSION_OF_PARKING: u8 = 17;
 pub const VERSION_OF_HISTORY: u8 = 17;
 /// Adds replicas to a running fetch session. The cluster version is not raised for it.
 pub const VERSION_OF_GROWING_SESSIONS: u8 = 17;
+/// Adds transactions. An older node would deliver aborted records.
+pub const VERSION_OF_TRANSACTIONS: u8 = 18;
 pub const VERSION_OF_CLOCKS: u8 = 8;
 
 pub const VERSION_OF_AGES: u8 = 8;

@@ -20,6 +20,8 @@ use model::{LeaderEpoch, NodeId, Offset};
 use seglog::StoreError;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
+use wire::Batch;
+use wire::transaction::Marker;
 
 use self::extents::{listed, moved};
 use self::lanes::LaneReplicas;
@@ -238,6 +240,10 @@ impl Replication {
                     let noted = self.topics.note_producer(&replica, batch).await;
                     noted.map_err(|error| error.to_string())?;
                 }
+                if !replica.has_transactions() && batches.iter().any(is_of_transaction) {
+                    let noted = self.topics.note_transactions(&replica).await;
+                    noted.map_err(|error| error.to_string())?;
+                }
                 if batches.iter().any(is_marked) {
                     replica.heard_committed(epoch, part.committed);
                     self.prepare_for_ids((leader, epoch), &replica, catches_up)
@@ -277,4 +283,8 @@ impl Replication {
             }
         }
     }
+}
+
+fn is_of_transaction(batch: &Batch) -> bool {
+    batch.header().transactional_producer().is_some() || Marker::read(batch).is_some()
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{ID_HEADER, Positions, ReadMode, ReadRequest, Start, set_of};
+use broker_api::{ID_HEADER, Isolation, Positions, ReadMode, ReadRequest, Start, set_of};
 use broker_partitions::topic::Topic;
 use model::{Offset, PartitionIndex, Record};
 use wire::cursor::Cursor;
@@ -87,8 +87,8 @@ impl Scheduler {
             true => from.iter().map(|(index, _)| *index).collect(),
             false => link.indexes().collect(),
         };
-        let ends = self.read.all_positions(link, &partitions, &Start::Latest);
-        let ends = ends.await?;
+        // A message that waits behind an open transaction is published too.
+        let ends = self.read.high_watermarks(link, &partitions).await?;
         let mut cursor = Cursor::new(link.id, from.iter().copied());
         loop {
             let unread = ends.iter();
@@ -105,6 +105,7 @@ impl Scheduler {
             let request = ReadRequest {
                 is_repeated: true,
                 mode: ReadMode::Passive,
+                isolation: Isolation::Uncommitted,
                 ..ReadRequest::new(link.name.clone(), positions, READ_WAIT)
             };
             let polled = self.read.poll(request).await?;

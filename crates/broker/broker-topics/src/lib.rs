@@ -22,6 +22,7 @@ pub mod retention;
 mod routes;
 mod snapshots;
 mod switch;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -22,7 +22,7 @@ impl LogExtent {
         Self {
             index: replica.id.index,
             extent: extent(replica),
-            skipped: replica.origin.skipped.ranges(),
+            skipped: replica.offsets_without_messages(),
         }
     }
 

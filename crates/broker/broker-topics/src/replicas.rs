@@ -18,6 +18,7 @@ use broker_partitions::replica::origin::GrownLogs;
 use broker_partitions::replica::partial::{NodeBatchCache, PartialBatchCache};
 use broker_partitions::replica::producers::ProducerTable;
 use broker_partitions::replica::tail::TailCache;
+use broker_partitions::replica::transactions::{self, TransactionTable};
 use broker_partitions::replica::unsynced::SpentEpochs;
 use broker_partitions::replica::{
     RecoveredState, Replica, ReplicaCaches, ReplicaContext, SkippedOffsets,
@@ -109,12 +110,12 @@ impl Topics {
                 Err(_) => return Err(TopicError::Stopped(StoreFailure::Stopping).into()),
             };
             let before = inventory.rows.insert(row.id, row);
-            for (index, held) in held {
+            for (index, held, transactions) in held {
                 let id = topic.partition_id(index);
                 inventory.saved_producers.remove(&id);
                 inventory.id_windows.remove(&id);
                 let is_inherited = before.as_ref().is_some_and(|it| it.held.contains(&index));
-                self.open_replica(topic, id, held, is_inherited);
+                self.open_replica(topic, id, (held, transactions), is_inherited);
             }
             Ok(())
         })
@@ -220,7 +221,7 @@ impl Topics {
         &self,
         topic: &Topic,
         id: PartitionId,
-        mut held: RecoveredState,
+        (mut held, transactions): (RecoveredState, Option<TransactionTable>),
         is_inherited: bool,
     ) {
         held.marks = self.ages.of(id, held.bounds);
@@ -267,6 +268,9 @@ impl Topics {
             let with_ids = &self.snapshots.with_ids;
             with_ids.lock().push(Arc::downgrade(&replica));
         }
+        if let Some(table) = transactions {
+            self.track_transactions(&replica, table);
+        }
         if is_inherited {
             replica.inherit();
         }
@@ -284,7 +288,8 @@ impl OpenPlan {
         store: &dyn Store,
         metadata: &Metadata,
         prefill: Option<Prefill>,
-    ) -> Result<Vec<(PartitionIndex, RecoveredState)>, ReplicaOpenError> {
+    ) -> Result<Vec<(PartitionIndex, RecoveredState, Option<TransactionTable>)>, ReplicaOpenError>
+    {
         let noted = |error| ReplicaOpenError::from(MetadataError::from(error));
         if self.is_configured {
             metadata
@@ -312,7 +317,20 @@ impl OpenPlan {
         let open = self.open.into_iter();
         let found = open.map(|(id, saved, id_window_start)| {
             let ids = (IdTable::new(Arc::clone(&self.ids)), id_window_start);
-            find(store, id, saved, ids, self.duplicates.as_deref()).map(|it| (id.index, it))
+            let snapshot = saved
+                .is_some()
+                .then(|| metadata.transactions(id))
+                .transpose()
+                .map_err(noted)?;
+            let held = find(store, id, saved, ids, self.duplicates.as_deref())?;
+            let table = snapshot
+                .flatten()
+                .map(|it| transactions::replay(store, (id, held.bounds), Some(it), false));
+            Ok((
+                id.index,
+                held,
+                table.transpose().map_err(|error| unreadable(id, &error))?,
+            ))
         });
         found.collect()
     }

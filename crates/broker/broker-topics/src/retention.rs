@@ -136,7 +136,7 @@ impl Retention {
                 let unsaved = marks.unsaved(now, limits.spacing);
                 scan.unsaved.extend(unsaved.map(|it| (log.id, it)));
                 let too_old = match limits.expiry.filter(|_| is_leader && !deletes_consumed) {
-                    Some(expiry) => marks.before(expiry).min(log.end()),
+                    Some(expiry) => marks.before(expiry).min(log.stable_end()),
                     // A follower does not expire by age; it only frees the records that its leader has deleted.
                     None => Offset::ZERO,
                 };
@@ -148,6 +148,7 @@ impl Retention {
                         .map_or(Offset::ZERO, |it| marks.before(it))
                         .max(log.start()),
                     ignores_size: deletes_consumed,
+                    kept_from: log.has_transactions().then(|| log.stable_end()),
                 };
                 if cutoff != RetentionCutoff::default() {
                     scan.ages.insert(log.id, cutoff);

@@ -1,4 +1,4 @@
-//! Saves snapshots of the producer tables, so that a restart need not replay whole logs.
+//! Saves snapshots of the tables of producers and transactions, so that a restart need not replay whole logs.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -28,11 +28,14 @@ const WRITE_BYTES: usize = 4 << 20;
 pub(super) struct Snapshots {
     /// The replicas that idempotent producers write to.
     pub(super) replicas: Mutex<Vec<Weak<Replica>>>,
+    pub(super) transactional: Mutex<Vec<Weak<Replica>>>,
     /// The replicas that have had message ids.
     pub(super) with_ids: Mutex<Vec<Weak<Replica>>>,
     /// The bytes that a restart would have to replay.
     unsaved_bytes: AtomicU64,
     save_now: Notify,
+    /// Held while snapshots are saved. Those of transactions build on each other.
+    pub(super) saving: tokio::sync::Mutex<()>,
 }
 
 impl Topics {
@@ -62,6 +65,10 @@ impl Topics {
         if unsaved.fetch_add(size, Ordering::Relaxed) + size >= PRODUCER_REPLAY_BYTES_MAX {
             self.snapshots.save_now.notify_one();
         }
+        self.begin_snapshots(replica).await
+    }
+
+    pub(super) async fn begin_snapshots(&self, replica: &Arc<Replica>) -> Result<(), PublishError> {
         if replica.snapshot.has_producers.load(Ordering::Acquire) {
             return Ok(());
         }
@@ -91,6 +98,7 @@ impl Topics {
     }
 
     async fn save_producers_if(&self, is_due: &(dyn Fn(&Replica) -> bool + Sync)) -> bool {
+        let _saving = self.snapshots.saving.lock().await;
         self.snapshots.unsaved_bytes.store(0, Ordering::Relaxed);
         let mut replicas = Vec::new();
         self.snapshots.replicas.lock().retain(|replica| {
@@ -101,11 +109,14 @@ impl Topics {
         let (mut saved, mut bytes) = (self.changed_duplicates(), 0);
         let mut rest = replicas.iter();
         while !saved.is_empty() || rest.len() > 0 {
+            let mut transactional = Vec::new();
             while bytes < WRITE_BYTES
                 && let Some(replica) = rest.next()
             {
                 if let Some((table, up_to)) = replica.saved_producers() {
-                    bytes += table.len();
+                    let transactions = replica.saved_transactions();
+                    bytes += table.len() + transactions.as_ref().map_or(0, |it| it.state.len());
+                    transactional.extend(transactions.map(|it| (replica, it)));
                     let partition = replica.id;
                     saved.push(SavedProducers {
                         partition,
@@ -115,7 +126,10 @@ impl Topics {
                 }
             }
             let written = self.node.metadata.run(move |db| db.save_producers(&saved));
-            if let Err(error) = written.await {
+            if let Err(error) = written
+                .await
+                .and(self.save_transactions(transactional).await)
+            {
                 tracing::warn!(%error, "could not save the producer snapshots; the next start replays more of the logs");
                 // Mark the replicas as dirty again.
                 for replica in &replicas {

@@ -165,6 +165,8 @@ impl Admin {
                 end,
             });
         }
+        // An open transaction must stay whole.
+        let before = before.min(replica.stable_end());
         // Snapshot the producer state first, because a restart cannot rebuild it from deleted records. Continue on
         // failure: a full disk may reject the snapshot, and needs the space.
         self.topics.save_producers().await;

@@ -109,6 +109,7 @@ impl Broker {
             node.begin_close();
             topics.applied.stop();
             groups.stop_coordinators();
+            self.services.transactions.stop_coordinators();
             let all = topics.with_internal();
             all.iter().for_each(|topic| topic.waiters.notify_all());
             topics.expected.notify_all();

@@ -18,6 +18,7 @@ mod queues;
 mod read;
 mod scheduled;
 mod topics;
+mod transactions;
 mod writer;
 
 use std::net::SocketAddr;
@@ -35,6 +36,7 @@ use tokio::time::Instant;
 pub use self::cluster::Monitor;
 pub use self::gate::{Client, NotReadyCause, Readiness};
 pub use self::publish::TopicProducer;
+pub use self::transactions::AddedPartitions;
 pub use self::writer::TopicWriter;
 
 /// The identity, origin and deadline of a request.

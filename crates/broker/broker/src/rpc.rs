@@ -30,6 +30,7 @@ static ROUTES: &[&dyn Route] = &[
     &To(|it| &it.adoption),
     &To(|it| &it.read),
     &To(|it| &it.groups),
+    &To(|it| &it.transactions),
     &To(|it| &it.scheduler),
     &To(|it| &it.backups),
     &To(|it| &it.admin),

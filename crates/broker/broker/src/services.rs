@@ -27,6 +27,7 @@ use broker_schedule::Scheduler;
 use broker_topics::Topics;
 use broker_topics::change_log::ChangeLog;
 use broker_topics::retention::Retention;
+use broker_transactions::Transactions;
 use tokio::time::Instant;
 
 use crate::admin::Admin;
@@ -50,6 +51,7 @@ pub(crate) struct Services {
     pub(crate) read: Arc<ReadService>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) queues: QueueClient,
+    pub(crate) transactions: Arc<Transactions>,
     pub(crate) scheduler: Arc<Scheduler>,
     pub(crate) backups: Arc<Backups>,
     pub(crate) admin: Arc<Admin>,
@@ -135,6 +137,14 @@ impl Services {
             read.clone(),
             publish.clone(),
         );
+        let transactions = Transactions::new(
+            node.clone(),
+            remote.clone(),
+            topics.clone(),
+            replication.clone(),
+            publish.clone(),
+            groups.clone(),
+        );
         let scheduler = Scheduler::new(watchdog.clone(), publish.clone(), read.clone());
         let backups = Arc::new(Backups {
             node: node.clone(),
@@ -191,6 +201,7 @@ impl Services {
             read,
             queues: QueueClient::new(groups.clone()),
             groups,
+            transactions,
             scheduler,
             backups,
             admin,
@@ -234,6 +245,8 @@ impl Services {
         tasks.spawn(&self.gossip, Gossip::announce_key);
         tasks.spawn(&self.groups, Groups::run_coordinators);
         tasks.spawn(&self.groups, Groups::exchange_progress);
+        tasks.spawn(&self.transactions, Transactions::run_coordinators);
+        tasks.spawn(&self.transactions, Transactions::abort_orphans);
         tasks.spawn(&self.scheduler, Scheduler::run_shards);
         tasks.spawn(&self.admin, Admin::record_history);
         tasks.spawn(&self.backups, Backups::check_copy);

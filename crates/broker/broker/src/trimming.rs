@@ -222,6 +222,6 @@ impl Trimmer {
 
 /// Returns the part of a replica that lies before its partition's offset, unless there is none.
 fn cut(replica: Arc<Replica>, before: &BTreeMap<PartitionIndex, Offset>) -> Option<Cut> {
-    let before = replica.end().min(*before.get(&replica.id.index)?);
+    let before = replica.stable_end().min(*before.get(&replica.id.index)?);
     (replica.start() < before).then_some((replica, before))
 }

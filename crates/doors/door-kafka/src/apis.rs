@@ -12,6 +12,15 @@ mod metadata;
 mod init_producer_id;
 mod produce;
 
+// Transactions.
+mod add_offsets_to_txn;
+mod add_partitions_to_txn;
+mod describe_producers;
+mod describe_transactions;
+mod end_txn;
+mod list_transactions;
+mod txn_offset_commit;
+
 // Fetching.
 mod fetch;
 mod list_offsets;
@@ -129,8 +138,17 @@ const SERVED: &[Api] = served! {
     ListPartitionReassignments 0..=0 => list_partition_reassignments(ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse,
 
     // Producing.
-    Produce 0..=11 => produce(AnyProduceRequest) -> AnyProduceResponse,
-    InitProducerId 0..=4 => init_producer_id(InitProducerIdRequest) -> InitProducerIdResponse,
+    Produce 0..=12 => produce(AnyProduceRequest) -> AnyProduceResponse,
+    InitProducerId 0..=5 => init_producer_id(InitProducerIdRequest) -> InitProducerIdResponse,
+
+    // Transactions.
+    AddPartitionsToTxn 0..=3 => add_partitions_to_txn(AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse,
+    AddOffsetsToTxn 0..=4 => add_offsets_to_txn(AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse,
+    TxnOffsetCommit 0..=5 => txn_offset_commit(TxnOffsetCommitRequest) -> TxnOffsetCommitResponse,
+    EndTxn 0..=5 => end_txn(EndTxnRequest) -> EndTxnResponse,
+    ListTransactions 0..=2 => list_transactions(ListTransactionsRequest) -> ListTransactionsResponse,
+    DescribeTransactions 0..=0 => describe_transactions(DescribeTransactionsRequest) -> DescribeTransactionsResponse,
+    DescribeProducers 0..=0 => describe_producers(DescribeProducersRequest) -> DescribeProducersResponse,
 
     // Fetching.
     Fetch 4..=17 => fetch(FetchRequest) -> FetchResponseWithBatches,

@@ -2,15 +2,19 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use broker::{Client, Operation, Resource};
+use broker::{Client, Isolation, Operation, Resource};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{self, BrokerId};
 use kafka_protocol::protocol::StrBytes;
 use login::ScramMechanism;
 use model::{ClusterId, NodeId, TopicId, TopicName};
+use regex_lite::{Regex, RegexBuilder};
 use uuid::Uuid;
 
 use crate::error::KafkaError;
+
+/// The size of a compiled regular expression.
+const PATTERN_BYTES_MAX: usize = 64 * 1024;
 
 /// Parses the name of a user topic.
 pub(crate) fn topic_name(name: &str) -> Result<TopicName, KafkaError> {
@@ -20,6 +24,25 @@ pub(crate) fn topic_name(name: &str) -> Result<TopicName, KafkaError> {
             "this topic name is reserved for internal use".into(),
         )),
         parsed => parsed.map_err(|error| invalid(error.to_string())),
+    }
+}
+
+/// Compiles a client's regular expression, which must match a whole name.
+pub(crate) fn whole_name_pattern(pattern: &str) -> Result<Regex, KafkaError> {
+    let compile = |pattern: &str| {
+        RegexBuilder::new(pattern)
+            .size_limit(PATTERN_BYTES_MAX)
+            .build()
+    };
+    // By itself first: unbalanced parentheses could pair up with those around it.
+    let compiled = compile(pattern).and_then(|_| compile(&format!("^(?:{pattern})$")));
+    compiled.map_err(|error| KafkaError::new(ResponseError::InvalidRegularExpression, error))
+}
+
+pub(crate) const fn isolation(level: i8) -> Isolation {
+    match level {
+        0 => Isolation::Uncommitted,
+        _ => Isolation::Committed,
     }
 }
 

@@ -88,6 +88,7 @@ pub(crate) fn offset_code(error: &OffsetError) -> i16 {
         OffsetError::Denied => ResponseError::TopicAuthorizationFailed.code(),
         OffsetError::UnknownPartition => ResponseError::UnknownTopicOrPartition.code(),
         OffsetError::Subscribed => ResponseError::GroupSubscribedToTopic.code(),
+        OffsetError::Unstable => ResponseError::UnstableOffsetCommit.code(),
         // The protocol has no error for this. The partition's owner reads and commits those records.
         OffsetError::Refused(Error::NotOwner) => 0,
         OffsetError::Refused(error) => refusal_code(error).code(),

@@ -21,6 +21,7 @@ use crate::fetch_turn::FetchTurn;
 use crate::limits::{CLIENT_ID_CHARS_MAX, REQUEST_BYTES_BEFORE_LOGIN_MAX};
 use crate::nearby::Referrals;
 use crate::redirects::Redirects;
+use crate::transactional::KnownSerials;
 use crate::{KafkaService, Port};
 
 #[derive(Debug)]
@@ -33,6 +34,7 @@ pub(crate) struct Session {
     pub(crate) appends: AppendOrder,
     pub(crate) cut_off: CutOff,
     pub(crate) fetch_turn: FetchTurn,
+    pub(crate) serials: KnownSerials,
     /// True if the client library is known to report the base offset -1 as unknown for every record of a batch.
     pub(crate) knows_unknown_offsets: AtomicBool,
     identity: Mutex<Identity>,
@@ -76,6 +78,7 @@ impl Session {
             appends: AppendOrder::default(),
             cut_off: CutOff::new(Instant::now()),
             fetch_turn: FetchTurn::default(),
+            serials: KnownSerials::default(),
             knows_unknown_offsets: AtomicBool::new(false),
             identity: Mutex::new(Identity { door, client_id }),
             login: Mutex::default(),

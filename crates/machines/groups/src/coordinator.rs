@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use model::{Instant, TopicId, TopicName};
+use model::{Instant, PartitionId, TopicId, TopicName};
 
 use crate::group::{Context, Group};
 use crate::insert::InsertAll;
@@ -13,8 +13,8 @@ use crate::outbox::Outbox;
 use crate::restore::StoredGroup;
 use crate::topics::Topics;
 use crate::{
-    CallId, CommitRequest, Error, GroupName, GroupReply, Input, Join, Leave, Options, Output,
-    Request, Room, StateRecord, WriteId,
+    CallId, Commit, CommitRequest, Error, GroupName, GroupReply, Input, Join, Leave, Options,
+    Output, Request, Room, StateRecord, Transaction, WriteId,
 };
 
 /// Boxed, because the nodes of a B-tree may be half empty.
@@ -133,6 +133,32 @@ impl Coordinator {
         readers
     }
 
+    /// Returns the offsets that a transaction has staged in a group.
+    pub fn staged(
+        &self,
+        group: &GroupName,
+        transaction: Transaction,
+    ) -> Vec<(PartitionId, Commit)> {
+        self.groups
+            .get(group)
+            .map(|it| it.staged.of(transaction))
+            .unwrap_or_default()
+    }
+
+    /// Returns the partitions whose commit an open transaction may change.
+    pub fn unstable_partitions(&self, group: &GroupName) -> BTreeSet<PartitionId> {
+        self.groups
+            .get(group)
+            .map(|it| it.staged.partitions())
+            .unwrap_or_default()
+    }
+
+    /// Returns the transactions that have staged offsets.
+    pub fn transactions(&self) -> impl Iterator<Item = (&GroupName, Transaction)> {
+        let groups = self.groups.iter();
+        groups.flat_map(|(name, group)| group.staged.transactions().map(move |it| (name, it)))
+    }
+
     /// Returns all persisted state, for compacting the internal topic. In-flight writes are not included, and must be
     /// appended after it.
     pub fn live_records(&self) -> impl Iterator<Item = StateRecord> {
@@ -177,6 +203,13 @@ impl Coordinator {
             Request::Amend { group, changes } => {
                 self.dispatch(token, &group, Error::GroupNotFound, |g, cx| {
                     g.amend(cx, token, changes);
+                });
+            }
+            Request::Stage(transaction, commit) => self.on_stage(token, transaction, commit),
+            Request::EndTransaction(end) => {
+                let name = end.group.clone();
+                self.dispatch(token, &name, Error::GroupNotFound, |g, cx| {
+                    g.end_transaction(cx, token, end)
                 });
             }
             Request::FetchCommits(fetch) => {
@@ -241,6 +274,18 @@ impl Coordinator {
         }
         self.dispatch(token, &name, Error::GroupNotFound, |g, cx| {
             g.commit(cx, token, commit);
+        });
+    }
+
+    fn on_stage(&mut self, token: CallId, transaction: Transaction, commit: CommitRequest) {
+        let name = commit.group.clone();
+        if commit.fence.is_none()
+            && let Err(error) = self.ensure_group(&name)
+        {
+            return self.out.refuse(token, error);
+        }
+        self.dispatch(token, &name, Error::UnknownMember, |g, cx| {
+            g.stage(cx, token, transaction, commit)
         });
     }
 

@@ -1,5 +1,5 @@
-//! The state of one group, and its read-only queries. The submodules handle joins, rebalances, sessions, commits and
-//! storage.
+//! The state of one group, and its read-only queries. The submodules handle joins, rebalances, sessions, commits,
+//! transactions and storage.
 
 mod commit;
 mod expired;
@@ -7,6 +7,7 @@ mod join;
 mod mixed;
 mod rebalance;
 mod session;
+mod staged;
 mod storage;
 mod sync;
 
@@ -16,6 +17,7 @@ use alloc::sync::Arc;
 use model::{Instant, TopicId, TopicName};
 
 use self::expired::ExpiredMembers;
+use self::staged::StagedOffsets;
 use crate::commits::{Commits, Slot};
 use crate::member::{MEMBER_BYTES, Member, Members};
 use crate::name::MemberIds;
@@ -54,6 +56,7 @@ pub(crate) struct Group {
     /// Member ids that were issued but not yet used, with their expiry times.
     reserved: BTreeMap<MemberId, Instant>,
     commits: Commits,
+    pub(crate) staged: StagedOffsets,
     stored: Slot<Arc<Membership>>,
     /// The latest membership write, while it is in flight. No member may learn the new generation before it completes.
     unwritten: Option<WriteId>,
@@ -95,6 +98,7 @@ impl Group {
             expired: ExpiredMembers::default(),
             reserved: BTreeMap::new(),
             commits: Commits::default(),
+            staged: StagedOffsets::default(),
             stored: Slot::new(None),
             unwritten: None,
             wake: None,
@@ -106,14 +110,21 @@ impl Group {
     /// Returns true if the group has no state worth keeping.
     pub(crate) fn is_vacant(&self) -> bool {
         let has_no_members = self.members.is_empty() && self.reserved.is_empty();
-        has_no_members && self.commits.is_vacant() && self.stored.is_vacant()
+        has_no_members
+            && self.commits.is_vacant()
+            && self.staged.0.is_empty()
+            && self.stored.is_vacant()
     }
 
     /// Returns the approximate memory of the group. The stored membership shares most of its bytes with the members.
     pub(crate) fn bytes(&self) -> usize {
         let members =
             self.members.memory() + self.expired.memory() + self.reserved.len() * MEMBER_BYTES;
-        GROUP_BYTES + self.name.as_str().len() + self.commits.bytes() + members
+        GROUP_BYTES
+            + self.name.as_str().len()
+            + self.commits.bytes()
+            + self.staged.bytes()
+            + members
     }
 
     pub(crate) const fn wake(&self) -> Option<Instant> {

@@ -7,7 +7,8 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use model::limits::{GROUP_PROTOCOLS_PER_MEMBER_MAX, GROUP_TOPICS_PER_MEMBER_MAX};
-use model::{PartitionId, TopicId, TopicName};
+use model::{PartitionId, ProducerId, TopicId, TopicName};
+use wire::transaction::{Outcome, Serial};
 
 use crate::{Commit, GroupName, InstanceId, MemberId, WriteId};
 
@@ -64,6 +65,11 @@ pub enum Request {
         group: GroupName,
         changes: Vec<(PartitionId, Option<Commit>)>,
     },
+    /// Stages offsets in a transaction. Unlike a commit, it needs no member, and is accepted during a rebalance. Returns
+    /// [`Answer::Committed`](crate::GroupReply::Committed).
+    Stage(Transaction, CommitRequest),
+    /// Commits or drops staged offsets. Returns [`Answer::Committed`](crate::GroupReply::Committed) without rows.
+    EndTransaction(EndTransaction),
     FetchCommits(FetchCommits),
     Describe(GroupName),
     List,
@@ -230,6 +236,21 @@ pub struct CommitRequest {
     /// The committing member. `None` for a non-member, which is allowed only while the group is empty.
     pub fence: Option<MemberFence>,
     pub offsets: Vec<(PartitionId, Commit)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Transaction {
+    pub producer: ProducerId,
+    pub serial: Serial,
+}
+
+#[derive(Debug, Clone)]
+pub struct EndTransaction {
+    pub group: GroupName,
+    pub transaction: Transaction,
+    pub outcome: Outcome,
+    /// Changes of other commits that take effect with the staged ones.
+    pub implied: Vec<(PartitionId, Option<Commit>)>,
 }
 
 /// A request for committed offsets (Kafka's `OffsetFetch`).

@@ -78,8 +78,8 @@ pub use deliveries::{
 };
 pub use error::Error;
 pub use input::{
-    CallId, CommitRequest, FetchCommits, Input, Join, Leave, LeavingMember, MemberFence,
-    MemberSubscription, Request, Sync,
+    CallId, CommitRequest, EndTransaction, FetchCommits, Input, Join, Leave, LeavingMember,
+    MemberFence, MemberSubscription, Request, Sync, Transaction,
 };
 pub use name::{GroupName, InstanceId, MemberId, NameError};
 pub use options::Options;

@@ -7,6 +7,7 @@
 //! ```text
 //! key of a commit      01 · group: text · topic: 16 bytes · partition: u32
 //! key of a membership  02 · group: text
+//! key of a staged one  04 · group: text · producer id: u64 · serial: u64 · topic: 16 bytes · partition: u32
 //!
 //! commit      01 · offset: u64 · leader epoch: option u32 · metadata: text
 //! membership  01 · generation: u32 · assigner: u8 (0 none yet, 1 a leader, 2 the coordinator)
@@ -34,13 +35,20 @@ use bytes::Bytes;
 use model::PartitionId;
 use wire::codec::DecodeError;
 
-use crate::{Assignment, Commit, GroupName, InstanceId, MemberId, MemberSubscription};
+use crate::{Assignment, Commit, GroupName, InstanceId, MemberId, MemberSubscription, Transaction};
 
 /// A record of the internal topic. A `value` of `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq)]
 pub enum StateRecord {
     Commit {
         group: GroupName,
+        partition: PartitionId,
+        value: Option<Commit>,
+    },
+    /// A commit that takes effect if its transaction does.
+    Staged {
+        group: GroupName,
+        transaction: Transaction,
         partition: PartitionId,
         value: Option<Commit>,
     },
@@ -54,7 +62,9 @@ pub enum StateRecord {
 impl StateRecord {
     pub const fn group(&self) -> &GroupName {
         match self {
-            Self::Commit { group, .. } | Self::Membership { group, .. } => group,
+            Self::Commit { group, .. }
+            | Self::Staged { group, .. }
+            | Self::Membership { group, .. } => group,
         }
     }
 

@@ -8,7 +8,7 @@ use model::{Instant, PartitionId, TopicId, TopicName};
 
 use crate::insert::InsertAll;
 use crate::topics::Topics;
-use crate::{Commit, Coordinator, GroupName, Membership, Options, StateRecord};
+use crate::{Commit, Coordinator, GroupName, Membership, Options, StateRecord, Transaction};
 
 /// Replays the stored records in log order, before the coordinator starts. It handles no requests, so no member gets
 /// `UnknownMember` merely because its group is not loaded yet.
@@ -22,6 +22,7 @@ pub struct CoordinatorLoader {
 pub(crate) struct StoredGroup {
     pub(crate) membership: Option<Arc<Membership>>,
     pub(crate) commits: BTreeMap<PartitionId, Commit>,
+    pub(crate) staged: BTreeMap<Transaction, BTreeMap<PartitionId, Commit>>,
 }
 
 impl CoordinatorLoader {
@@ -31,6 +32,22 @@ impl CoordinatorLoader {
 
     pub fn apply(&mut self, record: StateRecord) {
         match record {
+            StateRecord::Staged {
+                group,
+                transaction,
+                partition,
+                value,
+            } => {
+                let staged = &mut self.groups.entry(group).or_default().staged;
+                let offsets = staged.entry(transaction).or_default();
+                match value {
+                    Some(commit) => offsets.insert(partition, commit),
+                    None => offsets.remove(&partition),
+                };
+                if offsets.is_empty() {
+                    staged.remove(&transaction);
+                }
+            }
             StateRecord::Membership { group, value } => {
                 self.groups.entry(group).or_default().membership = value;
             }
@@ -93,8 +110,9 @@ impl CoordinatorLoader {
         for (topic, name, count) in topics {
             self.topics.set(topic, &name, count);
         }
-        let something =
-            |stored: &StoredGroup| stored.membership.is_some() || !stored.commits.is_empty();
+        let something = |stored: &StoredGroup| {
+            stored.membership.is_some() || !stored.commits.is_empty() || !stored.staged.is_empty()
+        };
         let groups = self
             .groups
             .into_iter()

@@ -65,9 +65,6 @@ fn about_name(resource: &Pattern) -> Option<&'static str> {
         Pattern::Group(name) if name.trim() != name => {
             "the group's name begins or ends with a space, which must match too"
         }
-        Pattern::TransactionalId(_) => {
-            "rules for transactional ids are stored, but no operation uses them"
-        }
         _ => return None,
     })
 }

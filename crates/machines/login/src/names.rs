@@ -98,6 +98,7 @@ pub fn operations_on(resource: Resource<'_>) -> impl Iterator<Item = Operation> 
         Resource::Cluster => Pattern::Cluster,
         Resource::Topic(_) => Pattern::Topic(String::new()),
         Resource::Group(_) => Pattern::Group(String::new()),
+        Resource::TransactionalId(_) => Pattern::TransactionalId(String::new()),
     };
     let all = OPERATIONS.into_iter();
     all.filter(move |it| !matches!(it, Admin | All) && applies_to(*it, &kind))

@@ -21,6 +21,7 @@ pub enum Resource<'a> {
     Cluster,
     Topic(&'a TopicName),
     Group(&'a str),
+    TransactionalId(&'a str),
 }
 
 #[derive(Debug, Default)]
@@ -32,6 +33,7 @@ struct Rights {
     cluster: Verdict,
     topics: NameIndex,
     groups: NameIndex,
+    transactional_ids: NameIndex,
 }
 
 #[derive(Debug, Default)]
@@ -65,8 +67,7 @@ impl Rules {
                 Pattern::Cluster => &mut rights.cluster,
                 Pattern::Topic(pattern) => rights.topics.entry(pattern),
                 Pattern::Group(pattern) => rights.groups.entry(pattern),
-                // No operation uses transactional ids.
-                Pattern::TransactionalId(_) => continue,
+                Pattern::TransactionalId(pattern) => rights.transactional_ids.entry(pattern),
             };
             *verdict = verdict.and(Verdict::of(rule));
             rights.has_allowance |= rule.effect == Effect::Allow;
@@ -112,6 +113,7 @@ impl Rules {
             Resource::Cluster => rights.cluster,
             Resource::Topic(name) => rights.topics.verdict(name.as_str()),
             Resource::Group(name) => rights.groups.verdict(name),
+            Resource::TransactionalId(id) => rights.transactional_ids.verdict(id),
         });
         verdicts.fold(Verdict::default(), Verdict::and)
     }
@@ -231,6 +233,7 @@ impl fmt::Display for Resource<'_> {
             Self::Cluster => f.write_str("the cluster"),
             Self::Topic(name) => write!(f, "topic '{name}'"),
             Self::Group(name) => write!(f, "group '{name}'"),
+            Self::TransactionalId(id) => write!(f, "transactional id '{id}'"),
         }
     }
 }
@@ -249,6 +252,7 @@ pub(crate) mod tests {
         allow bob read group a\*
         allow bob read group ü*
         allow bob write topic public
+        allow bob write transactional-id pay-*
         allow bob create cluster
         deny bob create topic secret.*
         allow ops admin topic *
@@ -280,6 +284,10 @@ pub(crate) mod tests {
         - bob read group aü
         - bob read group *
         - bob write topic public
+        + bob write transactional-id pay-1
+        + bob describe transactional-id pay-1
+        - bob write transactional-id g1
+        - ann write transactional-id pay-1
         + bob create topic any
         - bob create topic secret.x
         - bob describe cluster
@@ -328,7 +336,8 @@ pub(crate) mod tests {
             let resource = match &asked.resource {
                 Pattern::Topic(name) => Resource::Topic(topic.insert(name.parse().unwrap())),
                 Pattern::Group(name) => Resource::Group(name),
-                _ => Resource::Cluster,
+                Pattern::TransactionalId(id) => Resource::TransactionalId(id),
+                Pattern::Cluster => Resource::Cluster,
             };
             let user = Some(&*asked.principal).filter(|name| *name != "-");
             let may = rules.allow(user, asked.operation, resource);

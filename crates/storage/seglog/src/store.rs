@@ -206,6 +206,8 @@ pub struct RetentionCutoff {
     pub ending: Offset,
     /// True if retention by size must not remove records.
     pub ignores_size: bool,
+    /// The offset from which retention by size must keep all records.
+    pub kept_from: Option<Offset>,
 }
 
 /// A range of a partition that receives no more appends: the unit of compaction.

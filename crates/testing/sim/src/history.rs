@@ -327,6 +327,7 @@ impl PartitionHistory {
             old.map_or(Offset::ZERO, |entry| entry.end)
         };
         RetentionCutoff {
+            kept_from: None,
             ignores_size: false,
             too_old: older_than(retention),
             ending: older_than(retention / 4),

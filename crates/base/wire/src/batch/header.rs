@@ -17,7 +17,7 @@ const MAGIC: u8 = 2;
 
 const CODEC_BITS: u16 = 0b0000_0111;
 pub(super) const APPEND_TIME_BIT: u16 = 0b0000_1000;
-const TRANSACTIONAL_BIT: u16 = 0b0001_0000;
+pub(super) const TRANSACTIONAL_BIT: u16 = 0b0001_0000;
 pub(super) const CONTROL_BIT: u16 = 0b0010_0000;
 /// Hark's extension to Kafka's attributes. Only nodes see signed batches.
 pub(super) const SIGNED_BIT: u16 = 0b1000_0000_0000_0000;
@@ -79,6 +79,15 @@ impl BatchHeader {
     /// Returns the offset after the last record.
     pub const fn next_offset(&self) -> Offset {
         self.last_offset.saturating_add(1)
+    }
+
+    /// Returns the producer of a batch whose records belong to a transaction.
+    #[inline]
+    pub const fn transactional_producer(&self) -> Option<Producer> {
+        match self.is_transactional && !self.is_control {
+            true => self.producer,
+            false => None,
+        }
     }
 }
 

@@ -119,6 +119,7 @@ pub enum OwnedResource {
     Cluster,
     Topic(TopicName),
     Group(String),
+    TransactionalId(String),
 }
 
 impl Denied {
@@ -128,6 +129,7 @@ impl Denied {
             Resource::Cluster => OwnedResource::Cluster,
             Resource::Topic(name) => OwnedResource::Topic(name.clone()),
             Resource::Group(name) => OwnedResource::Group(name.to_owned()),
+            Resource::TransactionalId(id) => OwnedResource::TransactionalId(id.to_owned()),
         };
         let right = RequiredRight {
             operation,
@@ -146,6 +148,7 @@ impl fmt::Display for RequiredRight {
             OwnedResource::Cluster => Resource::Cluster,
             OwnedResource::Topic(name) => Resource::Topic(name),
             OwnedResource::Group(name) => Resource::Group(name),
+            OwnedResource::TransactionalId(id) => Resource::TransactionalId(id),
         };
         let operation = operation_name(self.operation);
         write!(f, "the right '{operation}' on {resource}")

@@ -122,6 +122,8 @@ pub enum Outage {
     CoordinatorMoved,
     #[error("this node has not loaded its groups yet, which may need copies on other nodes")]
     CoordinatorLoading,
+    #[error("the coordinator is loading its transactions, or has moved to another node")]
+    TransactionsLoading,
     #[error("this node has not learned yet which node is the coordinator")]
     CoordinatorUnknown,
     /// A fallback coordinator is no longer needed.

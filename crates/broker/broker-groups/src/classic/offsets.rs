@@ -23,16 +23,16 @@ use crate::error::stopping;
 use crate::member::new_name;
 
 type Failures = PartitionMap<OffsetError>;
-type Changes = Vec<(PartitionId, Option<Commit>)>;
+pub(super) type Changes = Vec<(PartitionId, Option<Commit>)>;
 
 /// A commit request, resolved to the partitions of links.
 #[derive(Default)]
-struct CommitPlan {
-    commits: Vec<(PartitionId, Commit)>,
+pub(super) struct CommitPlan {
+    pub(super) commits: Vec<(PartitionId, Commit)>,
     deletions: Changes,
     /// Each topic's chain, and the link that gets the commit in each of its partitions.
     chains: Vec<(Chain, BTreeMap<PartitionIndex, PartitionId>)>,
-    failures: Failures,
+    pub(super) failures: Failures,
 }
 
 impl Groups {
@@ -58,7 +58,13 @@ impl Groups {
         let positions = plan.commits.iter().map(|(id, it)| (*id, it.offset));
         let mut gossiped = self.in_gossip_topics(&positions.collect());
         let offsets = std::mem::take(&mut plan.commits);
-        let refused = coordinator.store_commits(group, fence, offsets).await?;
+        let (name, count) = (group.clone(), offsets.len());
+        let request = Request::Commit(CommitRequest {
+            group: name,
+            fence,
+            offsets,
+        });
+        let refused = coordinator.refused_commits(request, count).await?;
         gossiped.retain(|(id, _)| !refused.contains_key(id));
         self.progress.set(group, &gossiped);
         if is_reset {
@@ -161,7 +167,7 @@ impl Groups {
         Ok(failures)
     }
 
-    fn plan_commit(&self, offsets: PartitionMap<Option<CommittedOffset>>) -> CommitPlan {
+    pub(super) fn plan_commit(&self, offsets: PartitionMap<Option<CommittedOffset>>) -> CommitPlan {
         let mut plan = CommitPlan::default();
         for (name, offsets) in offsets.0 {
             let (chain, mut committed) = (self.chain_named(&name), BTreeMap::new());
@@ -225,7 +231,10 @@ impl Groups {
     }
 
     /// Refreshes the catalog once if a partition is unknown, because it may just have been created through another node.
-    async fn refresh_unless_known<T>(&self, all: &PartitionMap<T>) -> Result<(), ClassicError> {
+    pub(super) async fn refresh_unless_known<T>(
+        &self,
+        all: &PartitionMap<T>,
+    ) -> Result<(), ClassicError> {
         let is_known = |(name, partitions): (&TopicName, &BTreeMap<PartitionIndex, T>)| {
             let count = self.chain_named(name).map_or(0, |chain| chain.partitions());
             partitions.keys().next_back().is_none_or(|it| it.0 < count)
@@ -243,7 +252,7 @@ impl Groups {
 }
 
 impl CommitPlan {
-    fn note_refused(&mut self, refused: &HashMap<PartitionId, Error>) {
+    pub(super) fn note_refused(&mut self, refused: &HashMap<PartitionId, Error>) {
         for (chain, committed) in &mut self.chains {
             committed.retain(|index, id| {
                 let Some(error) = refused.get(id) else {
@@ -275,19 +284,12 @@ impl CommitPlan {
 }
 
 impl Coordinator {
-    /// Checks the fence and stores commits. Returns the partitions that were refused.
-    async fn store_commits(
+    /// Submits a request that stores `count` offsets. Returns the partitions that were refused.
+    pub(super) async fn refused_commits(
         &self,
-        group: &GroupName,
-        fence: Option<MemberFence>,
-        offsets: Vec<(PartitionId, Commit)>,
+        request: Request,
+        count: usize,
     ) -> Result<HashMap<PartitionId, Error>, ClassicError> {
-        let (group, count) = (group.clone(), offsets.len());
-        let request = Request::Commit(CommitRequest {
-            group,
-            fence,
-            offsets,
-        });
         let answer = self.call_with_permits(request, count).await;
         let GroupReply::Committed(results) = answer.ok_or_else(stopping)?? else {
             return Err(unexpected_answer());
@@ -297,7 +299,7 @@ impl Coordinator {
     }
 
     /// Returns a group's commits in these partitions. A gossiped offset that is higher replaces the commit and its metadata.
-    fn commits_with_metadata(
+    pub(super) fn commits_with_metadata(
         &self,
         group: &GroupName,
         partitions: Vec<PartitionId>,

@@ -4,8 +4,11 @@ use std::time::Duration;
 
 use broker_api::{CommittedOffset, OffsetError, PartitionMap, PartitionSet};
 use broker_remote::codec::Rpc;
-use groups::{Description, Error, GroupName, Join, JoinReply, Leave, MemberFence, SyncReply};
+use groups::{
+    Description, Error, GroupName, Join, JoinReply, Leave, MemberFence, SyncReply, Transaction,
+};
 use model::limits::REBALANCE_TIMEOUT_MAX;
+use wire::transaction::Outcome;
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum ClassicRequest {
@@ -32,6 +35,24 @@ pub enum ClassicRequest {
         partitions: PartitionSet,
     },
     Describe(GroupName),
+    /// Like `FetchOffsets`, with the partitions that have staged offsets. This and the following are supported from version
+    /// 18 on.
+    FetchStableOffsets {
+        group: GroupName,
+        partitions: Option<PartitionSet>,
+    },
+    /// Stages offsets in a transaction. Those given as `None` are ignored.
+    Stage {
+        group: GroupName,
+        fence: Option<MemberFence>,
+        transaction: Transaction,
+        offsets: PartitionMap<Option<CommittedOffset>>,
+    },
+    EndTransaction {
+        group: GroupName,
+        transaction: Transaction,
+        outcome: Outcome,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -46,6 +67,11 @@ pub enum ClassicResponse {
     Failures(PartitionMap<OffsetError>),
     Offsets(PartitionMap<CommittedOffset>),
     Described(Description),
+    StableOffsets {
+        offsets: PartitionMap<CommittedOffset>,
+        unstable: PartitionSet,
+    },
+    Ended,
 }
 
 impl ClassicRequest {
@@ -58,6 +84,9 @@ impl ClassicRequest {
             | Self::Commit { group, .. }
             | Self::FetchOffsets { group, .. }
             | Self::DeleteOffsets { group, .. }
+            | Self::FetchStableOffsets { group, .. }
+            | Self::Stage { group, .. }
+            | Self::EndTransaction { group, .. }
             | Self::Describe(group) => group,
         }
     }
@@ -81,6 +110,9 @@ wire::coded! { Rpc:
         6 => FetchOffsets { group, partitions },
         7 => DeleteOffsets { group, partitions },
         8 => Describe(group),
+        9 => FetchStableOffsets { group, partitions },
+        10 => Stage { group, fence, transaction, offsets },
+        11 => EndTransaction { group, transaction, outcome },
     }
     enum ClassicResponse {
         0 => Refused(error),
@@ -91,5 +123,7 @@ wire::coded! { Rpc:
         5 => Failures(failures),
         6 => Offsets(offsets),
         7 => Described(description),
+        8 => StableOffsets { offsets, unstable },
+        9 => Ended,
     }
 }

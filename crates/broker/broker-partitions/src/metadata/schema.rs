@@ -105,6 +105,25 @@ CREATE TABLE IF NOT EXISTS replicated_ends (
 INSERT OR IGNORE INTO replicated_ends SELECT topic, partition, NULL FROM held;
 ";
 
+/// Optional like the above. They stay empty until the cluster's version rules out a rollback.
+const TRANSACTION_TABLES: &str = "
+CREATE TABLE transactions (
+    topic BLOB NOT NULL CHECK (length(topic) = 16),
+    partition INTEGER NOT NULL,
+    up_to INTEGER NOT NULL,
+    state BLOB NOT NULL,
+    PRIMARY KEY (topic, partition)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE aborted (
+    topic BLOB NOT NULL CHECK (length(topic) = 16),
+    partition INTEGER NOT NULL,
+    marker INTEGER NOT NULL,
+    producer INTEGER NOT NULL,
+    first INTEGER NOT NULL,
+    PRIMARY KEY (topic, partition, marker)
+) STRICT, WITHOUT ROWID;
+";
+
 /// Opens the database. Creates a missing one if `new_identity` is given, migrates an older one, and rejects a newer
 /// one.
 pub(super) fn open(path: &Path, new_identity: Option<[u8; 16]>) -> Result<StateDb, OpenError> {
@@ -134,8 +153,14 @@ fn add_optional_tables(database: &mut StateDb) -> rusqlite::Result<()> {
     let known: i64 = database
         .connection()
         .query_row(query, [], |row| row.get(0))?;
-    if known < 4 {
-        database.change(|change| change.execute_batch(OPTIONAL_TABLES))?;
+    let has_transactions = database.connection().table_exists(None, "transactions")?;
+    let missing = [
+        (known < 4, OPTIONAL_TABLES),
+        (!has_transactions, TRANSACTION_TABLES),
+    ];
+    let missing = String::from_iter(missing.into_iter().filter(|it| it.0).map(|it| it.1));
+    if !missing.is_empty() {
+        database.change(|change| change.execute_batch(&missing))?;
     }
     Ok(())
 }

@@ -32,6 +32,7 @@ pub struct Budget {
     lists: Arc<Semaphore>,
     list_bytes: usize,
     pub producers: Arc<FairPool>,
+    pub transactions: Arc<FairPool>,
     pub duplicates: Arc<FairPool>,
     pub queues: Arc<FairPool>,
     pub groups: Arc<FairPool>,
@@ -77,6 +78,7 @@ impl Budget {
             lists: Arc::new(Semaphore::new(plan.groups / 2)),
             list_bytes: plan.groups / 2,
             producers: FairPool::new(plan.producers),
+            transactions: FairPool::new(plan.transactions),
             duplicates: FairPool::new(plan.duplicates),
             queues: FairPool::new(plan.queues),
             groups: FairPool::new(plan.groups),
@@ -119,12 +121,13 @@ impl Budget {
     }
 
     /// Returns the pools for state, with their names in the metrics.
-    pub fn state_pools(&self) -> [(&'static str, &FairPool); 4] {
+    pub fn state_pools(&self) -> [(&'static str, &FairPool); 5] {
         [
             ("producers", &self.producers),
             ("duplicates", &self.duplicates),
             ("queues", &self.queues),
             ("groups", &self.groups),
+            ("transactions", &self.transactions),
         ]
     }
 

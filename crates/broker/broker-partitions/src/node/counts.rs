@@ -40,11 +40,20 @@ pub struct Counts {
     pub repairs: Count,
     pub repairs_failed: Count,
     pub calls: CallCounts,
+    pub transactions: TransactionCounts,
     pub(crate) bytes_copied: Count,
     pub(crate) bytes_copied_again: Count,
     pub(crate) appends: WriteCounter,
     /// The topics with traffic since [`Self::take_active_topics`], so that idle ones need no scan.
     active_topics: Mutex<Vec<Arc<TopicCounts>>>,
+}
+
+/// The transactions that this node has finished as their coordinator, or aborted in a log for lack of one.
+#[derive(Debug, Default)]
+pub struct TransactionCounts {
+    pub committed: Count,
+    pub aborted: Count,
+    pub orphaned: Count,
 }
 
 /// Counts a reader as waiting until it is dropped.

@@ -5,9 +5,11 @@ use std::sync::atomic::Ordering;
 
 use broker_api::Acks;
 use broker_api::error::{Outage, PublishError};
-use seglog::{AppendError, Store};
+use model::{LeaderEpoch, Offset};
+use seglog::{AppendDone, AppendError, Store};
 use tokio::sync::oneshot;
 use wire::Batch;
+use wire::transaction::Marker;
 
 use super::idempotence::check_producer;
 use super::ids::marker::Fingerprint;
@@ -50,6 +52,7 @@ impl Replica {
                     None => continue,
                 }
             }
+            self.check_admitted(&log, &batch.header())?;
             let bytes_max = self.context.bytes_max.load(Ordering::Relaxed);
             // An empty log accepts a batch under any limit.
             if self.bytes() >= bytes_max && self.start() < log.next {
@@ -76,6 +79,33 @@ impl Replica {
                     return Ok(outcome);
                 }
             }
+        }
+    }
+
+    /// Appends a batch of a coordinator's log, only in the leader epoch in which the coordinator loaded it, and only `at`
+    /// the expected offset.
+    pub fn append_state(
+        self: &Arc<Self>,
+        store: &dyn Store,
+        batch: Batch,
+        (epoch, at): (LeaderEpoch, Option<Offset>),
+        budget: impl Send + 'static,
+    ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
+        let mut log = self.log.lock();
+        self.apply_losses(&mut log);
+        self.check_leads_in(&log, epoch)?;
+        if at.is_some_and(|at| at != log.next) {
+            return Err(deposed());
+        }
+        let batch = batch.placed_at(log.next, epoch);
+        let stored = self.store(&mut log, store, (batch, Acks::All), budget);
+        stored.map_err(|error| PublishError::from_append(error, self.id))
+    }
+
+    pub(super) fn check_leads_in(&self, log: &Log, epoch: LeaderEpoch) -> Result<(), PublishError> {
+        match self.leader_epoch() == epoch {
+            true => self.check_leads(log),
+            false => Err(deposed()),
         }
     }
 
@@ -118,7 +148,7 @@ impl Replica {
             drop((budget, admission));
         });
         let offered = self.offers_unsynced().then(|| batch.clone());
-        store.append(self.id, batch, done)?;
+        self.pass_to_store(store, batch, done)?;
         if let Some(batch) = offered {
             self.offer(attempt, batch);
         }
@@ -130,8 +160,25 @@ impl Replica {
         Ok(receiver)
     }
 
+    pub(super) fn pass_to_store(
+        &self,
+        store: &dyn Store,
+        batch: Batch,
+        done: AppendDone,
+    ) -> Result<(), AppendError> {
+        let base = batch.header().base_offset;
+        self.note_in_transactions(&batch);
+        let accepted = store.append(self.id, batch, done);
+        accepted.inspect_err(|_| self.roll_back_transactions(base))
+    }
+
+    /// A marker may use the headroom: its transaction would otherwise keep retention from freeing space.
     pub(super) fn admit(&self, batch: &Batch) -> Result<Option<Admission>, AppendError> {
-        let headroom = self.context.headroom.as_ref();
+        let headroom = self
+            .context
+            .headroom
+            .as_ref()
+            .filter(|_| Marker::read(batch).is_none());
         headroom
             .map(|it| it.admit(batch.bytes().len() as u64))
             .transpose()

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use broker_api::ActiveProducer;
 use broker_api::error::PublishError;
 use model::{Instant, Offset};
 use wire::Batch;
@@ -25,6 +26,19 @@ impl Replica {
     /// Returns the sequence numbers that each producer has committed since the topic's change, as far as they are known.
     pub fn sequence_runs(&self) -> Vec<SequenceRun> {
         self.log.lock().producers.table().runs(self.end()).collect()
+    }
+
+    /// Returns the last batch of each producer that the log remembers.
+    pub fn active_producers(&self) -> Vec<ActiveProducer> {
+        let mut producers = Vec::from_iter(self.log.lock().producers.table().active());
+        for open in self.open_transactions() {
+            if let Ok(at) = producers.binary_search_by_key(&open.producer, |it| it.id)
+                && let Some(producer) = producers.get_mut(at)
+            {
+                producer.open_since = Some(open.first);
+            }
+        }
+        producers
     }
 
     /// Returns the encoded producer table up to the high watermark, and that offset. Uncommitted batches may still be

@@ -332,6 +332,7 @@ impl Replica {
             log.next = log.next.min(end);
             log.producers.roll_back(from);
             log.ids.roll_back(from);
+            self.roll_back_transactions(from);
             log.attempt += 1;
         }
         log.attempt

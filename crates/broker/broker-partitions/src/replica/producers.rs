@@ -16,6 +16,7 @@ mod codec;
 #[cfg(test)]
 mod tests;
 
+use broker_api::ActiveProducer;
 use model::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCERS_PER_PARTITION_MAX};
 use model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use smallvec::SmallVec;
@@ -159,6 +160,18 @@ impl ProducerTable {
                 epoch: entry.epoch,
                 first: entry.first?,
                 next: uncommitted.map_or(entry.next, |it| it.base_sequence),
+            })
+        })
+    }
+
+    pub(crate) fn active(&self) -> impl Iterator<Item = ActiveProducer> {
+        self.entries.iter().filter_map(|entry| {
+            Some(ActiveProducer {
+                id: entry.id,
+                epoch: entry.epoch,
+                next_sequence: entry.next,
+                last_timestamp: entry.batches.last()?.timestamp,
+                open_since: None,
             })
         })
     }

@@ -75,7 +75,7 @@ impl Replica {
             let _ = reply.send(result.is_ok());
             drop(admission);
         });
-        store.append(self.id, batch, done).ok()?;
+        self.pass_to_store(store, batch, done).ok()?;
         self.context.counts.appends.start();
         log.next = header.next_offset();
         log.last_epoch = Some(header.leader_epoch);
@@ -105,7 +105,9 @@ impl Replica {
 
     /// Makes a closed log readable up to its final offset, in any role: a node that starts in isolation has none.
     pub(crate) fn commit_final(&self, end: Offset) {
-        let end = end.min(self.synced_end()).get();
+        // The markers of transactions may follow the close, and another leader may write them in another order.
+        let markers = self.first_uncommitted_marker().unwrap_or(Offset::MAX);
+        let end = end.min(self.synced_end()).min(markers).get();
         if self.extent.end.fetch_max(end, Ordering::SeqCst) < end {
             self.context.waiters.notify(self.id.index);
         }
@@ -230,7 +232,9 @@ impl Replica {
         extent.start.store(bounds.start.get(), Ordering::SeqCst);
         extent.synced_end.store(end, Ordering::SeqCst);
         extent.end.fetch_min(end, Ordering::SeqCst);
-        Ok(())
+        drop(outcomes);
+        let followed = self.truncate_transactions(store, bounds);
+        followed.map_err(|error| StoreError::Damaged(error.to_string()))
     }
 
     pub fn lacks_producers(&self, up_to: Offset, catches_up: bool) -> bool {

@@ -9,7 +9,7 @@ use broker_api::error::{FetchError, StoreFailure, TopicRef};
 use bytes::Bytes;
 use model::{Offset, PartitionIndex, Record, Timestamp};
 use seglog::{ReadError, Store};
-use wire::{Batch, CompactedRange, EpochStart};
+use wire::{Batch, EpochStart};
 
 use super::Topic;
 use crate::log_reader::{LogReader, Visibility, batch_at};
@@ -32,7 +32,7 @@ pub fn last_of(
     topic: &Topic,
     replica: &Replica,
 ) -> Result<Option<Delivered>, FetchError> {
-    let mut end = replica.end();
+    let mut end = replica.stable_end();
     loop {
         let last = end.get().checked_sub(1).and_then(Offset::new);
         let Some(last) = last.filter(|last| *last >= replica.start()) else {
@@ -51,7 +51,7 @@ pub fn last_of(
             end = start.previous_end;
             continue;
         }
-        if CompactedRange::read(&batch).is_some() {
+        if !replica.delivers(&batch.header()) {
             return last_before(store, topic, replica, last);
         }
         let (partition, at) = (replica.id.index, batch.header().base_offset);
@@ -63,7 +63,7 @@ pub fn last_of(
     }
 }
 
-/// Returns the last record before an offset whose record was compacted away.
+/// Returns the last record before an offset that has none for readers.
 fn last_before(
     store: &dyn Store,
     topic: &Topic,
@@ -88,7 +88,7 @@ pub fn look_back(
     offsets: Range<Offset>,
 ) -> Result<SearchResult, FetchError> {
     let (start, before) = (replica.start().max(offsets.start), offsets.end);
-    let (mut end, mut records, mut bytes) = (before.min(replica.end()), FIRST_RECORDS, 0);
+    let (mut end, mut records, mut bytes) = (before.min(replica.stable_end()), FIRST_RECORDS, 0);
     while end > start && bytes < ROUND_BYTES {
         let from = Offset::new(end.get().saturating_sub(records));
         let from = from.unwrap_or(start).max(start);
@@ -135,7 +135,7 @@ fn look_through(
         let first = EpochStart::read(&batch).map_or(header.base_offset, |it| it.previous_end);
         looked.first = looked.first.min(first).max(start);
         looked.bytes += header.size;
-        if Visibility::Published.includes(&header) {
+        if replica.delivers(&header) {
             let found = last_match(&batch, index, |offset, record| {
                 (key.is_none() || record.key.as_ref() == key)
                     && (start..range.end).contains(&offset)
@@ -176,7 +176,8 @@ pub fn find_time(
 ) -> Result<Offset, FetchError> {
     let failed = |error| read_failed(error, topic, replica);
     let Some(base) = store.find_time(replica.id, time).map_err(failed)? else {
-        return Ok(replica.end());
+        // An open transaction may still get a record at this time.
+        return Ok(replica.stable_end());
     };
     let base = base.max(replica.start());
     let batch = match batch_at(store, replica.id, base) {
@@ -198,6 +199,9 @@ pub fn timestamp_at(store: &dyn Store, replica: &Replica, at: Offset) -> Option<
     let start = offsets.start;
     for batch in LogReader::new(store, replica.id, offsets, Visibility::Published).unbuffered() {
         let batch = batch.ok()?;
+        if replica.withholds(&batch.header()) && batch.header().base_offset < replica.stable_end() {
+            continue;
+        }
         let mut records = compress::records(&batch).ok()?.map_while(Result::ok);
         if let Some((_, record)) = records.find(|(offset, _)| *offset >= start) {
             return record.timestamp;

@@ -44,7 +44,7 @@ impl ReadService {
         let mut remote = BTreeSet::new();
         for index in selected(request, topic) {
             if let Some(replica) = topic.complete_replica(index) {
-                let (start, end) = (replica.start(), replica.end());
+                let (start, end) = (replica.start(), replica.stable_end());
                 let end = end.min(self.topics.read_limit(topic, index));
                 let holes = replica.origin.skipped.ranges().into_iter();
                 let mut holes: Vec<_> = holes.map(|(from, to)| from..to).collect();
@@ -59,7 +59,13 @@ impl ReadService {
             remote.remove(&away.partition);
         }
         let asked = remote.iter().copied().collect();
-        let mut extents = rpc::extents(&self.remote, topic.id, asked).await;
+        let mut extents = rpc::visible_extents(
+            &self.remote,
+            topic.id,
+            asked,
+            broker_api::Isolation::Committed,
+        )
+        .await;
         for index in remote {
             match extents.remove(&index) {
                 Some(Ok(extent)) => {

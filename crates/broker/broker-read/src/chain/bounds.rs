@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{ReadMode, map_of};
+use broker_api::{Isolation, ReadMode, map_of};
 use broker_partitions::topic::Topic;
 use broker_topics::chain::ChainLog;
 use futures_util::{StreamExt as _, stream};
@@ -17,18 +17,45 @@ use crate::{ReadService, rpc};
 /// The number of links for which a request calls other nodes at once.
 const CALLS_AT_ONCE_MAX: usize = 64;
 
-/// The retained offsets of some logs, or the reasons why their leaders did not report them.
-#[derive(Debug, Default)]
-pub(super) struct Bounds(BTreeMap<PartitionId, Result<Range<Offset>, FetchError>>);
+/// The readable offsets of some logs, or the reasons why their leaders did not report them.
+#[derive(Debug)]
+pub(super) struct Bounds {
+    logs: Found,
+    pub(super) isolation: Isolation,
+}
+
+type Found = BTreeMap<PartitionId, Result<Range<Offset>, FetchError>>;
 
 impl Bounds {
+    pub(super) const fn new(isolation: Isolation) -> Self {
+        let logs = BTreeMap::new();
+        Self { logs, isolation }
+    }
+
+    /// Returns the offset at which a reader of these logs has to wait: the end of the first one that it cannot finish yet.
+    pub(super) fn first_unfinished_end(
+        &self,
+        logs: &[ChainLog],
+    ) -> Result<Option<Offset>, FetchError> {
+        for log in logs {
+            // Only a transaction keeps a leader's log from reaching its final end.
+            if log.topic.needs_leaders()
+                && let Some(Ok(known)) = self.logs.get(&log.id())
+                && log.end.is_some_and(|end| known.end.max(log.first) < end)
+            {
+                return Ok(Some(known.end));
+            }
+        }
+        logs.last().map(|last| self.end(last)).transpose()
+    }
+
     pub(super) fn insert(&mut self, log: PartitionId, offsets: Range<Offset>) {
-        self.0.insert(log, Ok(offsets));
+        self.logs.insert(log, Ok(offsets));
     }
 
     pub(super) fn of(&self, log: &ChainLog) -> Result<Range<Offset>, FetchError> {
         let unknown = || Err(FetchError::LeaderUnavailable(Outage::NoLeader));
-        self.0.get(&log.id()).cloned().unwrap_or_else(unknown)
+        self.logs.get(&log.id()).cloned().unwrap_or_else(unknown)
     }
 
     /// Returns the end of a partition, given its last log.
@@ -52,7 +79,10 @@ impl Bounds {
     pub(super) fn start_at_least(&self, logs: &[ChainLog]) -> Offset {
         let mut start = Offset::ZERO;
         for log in logs {
-            let known = self.of(log).ok().or_else(|| local_offsets(log));
+            let known = self
+                .of(log)
+                .ok()
+                .or_else(|| local_offsets(log, self.isolation));
             let copied = || Some(log.topic.replica(log.index)?.start());
             let known = known.map(|it| it.start).or_else(copied);
             start = known.unwrap_or_default().max(log.first);
@@ -69,10 +99,10 @@ impl ReadService {
     pub(super) async fn find_bounds(&self, logs: Vec<&ChainLog>, bounds: &mut Bounds) {
         let mut remote: BTreeMap<TopicId, (&Arc<Topic>, BTreeSet<_>)> = BTreeMap::new();
         for log in logs {
-            if bounds.0.contains_key(&log.id()) {
+            if bounds.logs.contains_key(&log.id()) {
                 continue;
             }
-            if let Some(offsets) = local_offsets(log) {
+            if let Some(offsets) = local_offsets(log, bounds.isolation) {
                 bounds.insert(log.id(), offsets);
                 continue;
             }
@@ -80,19 +110,25 @@ impl ReadService {
             let (_, partitions) = link.or_insert_with(|| (&log.topic, BTreeSet::new()));
             partitions.insert(log.index);
         }
-        let calls = remote.into_values();
+        let (calls, isolation) = (remote.into_values(), bounds.isolation);
         let calls: Vec<_> = calls
-            .map(|(topic, partitions)| Box::pin(self.remote_bounds(topic, partitions)))
+            .map(|(topic, partitions)| Box::pin(self.remote_bounds(topic, partitions, isolation)))
             .collect();
         let mut responses = stream::iter(calls).buffer_unordered(CALLS_AT_ONCE_MAX);
         while let Some(found) = responses.next().await {
-            bounds.0.extend(found.0);
+            bounds.logs.extend(found);
         }
     }
 
-    async fn remote_bounds(&self, topic: &Topic, partitions: BTreeSet<PartitionIndex>) -> Bounds {
+    async fn remote_bounds(
+        &self,
+        topic: &Topic,
+        partitions: BTreeSet<PartitionIndex>,
+        isolation: Isolation,
+    ) -> Found {
         let partitions = Vec::from_iter(partitions);
-        let extents = rpc::extents(&self.remote, topic.id, partitions.clone()).await;
+        let extents =
+            rpc::visible_extents(&self.remote, topic.id, partitions.clone(), isolation).await;
         let found = partitions.into_iter().map(|index| {
             let offsets = match extents.get(&index) {
                 Some(Ok(extent)) => Ok(extent.start..extent.end),
@@ -100,7 +136,7 @@ impl ReadService {
             };
             (topic.partition_id(index), offsets)
         });
-        Bounds(map_of(found))
+        map_of(found)
     }
 
     /// Subscribes this node to the gossip links among these logs, each with the position of its reader.
@@ -130,10 +166,10 @@ impl ReadService {
 }
 
 /// Returns the retained offsets of a log that this node reads without a remote call.
-fn local_offsets(log: &ChainLog) -> Option<Range<Offset>> {
+fn local_offsets(log: &ChainLog, isolation: Isolation) -> Option<Range<Offset>> {
     if log.topic.needs_leaders() {
         let replica = log.topic.complete_replica(log.index)?;
-        return Some(replica.start()..replica.end());
+        return Some(replica.start()..replica.visible_end(isolation));
     }
     let known = log.topic.known_end(log.index).unwrap_or_default();
     let end = log.end.unwrap_or_else(|| known.min(log.stop()));

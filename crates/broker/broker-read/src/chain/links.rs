@@ -9,8 +9,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::ReadAllowance;
 use broker_api::error::FetchError;
+use broker_api::{Isolation, ReadAllowance};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
 use futures_util::FutureExt as _;
@@ -55,13 +55,14 @@ impl LinkRead {
         slots: Vec<((PartitionIndex, Offset), Slot)>,
         size: &Arc<ResponseSize>,
         share: &ReadAllowance,
-        reads_followers: bool,
+        (reads_followers, isolation): (bool, Isolation),
         until: Instant,
     ) -> Self {
         let (positions, slots): (Vec<_>, Vec<_>) = slots.into_iter().unzip();
         let (partitions, output) = (slots.len(), Collector::new(size, slots));
         let mut scan = Scan::new(topic, positions, ReadPurpose::Chain, share.clone(), output);
         scan.reads_followers |= reads_followers;
+        scan.isolation = isolation;
         let is_forwarded = !scan.remote_partitions().is_empty();
         Self {
             read: Some(Ok(Read::new(scan, until))),

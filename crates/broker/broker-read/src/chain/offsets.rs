@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use broker_api::error::FetchError;
-use broker_api::{FoundOffset, OffsetQuery, ReadAllowance, ReadMode, Start};
+use broker_api::{FoundOffset, Isolation, OffsetQuery, ReadAllowance, ReadMode, Start};
 use broker_topics::chain::{Chain, ChainLog};
 use futures_util::future::join_all;
 use model::{Offset, PartitionIndex, Timestamp};
@@ -17,7 +17,7 @@ use wire::Batch;
 use super::bounds::Bounds;
 use super::collect::{Limits, ResponseSize, Slot};
 use super::links::LinkRead;
-use crate::ReadService;
+use crate::{ReadService, rpc};
 
 const SEARCHES_AT_ONCE_MAX: usize = 4;
 /// A read of this size returns exactly one batch.
@@ -30,10 +30,18 @@ type Query = (Result<Arc<Chain>, FetchError>, PartitionIndex, OffsetQuery);
 
 impl ReadService {
     /// Returns one result for each query; `None` if no record matches.
-    pub async fn find_offsets(&self, queries: Vec<Query>, mode: ReadMode) -> Vec<Found> {
+    pub async fn find_offsets(
+        &self,
+        queries: Vec<Query>,
+        mode: ReadMode,
+        isolation: Isolation,
+    ) -> Vec<Found> {
+        // A transaction may still be open in a closed link.
+        let may_end_early =
+            isolation == Isolation::Committed && rpc::has_transactions(&self.remote);
         let queries = queries.into_iter().map(|(chain, partition, query)| {
             let mut logs = chain?.logs(partition)?;
-            if query == OffsetQuery::Latest {
+            if query == OffsetQuery::Latest && !may_end_early {
                 logs.drain(..logs.len().saturating_sub(1));
             }
             Ok((logs, query))
@@ -41,13 +49,17 @@ impl ReadService {
         let queries: Vec<Result<_, FetchError>> = queries.collect();
         let logs = queries.iter().flatten().flat_map(|(logs, query)| {
             // A final end is in the catalog.
-            let is_needed = |log: &&ChainLog| *query != OffsetQuery::Latest || log.end.is_none();
+            let is_needed = |log: &&ChainLog| {
+                *query != OffsetQuery::Latest
+                    || log.end.is_none()
+                    || may_end_early && log.topic.needs_leaders()
+            };
             logs.iter().filter(is_needed)
         });
         let logs: Vec<&ChainLog> = logs.collect();
         let positions = logs.iter().map(|log| (*log, Offset::ZERO)).collect();
         self.subscribe_for(positions, mode).await;
-        let mut bounds = Bounds::default();
+        let mut bounds = Bounds::new(isolation);
         self.find_bounds(logs, &mut bounds).await;
 
         let mut found = Vec::with_capacity(queries.len());
@@ -71,10 +83,7 @@ impl ReadService {
         let mut found = None;
         match *query {
             OffsetQuery::Earliest => found = Some(bound(bounds.start(logs)?)),
-            OffsetQuery::Latest => {
-                let end = logs.last().map(|last| bounds.end(last));
-                found = end.transpose()?.map(bound);
-            }
+            OffsetQuery::Latest => found = bounds.first_unfinished_end(logs)?.map(bound),
             OffsetQuery::Time(time) => {
                 for log in logs {
                     found = Box::pin(self.first_at(log, bounds.of(log)?, time)).await?;
@@ -200,7 +209,14 @@ impl ReadService {
         });
         let slots = vec![((log.index, rest.start), Slot::new(max_bytes, rest.end))];
         let (topic, share) = (Arc::clone(&log.topic), ReadAllowance::default());
-        let mut link = LinkRead::new(topic, slots, &size, &share, false, Instant::now());
+        let mut link = LinkRead::new(
+            topic,
+            slots,
+            &size,
+            &share,
+            (false, Isolation::Uncommitted),
+            Instant::now(),
+        );
         Box::pin(self.read_link(&mut link)).await;
         let part = link.into_parts().pop().unwrap_or_default();
         let next = match part.error {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{ChainPart, ChainPosition, is_unresolved};
+use broker_api::{ChainPart, ChainPosition, Isolation, is_unresolved};
 use broker_topics::chain::{Chain, ChainLog};
 use model::Offset;
 use wire::Batch;
@@ -133,15 +133,30 @@ impl PartitionReader {
             Some((_, Err(error))) => Err(error),
             None => Ok(start),
         };
+        let local = self
+            .logs
+            .last()
+            .and_then(|it| it.topic.in_sync_replica(it.index));
         let LinkPart { batches, next, .. } = self.part;
         match self.part.error {
-            None => Ok(ChainPart {
-                batches: batches.into_iter().map(Batch::without_signature).collect(),
-                next,
-                start,
+            None => {
                 // The replica of an origin log may be behind a position that its reader reached on another node.
-                end: end?.max(next),
-            }),
+                let visible = end?.max(next);
+                let (end, stable_end) = match local.filter(|it| it.has_transactions()) {
+                    Some(it) if bounds.isolation == Isolation::Committed => {
+                        (it.end().max(visible), visible)
+                    }
+                    Some(it) => (visible, it.stable_end().min(visible)),
+                    None => (visible, visible),
+                };
+                Ok(ChainPart {
+                    batches: batches.into_iter().map(Batch::without_signature).collect(),
+                    next,
+                    start,
+                    end,
+                    stable_end,
+                })
+            }
             Some(FetchError::OutOfRange { partition, .. }) => Err(FetchError::OutOfRange {
                 partition,
                 wanted: self.requested.offset,

@@ -208,10 +208,11 @@ fn has_updates(
         true => topic.in_sync_replica(index),
         false => topic.complete_replica(index),
     };
-    match (replica.map(|it| it.end()), next) {
+    let is_beyond = || !may_lag && replica.as_ref().is_some_and(|it| next > it.end());
+    match (replica.as_ref().map(|it| it.stable_end()), next) {
         (None, _) => topic.needs_leaders(),
         (Some(end), UNRESOLVED_START) => end > Offset::ZERO,
         (Some(_), UNRESOLVED_END) => true,
-        (Some(end), _) => next < end || next > end && !may_lag,
+        (Some(end), _) => next < end || is_beyond(),
     }
 }

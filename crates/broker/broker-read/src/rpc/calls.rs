@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{Delivered, Extent, Poll, Polled, Start};
+use broker_api::{Delivered, Extent, Isolation, Poll, Polled, Start};
 use broker_partitions::topic::lookup::SearchResult;
-use broker_remote::version::{VERSION_OF_BACKUPS, VERSION_OF_QUEUES};
+use broker_remote::version::{VERSION_OF_BACKUPS, VERSION_OF_QUEUES, VERSION_OF_TRANSACTIONS};
 use broker_remote::{Remote, RpcError, unexpected, unexpected_response};
 use broker_topics::log_extent::LogExtent;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
 use model::limits::{PEER_FETCH_WAIT_MAX, POLL_TIMEOUT_MAX};
 use model::{NodeId, OFFSETS_PER_EPOCH, Offset, PartitionId, PartitionIndex, TopicId};
 use wire::cursor::Cursor;
 
-use super::{Request, Response};
+use super::{LogFetch, Request, Response};
 use crate::shared::{FetchResult, LeaderFetch};
 
 /// The timeout of requests that only describe a topic, where a partial result is acceptable.
@@ -24,12 +24,17 @@ pub const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) async fn fetch(remote: &Remote, fetch: LeaderFetch) -> FetchResult {
     let LeaderFetch { leader, size, .. } = fetch;
     let link_bytes = remote.cluster.link_speed(leader).receive_bytes;
-    let request = Request::Fetch {
+    let request = LogFetch {
         topic: fetch.topic,
         positions: fetch.positions,
         max_bytes: u32::try_from(size.max_bytes.min(link_bytes)).unwrap_or(u32::MAX),
         max_records: size.max_records.and_then(|it| u32::try_from(it).ok()),
         wait: fetch.wait,
+    };
+    // Before the first transaction, both mean the same.
+    let request = match fetch.isolation == Isolation::Uncommitted && has_transactions(remote) {
+        true => Request::FetchUncommitted(request),
+        false => Request::Fetch(request),
     };
     let timeout = fetch.wait + remote.request_timeout(leader);
     match remote
@@ -67,8 +72,35 @@ pub fn extents(
     })
 }
 
-/// Like [`extents`], with the offsets that each log skips. That takes another call to the leaders of logs that are wide
-/// enough to contain a jump.
+/// Like [`extents`], with each end where a read would stop.
+pub(crate) async fn visible_extents(
+    remote: &Remote,
+    topic: TopicId,
+    partitions: Vec<PartitionIndex>,
+    isolation: Isolation,
+) -> BTreeMap<PartitionIndex, Result<Extent, String>> {
+    if isolation == Isolation::Uncommitted || !has_transactions(remote) {
+        return extents(remote, topic, partitions).await;
+    }
+    let stable = resolve(remote, topic, partitions.clone(), &Start::Latest);
+    let (mut extents, mut stable) = join(extents(remote, topic, partitions), stable).await;
+    for (index, extent) in &mut extents {
+        match (extent, stable.remove(index)) {
+            (Ok(extent), Some(Ok(end))) => extent.end = end.max(extent.start),
+            (extent @ Ok(_), _) => *extent = Err(Outage::LeaderTimeout.to_string()),
+            (Err(_), _) => {}
+        }
+    }
+    extents
+}
+
+/// Returns true if any log may hold a transaction.
+pub(crate) fn has_transactions(remote: &Remote) -> bool {
+    remote.cluster.catalog().version() >= VERSION_OF_TRANSACTIONS
+}
+
+/// Like [`extents`], with the offsets that each log skips. That takes another call to the leaders of logs that may contain a
+/// jump or a transaction.
 pub fn log_extents(
     remote: &Remote,
     topic: TopicId,
@@ -77,7 +109,8 @@ pub fn log_extents(
     Box::pin(async move {
         let extents = extents(remote, topic, partitions).await;
         let block = |offset: Offset| offset.get().div_ceil(OFFSETS_PER_EPOCH);
-        let is_wide = |it: &Extent| block(it.start).max(1) < block(it.end);
+        let is_wide =
+            |it: &Extent| has_transactions(remote) || block(it.start).max(1) < block(it.end);
         let wide = extents
             .iter()
             .filter(|(_, it)| it.as_ref().is_ok_and(is_wide));

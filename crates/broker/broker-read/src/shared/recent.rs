@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use broker_api::{FetchedPartition, is_unresolved};
+use broker_api::{FetchedPartition, Isolation, is_unresolved};
 use broker_partitions::replica::tail::cache_bytes_max;
 use model::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use tokio::time::Instant;
@@ -20,6 +20,7 @@ pub(super) struct LogKey {
     pub(super) topic: TopicId,
     pub(super) index: PartitionIndex,
     pub(super) epoch: LeaderEpoch,
+    pub(super) isolation: Isolation,
     /// True for the batches of readers that decode records, which the leader may have rebuilt with fewer of them.
     pub(super) may_be_trimmed: bool,
 }

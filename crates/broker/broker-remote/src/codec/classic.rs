@@ -30,7 +30,8 @@ wire::coded! { Rpc:
     struct Description { group, state, generation, protocol_type, protocol, leader, members, commits }
     struct MemberDescription { member, instance, client, host, metadata, assignment; topics: BTreeSet::new() }
     enum StateName { 0 => Empty, 1 => PreparingRebalance, 2 => CompletingRebalance, 3 => Stable }
-    enum OffsetError { 1 => Denied, 2 => UnknownPartition, 3 => Subscribed, 4 => Refused(error) }
+    enum OffsetError { 1 => Denied, 2 => UnknownPartition, 3 => Subscribed, 4 => Refused(error), 5 => Unstable }
+    struct groups::Transaction { producer, serial }
     enum NameError { 1 => Empty, 2 => TooLong }
     enum Error {
         1 => InvalidName(why),

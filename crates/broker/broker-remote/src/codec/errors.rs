@@ -58,6 +58,9 @@ wire::coded! { Rpc:
         22 => TooManyIds,
         23 => TooManyProducers,
         24 => TopicFull { bytes_max },
+        25 => NotAdmitted { log, producer },
+        26 => OutsideTransaction,
+        27 => TransactionInGossip(topic),
     }
     enum FetchError {
         1 => UnknownTopic(name),

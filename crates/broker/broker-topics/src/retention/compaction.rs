@@ -2,7 +2,8 @@
 //!
 //! Each node compacts its own replicas, one at a time, once enough new data has been written. It scans the new records
 //! for the last offset of each key, and rewrites the finished parts of the log without superseded records. Only
-//! committed records supersede others, because they cannot be truncated. Offsets never change.
+//! committed records supersede others, because they cannot be truncated. A pass ends before the oldest open
+//! transaction. Offsets never change.
 
 mod offset_map;
 mod predecessor;
@@ -112,9 +113,9 @@ impl Retention {
         }
         let before = log.bytes();
         while state.clean < finished {
-            let (from, committed) = (state.clean.max(log.start()), log.end().min(aged));
-            let id = log.id;
-            let find = move |store: &dyn Store| OffsetMap::find(store, id, from..committed);
+            let (from, committed) = (state.clean.max(log.start()), log.stable_end().min(aged));
+            let scanned = Arc::clone(log);
+            let find = move |store: &dyn Store| OffsetMap::find(store, &scanned, from..committed);
             let newest = self.node.try_on_disk(find).await?;
             let end = newest.end;
             if end <= state.clean {
@@ -154,7 +155,7 @@ impl Retention {
         log: &Replica,
         end: Offset,
     ) -> Result<Vec<FinishedPart>, String> {
-        let (id, end) = (log.id, end.min(log.end()));
+        let (id, end) = (log.id, end.min(log.stable_end()));
         let mut parts = self.node.try_on_disk(move |it| it.finished(id)).await?;
         parts.retain(|part| part.offsets.end <= end);
         Ok(parts)
@@ -221,7 +222,7 @@ impl Retention {
         work: impl FnOnce(&mut Survivors<'_>) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
         let (topic, newest) = (Arc::clone(&pass.topic), Arc::clone(&pass.newest));
-        let (id, start) = (pass.log.id, pass.log.start());
+        let (log, id, start) = (Arc::clone(&pass.log), pass.log.id, pass.log.start());
         // Keep tombstones if the deleted key may also occur in another log or in a predecessor topic.
         let holds_all_keys = !pass.is_full
             && self.topics.keeps_keys_together(&topic)
@@ -246,6 +247,7 @@ impl Retention {
                 newest: &newest,
                 limits,
                 is_pinned: &is_pinned,
+                is_aborted: &|header| log.withholds(header),
             };
             work(&mut Survivors::new(store, id, start, offsets, filter))
         });

@@ -4,6 +4,7 @@ use broker_api::error::GroupError;
 use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet, map_of};
 use broker_groups::message::classic::{ClassicRequest, ClassicResponse};
 use broker_groups::unexpected_answer;
+use broker_remote::version::VERSION_OF_TRANSACTIONS;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use groups::consumer_protocol::{
@@ -134,20 +135,32 @@ impl Client {
     }
 
     /// Returns the offsets at which a group continues in these partitions, or in all that the caller may see. Omits
-    /// partitions in which the group has no position.
+    /// partitions in which the group has no position. If the offsets `must_be_stable`, those that an open transaction may
+    /// change are errors.
     pub fn committed_offsets(
         &self,
         group: GroupName,
         mut partitions: Option<PartitionSet>,
+        must_be_stable: bool,
     ) -> ClassicCall<'_, PartitionMap<Result<CommittedOffset, OffsetError>>> {
         let granted = self.authorize(Describe, Group(group.as_str()));
         call(granted, |services| async move {
             let denied = |it| self.remove_denied(Describe, it, || Err(OffsetError::Denied));
             let mut all = partitions.as_mut().map(denied).unwrap_or_default();
-            let request = ClassicRequest::FetchOffsets { group, partitions };
-            let ClassicResponse::Offsets(found) = services.groups.call_classic(request).await?
-            else {
-                return Err(unexpected_answer());
+            let asked = partitions.clone().filter(|_| must_be_stable);
+            let request = match must_be_stable
+                && services
+                    .node
+                    .catalog()
+                    .all_understand(VERSION_OF_TRANSACTIONS)
+            {
+                true => ClassicRequest::FetchStableOffsets { group, partitions },
+                false => ClassicRequest::FetchOffsets { group, partitions },
+            };
+            let (found, unstable) = match services.groups.call_classic(request).await? {
+                ClassicResponse::Offsets(found) => (found, PartitionSet::default()),
+                ClassicResponse::StableOffsets { offsets, unstable } => (offsets, unstable),
+                _ => return Err(unexpected_answer()),
             };
             for (topic, offsets) in found
                 .0
@@ -156,6 +169,20 @@ impl Client {
             {
                 let offsets = offsets.into_iter().map(|(index, it)| (index, Ok(it)));
                 all.0.insert(topic, map_of(offsets));
+            }
+            for (topic, indexes) in unstable
+                .0
+                .iter()
+                .filter(|it| self.may(Describe, Topic(it.0)))
+            {
+                let is_asked = |index: &_| {
+                    asked
+                        .as_ref()
+                        .is_none_or(|it| it.get(topic, *index).is_some())
+                };
+                for index in indexes.keys().copied().filter(is_asked) {
+                    all.insert(topic, index, Err(OffsetError::Unstable));
+                }
             }
             Ok(all)
         })
@@ -200,7 +227,7 @@ impl Client {
         })
     }
 
-    async fn call_as_member(
+    pub(super) async fn call_as_member(
         &self,
         request: ClassicRequest,
     ) -> Result<ClassicResponse, ClassicError> {
@@ -220,7 +247,7 @@ impl Client {
     }
 
     /// Removes the topics on which the caller lacks a right, and returns their partitions with the value `denied`.
-    fn remove_denied<T, U>(
+    pub(super) fn remove_denied<T, U>(
         &self,
         operation: Operation,
         all: &mut PartitionMap<T>,

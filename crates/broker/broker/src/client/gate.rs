@@ -126,6 +126,11 @@ impl Client {
         Ok(&self.services)
     }
 
+    /// Authorizes a caller with a valid login for a list, which the operation must filter.
+    pub(super) fn authorize_lists(&self) -> Result<&Arc<Services>, Denied> {
+        self.has_all_rights().map(|_| &self.services)
+    }
+
     /// Authorizes a caller who has `idempotent-write` on the cluster, or may write to some topic.
     pub(super) fn authorize_producer(&self) -> Result<&Arc<Services>, Denied> {
         match self.authorize(Operation::IdempotentWrite, Resource::Cluster) {

@@ -1,7 +1,7 @@
 //! Appends for clients that choose partitions themselves, and see a topic and its predecessors as one topic.
 
-use broker_api::error::{PublishError, TopicError};
-use broker_api::{FailedCopies, PartitionRoute, Receipt, TimestampRules};
+use broker_api::error::{PublishError, TopicError, TransactionError};
+use broker_api::{FailedCopies, InTransaction, PartitionRoute, Receipt, TimestampRules};
 use broker_publish::chain::ChainAppend;
 use broker_topics::chain::Chain;
 use broker_topics::lookup::Lookup;
@@ -10,6 +10,7 @@ use model::{Offset, PartitionIndex, TopicId, TopicName};
 
 use super::Operation::Write;
 use super::Resource::Topic;
+use super::transactions::resource;
 use super::{Call, Client};
 use crate::services::Services;
 
@@ -37,7 +38,7 @@ impl Client {
         })
     }
 
-    async fn writer(
+    pub(super) async fn writer(
         &self,
         name: &TopicName,
         lookup: &mut Lookup,
@@ -55,6 +56,10 @@ impl Client {
 }
 
 impl TopicWriter<'_> {
+    pub(super) fn current(&self) -> &broker_partitions::topic::Topic {
+        self.chain.current()
+    }
+
     /// Checks that the partition exists and takes a batch of this size, so that a door can do so before it decodes one.
     pub fn check(&self, partition: PartitionIndex, size: usize) -> Result<(), PublishError> {
         let topic = self.chain.current();
@@ -116,8 +121,34 @@ impl TopicWriter<'_> {
         Box::pin(async move {
             let (topic, header) = (self.chain.current(), append.batch.header());
             self.check(append.partition, header.size)?;
-            let receipt = self.services.publish.append_to_chain(topic, append).await?;
+            let receipt = self
+                .services
+                .publish
+                .append_to_chain(topic, append, false)
+                .await?;
             let (producer, count) = (header.producer.map(|it| it.id), header.record_count.into());
+            self.client
+                .record_publish(self.services, &topic.name, producer, count);
+            Ok(receipt)
+        })
+    }
+
+    /// Like [`Self::append`], for a batch of a transaction.
+    pub fn append_in<'a>(
+        &'a self,
+        transaction: &'a InTransaction,
+        append: ChainAppend<'a>,
+    ) -> Call<'a, Option<Receipt>, TransactionError> {
+        Box::pin(async move {
+            self.client.check(Write, resource(&transaction.id))?;
+            let (topic, header) = (self.chain.current(), append.batch.header());
+            self.check(append.partition, header.size)?;
+            let receipt = self
+                .services
+                .transactions
+                .append(topic, append, transaction)
+                .await?;
+            let (producer, count) = (Some(transaction.producer.id), header.record_count.into());
             self.client
                 .record_publish(self.services, &topic.name, producer, count);
             Ok(receipt)

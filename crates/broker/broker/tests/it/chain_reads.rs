@@ -64,6 +64,7 @@ pub(crate) fn request(positions: &[(u32, Offset)], wait: Duration) -> ChainRead 
         max_bytes: usize::MAX,
     });
     ChainRead {
+        isolation: broker::Isolation::Committed,
         topics: vec![(TopicKey::Name(name()), positions.collect())],
         min_bytes: 1,
         max_bytes: usize::MAX,
@@ -91,7 +92,11 @@ fn texts(part: &ChainPart) -> Vec<String> {
 
 async fn find(broker: &Broker, partition: u32, query: OffsetQuery) -> Option<Offset> {
     let queries = vec![(name(), vec![(PartitionIndex(partition), query)])];
-    let found = broker.find_offsets(queries).await.remove(0).unwrap();
+    let found = broker
+        .find_offsets(queries, broker::Isolation::Committed)
+        .await
+        .remove(0)
+        .unwrap();
     found.map(|it| it.offset)
 }
 

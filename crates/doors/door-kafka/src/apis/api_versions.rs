@@ -1,11 +1,14 @@
-//! ApiVersions, versions 0 to 4. No features are announced. `consumer_group_heartbeat` explains the case of librdkafka.
+//! ApiVersions, versions 0 to 4. The only feature is `transaction.version`. `consumer_group_heartbeat` explains the case of librdkafka.
 
 use std::future::{Ready, ready};
 use std::sync::atomic::Ordering;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::api_versions_response::{
+    ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
+};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::protocol::StrBytes;
 
 use super::{Api, SERVED};
 use crate::session::Context;
@@ -39,7 +42,23 @@ pub(crate) fn respond(version: i16, request: ApiVersionsRequest) -> ApiVersionsR
         let by_key = apis.partition_point(|it| it.api_key < api.key);
         apis.insert(by_key, advertised(api));
     }
-    response.with_api_keys(apis)
+    let name = StrBytes::from_static_str("transaction.version");
+    let supported = SupportedFeatureKey::default()
+        .with_name(name.clone())
+        .with_min_version(1)
+        .with_max_version(2);
+    let finalized = FinalizedFeatureKey::default()
+        .with_name(name)
+        .with_min_version_level(2)
+        .with_max_version_level(2);
+    match version >= 3 {
+        true => response
+            .with_supported_features(vec![supported])
+            .with_finalized_features_epoch(0)
+            .with_finalized_features(vec![finalized]),
+        false => response,
+    }
+    .with_api_keys(apis)
 }
 
 /// Returns the response to a newer version, from which the client learns the version to use instead (KIP-511).

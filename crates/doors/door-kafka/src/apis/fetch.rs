@@ -7,7 +7,7 @@
 //! - A consumer with a rack is referred to an in-sync replica there, which serves it without the leader. A replica
 //!   that stops receiving records refers it back, because some clients ignore an error there.
 //! - A node that is cut off from the majority responds with `NOT_LEADER_OR_FOLLOWER` every few seconds, and disconnects.
-//! - There are no transactions, so the last stable offset is the high watermark.
+//! - The node leaves out markers, and for `read_committed` aborted batches. So the list of aborted transactions is empty.
 //! - A request with a replica id is served like a consumer's.
 
 mod response;
@@ -30,7 +30,7 @@ use wire::{Batch, CompactedRange};
 pub(crate) use self::response::FetchResponseWithBatches;
 use self::response::PartitionRecords;
 use crate::brokers;
-use crate::convert::{topic_id, topic_name};
+use crate::convert::{isolation, topic_id, topic_name};
 use crate::error::{Close, read_error};
 use crate::session::Context;
 
@@ -63,6 +63,7 @@ pub(super) async fn handle(
         wait: Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0)),
         reports_skips: cx.version >= FIRST_VERSION_WITH_FILLERS,
         reads_followers: false,
+        isolation: isolation(request.isolation_level),
     };
     let mut planned = Vec::new();
     let checks_majority = cx.session.cut_off.is_check_due(Instant::now());
@@ -258,17 +259,15 @@ fn row(
     part: Result<ChainPart, FetchError>,
 ) -> (PartitionData, Vec<Batch>) {
     let code = match part {
-        Ok(part) => {
-            let needs_filler = part.batches.is_empty()
-                && part.next > asked.offset
-                && cx.version >= FIRST_VERSION_WITH_FILLERS;
-            let batches = match needs_filler {
-                true => Vec::from_iter(filler(part.next)),
-                false => part.batches,
-            };
+        Ok(mut part) => {
+            let reached = part.batches.last().map_or(asked.offset, Batch::next_offset);
+            if part.next > reached && cx.version >= FIRST_VERSION_WITH_FILLERS {
+                part.batches.extend(filler(part.next));
+            }
+            let row = with_bounds(PartitionData::default(), part.start, part.end);
             return (
-                with_bounds(PartitionData::default(), part.start, part.end),
-                batches,
+                row.with_last_stable_offset(part.stable_end.to_wire()),
+                part.batches,
             );
         }
         Err(FetchError::OutOfRange { start, end, .. }) => {
@@ -291,7 +290,7 @@ fn row(
 
 fn referral(part: &ChainPart, node: NodeId) -> PartitionData {
     let row = PartitionData::default().with_preferred_read_replica(i32::from(node.0).into());
-    with_bounds(row, part.start, part.end)
+    with_bounds(row, part.start, part.end).with_last_stable_offset(part.stable_end.to_wire())
 }
 
 fn failed(code: ResponseError) -> PartitionData {

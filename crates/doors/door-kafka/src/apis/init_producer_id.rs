@@ -1,18 +1,24 @@
-//! InitProducerId, versions 0 to 4.
+//! InitProducerId, versions 0 to 5.
 //!
 //! As in Kafka, a producer without a transactional id gets a new id with epoch 0 every time, also if it names its current one
 //! (version 3 and later). It may raise its epoch itself.
 //!
 //! Differences from Kafka:
-//! - Transactions are not supported. A transactional id gets `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`, which no client retries.
+//! - A transaction's timeout may be an hour. The request waits for the abort of an open transaction, up to a second.
 //! - A node without a majority draws a random id between 2⁵² and 2⁵³.
 
-use broker::ProducerGrant;
+use std::time::Duration;
+
+use broker::{ProducerGrant, TransactionError};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use model::ErrorCode;
+use transactions::{Producer, TransactionalId};
 
 use crate::session::Context;
+use crate::transactional::{producer, transaction_code, transactional_id};
+
+const FIRST_WITH_PRODUCER_FENCED: i16 = 4;
 
 pub(super) async fn handle(cx: &Context, request: InitProducerIdRequest) -> InitProducerIdResponse {
     let response = InitProducerIdResponse::default();
@@ -30,18 +36,12 @@ async fn grant(
     cx: &Context,
     request: &InitProducerIdRequest,
 ) -> Result<ProducerGrant, ResponseError> {
-    match &request.transactional_id {
-        Some(id) if id.is_empty() => return Err(ResponseError::InvalidRequest),
-        Some(_) => {
-            // The response has no field for a message.
-            let client = cx.session.connection.client;
-            tracing::info!(%client, "refused a Kafka producer, because transactions are not supported; remove its transactional.id");
-            return Err(ResponseError::TransactionalIdAuthorizationFailed);
-        }
-        None => {}
-    }
     if (request.producer_id.0 == -1) != (request.producer_epoch == -1) {
         return Err(ResponseError::InvalidRequest);
+    }
+    if let Some(id) = &request.transactional_id {
+        let Producer { id, epoch } = init_transactions(cx, transactional_id(id)?, request).await?;
+        return Ok(ProducerGrant { id, epoch });
     }
     let granted = cx.client().new_producer_for_any_topic().await;
     granted.map_err(|error| match error.code() {
@@ -50,4 +50,32 @@ async fn grant(
         }
         _ => ResponseError::CoordinatorNotAvailable,
     })
+}
+
+async fn init_transactions(
+    cx: &Context,
+    id: TransactionalId,
+    request: &InitProducerIdRequest,
+) -> Result<Producer, ResponseError> {
+    let client = cx.client();
+    let code = |error: TransactionError| {
+        // The response has no field for a message.
+        if error.code() == ErrorCode::LimitReached {
+            tracing::info!(client = %cx.session.connection.client, %error, "refused a transactional producer");
+        }
+        transaction_code(&error, cx.version >= FIRST_WITH_PRODUCER_FENCED)
+    };
+    // Until now this node was named as the coordinator of every id. It would forward all the client's requests.
+    if client.prepare_transactions(&id).await.map_err(code)?
+        && client.transaction_coordinator(&id) != Ok(client.node())
+    {
+        return Err(ResponseError::NotCoordinator);
+    }
+    let timeout = Duration::from_millis(request.transaction_timeout_ms.try_into().unwrap_or(0));
+    let current = (request.producer_id.0 != -1)
+        .then(|| producer(request.producer_id.0, request.producer_epoch));
+    client
+        .init_transactions(id, timeout, current)
+        .await
+        .map_err(code)
 }

@@ -2,7 +2,6 @@
 //!
 //! - Every node answers for every partition. Leader epochs of requests are ignored, and those of responses are -1.
 //! - There is no tiered storage: the earliest local offset is the earliest, and there is no latest tiered one.
-//! - There are no transactions, so both isolation levels give the same offsets.
 
 use std::collections::HashMap;
 
@@ -14,7 +13,7 @@ use kafka_protocol::messages::list_offsets_response::{
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use model::{PartitionIndex, Timestamp};
 
-use crate::convert::topic_name;
+use crate::convert::{isolation, topic_name};
 use crate::error::read_error;
 use crate::session::Context;
 
@@ -52,7 +51,11 @@ pub(super) async fn handle(cx: &Context, request: ListOffsetsRequest) -> ListOff
                 .map(|name| (name, of_topic)),
         );
     }
-    let mut found = cx.client().find_offsets(queries).await.into_iter();
+    let mut found = cx
+        .client()
+        .find_offsets(queries, isolation(request.isolation_level))
+        .await
+        .into_iter();
     let mut rows = refusals.into_iter().filter_map(|refusal| match refusal {
         Some(code) => Some(failed(code)),
         None => found.next().map(row),

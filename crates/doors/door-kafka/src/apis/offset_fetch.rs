@@ -33,14 +33,21 @@ pub(super) async fn handle(cx: &Context, request: OffsetFetchRequest) -> OffsetF
     let response = OffsetFetchResponse::default();
     if cx.version >= FIRST_BATCHED_VERSION {
         let groups = stream::iter(distinct(request.groups, |it| &it.group_id));
-        let groups = groups.map(|group| fetch_batched(cx, group));
+        let groups = groups.map(|group| fetch_batched(cx, group, request.require_stable));
         return response.with_groups(groups.buffered(GROUPS_IN_FLIGHT_MAX).collect().await);
     }
     let wanted = request.topics.map(|topics| {
         let topics = topics.into_iter();
         topics.map(|it| (it.name, it.partition_indexes)).collect()
     });
-    let topics = match fetch(cx, &request.group_id, wanted.as_ref()).await {
+    let topics = match fetch(
+        cx,
+        &request.group_id,
+        wanted.as_ref(),
+        request.require_stable,
+    )
+    .await
+    {
         Ok(found) => rows(wanted, &found, 0),
         Err(code) if cx.version < FIRST_VERSION_WITH_GROUP_ERROR => {
             rows(wanted, &Found::default(), code.code())
@@ -50,14 +57,18 @@ pub(super) async fn handle(cx: &Context, request: OffsetFetchRequest) -> OffsetF
     response.with_topics(topics.into_iter().map(unbatched).collect())
 }
 
-async fn fetch_batched(cx: &Context, group: OffsetFetchRequestGroup) -> OffsetFetchResponseGroup {
+async fn fetch_batched(
+    cx: &Context,
+    group: OffsetFetchRequestGroup,
+    must_be_stable: bool,
+) -> OffsetFetchResponseGroup {
     let wanted = group.topics.map(|topics| {
         let topics = topics.into_iter();
         topics.map(|it| (it.name, it.partition_indexes)).collect()
     });
     let response = OffsetFetchResponseGroup::default();
     let response = response.with_group_id(GroupId(text(&group.group_id)));
-    match fetch(cx, &group.group_id, wanted.as_ref()).await {
+    match fetch(cx, &group.group_id, wanted.as_ref(), must_be_stable).await {
         Ok(found) => response.with_topics(rows(wanted, &found, 0)),
         Err(code) => response.with_error_code(code.code()),
     }
@@ -67,6 +78,7 @@ async fn fetch(
     cx: &Context,
     group: &GroupId,
     wanted: Option<&Wanted>,
+    must_be_stable: bool,
 ) -> Result<Found, ResponseError> {
     // No group has an invalid name, and an unknown group has no commits.
     let Ok(group) = group_name(group) else {
@@ -76,7 +88,10 @@ async fn fetch(
         let topics = topics.iter();
         partition_set(topics.map(|(name, indexes)| (name.as_str(), indexes.iter().copied())))
     });
-    let found = cx.client().committed_offsets(group, partitions).await;
+    let found = cx
+        .client()
+        .committed_offsets(group, partitions, must_be_stable)
+        .await;
     found.map_err(classic_code)
 }
 

@@ -29,7 +29,11 @@ pub(super) async fn handle(
         Some((topic_name(&topic.topic).ok()?, queries.collect()))
     });
     let queries = queries.collect();
-    let mut found = cx.client().find_offsets(queries).await.into_iter();
+    let mut found = cx
+        .client()
+        .find_offsets(queries, broker::Isolation::Uncommitted)
+        .await
+        .into_iter();
     let topics = request.topics.into_iter().map(|topic| {
         let was_queried = topic_name(&topic.topic).is_ok();
         let rows = topic.partitions.iter().map(|asked| {

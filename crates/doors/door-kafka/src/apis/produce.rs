@@ -1,4 +1,4 @@
-//! Produce, versions 3 to 11.
+//! Produce, versions 3 to 12. Version 12 adds the partition of a batch to its transaction (KIP-890).
 //!
 //! Versions 0 to 2 are advertised, because older releases of librdkafka compress only if version 0 is. Each of their
 //! partitions gets `UNSUPPORTED_VERSION`.
@@ -11,16 +11,17 @@
 //! - A batch that was sent behind a refused one gets `NOT_LEADER_OR_FOLLOWER`, so that it cannot overtake the retry.
 //! - In a gossip topic, and for a partition that only a predecessor had, the batch may be stored in another partition than
 //!   the requested one. It then has a derived producer id, and the response has a negative offset, which means unknown.
-//! - Transactional batches are refused. A batch without timestamps gets the time of its arrival.
+//! - A gossip topic refuses transactional batches. A batch without timestamps gets the time of its arrival.
 //! - If a request names a partition twice, both batches are appended. Kafka drops the first.
 
 mod any_version;
 mod batch;
+mod transaction;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use broker::{Acks, ChainAppend, Outage, PublishError, Receipt, TopicWriter};
+use broker::{Acks, ChainAppend, Outage, PublishError, Receipt, TopicWriter, TransactionError};
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
 use kafka_protocol::ResponseError;
@@ -30,8 +31,9 @@ use kafka_protocol::messages::produce_response::{
 };
 use kafka_protocol::messages::{ProduceResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use model::{Offset, PartitionIndex};
+use model::{ErrorCode, Offset, PartitionIndex};
 use tokio::time::Instant;
+use transactions::TransactionalId;
 use wire::Batch;
 use wire::batch::TimestampType;
 
@@ -59,6 +61,7 @@ struct Appends<'a> {
     cx: &'a Context,
     acks: Result<Acks, KafkaError>,
     replication_timeout: Duration,
+    transactional_id: Option<TransactionalId>,
     /// Held while a batch is checked, so that a request takes one thread for decompression at most.
     checking: tokio::sync::Mutex<()>,
     messages_left: AtomicUsize,
@@ -83,6 +86,7 @@ pub(super) async fn handle(
         cx,
         acks: parse_acks(request.acks),
         replication_timeout: Duration::from_millis(request.timeout_ms.try_into().unwrap_or(0)),
+        transactional_id: request.transactional_id.and_then(|it| it.parse().ok()),
         checking: tokio::sync::Mutex::default(),
         messages_left: AtomicUsize::new(MESSAGES_MAX),
     };
@@ -267,22 +271,42 @@ impl Appends<'_> {
         if acks != Acks::None {
             self.admit(writer, partition, turn)?;
         }
-        let appended = writer.append(ChainAppend {
+        let version = self.cx.version;
+        let transaction = transaction::of_batch(version, self.transactional_id.as_ref(), &batch);
+        let append = ChainAppend {
             partition,
             batch,
             acks,
             replication_timeout: self.replication_timeout,
             placed: turn.release(),
-        });
-        appended.await.map_err(|error| {
+        };
+        let appended = match transaction.inspect_err(|_| turn.note_failure())? {
+            Some(transaction) => writer.append_in(&transaction, append).await,
+            None => writer
+                .append(append)
+                .await
+                .map_err(TransactionError::Publish),
+        };
+        appended.map_err(|error| {
             // With these errors the leader knows the producer, and keeps its order.
             if !matches!(
                 error,
-                PublishError::OutOfOrder { .. } | PublishError::Fenced
+                TransactionError::Publish(PublishError::OutOfOrder { .. } | PublishError::Fenced)
             ) {
                 turn.note_failure();
             }
-            self.append_error(error)
+            match error {
+                // The right on the topic was checked before.
+                TransactionError::Publish(error)
+                    if !matches!(
+                        error.code(),
+                        ErrorCode::NotAuthenticated | ErrorCode::NotAuthorized
+                    ) =>
+                {
+                    self.append_error(error)
+                }
+                error => transaction::refusal(version, &error),
+            }
         })
     }
 
@@ -317,9 +341,12 @@ impl Appends<'_> {
         let lacks_replicas = matches!(
             error,
             PublishError::LeaderUnavailable(Outage::BelowMinIsr { .. })
+                | PublishError::NotAdmitted { .. }
         );
+        let is_outside = error == PublishError::OutsideTransaction;
         let error = KafkaError::from(error);
         let code = match error.code {
+            _ if is_outside => ResponseError::InvalidTxnState,
             _ if lacks_replicas => ResponseError::NotEnoughReplicas,
             ResponseError::KafkaStorageError if self.cx.version < FIRST_WITH_STORAGE_ERROR => {
                 ResponseError::NotLeaderOrFollower

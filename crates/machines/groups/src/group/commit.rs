@@ -42,6 +42,7 @@ impl Group {
             }
             results.push((partition, result));
         }
+        self.replace_staged(&mut records);
         self.write_commits(cx, token, records, GroupReply::Committed(results));
     }
 
@@ -103,10 +104,11 @@ impl Group {
                 });
             }
         }
+        self.replace_staged(&mut records);
         self.write_commits(cx, token, records, GroupReply::Committed(Vec::new()));
     }
 
-    fn write_commits(
+    pub(super) fn write_commits(
         &mut self,
         cx: &mut Context<'_>,
         token: CallId,
@@ -170,7 +172,12 @@ impl Group {
     }
 
     /// Returns true if the member owns the partition, or if a client assigned partitions, so that owners are unknown.
-    fn may_commit(&self, cx: &Context<'_>, fence: &MemberFence, partition: PartitionId) -> bool {
+    pub(super) fn may_commit(
+        &self,
+        cx: &Context<'_>,
+        fence: &MemberFence,
+        partition: PartitionId,
+    ) -> bool {
         let Some(member) = self.members.get(&fence.member) else {
             return self.expired.held(fence, partition);
         };

@@ -131,7 +131,9 @@ impl Group {
         self.state = State::Empty { since: cx.now };
         self.expired.forget();
         let mut topics = self.commits.topics().into_iter();
-        if topics.any(|it| cx.topics.waiting_for_groups.contains(&cx.topics.newest(it))) {
+        if !self.staged.0.is_empty()
+            || topics.any(|it| cx.topics.waiting_for_groups.contains(&cx.topics.newest(it)))
+        {
             return;
         }
         self.erase(cx, Vec::new());

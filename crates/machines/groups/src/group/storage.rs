@@ -18,6 +18,12 @@ impl Group {
     pub(crate) fn restore(cx: &Context<'_>, name: GroupName, stored: StoredGroup) -> Self {
         let mut group = Self::new(name, cx.now);
         group.commits = Commits::restore(stored.commits);
+        for (transaction, offsets) in stored.staged {
+            group
+                .staged
+                .0
+                .insert(transaction, Commits::restore(offsets));
+        }
         group.stored = Slot::new(stored.membership.clone());
         if let Some(membership) = stored.membership {
             group.restore_membership(cx, &membership);
@@ -66,7 +72,10 @@ impl Group {
                 partition,
                 value: Some(commit.clone()),
             });
-        membership.into_iter().chain(commits)
+        membership
+            .into_iter()
+            .chain(commits)
+            .chain(self.staged_records())
     }
 
     /// Persists the membership. `replies`, and the replies to joins and syncs that arrive meanwhile, wait for the
@@ -100,6 +109,7 @@ impl Group {
     /// Writes tombstones for all persisted and in-flight state of the group.
     pub(super) fn erase(&mut self, cx: &mut Context<'_>, replies: Vec<Reply>) {
         let mut records = self.deletions(self.commits.partitions());
+        records.extend(self.unstage(|_, _| true));
         if !self.stored.is_vacant() {
             self.stored.propose();
             records.push(StateRecord::Membership {
@@ -111,7 +121,8 @@ impl Group {
     }
 
     pub(crate) fn erase_topic(&mut self, cx: &mut Context<'_>, topic: TopicId) {
-        let records = self.deletions(self.commits.partitions_of(topic));
+        let mut records = self.deletions(self.commits.partitions_of(topic));
+        records.extend(self.unstage(|_, partition| partition.topic == topic));
         self.write_deletions(cx, records, Vec::new());
     }
 
@@ -121,8 +132,9 @@ impl Group {
         cx: &mut Context<'_>,
         is_lost: &dyn Fn(TopicId) -> bool,
     ) {
-        let topics = self.commits.topics().into_iter();
-        let lost = topics.filter(|topic| is_lost(*topic));
+        let mut topics = self.commits.topics();
+        topics.extend(self.staged.partitions().iter().map(|it| it.topic));
+        let lost = topics.into_iter().filter(|topic| is_lost(*topic));
         lost.for_each(|topic| self.erase_topic(cx, topic));
     }
 
@@ -168,6 +180,15 @@ impl Group {
                 } => {
                     self.commits.confirm(partition, value);
                 }
+                StateRecord::Staged {
+                    transaction,
+                    partition,
+                    value,
+                    ..
+                } => {
+                    self.staged
+                        .end_write(transaction, |it| it.confirm(partition, value));
+                }
                 StateRecord::Membership { value, .. } => {
                     self.stored.confirm(value);
                     self.release(cx, ticket);
@@ -187,6 +208,14 @@ impl Group {
         for record in records {
             match record {
                 StateRecord::Commit { partition, .. } => self.commits.abandon(partition),
+                StateRecord::Staged {
+                    transaction,
+                    partition,
+                    ..
+                } => {
+                    self.staged
+                        .end_write(transaction, |it| it.abandon(partition));
+                }
                 StateRecord::Membership { .. } => {
                     self.stored.abandon();
                     self.release(cx, ticket);

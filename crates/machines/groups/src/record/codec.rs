@@ -10,10 +10,12 @@ use wire::codec::{Coded, DecodeError, Format};
 use wire::coded;
 
 use super::{Assigner, Membership, StateRecord, StoredMember};
-use crate::{Assignment, Commit, GroupName, InstanceId, MemberId, MemberSubscription};
+use crate::{Assignment, Commit, GroupName, InstanceId, MemberId, MemberSubscription, Transaction};
 
 const KEY_COMMIT: u8 = 1;
 const KEY_MEMBERSHIP: u8 = 2;
+/// 3 is the key of queues, which share the log.
+const KEY_STAGED: u8 = 4;
 const VERSION: u8 = 1;
 
 #[derive(Debug)]
@@ -32,6 +34,12 @@ pub(super) fn key(record: &StateRecord) -> Bytes {
         StateRecord::Commit {
             group, partition, ..
         } => to.u8(KEY_COMMIT).put(group).put(partition),
+        StateRecord::Staged {
+            group,
+            transaction,
+            partition,
+            ..
+        } => to.u8(KEY_STAGED).put(group).put(transaction).put(partition),
         StateRecord::Membership { group, .. } => to.u8(KEY_MEMBERSHIP).put(group),
     };
     to.finish().into()
@@ -40,7 +48,9 @@ pub(super) fn key(record: &StateRecord) -> Bytes {
 pub(super) fn value(record: &StateRecord) -> Option<Bytes> {
     let mut to = Writer::default();
     match record {
-        StateRecord::Commit { value, .. } => to.u8(VERSION).put(value.as_ref()?),
+        StateRecord::Commit { value, .. } | StateRecord::Staged { value, .. } => {
+            to.u8(VERSION).put(value.as_ref()?)
+        }
         StateRecord::Membership { value, .. } => to.u8(VERSION).put(value.as_ref()?),
     };
     Some(to.finish().into())
@@ -51,6 +61,12 @@ pub(super) fn record(key: &[u8], value: Option<&[u8]>) -> Result<StateRecord, De
     match key.u8()? {
         KEY_COMMIT => Ok(StateRecord::Commit {
             group: key.get()?,
+            partition: key.last()?,
+            value: value.map(versioned).transpose()?,
+        }),
+        KEY_STAGED => Ok(StateRecord::Staged {
+            group: key.get()?,
+            transaction: key.get()?,
             partition: key.last()?,
             value: value.map(versioned).transpose()?,
         }),
@@ -68,6 +84,7 @@ fn versioned<T: Coded<RecordFormat>>(value: &[u8]) -> Result<T, DecodeError> {
 
 coded! { RecordFormat:
     struct Commit { offset, leader_epoch, metadata }
+    struct Transaction { producer, serial }
     struct Membership { generation, assigner, protocol_type, protocol, leader, members }
     enum Assigner { 0 => Nobody, 1 => Leader, 2 => Coordinator }
     struct StoredMember {

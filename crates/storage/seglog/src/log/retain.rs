@@ -86,7 +86,10 @@ impl Log {
                 newest.end();
             }
             if !aged.ignores_size {
-                removed.extend(take_too_many(&mut state));
+                removed.extend(take_too_many(
+                    &mut state,
+                    aged.kept_from.unwrap_or(Offset::MAX),
+                ));
             }
             if let Some(last) = removed.last() {
                 state.start = state.start.max(last.extent().end);
@@ -169,7 +172,7 @@ fn take_too_old(state: &mut State, too_old: Offset) -> Vec<Arc<Segment>> {
     taken
 }
 
-fn take_too_many(state: &mut State) -> Vec<Arc<Segment>> {
+fn take_too_many(state: &mut State, kept_from: Offset) -> Vec<Arc<Segment>> {
     let Some(most) = state.settings.retention_bytes else {
         return Vec::new();
     };
@@ -179,7 +182,7 @@ fn take_too_many(state: &mut State) -> Vec<Arc<Segment>> {
         && let Some(first) = state.segments.first_entry()
     {
         size -= first.get().extent().bytes;
-        if size < most {
+        if size < most || first.get().extent().end > kept_from {
             break;
         }
         taken.push(first.remove());

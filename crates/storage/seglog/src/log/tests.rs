@@ -76,6 +76,7 @@ fn aged(too_old: u64) -> BTreeMap<PartitionId, RetentionCutoff> {
 
 fn aged_and_ending(too_old: u64, ending: u64) -> BTreeMap<PartitionId, RetentionCutoff> {
     let aged = RetentionCutoff {
+        kept_from: None,
         ignores_size: false,
         too_old: offset(too_old),
         ending: offset(ending),

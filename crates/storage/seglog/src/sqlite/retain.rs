@@ -33,6 +33,7 @@ pub(super) fn moves(
             Some(bytes) => readers.enough_from(&place, bytes)?,
             None => Offset::ZERO,
         };
+        let enough = enough.min(cutoff.kept_from.unwrap_or(Offset::MAX));
         let start = cutoff.too_old.min(place.bounds.end).max(enough);
         if start > place.bounds.start {
             moves.push(NewStart {

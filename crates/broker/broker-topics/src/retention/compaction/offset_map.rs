@@ -5,8 +5,10 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::ops::Range;
 
 use broker_partitions::log_reader::{LogReader, Visibility};
-use model::{Offset, PartitionId};
+use broker_partitions::replica::Replica;
+use model::{Offset, ProducerId};
 use seglog::Store;
+use wire::transaction::{Marker, Outcome};
 
 /// Maximum number of keys per pass, about 64 MB of memory. Further keys take another pass.
 const KEYS_MAX: usize = 1_000_000;
@@ -16,6 +18,8 @@ const KEYS_MAX: usize = 1_000_000;
 #[derive(Debug, Default)]
 pub(super) struct OffsetMap {
     offsets: HashMap<(u64, u64), Offset>,
+    /// The last marker of each transactional producer.
+    markers: HashMap<ProducerId, Offset>,
     hashers: (RandomState, RandomState),
     /// The offset up to which the log was scanned.
     pub(super) end: Offset,
@@ -25,11 +29,11 @@ impl OffsetMap {
     /// Scans `offsets`, stopping early once the map has [`KEYS_MAX`] keys.
     pub(super) fn find(
         store: &dyn Store,
-        id: PartitionId,
+        log: &Replica,
         offsets: Range<Offset>,
     ) -> Result<Self, String> {
         let (mut newest, end) = (Self::default(), offsets.end);
-        let mut batches = LogReader::new(store, id, offsets, Visibility::Published);
+        let mut batches = LogReader::new(store, log.id, offsets, Visibility::Stored);
         while !newest.is_full()
             && let Some(batch) = batches.next()
         {
@@ -37,6 +41,14 @@ impl OffsetMap {
             if batch.header().last_offset >= end {
                 // This batch is not committed yet.
                 break;
+            }
+            if let Some(marker) = Marker::read(&batch) {
+                newest
+                    .markers
+                    .insert(marker.producer, batch.header().base_offset);
+            }
+            if !log.delivers(&batch.header()) {
+                continue;
             }
             for item in compress::records(&batch).map_err(|error| error.to_string())? {
                 let (offset, record) = item.map_err(|error| error.to_string())?;
@@ -58,13 +70,20 @@ impl OffsetMap {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.offsets.len() >= KEYS_MAX
+        self.offsets.len() + self.markers.len() >= KEYS_MAX
     }
 
     /// Returns whether a record after `offset` has the same key.
     pub(super) fn replaces(&self, key: &[u8], offset: Offset) -> bool {
         let newest = self.offsets.get(&self.hash(key));
         newest.is_some_and(|newest| offset < *newest)
+    }
+
+    /// Returns whether the marker at `offset` says nothing that a later one does not. A replica that has the transaction's
+    /// batches but misses the marker commits them at the later one.
+    pub(super) fn replaces_marker(&self, marker: Marker, offset: Offset) -> bool {
+        let last = self.markers.get(&marker.producer);
+        marker.outcome == Outcome::Commit && last.is_some_and(|last| offset < *last)
     }
 
     fn hash(&self, key: &[u8]) -> (u64, u64) {

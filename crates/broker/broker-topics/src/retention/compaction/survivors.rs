@@ -6,7 +6,8 @@ use std::ops::Range;
 use broker_partitions::log_reader::Visibility;
 use model::{LeaderEpoch, Offset, PartitionId, Record};
 use seglog::{ReadError, Store};
-use wire::{Batch, BatchBuilder, CompactedRange};
+use wire::transaction::Marker;
+use wire::{Batch, BatchBuilder, BatchHeader, CompactedRange};
 
 use super::offset_map::OffsetMap;
 
@@ -39,6 +40,7 @@ pub(super) struct RecordFilter<'a> {
     pub(super) limits: ExpiryOffsets,
     /// Returns whether the batch at a base offset must stay unchanged.
     pub(super) is_pinned: &'a dyn Fn(Offset) -> bool,
+    pub(super) is_aborted: &'a dyn Fn(&BatchHeader) -> bool,
 }
 
 impl RecordFilter<'_> {
@@ -91,9 +93,13 @@ impl<'a> Survivors<'a> {
             self.add_gap(gap.offsets, epoch);
             return;
         }
-        let is_pinned = !Visibility::Published.includes(&header)
-            || header.is_transactional
-            || (self.filter.is_pinned)(base);
+        let is_replaced = |marker| self.filter.newest.replaces_marker(marker, base);
+        if (self.filter.is_aborted)(&header) || Marker::read(&batch).is_some_and(is_replaced) {
+            self.is_changed = true;
+            self.add_gap(base..self.next, epoch);
+            return;
+        }
+        let is_pinned = !Visibility::Published.includes(&header) || (self.filter.is_pinned)(base);
         let filter_batch = (!is_pinned).then(|| self.filter_batch(&batch)).flatten();
         let Some(runs) = filter_batch else {
             self.keep(batch);
@@ -115,7 +121,7 @@ impl<'a> Survivors<'a> {
     }
 
     /// Returns the surviving records as new batches, or `None` if the batch is unchanged or cannot be decoded. The
-    /// producer id is dropped, because its sequence numbers would have gaps.
+    /// producer id is dropped, because its sequence numbers would have gaps, and with it the transaction.
     fn filter_batch(&self, batch: &Batch) -> Option<Vec<Batch>> {
         let header = batch.header();
         let records = compress::records(batch).ok()?;

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, TopicRef};
-use broker_api::{ChainPart, ChainRead, FoundOffset, OffsetQuery, PartitionRoute, TopicKey};
+use broker_api::{
+    ChainPart, ChainRead, FoundOffset, Isolation, OffsetQuery, PartitionRoute, TopicKey,
+};
 use broker_topics::chain::Chain;
 use broker_topics::lookup::Lookup;
 use futures_util::future::BoxFuture;
@@ -47,6 +49,7 @@ impl Client {
     pub fn find_offsets(
         &self,
         topics: Vec<(TopicName, Vec<(PartitionIndex, OffsetQuery)>)>,
+        isolation: Isolation,
     ) -> BoxFuture<'_, Vec<Result<Option<FoundOffset>, FetchError>>> {
         Box::pin(async move {
             let (names, queries): (Vec<_>, Vec<_>) = topics.into_iter().unzip();
@@ -61,7 +64,8 @@ impl Client {
                 );
             }
             let read = &self.services.read;
-            read.find_offsets(all, self.caller.read_mode).await
+            read.find_offsets(all, self.caller.read_mode, isolation)
+                .await
         })
     }
 

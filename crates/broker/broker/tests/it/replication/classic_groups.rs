@@ -97,7 +97,7 @@ async fn any_node_serves_a_member_and_only_the_coordinator_lists_its_group() {
     let failures = near.commit_offsets(group.clone(), Some(fence), offsets);
     assert_eq!(failures.await, Ok(PartitionMap::default()));
     for node in [near, far] {
-        let found = node.committed_offsets(group.clone(), None).await;
+        let found = node.committed_offsets(group.clone(), None, false).await;
         assert_eq!(found, Ok(first_partitions(&["t"], &Ok(seven()))));
         let described = node.classic_group(group.clone()).await.unwrap();
         assert_eq!(&*described.members[0].client, "app");
@@ -123,7 +123,7 @@ async fn a_member_and_its_commits_outlive_the_coordinator() {
     cluster.hub.set_down(first, true);
     let other = &cluster.node(cluster.other_than(first)).broker;
     assert_eq!(other.classic_heartbeat(group.clone(), fence).await, Ok(()));
-    let found = other.committed_offsets(group, None).await.unwrap();
+    let found = other.committed_offsets(group, None, false).await.unwrap();
     assert_eq!(found.get(&name, FIRST), Some(&Ok(seven())));
 }
 
@@ -163,10 +163,10 @@ async fn classic_group_requests_are_limited_by_the_clients_rights() {
     let denied = first_partitions(&["hidden"], &OffsetError::Denied);
     let failures = ann.commit_offsets(group.clone(), fence, offsets()).await;
     assert_eq!(failures, Ok(denied));
-    let all = ann.committed_offsets(group.clone(), None).await;
+    let all = ann.committed_offsets(group.clone(), None, false).await;
     assert_eq!(all, Ok(first_partitions(&["t"], &Ok(seven()))));
     let unseen = ["absent", "hidden"];
-    let named = ann.committed_offsets(group.clone(), Some(first_partitions(&unseen, &())));
+    let named = ann.committed_offsets(group.clone(), Some(first_partitions(&unseen, &())), false);
     let denied = first_partitions(&unseen, &Err(OffsetError::Denied));
     assert_eq!(named.await, Ok(denied));
     let member = ann
@@ -188,7 +188,7 @@ async fn classic_group_requests_are_limited_by_the_clients_rights() {
         code(found.map_err(Into::into)),
         code(join(&ann, &other, &["t"]).await),
         code(ann.classic_group(other.clone()).await),
-        code(ann.committed_offsets(other.clone(), None).await),
+        code(ann.committed_offsets(other.clone(), None, false).await),
         code(ann.commit_offsets(other, None, offsets()).await),
         code(
             ann.delete_offsets(group, first_partitions(&["t"], &()))

@@ -6,8 +6,8 @@ use broker::{FailedCopies, TimestampRules};
 use bytes::Bytes;
 use compress::DecompressError;
 use kafka_protocol::ResponseError::{
-    CorruptMessage, InvalidRecord, InvalidTimestamp, MessageTooLarge,
-    TransactionalIdAuthorizationFailed, UnknownServerError, UnsupportedCompressionType,
+    CorruptMessage, InvalidRecord, InvalidTimestamp, MessageTooLarge, UnknownServerError,
+    UnsupportedCompressionType,
 };
 use kafka_protocol::records::raw;
 use listener::Budget;
@@ -99,11 +99,8 @@ fn check_header(records: Bytes, rules: Rules) -> Result<Batch, Rejection> {
             InvalidRecord,
             "clients may not write control batches or signed batches",
         )
-    } else if header.is_transactional {
-        (
-            TransactionalIdAuthorizationFailed,
-            "transactions are not supported; remove the producer's transactional.id",
-        )
+    } else if header.is_transactional && header.producer.is_none() {
+        (InvalidRecord, "a transactional batch needs a producer id")
     } else if header.base_offset != Offset::ZERO {
         (InvalidRecord, "the base offset of a new batch must be 0")
     } else if header.compression == Compression::Zstd && !rules.allows_zstd {

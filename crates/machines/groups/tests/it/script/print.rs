@@ -104,6 +104,12 @@ impl Script {
                 group,
                 partition,
                 value,
+            }
+            | StateRecord::Staged {
+                group,
+                partition,
+                value,
+                ..
             } => {
                 let value = value
                     .as_ref()

@@ -173,6 +173,7 @@ pub(super) fn without_retention_everything_stays(engine: Engine) {
 
 fn aged(too_old: u64, ending: u64) -> BTreeMap<PartitionId, RetentionCutoff> {
     let aged = RetentionCutoff {
+        kept_from: None,
         ignores_size: false,
         too_old: offset(too_old),
         ending: offset(ending),

@@ -1,4 +1,4 @@
-//! Decides when a groups log has grown enough to be rewritten.
+//! Decides when a coordinator's log has grown enough to be rewritten.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub(super) struct LogGrowth(Mutex<State>);
+pub struct LogGrowth(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -23,35 +23,39 @@ struct State {
 }
 
 impl LogGrowth {
-    pub(super) fn new(bytes: u64) -> Self {
+    pub fn new(bytes: u64) -> Self {
         Self(Mutex::new(State {
             bytes,
             ..State::default()
         }))
     }
 
-    pub(super) fn add(&self, bytes: u64) {
+    pub fn add(&self, bytes: u64) {
         self.0.lock().bytes += bytes;
     }
 
-    pub(super) fn wants_rewrite(&self, now: Instant) -> bool {
+    pub fn wants_rewrite(&self, now: Instant) -> bool {
         let state = self.0.lock();
         let enough = GROUPS_LOG_BYTES_MAX.max(state.live_bytes.saturating_mul(4));
         state.bytes > enough && now >= state.not_before
     }
 
-    pub(super) fn begin_rewrite(&self) {
+    pub fn is_rewriting(&self) -> bool {
+        self.0.lock().old_bytes > 0
+    }
+
+    pub fn begin_rewrite(&self) {
         let mut state = self.0.lock();
         state.old_bytes += std::mem::take(&mut state.bytes);
     }
 
-    pub(super) fn end_rewrite(&self) {
+    pub fn end_rewrite(&self) {
         let mut state = self.0.lock();
         state.live_bytes = state.bytes;
         state.old_bytes = 0;
     }
 
-    pub(super) fn fail_rewrite(&self, now: Instant) {
+    pub fn fail_rewrite(&self, now: Instant) {
         let mut state = self.0.lock();
         state.bytes += std::mem::take(&mut state.old_bytes);
         state.not_before = now.after(RETRY_AFTER);

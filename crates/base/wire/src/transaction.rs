@@ -1,0 +1,112 @@
+//! The marker that ends a transaction in a log. Readers skip it.
+//!
+//! It is a control batch without a producer, whose single record has the key 0, 102 (two u16) and this value:
+//!
+//! | bytes | field | |
+//! |---|---|---|
+//! | 0 | version | 1; later versions append fields |
+//! | 1..9 | producer id | u64 |
+//! | 9 | outcome | 0 abort, 1 commit |
+//! | 10..18 | first offset | u64, the transaction's first batch; the marker's own offset if it has none |
+//!
+//! A marker ends all earlier batches of its producer, but aborts only those from the first offset on. So compaction may
+//! remove a commit marker that another marker of the same producer follows. Kafka's own markers mean nothing to Hark,
+//! because clients may publish them.
+
+use alloc::vec::Vec;
+
+use bytes::{Buf, BufMut};
+use model::{Offset, ProducerId, Record, Timestamp};
+
+use crate::codec::{Coded, DecodeError, Format, Reader, Writer};
+use crate::{Batch, BatchBuilder, Compression};
+
+/// The version and type of the control record. The type is above all of Kafka's.
+const KEY: [u8; 4] = [0, 0, 0, 102];
+const VERSION: u8 = 1;
+const VALUE_BYTES: usize = 18;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    Abort,
+    Commit,
+}
+
+/// The number of a transaction among those of its transactional id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Serial(pub u64);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Marker {
+    pub producer: ProducerId,
+    pub outcome: Outcome,
+    pub first: Offset,
+}
+
+impl Marker {
+    pub fn to_batch(self) -> Option<Batch> {
+        let mut value = Vec::with_capacity(VALUE_BYTES);
+        value.put_u8(VERSION);
+        value.put_u64(self.producer.0);
+        value.put_u8(u8::from(self.outcome == Outcome::Commit));
+        value.put_u64(self.first.get());
+        let record = Record {
+            key: Some(KEY.to_vec().into()),
+            value: Some(value.into()),
+            ..Record::default()
+        };
+        // Use timestamp 0, so that a search by time skips the batch.
+        let mut builder = BatchBuilder::new(Timestamp::default());
+        builder.push(&record).ok()?;
+        builder.build().map(Batch::into_control)
+    }
+
+    /// Decodes a batch. Returns `None` if it is not a marker.
+    pub fn read(batch: &Batch) -> Option<Self> {
+        let header = batch.header();
+        if !header.is_control || header.compression != Compression::None {
+            return None;
+        }
+        let (_, record) = batch.records_in(batch.payload()).next()?.ok()?;
+        let (key, value) = (record.key?, record.value?);
+        let mut value = value.get(..VALUE_BYTES).filter(|_| *key == KEY)?;
+        let (version, producer) = (value.get_u8(), ProducerId(value.get_u64()));
+        let outcome = Outcome::of(value.get_u8() == 1);
+        let first = Offset::new(value.get_u64())?;
+        (version >= VERSION).then_some(Self {
+            producer,
+            outcome,
+            first,
+        })
+    }
+}
+
+impl Outcome {
+    pub const fn of(is_committed: bool) -> Self {
+        if is_committed {
+            Self::Commit
+        } else {
+            Self::Abort
+        }
+    }
+}
+
+impl<F: Format> Coded<F> for Outcome {
+    fn write(&self, to: &mut Writer<F>) {
+        to.put(&(*self == Self::Commit));
+    }
+
+    fn read(from: &mut Reader<'_, F>) -> Result<Self, DecodeError> {
+        from.get().map(Self::of)
+    }
+}
+
+impl<F: Format> Coded<F> for Serial {
+    fn write(&self, to: &mut Writer<F>) {
+        to.put(&self.0);
+    }
+
+    fn read(from: &mut Reader<'_, F>) -> Result<Self, DecodeError> {
+        from.get().map(Self)
+    }
+}

@@ -1,0 +1,151 @@
+//! The transactions in a replica's log: which are open, which were aborted, and how far readers may go.
+//!
+//! Every replica derives its [`TransactionTable`] from its own log. Committed reads end at the *last stable offset*: the first
+//! offset of the oldest transaction whose marker is not committed, or else the high watermark. The leader also
+//! [admits](admission) transactions, and appends their [markers](marking).
+//!
+//! A replica that has never had a transaction has none of this state, and pays one atomic load for a read or an append.
+
+mod admission;
+mod marking;
+mod recovery;
+mod runs;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::ops::Range;
+
+use broker_api::Isolation;
+use memory::Share;
+use model::Offset;
+use parking_lot::Mutex;
+use wire::{Batch, BatchHeader};
+
+use self::admission::Admissions;
+pub use self::admission::{AdmissionTicket, Permit};
+pub use self::recovery::{SavedTransactions, replay};
+pub use self::table::{AbortedRange, OpenTransaction, TransactionTable};
+use super::Replica;
+use crate::log_reader::Visibility;
+
+#[derive(Debug)]
+pub(super) struct Transactions(Mutex<State>);
+
+#[derive(Debug)]
+struct State {
+    table: TransactionTable,
+    admissions: Admissions,
+    memory: Share,
+}
+
+impl Replica {
+    /// Begins to track transactions, unless the replica already does. `hark.db` must have a snapshot to replay from.
+    pub fn track_transactions(&self, table: TransactionTable, mut memory: Share) {
+        memory.set(table.bytes());
+        let state = State {
+            table,
+            admissions: Admissions::default(),
+            memory,
+        };
+        let _tracked = self
+            .transactions
+            .set(Box::new(Transactions(Mutex::new(state))));
+    }
+
+    pub fn has_transactions(&self) -> bool {
+        self.transactions.get().is_some()
+    }
+
+    /// Returns the last stable offset.
+    pub fn stable_end(&self) -> Offset {
+        let end = self.end();
+        let held = self.with_transactions(|it| it.table.held_from()).flatten();
+        held.map_or(end, |first| first.max(self.start()).min(end))
+    }
+
+    /// Returns the offset at which a read ends.
+    pub fn visible_end(&self, isolation: Isolation) -> Offset {
+        match isolation {
+            Isolation::Committed => self.stable_end(),
+            Isolation::Uncommitted => self.end(),
+        }
+    }
+
+    /// Returns true if a batch below the high watermark belongs to a transaction that is not known to be committed.
+    #[inline]
+    pub fn withholds(&self, header: &BatchHeader) -> bool {
+        header.is_transactional
+            && self.with_transactions(|it| it.table.withholds(header)) == Some(true)
+    }
+
+    /// Returns true if a committed read delivers the records of a batch.
+    pub fn delivers(&self, header: &BatchHeader) -> bool {
+        Visibility::Published.includes(header) && !self.withholds(header)
+    }
+
+    /// Returns the transactions without a marker, by producer.
+    pub fn open_transactions(&self) -> Vec<OpenTransaction> {
+        let open = self.with_transactions(|it| it.table.open().collect());
+        open.unwrap_or_default()
+    }
+
+    /// Returns the ranges of offsets that have no message for committed readers. Old ranges of transactions have the right
+    /// total length, but only an approximate position.
+    pub fn offsets_without_messages(&self) -> Vec<(Offset, Offset)> {
+        let mut ranges = self.origin.skipped.ranges();
+        self.with_transactions(|it| ranges.extend(it.table.hidden()));
+        ranges
+    }
+
+    /// Returns the number of offsets in a range that [have no message](Self::offsets_without_messages).
+    pub fn count_without_messages(&self, offsets: &Range<Offset>) -> u64 {
+        let ranges = self.offsets_without_messages().into_iter();
+        let shared =
+            ranges.map(|(start, end)| end.min(offsets.end).since(start.max(offsets.start)));
+        shared.sum::<u64>().min(offsets.end.since(offsets.start))
+    }
+
+    /// Records a batch before the store gets it, because the high watermark may pass it at any time after that.
+    pub(super) fn note_in_transactions(&self, batch: &Batch) {
+        let header = batch.header();
+        if header.is_transactional || header.is_control {
+            self.with_transactions(|it| it.record(batch));
+        }
+    }
+
+    pub(super) fn roll_back_transactions(&self, end: Offset) {
+        self.with_transactions(|it| it.table.roll_back(end));
+    }
+
+    pub(super) fn forget_transactions_before(&self, start: Offset) {
+        self.with_transactions(|it| it.table.forget_before(start));
+    }
+
+    /// Returns the offset of the first marker that is not known to be committed.
+    pub(super) fn first_uncommitted_marker(&self) -> Option<Offset> {
+        self.with_transactions(|it| it.table.first_uncommitted_marker())?
+    }
+
+    /// Runs `work` on the state, after applying the markers that were committed since the last time.
+    fn with_transactions<T>(&self, work: impl FnOnce(&mut State) -> T) -> Option<T> {
+        let state = &mut *self.transactions.get()?.0.lock();
+        state.table.settle(self.end());
+        let result = work(state);
+        state.memory.set(state.table.bytes());
+        Some(result)
+    }
+}
+
+impl State {
+    fn record(&mut self, batch: &Batch) {
+        self.table.record(batch);
+        if let Some(producer) = batch.header().transactional_producer()
+            && let Some(permit) = self
+                .admissions
+                .take_permit(producer.id, batch.header().leader_epoch)
+        {
+            self.table.set_serial(producer.id, permit.serial);
+        }
+    }
+}

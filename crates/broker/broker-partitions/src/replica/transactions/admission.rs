@@ -1,0 +1,169 @@
+//! Lets a transaction begin in a log only while its coordinator is certain to send a marker there.
+//!
+//! The leader takes a ticket, asks the coordinator, and exchanges the ticket for a permit. That fails if the transaction's
+//! marker has passed in between, or the leader has changed. The first batch uses the permit, and a marker revokes it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_api::error::PublishError;
+use model::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
+use wire::BatchHeader;
+use wire::transaction::Serial;
+
+use crate::replica::{Log, Replica};
+
+/// The coordinator's confirmation that a log takes part in a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Permit {
+    pub epoch: ProducerEpoch,
+    pub serial: Serial,
+    /// True if the transaction has its own epoch, so that its first batch has the sequence number 0.
+    pub starts_epoch: bool,
+}
+
+/// A question to the coordinator that is in flight.
+#[derive(Debug)]
+pub struct AdmissionTicket {
+    replica: Arc<Replica>,
+    key: (ProducerId, u64),
+    leader_epoch: LeaderEpoch,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Admissions {
+    /// The highest serial of the markers that have arrived since each ticket was taken.
+    tickets: BTreeMap<(ProducerId, u64), Option<Serial>>,
+    last_ticket: u64,
+    permits: BTreeMap<ProducerId, Permit>,
+    /// The leader epoch in which `permits` are valid.
+    leader_epoch: Option<LeaderEpoch>,
+}
+
+impl Replica {
+    /// Fails if the node's memory for transactions is full. The replica must [track](Self::track_transactions) them.
+    pub fn begin_admission(self: &Arc<Self>, producer: ProducerId) -> Option<AdmissionTicket> {
+        let key = self.with_transactions(|state| {
+            let admissions = &mut state.admissions;
+            admissions.last_ticket += 1;
+            let key = (producer, admissions.last_ticket);
+            (state.memory.room() > 0).then(|| admissions.tickets.insert(key, None))?;
+            Some(key)
+        });
+        Some(AdmissionTicket {
+            key: key??,
+            replica: Arc::clone(self),
+            leader_epoch: self.leader_epoch(),
+        })
+    }
+
+    /// Checks that a batch fits its producer's transaction, or that there is none.
+    pub(in crate::replica) fn check_admitted(
+        &self,
+        log: &Log,
+        header: &BatchHeader,
+    ) -> Result<(), PublishError> {
+        let Some(producer) = header.producer else {
+            return Ok(());
+        };
+        let known = self.with_transactions(|state| {
+            let open = state.table.open.get(&producer.id).map(|it| it.epoch);
+            (
+                open,
+                state
+                    .admissions
+                    .permits(self.leader_epoch())
+                    .get(&producer.id)
+                    .copied(),
+            )
+        });
+        match (header.is_transactional, known.unwrap_or_default()) {
+            (_, (Some(epoch), _)) if producer.epoch < epoch => Err(PublishError::Fenced),
+            (false, (Some(_), _)) => Err(PublishError::OutsideTransaction),
+            (false, (None, _)) => Ok(()),
+            (true, (Some(epoch), _)) if producer.epoch == epoch => Ok(()),
+            (true, (None, Some(permit))) if producer.epoch == permit.epoch => {
+                // The producer table accepts any number from an unknown producer, even if an earlier batch was refused.
+                let is_first = producer.base_sequence == Sequence::ZERO;
+                let must_be_first = permit.starts_epoch && !self.context.follows_others;
+                match must_be_first && !is_first && !log.producers.table().is_next(producer) {
+                    true => Err(PublishError::OutOfOrder {
+                        expected: 0,
+                        given: producer.base_sequence.to_wire(),
+                    }),
+                    false => Ok(()),
+                }
+            }
+            (true, _) => Err(PublishError::NotAdmitted {
+                log: self.id,
+                producer: producer.id,
+            }),
+        }
+    }
+}
+
+impl AdmissionTicket {
+    /// Stores the permit, unless it is void already.
+    pub fn admit(self, permit: Permit) {
+        let (replica, (producer, _)) = (&self.replica, self.key);
+        replica.with_transactions(|state| {
+            let admissions = &mut state.admissions;
+            let ended = admissions.tickets.get(&self.key).copied().flatten();
+            // Another admission may have begun the transaction.
+            if ended < Some(permit.serial)
+                && replica.leader_epoch() == self.leader_epoch
+                && !state.table.open.contains_key(&producer)
+            {
+                let known = admissions
+                    .permits(self.leader_epoch)
+                    .entry(producer)
+                    .or_insert(permit);
+                if known.serial < permit.serial {
+                    *known = permit;
+                }
+            }
+        });
+    }
+}
+
+impl Drop for AdmissionTicket {
+    fn drop(&mut self) {
+        self.replica
+            .with_transactions(|state| state.admissions.tickets.remove(&self.key));
+    }
+}
+
+impl Admissions {
+    pub(super) fn take_permit(
+        &mut self,
+        producer: ProducerId,
+        epoch: LeaderEpoch,
+    ) -> Option<Permit> {
+        self.permits(epoch).remove(&producer)
+    }
+
+    /// Voids the permits for a transaction that ends. Returns false if a later one has been admitted since.
+    pub(super) fn revoke(
+        &mut self,
+        producer: ProducerId,
+        serial: Serial,
+        epoch: LeaderEpoch,
+    ) -> bool {
+        for (_, ended) in self.tickets.range_mut((producer, 0)..=(producer, u64::MAX)) {
+            *ended = Some(serial).max(*ended);
+        }
+        let permits = self.permits(epoch);
+        let is_superseded = permits.get(&producer).is_some_and(|it| it.serial > serial);
+        if !is_superseded {
+            permits.remove(&producer);
+        }
+        !is_superseded
+    }
+
+    fn permits(&mut self, epoch: LeaderEpoch) -> &mut BTreeMap<ProducerId, Permit> {
+        if self.leader_epoch.replace(epoch) != Some(epoch) {
+            self.permits.clear();
+        }
+        &mut self.permits
+    }
+}

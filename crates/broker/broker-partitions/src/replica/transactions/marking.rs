@@ -1,0 +1,134 @@
+//! Appends the markers of transactions as the leader.
+//!
+//! A marker that was delayed must not end a later transaction. The leader knows the serial of each transaction that it has
+//! admitted. It does not know those of earlier leader epochs, but a coordinator addresses each marker to one epoch, and stops
+//! sending it before the next transaction begins. So a marker for this epoch is never older than such a transaction.
+
+use std::sync::Arc;
+
+use broker_api::Acks;
+use broker_api::error::{Outage, PublishError};
+use model::{LeaderEpoch, Offset, ProducerId, Timestamp};
+use seglog::Store;
+use tokio::sync::oneshot;
+use wire::transaction::{Marker, Outcome, Serial};
+
+use super::{OpenTransaction, State};
+use crate::replica::outcome::Original;
+use crate::replica::{AppendOutcome, Log, Replica, deposed};
+
+/// The outcome of the marker's append, or `None` if no marker is needed.
+type Marking = Result<Option<oneshot::Receiver<AppendOutcome>>, PublishError>;
+
+/// The position of a producer's transaction when its marker arrives.
+enum Found {
+    Open(Offset),
+    /// A marker for it is at this offset, and is not committed yet.
+    Ending(Offset),
+    Nothing,
+    /// A later transaction has been admitted.
+    Later,
+}
+
+impl Replica {
+    /// Ends a producer's transaction. Appends a marker even if there are no batches: only a commit proves that this node is
+    /// still the leader, and would have them.
+    pub fn mark(
+        self: &Arc<Self>,
+        store: &dyn Store,
+        epoch: LeaderEpoch,
+        (producer, serial): (ProducerId, Serial),
+        outcome: Outcome,
+    ) -> Marking {
+        let mut log = self.log.lock();
+        self.apply_losses(&mut log);
+        self.check_leads_in(&log, epoch)?;
+        let found = self.with_transactions(|it| it.find(producer, serial, epoch));
+        let first = match found.ok_or_else(deposed)? {
+            Found::Later => return Ok(None),
+            Found::Ending(offset) => {
+                let timestamp = Timestamp::default();
+                let receiver = self.follow(&log, Original { offset, timestamp });
+                return receiver.map(Some).ok_or_else(deposed);
+            }
+            // The final offset leaves no room for it.
+            Found::Nothing if self.is_closed() => return Err(PublishError::Superseded),
+            Found::Nothing => None,
+            Found::Open(first) => Some(first),
+        };
+        self.append_marker(&mut log, store, (producer, first), outcome)
+    }
+
+    /// Aborts a transaction that its coordinator does not know, unless it has changed since the question. A further batch
+    /// may belong to the producer's next transaction.
+    pub fn abort_orphan(self: &Arc<Self>, store: &dyn Store, orphan: OpenTransaction) -> Marking {
+        let mut log = self.log.lock();
+        self.apply_losses(&mut log);
+        self.check_leads(&log)?;
+        if !self.open_transactions().contains(&orphan) {
+            return Ok(None);
+        }
+        self.append_marker(
+            &mut log,
+            store,
+            (orphan.producer, Some(orphan.first)),
+            Outcome::Abort,
+        )
+    }
+
+    /// Returns the end that a closed log will have after the markers of its open transactions, once it is drained.
+    pub fn final_end(&self) -> Option<Offset> {
+        let log = self.log.lock();
+        let open =
+            self.with_transactions(|it| it.table.damage.is_none().then(|| it.table.open.len()));
+        let open = open.unwrap_or(Some(0))?;
+        (log.next == self.end()).then(|| log.next.saturating_add(open as u64))
+    }
+
+    fn append_marker(
+        self: &Arc<Self>,
+        log: &mut Log,
+        store: &dyn Store,
+        (producer, first): (ProducerId, Option<Offset>),
+        outcome: Outcome,
+    ) -> Marking {
+        if self.damaged_transactions().is_some() {
+            return Err(PublishError::LeaderUnavailable(Outage::TopicNotOpen));
+        }
+        if !self.is_closed() {
+            self.skip_rolled_back(log, store)?;
+        }
+        let marker = Marker {
+            producer,
+            outcome,
+            first: first.unwrap_or(log.next),
+        };
+        let batch = marker.to_batch().ok_or(PublishError::Empty)?;
+        let batch = batch.placed_at(log.next, self.leader_epoch());
+        let stored = self.store(log, store, (batch, Acks::All), ());
+        stored
+            .map(Some)
+            .map_err(|error| PublishError::from_append(error, self.id))
+    }
+}
+
+impl State {
+    fn find(&mut self, producer: ProducerId, serial: Serial, epoch: LeaderEpoch) -> Found {
+        let open = self.table.open.get(&producer);
+        if !self.admissions.revoke(producer, serial, epoch)
+            || open.is_some_and(|it| it.serial > Some(serial))
+        {
+            return Found::Later;
+        }
+        let ending = self
+            .table
+            .ending
+            .iter()
+            .rfind(|it| it.marker.producer == producer);
+        match (open, ending) {
+            (Some(open), _) => Found::Open(open.first),
+            (None, Some(ending)) => Found::Ending(ending.at),
+            (None, None) => Found::Nothing,
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! The transactions of one log, derived from its batches. Performs no I/O.
+//!
+//! A marker takes effect when it is committed, and can be rolled back until then.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use model::{Offset, ProducerEpoch, ProducerId};
+use wire::transaction::{Marker, Outcome, Serial};
+use wire::{Batch, BatchHeader};
+
+use super::runs::OffsetRuns;
+
+/// The memory of an open transaction, of a producer with aborted ones, and of each of those.
+const OPEN_BYTES: usize = 256;
+const ABORTING_PRODUCER_BYTES: usize = 80;
+const ABORTED_BYTES: usize = 24;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TransactionTable {
+    /// The transactions without a marker.
+    pub(super) open: BTreeMap<ProducerId, Open>,
+    /// The markers that are not committed, in log order.
+    pub(super) ending: VecDeque<Ending>,
+    /// The first offsets of the transactions in `open` and `ending`.
+    pub(super) firsts: BTreeSet<Offset>,
+    /// Each producer's aborted ranges, sorted.
+    pub(super) aborted: BTreeMap<ProducerId, Vec<(Offset, Offset)>>,
+    pub(super) aborted_count: usize,
+    /// The offsets of markers and of aborted batches.
+    pub(super) hidden: OffsetRuns,
+    /// The markers before this offset are applied.
+    pub(super) settled: Offset,
+    /// The aborted ranges before this offset are forgotten.
+    pub(super) start: Offset,
+    /// The aborted ranges that `hark.db` lacks, in log order.
+    pub(super) unsaved: Vec<AbortedRange>,
+    /// `hark.db` has the aborted ranges of the markers before this offset.
+    pub(super) saved_until: Offset,
+    pub(super) damage: Option<Damage>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Open {
+    pub(super) first: Offset,
+    pub(super) epoch: ProducerEpoch,
+    /// Known only to the leader that admitted the transaction.
+    pub(super) serial: Option<Serial>,
+    pub(super) batches: OffsetRuns,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Ending {
+    pub(super) at: Offset,
+    pub(super) marker: Marker,
+    pub(super) ended: Option<Open>,
+}
+
+/// A part of the log that a replay could not read. It may hold markers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Damage {
+    pub(super) at: Offset,
+    /// The last stable offset at that point.
+    pub(super) stable_end: Offset,
+}
+
+/// The offsets from a transaction's first batch to its abort marker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AbortedRange {
+    pub producer: ProducerId,
+    pub first: Offset,
+    pub marker: Offset,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OpenTransaction {
+    pub producer: ProducerId,
+    pub epoch: ProducerEpoch,
+    pub first: Offset,
+    /// The offset after its last batch.
+    pub end: Offset,
+}
+
+impl TransactionTable {
+    /// Returns the table of a log that has no transaction before `end`.
+    pub fn empty_until(end: Offset) -> Self {
+        Self {
+            settled: end,
+            ..Self::default()
+        }
+    }
+
+    /// Records the next batch of the log.
+    pub fn record(&mut self, batch: &Batch) {
+        let header = batch.header();
+        if let Some(producer) = header.transactional_producer() {
+            let open = self.open.entry(producer.id).or_insert_with(|| Open {
+                first: header.base_offset,
+                epoch: producer.epoch,
+                serial: None,
+                batches: OffsetRuns::default(),
+            });
+            open.epoch = producer.epoch;
+            open.batches
+                .insert(header.base_offset..header.next_offset());
+            self.firsts.insert(open.first);
+        } else if let Some(marker) = Marker::read(batch) {
+            let (at, ended) = (header.base_offset, self.open.remove(&marker.producer));
+            self.ending.push_back(Ending { at, marker, ended });
+        }
+    }
+
+    /// Applies the markers before the high watermark.
+    pub fn settle(&mut self, committed_end: Offset) {
+        self.settled = self.settled.max(committed_end);
+        while let Some(ending) = self.ending.pop_front_if(|it| it.at < committed_end) {
+            let Ending { at, marker, ended } = ending;
+            if let Some(ended) = ended {
+                self.firsts.remove(&ended.first);
+                if marker.outcome == Outcome::Abort {
+                    self.abort(marker, at, &ended);
+                }
+            }
+            self.hidden.insert(at..at.saturating_add(1));
+        }
+    }
+
+    /// Undoes the batches from `end` on, which are not committed.
+    pub(super) fn roll_back(&mut self, end: Offset) {
+        while let Some(ending) = self.ending.pop_back_if(|it| it.at >= end) {
+            self.open.remove(&ending.marker.producer);
+            self.open
+                .extend(ending.ended.map(|it| (ending.marker.producer, it)));
+        }
+        self.open.retain(|_, open| {
+            open.batches.truncate(end);
+            open.first < end
+        });
+        self.firsts.retain(|first| *first < end);
+    }
+
+    pub(super) fn forget_before(&mut self, start: Offset) {
+        self.start = self.start.max(start);
+        self.aborted.retain(|_, ranges| {
+            ranges.drain(..ranges.partition_point(|(_, marker)| *marker < start));
+            ranges.shrink_to(2 * ranges.len());
+            !ranges.is_empty()
+        });
+        self.aborted_count = self.aborted.values().map(Vec::len).sum();
+        self.hidden.forget_before(start);
+    }
+
+    /// Returns the first offset whose transaction has no known outcome.
+    pub(super) fn held_from(&self) -> Option<Offset> {
+        let damaged = self.damage.map(|it| it.stable_end);
+        self.firsts
+            .first()
+            .copied()
+            .into_iter()
+            .chain(damaged)
+            .min()
+    }
+
+    /// Returns true if a batch belongs to a transaction that is aborted, has no known outcome, or is forgotten.
+    pub fn withholds(&self, header: &BatchHeader) -> bool {
+        let Some(producer) = header.transactional_producer() else {
+            return false;
+        };
+        let at = header.base_offset;
+        let ranges = self
+            .aborted
+            .get(&producer.id)
+            .map_or(&[][..], Vec::as_slice);
+        let range = ranges.get(ranges.partition_point(|(_, marker)| *marker < at));
+        range.is_some_and(|(first, _)| *first <= at)
+            || header.last_offset < self.start
+            || self.held_from().is_some_and(|held| held <= at) && self.is_undecided(producer.id, at)
+    }
+
+    pub fn open(&self) -> impl Iterator<Item = OpenTransaction> {
+        self.open
+            .iter()
+            .map(|(producer, open)| open.described(*producer))
+    }
+
+    pub(super) fn hidden(&self) -> impl Iterator<Item = (Offset, Offset)> {
+        self.hidden.0.iter().copied()
+    }
+
+    pub(super) fn first_uncommitted_marker(&self) -> Option<Offset> {
+        self.ending.front().map(|it| it.at)
+    }
+
+    pub(super) fn set_serial(&mut self, producer: ProducerId, serial: Serial) {
+        if let Some(open) = self.open.get_mut(&producer) {
+            open.serial = Some(serial);
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.firsts.len() * OPEN_BYTES
+            + self.aborted.len() * ABORTING_PRODUCER_BYTES
+            + self.aborted_count * ABORTED_BYTES
+            + self.hidden.bytes()
+    }
+
+    /// Adds a range that follows all known ones of its producer.
+    pub fn insert_aborted(&mut self, range: AbortedRange) {
+        let ranges = self.aborted.entry(range.producer).or_default();
+        if ranges.len() == ranges.capacity() {
+            ranges.reserve_exact(ranges.len() / 2 + 1);
+        }
+        ranges.push((range.first, range.marker));
+        self.aborted_count += 1;
+    }
+
+    pub(super) fn abort(&mut self, marker: Marker, at: Offset, ended: &Open) {
+        let range = AbortedRange {
+            producer: marker.producer,
+            first: marker.first,
+            marker: at,
+        };
+        self.insert_aborted(range);
+        self.unsaved.push(range);
+        // Earlier batches are those of a committed transaction whose marker was compacted.
+        for (start, end) in ended
+            .batches
+            .0
+            .iter()
+            .filter(|(_, end)| *end > marker.first)
+        {
+            self.hidden.insert(marker.first.max(*start)..*end);
+        }
+    }
+
+    fn is_undecided(&self, producer: ProducerId, at: Offset) -> bool {
+        let ending = self
+            .ending
+            .iter()
+            .filter(|it| it.marker.producer == producer);
+        let mut unsettled = ending
+            .filter_map(|it| it.ended.as_ref())
+            .chain(self.open.get(&producer));
+        self.damage.is_some() || unsettled.any(|it| it.first <= at)
+    }
+}
+
+impl Open {
+    pub(super) fn described(&self, producer: ProducerId) -> OpenTransaction {
+        OpenTransaction {
+            producer,
+            epoch: self.epoch,
+            first: self.first,
+            end: self.batches.0.last().map_or(self.first, |(_, end)| *end),
+        }
+    }
+}

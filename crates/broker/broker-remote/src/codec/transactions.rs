@@ -1,0 +1,43 @@
+//! The encoding of the types in the messages about transactions.
+
+use broker_api::error::TransactionError;
+use broker_api::{ActiveProducer, InTransaction, TransactionDescription, TransactionList};
+use transactions::{
+    End, EndProtocol, Enrol, Enrolment, Error, Participant, Phase, Producer, Reply, Request, Target,
+};
+
+use super::Rpc;
+
+wire::coded! { Rpc:
+    enum Request {
+        1 => Init { id, timeout, current },
+        2 => Enrol(enrol),
+        3 => End(end),
+        4 => Abort(id),
+        5 => Resolve(participants),
+    }
+    enum Reply { 1 => Producer(producer), 2 => Enrolled(serial), 3 => Orphans(participants) }
+    struct Enrol { id, producer, participants, enrolment }
+    enum Enrolment { 1 => Add, 2 => Verify { predecessors } }
+    struct End { id, producer, outcome, protocol }
+    enum EndProtocol { 1 => SameEpoch(serial), 2 => NextEpoch }
+    struct Producer { id, epoch }
+    struct Participant { target, producer }
+    enum Target { 1 => Log(partition), 2 => Group(name) }
+    enum Phase { 0 => Empty, 1 => Open, 2 => Ending(outcome), 3 => Ended(outcome) }
+    enum Error {
+        1 => Fenced,
+        2 => UnknownProducer,
+        3 => InvalidState,
+        4 => Concurrent(serial),
+        5 => InvalidTimeout,
+        6 => TooManyParticipants,
+        7 => OutOfMemory,
+        8 => NotOpen,
+    }
+    enum TransactionError { 1 => Refused(error), 2 => CoordinatorUnavailable(why), 3 => Publish(error) }
+    struct InTransaction { id, producer, enrols }
+    struct TransactionDescription { id, producer, phase, timeout, started, partitions, groups }
+    struct TransactionList { transactions, is_incomplete }
+    struct ActiveProducer { id, epoch, next_sequence, last_timestamp, open_since }
+}

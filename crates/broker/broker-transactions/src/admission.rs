@@ -1,0 +1,126 @@
+//! Appends the batches of a transaction, and stages its offsets. The first write to each place asks the coordinator.
+
+use std::sync::Arc;
+
+use broker_api::error::{Outage, PublishError, TransactionError};
+use broker_api::{Acks, InTransaction, Receipt};
+use broker_partitions::replica::transactions::Permit;
+use broker_partitions::replica::{Replica, deposed};
+use broker_partitions::topic::Topic;
+use broker_publish::chain::ChainAppend;
+use model::{PartitionId, ProducerId, TopicId};
+use transactions::{Enrol, Enrolment, Error, Participant, Reply, Request, Target};
+use wire::transaction::Serial;
+
+use crate::route::unavailable;
+use crate::{Transactions, rpc};
+
+/// A permit is void after a change of the leader or of the topic.
+const ADMISSIONS_MAX: usize = 3;
+
+impl Transactions {
+    /// Appends a batch to a partition of a chain. It is acknowledged only by all in-sync replicas, whatever the client asks.
+    pub async fn append(
+        &self,
+        topic: &Arc<Topic>,
+        mut append: ChainAppend<'_>,
+        transaction: &InTransaction,
+    ) -> Result<Option<Receipt>, TransactionError> {
+        append.acks = Acks::Usual;
+        let mut admissions = 0..ADMISSIONS_MAX;
+        loop {
+            match self
+                .publish
+                .append_to_chain(topic, append.clone(), true)
+                .await
+            {
+                Err(PublishError::NotAdmitted { log, producer }) if admissions.next().is_some() => {
+                    Box::pin(self.admit(log, producer, transaction)).await?;
+                }
+                appended => return Ok(appended?),
+            }
+        }
+    }
+
+    /// Asks the coordinator whether a transaction may write to a participant, and returns the transaction's serial.
+    pub async fn enrol(
+        &self,
+        transaction: &InTransaction,
+        participant: Participant,
+        predecessors: Vec<TopicId>,
+    ) -> Result<Serial, TransactionError> {
+        let enrol = Enrol {
+            id: transaction.id.clone(),
+            producer: transaction.producer,
+            participants: vec![participant],
+            enrolment: match transaction.enrols {
+                true => Enrolment::Add,
+                false => Enrolment::Verify { predecessors },
+            },
+        };
+        self.enrol_all(enrol).await
+    }
+
+    pub async fn enrol_all(&self, enrol: Enrol) -> Result<Serial, TransactionError> {
+        match self.call(Request::Enrol(enrol)).await? {
+            Reply::Enrolled(serial) => Ok(serial),
+            _ => Err(unavailable(Outage::UnexpectedOutcome)),
+        }
+    }
+
+    /// Has the leader of a log admit a transaction, whose batches it stores under the id `producer`.
+    async fn admit(
+        &self,
+        log: PartitionId,
+        producer: ProducerId,
+        transaction: &InTransaction,
+    ) -> Result<(), TransactionError> {
+        if let Some(replica) = self
+            .topics
+            .by_id(log.topic)
+            .and_then(|it| it.led(log.index))
+        {
+            return self.admit_locally(&replica, producer, transaction).await;
+        }
+        let request = |partition| rpc::Request::Admit {
+            topic: log.topic,
+            partition,
+            producer,
+            transaction: transaction.clone(),
+        };
+        let read = |response| match response {
+            rpc::Response::Admitted(result) => Some(result),
+            _ => None,
+        };
+        let admitted = self.remote.request_leader(log, request, read).await;
+        admitted.map_err(|it| PublishError::LeaderUnavailable(it.into_cause()))?
+    }
+
+    pub(crate) async fn admit_locally(
+        &self,
+        replica: &Arc<Replica>,
+        producer: ProducerId,
+        transaction: &InTransaction,
+    ) -> Result<(), TransactionError> {
+        self.topics.note_transactions(replica).await?;
+        if replica.damaged_transactions().is_some() {
+            return Err(deposed().into());
+        }
+        let ticket = replica
+            .begin_admission(producer)
+            .ok_or(Error::OutOfMemory)?;
+        let (target, predecessors) = (
+            Target::Log(replica.id),
+            self.node.catalog().before(replica.id.topic),
+        );
+        let serial = self
+            .enrol(transaction, Participant { target, producer }, predecessors)
+            .await?;
+        ticket.admit(Permit {
+            epoch: transaction.producer.epoch,
+            serial,
+            starts_epoch: transaction.enrols,
+        });
+        Ok(())
+    }
+}

@@ -1,0 +1,257 @@
+//! Drives the state machine for one partition of `__transactions`.
+//!
+//! Requests enter under one lock, and their records are appended under it, each at its expected offset. So the log never has a
+//! record without all earlier ones. A failed write ends the coordinator, and the host replays the log.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::Arc;
+
+use broker_api::error::PublishError;
+use broker_coordinator::{LogGrowth, PendingAppend, StateLog, batches};
+use broker_partitions::node::Node;
+use broker_remote::PartitionEpoch;
+use memory::Share;
+use model::{LeaderEpoch, Offset, Record};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, SetOnce, mpsc, oneshot};
+use tokio::time::sleep;
+use transactions::{
+    CallId, CoordinatorLoader, Decision, Error, Input, Options, Output, Reply, Request, Room,
+    StateRecord, WriteId,
+};
+
+#[derive(Debug)]
+pub(crate) struct Coordinator {
+    node: Arc<Node>,
+    pub(crate) log: StateLog,
+    growth: LogGrowth,
+    machine: Mutex<Machine>,
+    deadline_moved: Notify,
+    stopped: SetOnce<()>,
+}
+
+#[derive(Debug)]
+struct Machine {
+    coordinator: transactions::Coordinator,
+    answers: BTreeMap<CallId, oneshot::Sender<Result<Reply, Error>>>,
+    last_token: u64,
+    /// The offset of the next record.
+    next: Offset,
+    memory: Share,
+    writes: mpsc::UnboundedSender<Write>,
+    decisions: mpsc::UnboundedSender<Decision>,
+}
+
+/// The appends of one write, which succeeds if all of them are committed.
+#[derive(Debug)]
+pub(crate) struct Write {
+    purpose: Purpose,
+    appends: Result<Vec<PendingAppend>, PublishError>,
+}
+
+#[derive(Debug)]
+enum Purpose {
+    Change(WriteId),
+    /// The whole state, which replaces the records before this offset.
+    Rewrite(Offset),
+}
+
+type Loaded = (
+    Arc<Coordinator>,
+    mpsc::UnboundedReceiver<Write>,
+    mpsc::UnboundedReceiver<Decision>,
+);
+
+impl Coordinator {
+    pub(crate) async fn load(node: Arc<Node>, log: StateLog) -> Result<Loaded, String> {
+        let replayed = log.replay(CoordinatorLoader::default(), |loader, _, record| {
+            let record = StateRecord::decode(record.value.as_deref().unwrap_or_default());
+            record
+                .map(|it| loader.apply(it))
+                .map_err(|it| it.to_string())
+        });
+        let replayed = replayed.await?;
+        let seed = u64::from_ne_bytes(node.random_bytes());
+        let coordinator = replayed
+            .state
+            .start(node.now(), Options::new(log.index()), seed);
+        let ((writes, written), (decisions, decided)) =
+            (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+        let this = Arc::new(Self {
+            machine: Mutex::new(Machine {
+                coordinator,
+                answers: BTreeMap::new(),
+                last_token: 0,
+                next: replayed.offsets.end,
+                memory: node.budget.transactions.share(),
+                writes,
+                decisions,
+            }),
+            growth: LogGrowth::new(replayed.bytes),
+            deadline_moved: Notify::new(),
+            stopped: SetOnce::new(),
+            node,
+            log,
+        });
+        this.feed(Input::Tick);
+        Ok((this, written, decided))
+    }
+
+    pub(crate) fn partition(&self) -> PartitionEpoch {
+        PartitionEpoch {
+            index: self.log.index(),
+            epoch: self.log.epoch().unwrap_or(LeaderEpoch(0)),
+        }
+    }
+
+    /// Submits a request and waits for the reply. Returns `None` if the coordinator stops first.
+    pub(crate) async fn call(&self, request: Request) -> Option<Result<Reply, Error>> {
+        let (answer, receiver) = oneshot::channel();
+        {
+            let mut machine = self.machine.lock();
+            if self.stopped.initialized() {
+                return None;
+            }
+            let room = Room {
+                new_ids: self.node.budget.transactions.unreserved(),
+                participants: machine.memory.room(),
+            };
+            machine.coordinator.set_room(room);
+            machine.last_token += 1;
+            let (token, time) = (CallId(machine.last_token), self.node.time());
+            machine.answers.insert(token, answer);
+            self.step(
+                &mut machine,
+                Input::Request {
+                    token,
+                    request,
+                    time,
+                },
+            );
+        }
+        receiver.await.ok()
+    }
+
+    pub(crate) fn query<T>(&self, read: impl FnOnce(&transactions::Coordinator) -> T) -> T {
+        read(&self.machine.lock().coordinator)
+    }
+
+    pub(crate) fn feed(&self, input: Input) {
+        self.step(&mut self.machine.lock(), input);
+    }
+
+    pub(crate) async fn until_stopped(&self) {
+        self.stopped.wait().await;
+    }
+
+    /// Reports committed writes to the machine, and rewrites a log that has grown. Ends with the first failure.
+    pub(crate) async fn report_writes(&self, mut writes: mpsc::UnboundedReceiver<Write>) -> String {
+        while let Some(write) = writes.recv().await {
+            if let Err(why) = self.report(write).await {
+                return why;
+            }
+        }
+        pending().await
+    }
+
+    pub(crate) async fn run_timers(&self) -> Infallible {
+        loop {
+            let deadline = self.query(transactions::Coordinator::deadline);
+            let due = async {
+                match deadline {
+                    Some(at) => sleep(at.since(self.node.now())).await,
+                    None => pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                () = self.deadline_moved.notified() => {}
+                () = due => self.feed(Input::Tick),
+            }
+        }
+    }
+
+    async fn report(&self, write: Write) -> Result<(), String> {
+        for append in write.appends.map_err(|it| it.to_string())? {
+            append.committed().await.map_err(|it| it.to_string())?;
+        }
+        match write.purpose {
+            Purpose::Change(id) => self.feed(Input::Persisted(id)),
+            Purpose::Rewrite(start) => match self.log.delete_before(start).await {
+                Ok(()) => self.growth.end_rewrite(),
+                Err(why) => {
+                    self.growth.fail_rewrite(self.node.now());
+                    tracing::warn!(
+                        why,
+                        "could not trim the log of transactions; trying again later"
+                    );
+                }
+            },
+        }
+        if !self.growth.is_rewriting() && self.growth.wants_rewrite(self.node.now()) {
+            let mut machine = self.machine.lock();
+            self.growth.begin_rewrite();
+            let (start, live) = (machine.next, machine.coordinator.live_records().collect());
+            self.write(&mut machine, Purpose::Rewrite(start), live);
+        }
+        Ok(())
+    }
+
+    fn step(&self, machine: &mut Machine, input: Input) {
+        if self.stopped.initialized() {
+            return;
+        }
+        let before = machine.coordinator.deadline();
+        machine.coordinator.handle(self.node.now(), input);
+        while let Some(output) = machine.coordinator.poll() {
+            match output {
+                Output::Reply { token, result } => {
+                    if let Some(answer) = machine.answers.remove(&token) {
+                        let _ = answer.send(result);
+                    }
+                }
+                Output::Persist { write, records } => {
+                    self.write(machine, Purpose::Change(write), records)
+                }
+                Output::Mark(decision) => drop(machine.decisions.send(decision)),
+            }
+        }
+        machine.memory.set(machine.coordinator.bytes());
+        let after = machine.coordinator.deadline();
+        if after.is_some_and(|after| before.is_none_or(|before| after < before)) {
+            self.deadline_moved.notify_one();
+        }
+    }
+
+    fn write(&self, machine: &mut Machine, purpose: Purpose, records: Vec<StateRecord>) {
+        let records = records.into_iter().map(|record| Record {
+            value: Some(record.encode().into()),
+            ..Record::default()
+        });
+        let append = |batch: wire::Batch| {
+            // The offsets stay used if the append is refused, so that all later ones are refused too.
+            let at = machine.next;
+            machine.next = at.saturating_add(batch.header().record_count.into());
+            self.growth.add(batch.bytes().len() as u64);
+            self.log.append(batch, Some(at), ())
+        };
+        let appends = batches(self.node.time(), records).map_err(PublishError::from);
+        let appends = appends.and_then(|it| it.into_iter().map(append).collect());
+        let _ = machine.writes.send(Write { purpose, appends });
+    }
+}
+
+impl broker_coordinator::Coordinator for Coordinator {
+    fn is_current(&self) -> bool {
+        !self.stopped.initialized() && self.log.is_current()
+    }
+
+    fn stop(&self) {
+        let mut machine = self.machine.lock();
+        let _ = self.stopped.set(());
+        machine.answers.clear();
+        machine.memory.set(0);
+    }
+}

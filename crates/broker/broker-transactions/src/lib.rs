@@ -1,0 +1,106 @@
+//! Transactions: runs their coordinators, and connects those to the logs and groups that take part.
+//!
+//! ```text
+//! first batch ─► admission at its leader ─► route ─► coordinator: enrolment on disk ─► the leader accepts batches
+//! end ─────────────────────────────────────► route ─► coordinator: outcome on disk ──► markers to all participants
+//! ```
+//!
+//! The coordinator of a transactional id is the leader of one partition of the internal topic `__transactions`, which the
+//! first transactional producer creates. See `docs/decisions/2026-12-31-transactions.md`.
+
+mod admission;
+mod coordinator;
+mod markers;
+mod orphans;
+mod query;
+mod route;
+pub mod rpc;
+
+use std::sync::Arc;
+
+use broker_coordinator::{Driver, Host, Loading, Service, StateLog, StateTopic};
+use broker_groups::Groups;
+use broker_partitions::node::Node;
+use broker_partitions::revision::RevisionWatcher;
+use broker_publish::PublishService;
+use broker_remote::Remote;
+use broker_replication::Replication;
+use broker_topics::Topics;
+use broker_topics::internal::TRANSACTIONS_ID;
+
+use self::coordinator::Coordinator;
+
+static TRANSACTIONS: StateTopic = StateTopic {
+    id: TRANSACTIONS_ID,
+    name: "__transactions",
+    partitions: transactions::COORDINATORS,
+    local_log: None,
+};
+
+#[derive(Debug)]
+pub struct Transactions {
+    node: Arc<Node>,
+    remote: Remote,
+    topics: Arc<Topics>,
+    replication: Arc<Replication>,
+    publish: Arc<PublishService>,
+    groups: Arc<Groups>,
+    coordinators: Arc<Host<Coordinator>>,
+}
+
+impl Transactions {
+    pub fn new(
+        node: Arc<Node>,
+        remote: Remote,
+        topics: Arc<Topics>,
+        replication: Arc<Replication>,
+        publish: Arc<PublishService>,
+        groups: Arc<Groups>,
+    ) -> Arc<Self> {
+        let coordinators = Host::new(
+            &TRANSACTIONS,
+            node.clone(),
+            topics.clone(),
+            replication.clone(),
+        );
+        Arc::new(Self {
+            node,
+            remote,
+            topics,
+            replication,
+            publish,
+            groups,
+            coordinators,
+        })
+    }
+
+    pub async fn run_coordinators(self: Arc<Self>, stopped: RevisionWatcher) {
+        self.coordinators.run(self.clone(), stopped).await;
+    }
+
+    pub fn stop_coordinators(&self) {
+        self.coordinators.stop();
+    }
+}
+
+impl Service<Coordinator> for Transactions {
+    fn load(self: Arc<Self>, log: StateLog) -> Loading<Coordinator> {
+        Box::pin(async move {
+            let index = log.index();
+            let (coordinator, writes, decisions) =
+                Coordinator::load(Arc::clone(&self.node), log).await?;
+            self.coordinators.insert(index, &coordinator);
+            let running = Arc::clone(&coordinator);
+            let driver: Driver = Box::pin(async move {
+                tokio::select! {
+                    biased;
+                    () = running.until_stopped() => Ok(()),
+                    failed = running.report_writes(writes) => Err(failed),
+                    () = self.send_markers(&running, decisions) => Ok(()),
+                    never = running.run_timers() => match never {},
+                }
+            });
+            Ok((coordinator, driver))
+        })
+    }
+}

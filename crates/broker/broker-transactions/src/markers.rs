@@ -1,0 +1,261 @@
+//! Sends the outcome of a transaction to its participants until all have it, and writes the markers that arrive.
+//!
+//! Each round takes the leader epochs from a catalog in which this node is the coordinator. So a deposed coordinator cannot
+//! address a marker to an epoch that began after its successor has moved on to the next transaction.
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::PublishError;
+use broker_groups::message::classic::ClassicRequest;
+use broker_partitions::node::until_catalog_change;
+use broker_remote::PartitionEpoch;
+use catalog::Catalog;
+use futures_util::StreamExt as _;
+use futures_util::future::{join, join_all};
+use futures_util::stream::FuturesUnordered;
+use model::{NodeId, PartitionId, ProducerId, TopicId};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use transactions::{Decision, Input, Participant, Target};
+use wire::transaction::{Outcome, Serial};
+
+use crate::coordinator::Coordinator;
+use crate::{TRANSACTIONS, Transactions, rpc};
+
+const RETRY_INTERVAL_MIN: Duration = Duration::from_millis(10);
+const RETRY_INTERVAL_MAX: Duration = Duration::from_millis(500);
+/// The time that a leader waits for a marker's commit. The next attempt waits for the same marker.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The markers of one transaction for the logs of one leader.
+#[derive(Debug, Clone)]
+pub struct Markers {
+    pub(crate) coordinator: PartitionEpoch,
+    pub(crate) serial: Serial,
+    pub(crate) outcome: Outcome,
+    pub(crate) logs: Vec<MarkedLog>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct MarkedLog {
+    pub(crate) topic: TopicId,
+    pub(crate) partition: PartitionEpoch,
+    pub(crate) producer: ProducerId,
+}
+
+impl Transactions {
+    pub(crate) async fn send_markers(
+        &self,
+        coordinator: &Coordinator,
+        mut decisions: mpsc::UnboundedReceiver<Decision>,
+    ) {
+        let mut sending = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                biased;
+                Some(id) = sending.next() => coordinator.feed(Input::Marked(id)),
+                decision = decisions.recv() => match decision {
+                    Some(decision) => sending.push(self.deliver(coordinator.partition(), decision)),
+                    None => return,
+                },
+            }
+        }
+    }
+
+    async fn deliver(
+        &self,
+        coordinator: PartitionEpoch,
+        mut decision: Decision,
+    ) -> transactions::TransactionalId {
+        let (mut logs, mut groups) = (Vec::new(), Vec::new());
+        for Participant { target, producer } in std::mem::take(&mut decision.participants) {
+            match target {
+                Target::Log(log) => logs.push((log, producer)),
+                Target::Group(name) => groups.push(self.mark_group(name, producer, &decision)),
+            }
+        }
+        join(
+            self.mark_logs(coordinator, logs, &decision),
+            join_all(groups),
+        )
+        .await;
+        match decision.outcome {
+            Outcome::Commit => self.node.counts.transactions.committed.add(1),
+            Outcome::Abort => self.node.counts.transactions.aborted.add(1),
+        }
+        decision.id
+    }
+
+    async fn mark_group(&self, name: Arc<str>, producer: ProducerId, decision: &Decision) {
+        // No offsets can be staged under an invalid name.
+        let Ok(group) = name.parse() else { return };
+        let serial = decision.serial;
+        let request = ClassicRequest::EndTransaction {
+            group,
+            transaction: groups::Transaction { producer, serial },
+            outcome: decision.outcome,
+        };
+        let mut pause = RETRY_INTERVAL_MIN;
+        while let Err(error) = self.groups.call_classic(request.clone()).await {
+            tracing::debug!(%error, group = %name, "could not end a transaction in a group; retrying");
+            self.back_off(&mut pause).await;
+        }
+    }
+
+    async fn mark_logs(
+        &self,
+        coordinator: PartitionEpoch,
+        mut logs: Vec<(PartitionId, ProducerId)>,
+        decision: &Decision,
+    ) {
+        let mut pause = RETRY_INTERVAL_MIN;
+        while !logs.is_empty() {
+            let catalog = self.node.catalog();
+            let own = TRANSACTIONS.locate_partition(&catalog, coordinator.index);
+            if !own.is_some_and(|it| it.partition == coordinator && it.node == self.node.id()) {
+                return pending().await;
+            }
+            let calls = by_leader(&catalog, &mut logs)
+                .into_iter()
+                .map(|(node, logs)| {
+                    let markers = Markers {
+                        coordinator,
+                        serial: decision.serial,
+                        outcome: decision.outcome,
+                        logs,
+                    };
+                    self.unmarked_at(node, catalog.revision(), markers)
+                });
+            let unmarked = join_all(calls).await.into_iter().flatten();
+            logs.extend(unmarked.map(|it| (it.id(), it.producer)));
+            if logs.iter().any(|(id, _)| catalog.partition(*id).is_none())
+                && let Ok(fresh) = self.node.cluster.fresh().await
+            {
+                // The topic was deleted.
+                logs.retain(|(id, _)| fresh.partition(*id).is_some());
+            }
+            if !logs.is_empty() {
+                self.back_off(&mut pause).await;
+            }
+        }
+    }
+
+    /// Sends markers to their leader, and returns the logs that may still lack theirs.
+    async fn unmarked_at(&self, node: NodeId, revision: u64, markers: Markers) -> Vec<MarkedLog> {
+        let mut logs = markers.logs.clone();
+        let marked = match node == self.node.id() {
+            true => self.write_markers(&markers).await,
+            false => {
+                let limit = self.remote.request_timeout(node);
+                let call = self
+                    .remote
+                    .request(node, revision, rpc::Request::Mark(markers), limit);
+                tokio::select! {
+                    biased;
+                    response = call => match response {
+                        Ok(rpc::Response::Marked(marked)) => marked,
+                        _ => Vec::new(),
+                    },
+                    () = self.until_moved(&logs) => Vec::new(),
+                }
+            }
+        };
+        let mut marked = marked.into_iter();
+        logs.retain(|_| marked.next() != Some(true));
+        logs
+    }
+
+    /// Waits until one of the logs has another leader epoch. The old leader may never respond.
+    async fn until_moved(&self, logs: &[MarkedLog]) {
+        let has_moved = |catalog: &Arc<Catalog>| {
+            let epoch = |log: &MarkedLog| Some(catalog.partition(log.id())?.leader_epoch);
+            logs.iter()
+                .any(|log| epoch(log) != Some(log.partition.epoch))
+        };
+        let _ = self.node.cluster.changes().wait_for(has_moved).await;
+    }
+
+    /// Returns for each log whether it has its marker.
+    pub(crate) async fn write_markers(&self, markers: &Markers) -> Vec<bool> {
+        // Otherwise the next admission could ask a deposed coordinator, which takes this transaction for open.
+        let known = TRANSACTIONS
+            .state(&self.node.catalog(), markers.coordinator.index)
+            .map(|it| it.leader_epoch);
+        if known < Some(markers.coordinator.epoch) {
+            self.remote.refresh().await;
+            return Vec::new();
+        }
+        let writes = markers.logs.iter().map(|log| async {
+            let written = timeout(COMMIT_TIMEOUT, self.write_marker(*log, markers)).await;
+            written.is_ok_and(|it| it.is_some())
+        });
+        join_all(writes).await
+    }
+
+    async fn write_marker(&self, log: MarkedLog, markers: &Markers) -> Option<()> {
+        let (topic, epoch) = (self.topics.by_id(log.topic)?, log.partition.epoch);
+        let replica = topic.led(log.partition.index)?;
+        self.node.registration.check().ok()?;
+        self.topics.note_transactions(&replica).await.ok()?;
+        match replica.mark(
+            &*self.node.store,
+            epoch,
+            (log.producer, markers.serial),
+            markers.outcome,
+        ) {
+            Ok(Some(outcome)) => outcome.await.ok()?.ok().map(drop),
+            Ok(None) => Some(()),
+            // A closed log without batches of the transaction gets no marker, so the catalog must vouch for its leader.
+            Err(PublishError::Superseded) => self
+                .node
+                .is_epoch_now(replica.id, epoch)
+                .await
+                .then_some(()),
+            Err(error) => {
+                tracing::debug!(partition = %replica.id, %error, "could not write a transaction's marker");
+                None
+            }
+        }
+    }
+
+    async fn back_off(&self, pause: &mut Duration) {
+        Box::pin(until_catalog_change(&*self.node.cluster, *pause)).await;
+        *pause = RETRY_INTERVAL_MAX.min(*pause * 2);
+    }
+}
+
+impl MarkedLog {
+    const fn id(&self) -> PartitionId {
+        PartitionId {
+            topic: self.topic,
+            index: self.partition.index,
+        }
+    }
+}
+
+/// Removes the logs that have a leader from `logs`, and groups them by it.
+fn by_leader(
+    catalog: &Catalog,
+    logs: &mut Vec<(PartitionId, ProducerId)>,
+) -> BTreeMap<NodeId, Vec<MarkedLog>> {
+    let mut leaders = BTreeMap::<_, Vec<_>>::new();
+    logs.retain(|&(id, producer)| {
+        let led = catalog
+            .partition(id)
+            .and_then(|it| Some((it.leader?, it.leader_epoch)));
+        if let Some((node, epoch)) = led {
+            let (topic, index) = (id.topic, id.index);
+            let partition = PartitionEpoch { index, epoch };
+            leaders.entry(node).or_default().push(MarkedLog {
+                topic,
+                partition,
+                producer,
+            });
+        }
+        led.is_none()
+    });
+    leaders
+}

@@ -1,0 +1,143 @@
+//! Aborts the transactions that no coordinator knows, so that they cannot hold readers back for ever.
+//!
+//! A log has one only after its coordinator has lost data. A group also has one if offsets arrived after their marker.
+//! Participants never abort by their own clock: they ask about each transaction that stays open.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_groups::message::classic::ClassicRequest;
+use broker_partitions::replica::Replica;
+use broker_partitions::replica::transactions::OpenTransaction;
+use broker_partitions::revision::RevisionWatcher;
+use futures_util::future::join_all;
+use groups::GroupName;
+use model::PartitionIndex;
+use tokio::time::sleep;
+use transactions::{Participant, Reply, Request, Target, coordinator_of};
+use wire::transaction::Outcome;
+
+use crate::{TRANSACTIONS, Transactions};
+
+const INTERVAL: Duration = Duration::from_secs(5);
+const PARTICIPANTS_PER_REQUEST_MAX: usize = 10_000;
+
+/// An open transaction, as its participant sees it.
+enum Suspect {
+    Log(Arc<Replica>, OpenTransaction),
+    Group(GroupName, groups::Transaction),
+}
+
+impl Transactions {
+    pub async fn abort_orphans(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut seen = BTreeSet::new();
+        loop {
+            let round = async {
+                self.replay_damaged().await;
+                self.resolve(&mut seen).await;
+                sleep(INTERVAL).await;
+            };
+            if stopped.unless_changed(round).await.is_none() {
+                return;
+            }
+        }
+    }
+
+    /// Asks about the transactions that were open in the previous round too.
+    async fn resolve(&self, seen: &mut BTreeSet<(Participant, u64)>) {
+        if !TRANSACTIONS.exists_in(&self.node.catalog()) {
+            return;
+        }
+        let (before, mut suspects) = (std::mem::take(seen), BTreeMap::<_, Vec<_>>::new());
+        let logs = self
+            .topics
+            .transactional_replicas()
+            .into_iter()
+            .filter(|it| it.serves());
+        let logs = logs.flat_map(|log| {
+            let open = log.open_transactions().into_iter();
+            open.map(move |it| Suspect::Log(Arc::clone(&log), it))
+        });
+        let staged = self.groups.staged_transactions().into_iter();
+        for suspect in logs.chain(staged.map(|(group, it)| Suspect::Group(group, it))) {
+            let key = suspect.key();
+            if before.contains(&key) {
+                suspects
+                    .entry(coordinator_of(key.0.producer))
+                    .or_default()
+                    .push(suspect);
+            }
+            seen.insert(key);
+        }
+        let mut questions = Vec::new();
+        for (index, suspects) in &suspects {
+            let chunks = suspects.chunks(PARTICIPANTS_PER_REQUEST_MAX);
+            questions.extend(chunks.map(|it| self.resolve_at(*index, it)));
+        }
+        join_all(questions).await;
+    }
+
+    async fn resolve_at(&self, coordinator: PartitionIndex, suspects: &[Suspect]) {
+        let request = Request::Resolve(suspects.iter().map(|it| it.key().0).collect());
+        let Ok(Reply::Orphans(orphans)) = self.call_at(coordinator, &request).await else {
+            return;
+        };
+        let orphans = BTreeSet::from_iter(orphans);
+        for suspect in suspects.iter().filter(|it| orphans.contains(&it.key().0)) {
+            match suspect {
+                Suspect::Log(log, open) => {
+                    if let Ok(Some(_)) = log.abort_orphan(&*self.node.store, *open) {
+                        self.node.counts.transactions.orphaned.add(1);
+                        tracing::warn!(partition = %log.id, first = %open.first, "aborted a transaction that its coordinator has lost");
+                    }
+                }
+                Suspect::Group(group, transaction) => {
+                    let request = ClassicRequest::EndTransaction {
+                        group: group.clone(),
+                        transaction: *transaction,
+                        outcome: Outcome::Abort,
+                    };
+                    // After a failure, the next round finds the offsets again.
+                    let _ended = self.groups.call_classic(request).await;
+                }
+            }
+        }
+    }
+
+    /// Repairs the damage that a start has met in a log with transactions, and replays the log again.
+    async fn replay_damaged(&self) {
+        for log in self.topics.transactional_replicas() {
+            let Some(at) = log.damaged_transactions() else {
+                continue;
+            };
+            // With other replicas, the failure may be theirs, and pass.
+            let is_beyond_repair =
+                !self.replication.repair(log.id, at).await && !log.is_replicated();
+            let id = log.id;
+            if let Ok(snapshot) = self.node.metadata.run(move |db| db.transactions(id)).await {
+                let replayed = self.node.try_on_disk(move |store| {
+                    log.replay_transactions(store, snapshot, is_beyond_repair)
+                });
+                if let Err(why) = replayed.await {
+                    tracing::warn!(partition = %id, why, "could not replay the transactions of a damaged log; retrying");
+                }
+            }
+        }
+    }
+}
+
+impl Suspect {
+    /// Returns the participant, and a number that tells its transactions apart.
+    fn key(&self) -> (Participant, u64) {
+        let (target, producer, number) = match self {
+            Self::Log(log, open) => (Target::Log(log.id), open.producer, open.first.get()),
+            Self::Group(group, it) => (
+                Target::Group(group.as_str().into()),
+                it.producer,
+                it.serial.0,
+            ),
+        };
+        (Participant { target, producer }, number)
+    }
+}

@@ -1,0 +1,201 @@
+//! Routes requests from any node to the coordinator of their transactional id.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{Outage, TopicError, TransactionError};
+use broker_coordinator::{Absence, Location};
+use broker_partitions::node::until_catalog_change;
+use broker_remote::version::VERSION_OF_TRANSACTIONS;
+use broker_remote::{RpcError, unexpected_response};
+use futures_util::future::BoxFuture;
+use model::{NodeId, PartitionIndex};
+use tokio::time::{Instant, timeout};
+use transactions::{Error, Reply, Request, TransactionalId};
+
+use crate::coordinator::Coordinator;
+use crate::{TRANSACTIONS, Transactions, rpc};
+
+/// The time that a request is repeated while its coordinator moves. Every request is safe to repeat.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+const LOAD_TIMEOUT: Duration = Duration::from_secs(4);
+const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time that a coordinator has for a reply. Its write may be waiting for a replica that cannot be given up.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Transactions {
+    /// Returns the node to which a client should send the requests of an id. Before the first transaction that is this one.
+    pub fn coordinator_node(&self, id: &TransactionalId) -> Result<NodeId, TransactionError> {
+        let catalog = self.node.catalog();
+        // Clients of an edge node know no other node, so it forwards their requests.
+        if !TRANSACTIONS.exists_in(&catalog) || self.node.cluster.is_edge() {
+            return Ok(self.node.id());
+        }
+        let location = TRANSACTIONS.locate(&catalog, id.as_str().as_bytes());
+        Ok(location.ok_or(unavailable(Outage::NoLeader))?.node)
+    }
+
+    /// Creates `__transactions` unless it exists, which ends the possibility of a rollback. Returns true if it was missing.
+    pub async fn prepare(&self) -> Result<bool, TransactionError> {
+        if TRANSACTIONS.exists_in(&self.node.catalog()) {
+            return Ok(false);
+        }
+        let created = timeout(CREATE_TIMEOUT, Box::pin(self.create_topic())).await;
+        created
+            .map_err(|_| unavailable(Outage::NoMajority))?
+            .map_err(|error| {
+                tracing::warn!(%error, "transactions cannot begin yet");
+                unavailable(error.into())
+            })?;
+        Ok(true)
+    }
+
+    /// Sends a request to the coordinator of its id, which may be this node.
+    pub fn call(&self, request: Request) -> BoxFuture<'_, Result<Reply, TransactionError>> {
+        Box::pin(async move {
+            let id = request.id().ok_or(Error::UnknownProducer)?;
+            let index = self.index_of(id).await?.ok_or(Error::UnknownProducer)?;
+            self.call_at(index, &request).await
+        })
+    }
+
+    /// Returns `None` if the cluster has never had a transaction.
+    pub(crate) async fn index_of(
+        &self,
+        id: &TransactionalId,
+    ) -> Result<Option<PartitionIndex>, TransactionError> {
+        let index = || TRANSACTIONS.partition_of(&self.node.catalog(), id.as_str().as_bytes());
+        if index().is_none() {
+            self.topics
+                .refresh()
+                .await
+                .map_err(|it| unavailable(it.into()))?;
+        }
+        Ok(index())
+    }
+
+    pub(crate) async fn call_at(
+        &self,
+        index: PartitionIndex,
+        request: &Request,
+    ) -> Result<Reply, TransactionError> {
+        let until = Instant::now() + FAILOVER_TIMEOUT;
+        loop {
+            let replied = match self.locate(index) {
+                Ok(it) if it.node == self.node.id() => self.serve(index, request.clone()).await,
+                Ok(it) => Box::pin(self.call_remote(it, request.clone())).await,
+                Err(error) => Err(error),
+            };
+            let is_unavailable =
+                matches!(replied, Err(TransactionError::CoordinatorUnavailable(_)));
+            if !is_unavailable || Instant::now() >= until || self.node.is_closed() {
+                return replied;
+            }
+            Box::pin(until_catalog_change(&*self.node.cluster, RETRY_INTERVAL)).await;
+        }
+    }
+
+    pub(crate) fn locate(&self, index: PartitionIndex) -> Result<Location, TransactionError> {
+        let location = TRANSACTIONS.locate_partition(&self.node.catalog(), index);
+        location.ok_or(unavailable(Outage::NoLeader))
+    }
+
+    /// Handles a request on this node, which is the coordinator.
+    pub(crate) async fn serve(
+        &self,
+        index: PartitionIndex,
+        request: Request,
+    ) -> Result<Reply, TransactionError> {
+        let coordinator = self.local_coordinator(index).await?;
+        let replied = timeout(REPLY_TIMEOUT, coordinator.call(request)).await;
+        let replied = replied.map_err(|_| unavailable(Outage::FollowersSilent))?;
+        let replied = replied.ok_or(unavailable(Outage::TransactionsLoading))?;
+        // Clients give up after these, and a deposed coordinator would send them for what its successor has allowed.
+        let is_final = matches!(
+            replied,
+            Err(Error::Fenced | Error::UnknownProducer | Error::InvalidState | Error::NotOpen)
+        );
+        if is_final && !Box::pin(coordinator.log.is_confirmed()).await {
+            return Err(unavailable(Outage::EpochUnconfirmed));
+        }
+        Ok(replied?)
+    }
+
+    pub(crate) async fn local_coordinator(
+        &self,
+        index: PartitionIndex,
+    ) -> Result<Arc<Coordinator>, TransactionError> {
+        self.node
+            .registration
+            .check()
+            .map_err(|it| unavailable(TopicError::from(it).into()))?;
+        let found = self
+            .coordinators
+            .wait_for(index, LOAD_TIMEOUT, &|| None)
+            .await;
+        found.map_err(|absence| {
+            unavailable(match absence {
+                Absence::Stopping => Outage::Stopping,
+                Absence::NotLeader | Absence::StillLoading => Outage::TransactionsLoading,
+                Absence::Blocked(why) => why,
+            })
+        })
+    }
+
+    async fn call_remote(
+        &self,
+        location: Location,
+        request: Request,
+    ) -> Result<Reply, TransactionError> {
+        let coordinator = location.partition;
+        match self
+            .request(
+                location,
+                rpc::Request::Coordinator {
+                    coordinator,
+                    request,
+                },
+            )
+            .await?
+        {
+            rpc::Response::Replied(reply) => reply,
+            _ => Err(failed(unexpected_response(location.node))),
+        }
+    }
+
+    pub(crate) async fn request(
+        &self,
+        to: Location,
+        request: rpc::Request,
+    ) -> Result<rpc::Response, TransactionError> {
+        let limit = self.remote.request_timeout(to.node) + transactions::limits::HOLD_MAX;
+        let response = self
+            .remote
+            .request(to.node, to.revision, request, limit)
+            .await;
+        if matches!(response, Err(RpcError::Moved(_))) {
+            self.remote.refresh().await;
+        }
+        response.map_err(failed)
+    }
+
+    async fn create_topic(&self) -> Result<(), TopicError> {
+        self.node.registration.check()?;
+        self.remote.require_version(VERSION_OF_TRANSACTIONS).await?;
+        let places = self
+            .topics
+            .places(TRANSACTIONS.id, TRANSACTIONS.partitions, None);
+        let created = TRANSACTIONS.create(&self.node, places.await?, None).await;
+        created.map_err(|error| TopicError::Unavailable(error.into()))?;
+        self.topics.refresh().await
+    }
+}
+
+pub(crate) const fn unavailable(why: Outage) -> TransactionError {
+    TransactionError::CoordinatorUnavailable(why)
+}
+
+pub(crate) fn failed(error: RpcError) -> TransactionError {
+    unavailable(error.into_cause())
+}

@@ -1,0 +1,145 @@
+//! The messages for the coordinators of transactions, and for the leaders of their logs. Supported from version 18 on.
+
+use std::sync::Arc;
+
+use broker_api::error::TransactionError;
+use broker_api::{ActiveProducer, InTransaction, TransactionDescription, TransactionList};
+use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::codec::Rpc;
+use broker_remote::{Destination, PartitionEpoch, Rejection, Reply, RpcHandler, RpcRequest};
+use model::{NodeId, PartitionIndex, ProducerId, TopicId};
+use transactions::TransactionalId;
+
+use crate::markers::{MarkedLog, Markers};
+use crate::query::local_producers;
+use crate::{TRANSACTIONS, Transactions};
+
+#[derive(Debug)]
+pub enum Request {
+    Coordinator {
+        coordinator: PartitionEpoch,
+        request: transactions::Request,
+    },
+    Describe {
+        coordinator: PartitionEpoch,
+        id: TransactionalId,
+    },
+    /// Lists the unfinished transactions that the receiver coordinates.
+    Unfinished,
+    /// Admits a transaction to a log, which stores its batches under the id `producer`.
+    Admit {
+        topic: TopicId,
+        partition: PartitionEpoch,
+        producer: ProducerId,
+        transaction: InTransaction,
+    },
+    Mark(Markers),
+    Producers {
+        topic: TopicId,
+        partitions: Vec<PartitionEpoch>,
+    },
+}
+
+#[derive(Debug)]
+pub enum Response {
+    Replied(Result<transactions::Reply, TransactionError>),
+    Described(Result<Option<TransactionDescription>, TransactionError>),
+    Unfinished(TransactionList),
+    Admitted(Result<(), TransactionError>),
+    /// True for each log that has its marker. Logs beyond the end of the list have none.
+    Marked(Vec<bool>),
+    Producers(Vec<(PartitionIndex, Vec<ActiveProducer>)>),
+}
+
+wire::coded! { Rpc:
+    enum Request {
+        181 => Coordinator { coordinator, request },
+        182 => Describe { coordinator, id },
+        183 => Unfinished,
+        184 => Admit { topic, partition, producer, transaction },
+        185 => Mark(markers),
+        186 => Producers { topic, partitions },
+    }
+    enum Response {
+        181 => Replied(reply),
+        182 => Described(description),
+        183 => Unfinished(list),
+        184 => Admitted(result),
+        185 => Marked(marked),
+        186 => Producers(producers),
+    }
+    struct Markers { coordinator, serial, outcome, logs }
+    struct MarkedLog { topic, partition, producer }
+}
+
+impl RpcRequest for Request {
+    type Response = Response;
+
+    fn is_repeatable(&self) -> bool {
+        true
+    }
+
+    fn destination(&self) -> Destination {
+        match self {
+            Self::Coordinator { coordinator, .. } | Self::Describe { coordinator, .. } => {
+                Destination::Coordinator(TRANSACTIONS.id, *coordinator)
+            }
+            Self::Admit {
+                topic, partition, ..
+            } => Destination::Leader(*topic, vec![*partition]),
+            Self::Producers { topic, partitions } => {
+                Destination::Leader(*topic, partitions.clone())
+            }
+            Self::Unfinished | Self::Mark(_) => Destination::Node,
+        }
+    }
+}
+
+impl RpcHandler for Transactions {
+    type Request = Request;
+
+    fn handle<'a>(
+        self: &'a Arc<Self>,
+        _: NodeId,
+        request: Request,
+        _: &'a mut ResponseMemory,
+    ) -> Reply<'a, Request> {
+        Box::pin(async move {
+            Ok(match request {
+                Request::Coordinator {
+                    coordinator,
+                    request,
+                } => {
+                    TRANSACTIONS.check_leader(&self.node, coordinator)?;
+                    Response::Replied(self.serve(coordinator.index, request).await)
+                }
+                Request::Describe { coordinator, id } => {
+                    TRANSACTIONS.check_leader(&self.node, coordinator)?;
+                    Response::Described(self.describe_locally(coordinator.index, &id).await)
+                }
+                Request::Unfinished => Response::Unfinished(self.local_unfinished()),
+                Request::Admit {
+                    topic,
+                    partition,
+                    producer,
+                    transaction,
+                } => {
+                    let replica = self
+                        .topics
+                        .led_topic(topic, &[partition])?
+                        .led(partition.index);
+                    let replica = replica.ok_or_else(|| Rejection::not_leader(&self.node, None))?;
+                    Response::Admitted(self.admit_locally(&replica, producer, &transaction).await)
+                }
+                Request::Mark(markers) => Response::Marked(self.write_markers(&markers).await),
+                Request::Producers { topic, partitions } => {
+                    let topic = self.topics.led_topic(topic, &partitions)?;
+                    Response::Producers(local_producers(
+                        &topic,
+                        PartitionEpoch::indexes(&partitions),
+                    ))
+                }
+            })
+        })
+    }
+}

@@ -1,0 +1,280 @@
+//! Operations of transactional producers, and of the tools that administer their transactions.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use broker_api::error::{FetchError, Outage, PublishError, TransactionError};
+use broker_api::{
+    ActiveProducer, ClassicError, CommittedOffset, InTransaction, OffsetError, PartitionMap,
+    PartitionSet, TransactionDescription, TransactionList,
+};
+use broker_groups::message::classic::{ClassicRequest, ClassicResponse};
+use broker_groups::unexpected_answer;
+use broker_publish::chain::participant;
+use broker_topics::lookup::Lookup;
+use futures_util::future::BoxFuture;
+use groups::{GroupName, MemberFence};
+use model::{NodeId, PartitionIndex, TopicName};
+use transactions::{
+    End, Enrol, Enrolment, Error, IdState, Participant, Producer, Reply, Request, Target,
+    TransactionalId,
+};
+use wire::transaction::Serial;
+
+use super::Operation::{Describe, Read, Write};
+use super::Resource::{self, Group, Topic};
+use super::{Call, Client, call};
+
+type TransactionCall<'a, T> = Call<'a, T, TransactionError>;
+
+/// The result of adding partitions to a transaction, which adds all or none.
+#[derive(Debug)]
+pub enum AddedPartitions {
+    All(Serial),
+    /// The partitions that cannot be added.
+    Refused(PartitionMap<PublishError>),
+}
+
+impl Client {
+    pub fn transaction_coordinator(
+        &self,
+        id: &TransactionalId,
+    ) -> Result<NodeId, TransactionError> {
+        self.authorize(Describe, resource(id))?
+            .transactions
+            .coordinator_node(id)
+    }
+
+    /// Makes the cluster ready for transactions. Returns true if it was not, so that ids had no coordinators.
+    pub fn prepare_transactions<'a>(&'a self, id: &TransactionalId) -> TransactionCall<'a, bool> {
+        call(self.authorize(Write, resource(id)), |services| {
+            services.transactions.prepare()
+        })
+    }
+
+    /// Starts a new incarnation of an id, which fences the earlier ones and aborts their open transaction.
+    pub fn init_transactions(
+        &self,
+        id: TransactionalId,
+        timeout: Duration,
+        current: Option<Producer>,
+    ) -> TransactionCall<'_, Producer> {
+        self.call_for_producer(Request::Init {
+            id,
+            timeout,
+            current,
+        })
+    }
+
+    /// Returns the producer of the next transaction, as soon as the outcome is on disk.
+    pub fn end_transaction(&self, end: End) -> TransactionCall<'_, Producer> {
+        self.call_for_producer(Request::End(end))
+    }
+
+    /// Aborts an id's open transaction, as its timeout would.
+    pub fn abort_transaction(&self, id: TransactionalId) -> TransactionCall<'_, ()> {
+        Box::pin(async {
+            match self.call_for_producer(Request::Abort(id)).await {
+                Err(TransactionError::Refused(Error::UnknownProducer)) => {
+                    Err(Error::NotOpen.into())
+                }
+                aborted => aborted.map(drop),
+            }
+        })
+    }
+
+    /// Adds partitions to a producer's transaction, and begins one if none is open.
+    pub fn enrol_partitions(
+        &self,
+        id: TransactionalId,
+        producer: Producer,
+        partitions: PartitionSet,
+    ) -> TransactionCall<'_, AddedPartitions> {
+        call(
+            self.authorize(Write, resource(&id)),
+            |services| async move {
+                let (mut participants, mut refused, mut lookup) =
+                    (Vec::new(), PartitionMap::default(), Lookup::default());
+                for (name, indexes) in &partitions.0 {
+                    let writer = self.writer(name, &mut lookup).await;
+                    for index in indexes.keys().copied() {
+                        let writer = writer.as_ref().map_err(|it| it.clone().into());
+                        match writer.and_then(|it| it.check(index, 0).map(|()| it.current())) {
+                            Ok(topic) => {
+                                participants.extend(participant(topic, index, producer.id))
+                            }
+                            Err(error) => refused.insert(name, index, error),
+                        }
+                    }
+                }
+                if !refused.0.is_empty() {
+                    return Ok(AddedPartitions::Refused(refused));
+                }
+                let enrol = Enrol {
+                    id,
+                    producer,
+                    participants,
+                    enrolment: Enrolment::Add,
+                };
+                services
+                    .transactions
+                    .enrol_all(enrol)
+                    .await
+                    .map(AddedPartitions::All)
+            },
+        )
+    }
+
+    /// Adds a group to a transaction, or checks that the transaction has it. The caller checks the right to read the group
+    /// first if it must tell the two missing rights apart.
+    pub fn enrol_group<'a>(
+        &'a self,
+        transaction: &'a InTransaction,
+        group: &'a GroupName,
+    ) -> TransactionCall<'a, Serial> {
+        let granted = self
+            .authorize(Read, Group(group.as_str()))
+            .and_then(|_| self.authorize(Write, resource(&transaction.id)));
+        let (target, producer) = (
+            Target::Group(group.as_str().into()),
+            transaction.producer.id,
+        );
+        call(granted, |services| {
+            services
+                .transactions
+                .enrol(transaction, Participant { target, producer }, Vec::new())
+        })
+    }
+
+    /// Stages offsets, which are committed if the transaction is. Returns the partitions that failed.
+    pub fn stage_offsets<'a>(
+        &'a self,
+        transaction: &'a InTransaction,
+        (group, fence): (GroupName, Option<MemberFence>),
+        mut offsets: PartitionMap<Option<CommittedOffset>>,
+    ) -> TransactionCall<'a, Result<PartitionMap<OffsetError>, ClassicError>> {
+        Box::pin(async move {
+            let (serial, producer) = (
+                self.enrol_group(transaction, &group).await?,
+                transaction.producer.id,
+            );
+            let mut failures = self.remove_denied(Read, &mut offsets, || OffsetError::Denied);
+            let transaction = groups::Transaction { producer, serial };
+            let staged = self
+                .call_as_member(ClassicRequest::Stage {
+                    group,
+                    fence,
+                    transaction,
+                    offsets,
+                })
+                .await;
+            Ok(staged.and_then(|response| match response {
+                ClassicResponse::Failures(failed) => {
+                    failures.0.extend(failed.0);
+                    Ok(failures)
+                }
+                _ => Err(unexpected_answer()),
+            }))
+        })
+    }
+
+    /// Returns `None` for an unknown id.
+    pub fn transaction<'a>(
+        &'a self,
+        id: &'a TransactionalId,
+    ) -> TransactionCall<'a, Option<TransactionDescription>> {
+        call(
+            self.authorize(Describe, resource(id)),
+            |services| async move {
+                let found = services.transactions.describe(id).await?;
+                Ok(found.map(|it| self.visible_transaction(it)))
+            },
+        )
+    }
+
+    /// Returns the recent producers of each partition of a topic.
+    pub fn active_producers<'a>(
+        &'a self,
+        name: &'a TopicName,
+        partitions: Vec<PartitionIndex>,
+    ) -> Call<'a, BTreeMap<PartitionIndex, Result<Vec<ActiveProducer>, FetchError>>, FetchError>
+    {
+        call(self.authorize(Read, Topic(name)), |services| async move {
+            let topic = services.topics.find_topic(name).await?;
+            let count = services.topics.chain(&topic).partitions();
+            let known = partitions.into_iter().filter(|it| it.0 < count);
+            // A partition that only a predecessor has takes no more batches.
+            let (current, earlier): (Vec<_>, Vec<_>) =
+                known.partition(|it| it.0 < topic.partition_count());
+            let mut all = services.transactions.producers(&topic, current).await;
+            all.extend(earlier.into_iter().map(|index| (index, Ok(Vec::new()))));
+            Ok(all)
+        })
+    }
+
+    /// Returns the unfinished transactions that the caller may describe.
+    pub fn transactions(&self) -> TransactionCall<'_, TransactionList> {
+        call(self.authorize_lists(), |services| async move {
+            let mut list = services.transactions.unfinished().await;
+            list.transactions
+                .retain(|it| self.may(Describe, resource(&it.id)));
+            list.transactions = list
+                .transactions
+                .into_iter()
+                .map(|it| self.visible_transaction(it))
+                .collect();
+            Ok(list)
+        })
+    }
+
+    /// Returns the ids that this node coordinates, the caller may describe, and `is_wanted` selects.
+    pub fn local_transactional_ids<'a>(
+        &'a self,
+        is_wanted: impl Fn(&TransactionalId, &IdState) -> bool + Send + Sync + 'a,
+    ) -> TransactionCall<'a, Vec<(TransactionalId, IdState)>> {
+        call(self.authorize_lists(), |services| async move {
+            let mut all = Vec::new();
+            services
+                .transactions
+                .visit_local_ids(|id, state| all.push((id.clone(), *state)))
+                .await?;
+            all.retain(|(id, state)| is_wanted(id, state) && self.may(Describe, resource(id)));
+            Ok(all)
+        })
+    }
+
+    fn call_for_producer(
+        &self,
+        request: Request,
+    ) -> BoxFuture<'_, Result<Producer, TransactionError>> {
+        let id = request.id().map_or("", TransactionalId::as_str);
+        call(
+            self.authorize(Write, Resource::TransactionalId(id)),
+            |services| async move {
+                match services.transactions.call(request).await? {
+                    Reply::Producer(producer) => Ok(producer),
+                    _ => Err(TransactionError::CoordinatorUnavailable(
+                        Outage::UnexpectedOutcome,
+                    )),
+                }
+            },
+        )
+    }
+
+    fn visible_transaction(
+        &self,
+        mut transaction: TransactionDescription,
+    ) -> TransactionDescription {
+        transaction
+            .partitions
+            .retain(|(topic, _)| self.may(Describe, Topic(topic)));
+        transaction
+            .groups
+            .retain(|group| self.may(Describe, Group(group)));
+        transaction
+    }
+}
+
+pub(super) fn resource(id: &TransactionalId) -> Resource<'_> {
+    Resource::TransactionalId(id.as_str())
+}

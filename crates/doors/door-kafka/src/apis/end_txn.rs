@@ -1,0 +1,48 @@
+//! EndTxn, versions 0 to 5. Version 5 starts a new epoch (KIP-890).
+//!
+//! Differences from Kafka:
+//! - Before version 5, the first request on a connection that has not added to the transaction gets
+//!   `CONCURRENT_TRANSACTIONS`; see [`KnownSerials`](crate::transactional::KnownSerials).
+//! - A commit that version 5 has made can be repeated with an earlier version, as Flink does after a restart.
+
+use broker::TransactionError;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse};
+use transactions::{End, EndProtocol, Error, Producer};
+use wire::transaction::Outcome;
+
+use crate::session::Context;
+use crate::transactional::{producer, transaction_code, transactional_id};
+
+const FIRST_WITH_PRODUCER_FENCED: i16 = 2;
+const FIRST_WITH_NEXT_EPOCH: i16 = 5;
+
+pub(super) async fn handle(cx: &Context, request: EndTxnRequest) -> EndTxnResponse {
+    let response = EndTxnResponse::default();
+    match end(cx, &request).await {
+        Ok(next) if cx.version >= FIRST_WITH_NEXT_EPOCH => response
+            .with_producer_id(next.id.0.cast_signed().into())
+            .with_producer_epoch(next.epoch.0.cast_signed()),
+        Ok(_) => response,
+        Err(code) => response.with_error_code(code.code()),
+    }
+}
+
+async fn end(cx: &Context, request: &EndTxnRequest) -> Result<Producer, ResponseError> {
+    let producer = producer(request.producer_id.0, request.producer_epoch);
+    let end = End {
+        id: transactional_id(&request.transactional_id)?,
+        producer,
+        outcome: Outcome::of(request.committed),
+        protocol: match cx.version >= FIRST_WITH_NEXT_EPOCH {
+            true => EndProtocol::NextEpoch,
+            false => EndProtocol::SameEpoch(cx.session.serials.get(producer.id)),
+        },
+    };
+    cx.client().end_transaction(end).await.map_err(|error| {
+        if let TransactionError::Refused(Error::Concurrent(serial)) = error {
+            cx.session.serials.set(producer.id, serial);
+        }
+        transaction_code(&error, cx.version >= FIRST_WITH_PRODUCER_FENCED)
+    })
+}

@@ -1,0 +1,51 @@
+//! Finds the transaction of a batch, and translates the refusals of its coordinator.
+
+use broker::{InTransaction, TransactionError};
+use kafka_protocol::ResponseError;
+use transactions::{Producer, TransactionalId};
+use wire::Batch;
+
+use super::fixed;
+use crate::error::KafkaError;
+use crate::transactional::transaction_code;
+
+const FIRST_WITH_ABORTABLE: i16 = 11;
+const FIRST_THAT_ENROLS: i16 = 12;
+
+/// Returns `None` for a batch outside transactions.
+pub(super) fn of_batch(
+    version: i16,
+    id: Option<&TransactionalId>,
+    batch: &Batch,
+) -> Result<Option<InTransaction>, KafkaError> {
+    let Some(producer) = batch.header().transactional_producer() else {
+        return Ok(None);
+    };
+    let missing = "a transactional batch needs a valid transactional id in its request";
+    Ok(Some(InTransaction {
+        id: id.cloned().ok_or(fixed(
+            ResponseError::TransactionalIdAuthorizationFailed,
+            missing,
+        ))?,
+        producer: Producer {
+            id: producer.id,
+            epoch: producer.epoch,
+        },
+        enrols: version >= FIRST_THAT_ENROLS,
+    }))
+}
+
+/// Clients do not expect a coordinator's codes here. They retry `NOT_ENOUGH_REPLICAS` without looking for another leader.
+pub(super) fn refusal(version: i16, error: &TransactionError) -> KafkaError {
+    let code = match transaction_code(error, false) {
+        ResponseError::InvalidTxnState if version >= FIRST_WITH_ABORTABLE => {
+            ResponseError::TransactionAbortable
+        }
+        ResponseError::ConcurrentTransactions if version < FIRST_THAT_ENROLS => {
+            ResponseError::NotEnoughReplicas
+        }
+        ResponseError::CoordinatorNotAvailable => ResponseError::NotEnoughReplicas,
+        code => code,
+    };
+    KafkaError::new(code, error)
+}

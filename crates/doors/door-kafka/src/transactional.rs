@@ -1,0 +1,75 @@
+//! The conversions that the APIs of transactions share, and the transactions that a connection has learned of.
+
+use std::collections::VecDeque;
+
+use broker::TransactionError;
+use kafka_protocol::ResponseError;
+use model::{ErrorCode, ProducerEpoch, ProducerId};
+use parking_lot::Mutex;
+use transactions::{Error, Producer, TransactionalId};
+use wire::transaction::Serial;
+
+/// A connection usually serves one producer. An id that it has forgotten costs one retry.
+const REMEMBERED_MAX: usize = 64;
+
+/// The serial of the latest transaction that each producer has mentioned on a connection.
+///
+/// Without an epoch for each transaction, an EndTxn that was delayed on an abandoned connection could end the next one
+/// (KAFKA-17754). So it is valid only for the transaction that its connection knows. A live client that is refused repeats it.
+#[derive(Debug, Default)]
+pub(crate) struct KnownSerials(Mutex<VecDeque<(ProducerId, Serial)>>);
+
+impl KnownSerials {
+    pub(crate) fn get(&self, producer: ProducerId) -> Option<Serial> {
+        self.0
+            .lock()
+            .iter()
+            .find(|(id, _)| *id == producer)
+            .map(|(_, serial)| *serial)
+    }
+
+    pub(crate) fn set(&self, producer: ProducerId, serial: Serial) {
+        let mut known = self.0.lock();
+        known.retain(|(id, _)| *id != producer);
+        known.truncate(REMEMBERED_MAX - 1);
+        known.push_front((producer, serial));
+    }
+}
+
+pub(crate) fn transactional_id(id: &str) -> Result<TransactionalId, ResponseError> {
+    id.parse().map_err(|_| ResponseError::InvalidRequest)
+}
+
+/// A negative id or epoch becomes one that no producer has.
+pub(crate) const fn producer(id: i64, epoch: i16) -> Producer {
+    Producer {
+        id: ProducerId(id.cast_unsigned()),
+        epoch: ProducerEpoch(epoch.cast_unsigned()),
+    }
+}
+
+/// Returns the code of a coordinator's error. Versions before `PRODUCER_FENCED` get `INVALID_PRODUCER_EPOCH`.
+pub(crate) const fn transaction_code(
+    error: &TransactionError,
+    knows_fenced: bool,
+) -> ResponseError {
+    match error {
+        TransactionError::Refused(refusal) => match refusal {
+            Error::Fenced if knows_fenced => ResponseError::ProducerFenced,
+            Error::Fenced => ResponseError::InvalidProducerEpoch,
+            Error::UnknownProducer => ResponseError::InvalidProducerIdMapping,
+            Error::InvalidState | Error::NotOpen => ResponseError::InvalidTxnState,
+            Error::Concurrent(_) => ResponseError::ConcurrentTransactions,
+            Error::InvalidTimeout => ResponseError::InvalidTransactionTimeout,
+            Error::TooManyParticipants | Error::OutOfMemory => ResponseError::PolicyViolation,
+        },
+        _ if matches!(
+            error.code(),
+            ErrorCode::NotAuthenticated | ErrorCode::NotAuthorized
+        ) =>
+        {
+            ResponseError::TransactionalIdAuthorizationFailed
+        }
+        _ => ResponseError::CoordinatorNotAvailable,
+    }
+}

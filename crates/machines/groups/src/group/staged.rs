@@ -1,0 +1,212 @@
+//! Keeps the offsets that transactions have staged, and commits or drops them when a transaction ends.
+//!
+//! Membership is checked when offsets are staged, and never at the end: by then the transaction's records are committed. A
+//! plain commit in between replaces the staged offset.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use model::PartitionId;
+use model::limits::{COMMIT_METADATA_BYTES_MAX, GROUP_COMMITS_MAX};
+use wire::transaction::{Outcome, Serial};
+
+use super::{Context, Group};
+use crate::commits::Commits;
+use crate::insert::InsertAll;
+use crate::{
+    CallId, Commit, CommitRequest, EndTransaction, Error, GroupReply, MemberFence, StateRecord,
+    Transaction,
+};
+
+/// The memory of a transaction's entry beside its offsets.
+const TRANSACTION_BYTES: usize = 1024;
+
+#[derive(Debug, Default)]
+pub(crate) struct StagedOffsets(pub(super) BTreeMap<Transaction, Commits>);
+
+impl StagedOffsets {
+    pub(crate) fn transactions(&self) -> impl Iterator<Item = Transaction> {
+        self.0.keys().copied()
+    }
+
+    pub(crate) fn of(&self, transaction: Transaction) -> Vec<(PartitionId, Commit)> {
+        let offsets = self.0.get(&transaction).into_iter().flat_map(Commits::iter);
+        offsets.map(|(id, commit)| (id, commit.clone())).collect()
+    }
+
+    pub(crate) fn partitions(&self) -> BTreeSet<PartitionId> {
+        self.0.values().flat_map(Commits::partitions).insert_all()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.0
+            .values()
+            .map(|it| TRANSACTION_BYTES + it.bytes())
+            .sum()
+    }
+
+    /// Applies the end of a write, which `change` reports to the transaction's offsets.
+    pub(super) fn end_write(
+        &mut self,
+        transaction: Transaction,
+        change: impl FnOnce(&mut Commits),
+    ) {
+        let offsets = self.0.entry(transaction).or_default();
+        change(offsets);
+        if offsets.is_vacant() {
+            self.0.remove(&transaction);
+        }
+    }
+}
+
+impl Group {
+    pub(crate) fn stage(
+        &mut self,
+        cx: &mut Context<'_>,
+        token: CallId,
+        transaction: Transaction,
+        request: CommitRequest,
+    ) {
+        let fence = request.fence.as_ref();
+        if let Some(fence) = fence {
+            if let Err(error) = self.check(fence) {
+                return cx.out.refuse(token, error);
+            }
+            self.renew_session(&fence.member, cx.now);
+        }
+        let (mut results, mut records) = (Vec::new(), Vec::new());
+        for (partition, commit) in request.offsets {
+            let result = self.check_staged(cx, (transaction, fence), partition, &commit);
+            if result.is_ok() {
+                records.push(self.propose_staged(transaction, partition, Some(commit)));
+            }
+            results.push((partition, result));
+        }
+        self.write_commits(cx, token, records, GroupReply::Committed(results));
+    }
+
+    /// Also drops what earlier transactions of the producer have staged after their ends.
+    pub(crate) fn end_transaction(
+        &mut self,
+        cx: &mut Context<'_>,
+        token: CallId,
+        end: EndTransaction,
+    ) {
+        let mut changes = Vec::new();
+        if end.outcome == Outcome::Commit {
+            let staged = self.staged.of(end.transaction).into_iter();
+            changes.extend(staged.map(|(id, commit)| (id, Some(commit))));
+            changes.extend(end.implied);
+        }
+        let mut records = Vec::new();
+        for (partition, value) in changes {
+            self.commits.propose(partition);
+            let group = self.name.clone();
+            records.push(StateRecord::Commit {
+                group,
+                partition,
+                value,
+            });
+        }
+        let first = Transaction {
+            serial: Serial(0),
+            ..end.transaction
+        };
+        // After the commits, so that a write which is cut short leaves nothing out that a repeated marker would not add.
+        records.extend(
+            self.unstage(|transaction, _| (first..=end.transaction).contains(&transaction)),
+        );
+        self.write_commits(cx, token, records, GroupReply::Committed(Vec::new()));
+    }
+
+    /// Returns the tombstones of the staged offsets that `is_dropped` selects.
+    pub(super) fn unstage(
+        &mut self,
+        is_dropped: impl Fn(Transaction, PartitionId) -> bool,
+    ) -> Vec<StateRecord> {
+        let mut dropped = Vec::new();
+        for (transaction, offsets) in &self.staged.0 {
+            let partitions = offsets.partitions().into_iter();
+            dropped.extend(
+                partitions
+                    .map(|id| (*transaction, id))
+                    .filter(|(it, id)| is_dropped(*it, *id)),
+            );
+        }
+        let dropped = dropped.into_iter();
+        dropped
+            .map(|(transaction, id)| self.propose_staged(transaction, id, None))
+            .collect()
+    }
+
+    /// Adds the tombstones of the staged offsets that the commits among `records` replace.
+    pub(super) fn replace_staged(&mut self, records: &mut Vec<StateRecord>) {
+        if !self.staged.0.is_empty() {
+            let committed = records.iter().filter_map(|record| match record {
+                StateRecord::Commit { partition, .. } => Some(*partition),
+                _ => None,
+            });
+            let committed: BTreeSet<_> = committed.insert_all();
+            records.extend(self.unstage(|_, partition| committed.contains(&partition)));
+        }
+    }
+
+    pub(super) fn staged_records(&self) -> impl Iterator<Item = StateRecord> {
+        self.staged.0.iter().flat_map(|(transaction, offsets)| {
+            offsets
+                .iter()
+                .map(|(partition, commit)| StateRecord::Staged {
+                    group: self.name.clone(),
+                    transaction: *transaction,
+                    partition,
+                    value: Some(commit.clone()),
+                })
+        })
+    }
+
+    fn propose_staged(
+        &mut self,
+        transaction: Transaction,
+        partition: PartitionId,
+        value: Option<Commit>,
+    ) -> StateRecord {
+        self.staged
+            .0
+            .entry(transaction)
+            .or_default()
+            .propose(partition);
+        StateRecord::Staged {
+            group: self.name.clone(),
+            transaction,
+            partition,
+            value,
+        }
+    }
+
+    fn check_staged(
+        &self,
+        cx: &mut Context<'_>,
+        (transaction, fence): (Transaction, Option<&MemberFence>),
+        partition: PartitionId,
+        commit: &Commit,
+    ) -> Result<(), Error> {
+        let none = Commits::default();
+        let (staged, entry_bytes) = self
+            .staged
+            .0
+            .get(&transaction)
+            .map_or((&none, TRANSACTION_BYTES), |it| (it, 0));
+        if fence.is_some_and(|fence| !self.may_commit(cx, fence, partition)) {
+            Err(Error::NotOwner)
+        } else if commit.metadata.len() > COMMIT_METADATA_BYTES_MAX {
+            Err(Error::MetadataTooLarge)
+        } else if ![staged, &self.commits]
+            .iter()
+            .all(|it| it.has_room_for(partition, GROUP_COMMITS_MAX))
+        {
+            Err(Error::TooManyCommits)
+        } else {
+            cx.room.take(entry_bytes + staged.growth(partition, commit))
+        }
+    }
+}

@@ -1,0 +1,366 @@
+//! Holds the transactional ids of one coordinator, runs their timers, and applies their changes.
+
+mod requests;
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::vec::Vec;
+
+use model::{Instant, PartitionIndex, ProducerEpoch, ProducerId, Rng, Timestamp};
+use wire::transaction::Outcome;
+
+use self::requests::Handled;
+use crate::limits::{HOLD_MAX, ID_RETENTION};
+use crate::outbox::Outbox;
+use crate::{
+    CallId, Decision, Description, Error, IdState, Input, Output, Participant, Phase, Producer,
+    Request, StateRecord, TransactionalId, WriteId, routed_like,
+};
+
+/// The memory of an id beside its text: its entry and its timer, in B-tree nodes that are two thirds full.
+const ID_BYTES: usize = 256;
+
+#[derive(Debug, Clone, Copy)]
+pub struct Options {
+    /// The coordinator's number, which its producer ids carry.
+    pub index: PartitionIndex,
+    /// The last epoch of a producer id.
+    pub epoch_max: ProducerEpoch,
+}
+
+/// The bytes by which a coordinator may grow. The host renews them before each request.
+#[derive(Debug, Clone, Copy)]
+pub struct Room {
+    pub new_ids: usize,
+    /// More than `new_ids`, so that a flood of ids does not stop the transactions of the others.
+    pub participants: usize,
+}
+
+/// The host passes every event to [`handle`](Self::handle), drains [`poll`](Self::poll), and sends [`Input::Tick`] no later
+/// than [`deadline`](Self::deadline).
+#[derive(Debug)]
+pub struct Coordinator {
+    options: Options,
+    now: Instant,
+    random: Rng,
+    ids: BTreeMap<TransactionalId, Entry>,
+    /// The participants of each unfinished transaction.
+    unfinished: BTreeMap<TransactionalId, BTreeSet<Participant>>,
+    timers: BTreeSet<(Instant, TransactionalId)>,
+    /// Requests that wait for the markers of their id's previous transaction, oldest first.
+    held: VecDeque<HeldRequest>,
+    bytes: usize,
+    room: Room,
+    out: Outbox,
+}
+
+#[derive(Debug)]
+struct Entry {
+    state: IdState,
+    /// The time at which the open transaction aborts, or the idle id is forgotten.
+    timer: Option<Instant>,
+    /// The write that holds `state`.
+    written: WriteId,
+}
+
+#[derive(Debug)]
+struct HeldRequest {
+    until: Instant,
+    token: CallId,
+    request: Request,
+    time: Timestamp,
+}
+
+impl Options {
+    pub const fn new(index: PartitionIndex) -> Self {
+        // Kafka's clients expect the highest epoch to be unused.
+        let epoch_max = ProducerEpoch(i16::MAX.unsigned_abs() - 1);
+        Self { index, epoch_max }
+    }
+}
+
+impl Coordinator {
+    pub(crate) fn new(now: Instant, options: Options, seed: u64) -> Self {
+        Self {
+            options,
+            now,
+            random: Rng::new(seed),
+            ids: BTreeMap::new(),
+            unfinished: BTreeMap::new(),
+            timers: BTreeSet::new(),
+            held: VecDeque::new(),
+            bytes: 0,
+            room: Room {
+                new_ids: usize::MAX,
+                participants: usize::MAX,
+            },
+            out: Outbox::default(),
+        }
+    }
+
+    /// Fires the timers that are due, then handles `input`.
+    pub fn handle(&mut self, now: Instant, input: Input) {
+        self.now = self.now.max(now);
+        self.fire_due_timers();
+        match input {
+            Input::Request {
+                token,
+                request,
+                time,
+            } => self.serve(HeldRequest {
+                until: self.now.after(HOLD_MAX),
+                token,
+                request,
+                time,
+            }),
+            Input::Marked(id) => self.on_marked(&id),
+            Input::Persisted(write) => self.out.persisted(write),
+            Input::Tick => {}
+        }
+    }
+
+    pub fn poll(&mut self) -> Option<Output> {
+        self.out.pop()
+    }
+
+    pub fn deadline(&self) -> Option<Instant> {
+        let timer = self.timers.first().map(|(at, _)| *at);
+        let held = self.held.iter().map(|it| it.until);
+        held.chain(timer).min()
+    }
+
+    /// Returns the approximate memory of all ids.
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub const fn set_room(&mut self, room: Room) {
+        self.room = room;
+    }
+
+    pub fn states(&self) -> impl ExactSizeIterator<Item = (&TransactionalId, &IdState)> {
+        self.ids.iter().map(|(id, entry)| (id, &entry.state))
+    }
+
+    pub fn describe(&self, id: &TransactionalId) -> Option<Description> {
+        Some(Description {
+            id: id.clone(),
+            state: self.ids.get(id)?.state,
+            participants: self.participants_of(id),
+        })
+    }
+
+    /// Describes the transactions whose participants wait for an outcome.
+    pub fn unfinished(&self) -> impl Iterator<Item = Description> {
+        self.unfinished.keys().filter_map(|id| self.describe(id))
+    }
+
+    /// Returns records that replace all earlier ones, including those of writes in flight.
+    pub fn live_records(&self) -> impl Iterator<Item = StateRecord> {
+        self.ids.iter().flat_map(|(id, entry)| {
+            let enrolled = StateRecord::enrolled(id, &self.participants_of(id));
+            let (id, state) = (id.clone(), entry.state);
+            [StateRecord::State { id, state }]
+                .into_iter()
+                .chain(enrolled)
+        })
+    }
+
+    pub(crate) fn restore(
+        &mut self,
+        id: TransactionalId,
+        state: IdState,
+        participants: BTreeSet<Participant>,
+    ) {
+        self.set(&id, state);
+        if state.phase.is_unfinished() {
+            self.add_participants(&id, participants);
+        }
+        self.send_markers(&id);
+    }
+
+    fn serve(&mut self, held: HeldRequest) {
+        let id = held.request.id();
+        let result = match self.dispatch(&held.request, held.time) {
+            Ok(Handled::Done(reply)) => Ok(reply),
+            Ok(Handled::Later) => return self.held.push_back(held),
+            Err(error) => Err(error),
+        };
+        // Even a refusal may reveal a change, which a failed write would undo.
+        let entry = id.and_then(|id| self.ids.get(id));
+        let after = entry.map_or(self.out.last(), |it| it.written);
+        let token = held.token;
+        self.out.send_after(after, Output::Reply { token, result });
+    }
+
+    fn on_marked(&mut self, id: &TransactionalId) {
+        let Some(state) = self.state_of(id) else {
+            return;
+        };
+        let Phase::Ending(outcome) = state.phase else {
+            return;
+        };
+        let phase = Phase::Ended(outcome);
+        self.store(id, IdState { phase, ..state }, &[]);
+        for held in core::mem::take(&mut self.held) {
+            match held.request.id() == Some(id) {
+                true => self.serve(held),
+                false => self.held.push_back(held),
+            }
+        }
+    }
+
+    fn fire_due_timers(&mut self) {
+        while let Some((_, id)) = self.timers.first().filter(|(at, _)| *at <= self.now) {
+            let id = id.clone();
+            match self.state_of(&id).filter(|it| it.phase == Phase::Open) {
+                Some(state) => self.abort_and_fence(&id, state, true),
+                None => self.forget(&id),
+            }
+        }
+        for held in core::mem::take(&mut self.held) {
+            let state = held.request.id().and_then(|id| self.state_of(id));
+            match state.filter(|_| held.until <= self.now) {
+                Some(state) => {
+                    let (token, result) = (held.token, Err(Error::Concurrent(state.serial)));
+                    self.out
+                        .send_after(WriteId(0), Output::Reply { token, result });
+                }
+                None => self.held.push_back(held),
+            }
+        }
+    }
+
+    /// Aborts the open transaction and starts a new epoch. If the producer `may_continue`, it gets that epoch by asking.
+    fn abort_and_fence(&mut self, id: &TransactionalId, state: IdState, may_continue: bool) {
+        let fenced = IdState {
+            producer: self.next_incarnation(state.producer),
+            previous: may_continue.then_some(state.producer),
+            ..state
+        };
+        self.decide(id, fenced, Outcome::Abort);
+    }
+
+    fn decide(&mut self, id: &TransactionalId, state: IdState, outcome: Outcome) {
+        let phase = Phase::Ending(outcome);
+        self.store(id, IdState { phase, ..state }, &[]);
+        self.send_markers(id);
+    }
+
+    fn send_markers(&mut self, id: &TransactionalId) {
+        if let Some(entry) = self.ids.get(id)
+            && let Phase::Ending(outcome) = entry.state.phase
+        {
+            let decision = Decision {
+                id: id.clone(),
+                serial: entry.state.serial,
+                outcome,
+                participants: self.participants_of(id),
+            };
+            self.out.send_after(entry.written, Output::Mark(decision));
+        }
+    }
+
+    fn next_incarnation(&mut self, producer: Producer) -> Producer {
+        match producer.epoch < self.options.epoch_max {
+            true => Producer {
+                epoch: ProducerEpoch(producer.epoch.0 + 1),
+                ..producer
+            },
+            false => self.new_producer(),
+        }
+    }
+
+    fn new_producer(&mut self) -> Producer {
+        Producer {
+            id: routed_like(ProducerId::drawn(self.random.next()), self.options.index),
+            epoch: ProducerEpoch(0),
+        }
+    }
+
+    /// Changes an id's state, adds participants to its transaction, and writes both.
+    fn store(&mut self, id: &TransactionalId, state: IdState, added: &[Participant]) {
+        let mut records = Vec::new();
+        if self.state_of(id) != Some(state) {
+            self.set(id, state);
+            let id = id.clone();
+            records.push(StateRecord::State { id, state });
+        }
+        if state.phase.is_unfinished() {
+            self.add_participants(id, added.iter().cloned());
+        }
+        records.extend(StateRecord::enrolled(id, added));
+        if let Some(entry) = self.ids.get_mut(id).filter(|_| !records.is_empty()) {
+            entry.written = self.out.persist(records);
+        }
+    }
+
+    /// Changes an id's state in memory, and starts the timer of its phase.
+    fn set(&mut self, id: &TransactionalId, state: IdState) {
+        // Share the text of the known key instead of the request's.
+        let (id, written) = match self.remove(id) {
+            Some((known, entry)) => (known, entry.written),
+            None => (id.clone(), WriteId(0)),
+        };
+        if !state.phase.is_unfinished() {
+            let participants = self.unfinished.remove(&id).unwrap_or_default();
+            self.bytes -= participants.iter().map(Participant::bytes).sum::<usize>();
+        }
+        let timer = match state.phase {
+            Phase::Open => Some(self.now.after(state.timeout)),
+            Phase::Ending(_) => None,
+            Phase::Empty | Phase::Ended(_) => Some(self.now.after(ID_RETENTION)),
+        };
+        self.timers.extend(timer.map(|at| (at, id.clone())));
+        self.bytes += bytes_of(&id);
+        let entry = Entry {
+            state,
+            timer,
+            written,
+        };
+        self.ids.insert(id, entry);
+    }
+
+    fn forget(&mut self, id: &TransactionalId) {
+        self.remove(id);
+        self.out
+            .persist([StateRecord::Forgotten(id.clone())].into());
+    }
+
+    fn remove(&mut self, id: &TransactionalId) -> Option<(TransactionalId, Entry)> {
+        let (id, entry) = self.ids.remove_entry(id)?;
+        if let Some(at) = entry.timer {
+            self.timers.remove(&(at, id.clone()));
+        }
+        self.bytes -= bytes_of(&id);
+        Some((id, entry))
+    }
+
+    fn add_participants(
+        &mut self,
+        id: &TransactionalId,
+        new: impl IntoIterator<Item = Participant>,
+    ) {
+        let known = self.unfinished.entry(id.clone()).or_default();
+        for participant in new {
+            self.bytes += participant.bytes();
+            known.insert(participant);
+        }
+    }
+
+    fn participants_of(&self, id: &TransactionalId) -> Vec<Participant> {
+        self.unfinished
+            .get(id)
+            .into_iter()
+            .flatten()
+            .cloned()
+            .collect()
+    }
+
+    fn state_of(&self, id: &TransactionalId) -> Option<IdState> {
+        self.ids.get(id).map(|entry| entry.state)
+    }
+}
+
+fn bytes_of(id: &TransactionalId) -> usize {
+    ID_BYTES + id.as_str().len()
+}

@@ -1,0 +1,213 @@
+//! Decides the requests of producers, operators and participants.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use model::Timestamp;
+use wire::transaction::{Outcome, Serial};
+
+use super::{Coordinator, bytes_of};
+use crate::limits::{PARTICIPANTS_MAX, TIMEOUT_MAX};
+use crate::{
+    End, EndProtocol, Enrol, Enrolment, Error, IdState, Participant, Phase, Producer, Reply,
+    Request, StateRecord, Target, TransactionalId,
+};
+
+pub(super) enum Handled {
+    Done(Reply),
+    /// The request must be served again when the markers of its id's transaction are written.
+    Later,
+}
+
+impl Coordinator {
+    pub(super) fn dispatch(
+        &mut self,
+        request: &Request,
+        time: Timestamp,
+    ) -> Result<Handled, Error> {
+        match request {
+            Request::Init {
+                id,
+                timeout,
+                current,
+            } => self.init(id, *timeout, *current),
+            Request::Enrol(enrol) => self.enrol(enrol, time),
+            Request::End(end) => self.end(end),
+            Request::Abort(id) => self.abort(id),
+            Request::Resolve(participants) => Ok(self.resolve(participants)),
+        }
+    }
+
+    fn init(
+        &mut self,
+        id: &TransactionalId,
+        timeout: Duration,
+        current: Option<Producer>,
+    ) -> Result<Handled, Error> {
+        if timeout.is_zero() || timeout > TIMEOUT_MAX {
+            return Err(Error::InvalidTimeout);
+        }
+        let Some(state) = self.state_of(id) else {
+            return self.create(id, timeout);
+        };
+        // The epoch has changed without the producer's knowledge: a reply was lost, or its transaction timed out.
+        let is_behind = current.is_some() && current == state.previous;
+        if !is_behind && current.is_some_and(|it| it != state.producer) {
+            return Err(Error::Fenced);
+        }
+        if state.phase == Phase::Open {
+            self.abort_and_fence(id, state, current.is_some());
+        }
+        if state.phase.is_unfinished() {
+            return Ok(Handled::Later);
+        }
+        let producer = match is_behind {
+            true => state.producer,
+            false => self.next_incarnation(state.producer),
+        };
+        let state = IdState {
+            producer,
+            previous: current,
+            timeout,
+            phase: Phase::Empty,
+            ..state
+        };
+        self.store(id, state, &[]);
+        Ok(Handled::Done(Reply::Producer(producer)))
+    }
+
+    fn create(&mut self, id: &TransactionalId, timeout: Duration) -> Result<Handled, Error> {
+        if bytes_of(id) > self.room.new_ids {
+            return Err(Error::OutOfMemory);
+        }
+        let state = IdState {
+            producer: self.new_producer(),
+            previous: None,
+            timeout,
+            serial: Serial(0),
+            phase: Phase::Empty,
+            started: Timestamp::default(),
+        };
+        self.store(id, state, &[]);
+        Ok(Handled::Done(Reply::Producer(state.producer)))
+    }
+
+    fn enrol(&mut self, enrol: &Enrol, time: Timestamp) -> Result<Handled, Error> {
+        let known = self.state_of(&enrol.id).ok_or(Error::UnknownProducer)?;
+        check_current(&known, enrol.producer)?;
+        let state = match (known.phase, &enrol.enrolment) {
+            (Phase::Open, _) => known,
+            (_, Enrolment::Verify { .. }) => return Err(Error::InvalidState),
+            (Phase::Ending(_), Enrolment::Add) => return Ok(Handled::Later),
+            (Phase::Empty | Phase::Ended(_), Enrolment::Add) => IdState {
+                previous: None,
+                serial: Serial(known.serial.0 + 1),
+                phase: Phase::Open,
+                started: time,
+                ..known
+            },
+        };
+        let added = self.new_participants(enrol)?;
+        self.store(&enrol.id, state, &added);
+        Ok(Handled::Done(Reply::Enrolled(state.serial)))
+    }
+
+    /// Returns the participants that the transaction lacks, if it may get them.
+    fn new_participants(&self, enrol: &Enrol) -> Result<Vec<Participant>, Error> {
+        let none = BTreeSet::new();
+        let known = self.unfinished.get(&enrol.id).unwrap_or(&none);
+        let mut added = enrol.participants.clone();
+        added.retain(|it| !known.contains(it));
+        added.sort_unstable();
+        added.dedup();
+        if let Enrolment::Verify { predecessors } = &enrol.enrolment {
+            let is_earlier = |it: &Participant| matches!(it.target, Target::Log(log) if predecessors.contains(&log.topic));
+            if !added.is_empty() && !known.iter().any(is_earlier) {
+                return Err(Error::InvalidState);
+            }
+        }
+        if known.len() + added.len() > PARTICIPANTS_MAX {
+            return Err(Error::TooManyParticipants);
+        }
+        match added.iter().map(Participant::bytes).sum::<usize>() <= self.room.participants {
+            true => Ok(added),
+            false => Err(Error::OutOfMemory),
+        }
+    }
+
+    fn end(&mut self, end: &End) -> Result<Handled, Error> {
+        let mut state = self.state_of(&end.id).ok_or(Error::UnknownProducer)?;
+        if state.previous == Some(end.producer) {
+            return end_again(&state, end);
+        }
+        check_current(&state, end.producer)?;
+        let is_repeated = state.phase.outcome() == Some(end.outcome);
+        match (end.protocol, state.phase) {
+            (EndProtocol::SameEpoch(serial), Phase::Open) if serial != Some(state.serial) => {
+                return Err(Error::Concurrent(state.serial));
+            }
+            (EndProtocol::SameEpoch(_), Phase::Open) => self.decide(&end.id, state, end.outcome),
+            (EndProtocol::SameEpoch(_), _) if is_repeated => {}
+            (EndProtocol::NextEpoch, Phase::Ending(_)) => return Ok(Handled::Later),
+            (EndProtocol::NextEpoch, phase)
+                if phase == Phase::Open || end.outcome == Outcome::Abort =>
+            {
+                state.previous = Some(state.producer);
+                state.producer = self.next_incarnation(state.producer);
+                if phase == Phase::Open {
+                    self.decide(&end.id, state, end.outcome);
+                } else {
+                    // A batch of the transaction may still be on its way, and the new epoch fences it.
+                    state.phase = Phase::Ended(Outcome::Abort);
+                    self.store(&end.id, state, &[]);
+                }
+            }
+            _ => return Err(Error::InvalidState),
+        }
+        Ok(Handled::Done(Reply::Producer(state.producer)))
+    }
+
+    fn abort(&mut self, id: &TransactionalId) -> Result<Handled, Error> {
+        let state = self.state_of(id).filter(|it| it.phase == Phase::Open);
+        let state = state.ok_or(Error::NotOpen)?;
+        self.abort_and_fence(id, state, true);
+        Ok(Handled::Done(Reply::Producer(state.producer)))
+    }
+
+    fn resolve(&mut self, participants: &[Participant]) -> Handled {
+        let mut orphans = BTreeSet::from_iter(participants);
+        for enrolled in self.unfinished.values().flatten() {
+            orphans.remove(enrolled);
+        }
+        if !orphans.is_empty() {
+            // A deposed coordinator would not know the latest transactions.
+            self.out.persist([StateRecord::Barrier].into());
+        }
+        Handled::Done(Reply::Orphans(orphans.into_iter().cloned().collect()))
+    }
+}
+
+/// Answers a request of the previous epoch, whose transaction is already decided.
+fn end_again(state: &IdState, end: &End) -> Result<Handled, Error> {
+    // A client that keeps its epoch could not continue after an abort. After a commit, it has achieved what it asked for.
+    let may_succeed = end.protocol == EndProtocol::NextEpoch || end.outcome == Outcome::Commit;
+    match state.phase.outcome() {
+        Some(outcome) if outcome == end.outcome && may_succeed => {
+            Ok(Handled::Done(Reply::Producer(state.producer)))
+        }
+        Some(_) if end.protocol == EndProtocol::NextEpoch => Err(Error::InvalidState),
+        _ => Err(Error::Fenced),
+    }
+}
+
+fn check_current(state: &IdState, producer: Producer) -> Result<(), Error> {
+    let mut known = state.previous.into_iter().chain([state.producer]);
+    if producer == state.producer {
+        Ok(())
+    } else if known.any(|it| it.id == producer.id) {
+        Err(Error::Fenced)
+    } else {
+        Err(Error::UnknownProducer)
+    }
+}

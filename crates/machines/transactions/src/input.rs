@@ -1,0 +1,96 @@
+//! The coordinator's inputs.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use model::{Timestamp, TopicId};
+use wire::transaction::{Outcome, Serial};
+
+use crate::{Participant, Producer, TransactionalId, WriteId};
+
+/// A request id, which the reply carries back. It must be unique among pending requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CallId(pub u64);
+
+#[derive(Debug, Clone)]
+pub enum Input {
+    /// A request, which gets exactly one reply. `time` is only displayed.
+    Request {
+        token: CallId,
+        request: Request,
+        time: Timestamp,
+    },
+    /// All participants have the marker of an [`Output::Mark`](crate::Output::Mark) on disk.
+    Marked(TransactionalId),
+    /// This write and all earlier ones are on disk.
+    Persisted(WriteId),
+    /// Fires the timers that are due. Every other input does this first, too.
+    Tick,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Request {
+    /// Starts a new incarnation, after aborting the open transaction. A producer that names its `current` one is refused
+    /// if another has taken the id. Returns [`Reply::Producer`](crate::Reply::Producer).
+    Init {
+        id: TransactionalId,
+        timeout: Duration,
+        current: Option<Producer>,
+    },
+    /// Returns [`Reply::Enrolled`](crate::Reply::Enrolled).
+    Enrol(Enrol),
+    /// Returns the producer of the next transaction, as soon as the outcome is on disk.
+    End(End),
+    /// Aborts the open transaction as its timeout would. Returns [`Reply::Producer`](crate::Reply::Producer).
+    Abort(TransactionalId),
+    /// Asks which of these participants will never get a marker. Returns [`Reply::Orphans`](crate::Reply::Orphans).
+    Resolve(Vec<Participant>),
+}
+
+/// A request for the permission to write to participants.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Enrol {
+    pub id: TransactionalId,
+    pub producer: Producer,
+    pub participants: Vec<Participant>,
+    pub enrolment: Enrolment,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Enrolment {
+    /// Adds the participants, and begins a transaction unless one is open.
+    Add,
+    /// Requires that the open transaction has the participants. A log in one of their `predecessors` will do, because the
+    /// topic may have changed since the client added it.
+    Verify { predecessors: Vec<TopicId> },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct End {
+    pub id: TransactionalId,
+    pub producer: Producer,
+    pub outcome: Outcome,
+    pub protocol: EndProtocol,
+}
+
+/// The means by which a delayed request is kept from ending a later transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EndProtocol {
+    /// The epoch stays. The request is valid only for the transaction whose serial the sender has learned.
+    SameEpoch(Option<Serial>),
+    /// Each transaction has an epoch of its own (KIP-890).
+    NextEpoch,
+}
+
+impl Request {
+    /// Returns `None` for a request about several ids.
+    pub const fn id(&self) -> Option<&TransactionalId> {
+        match self {
+            Self::Init { id, .. }
+            | Self::Enrol(Enrol { id, .. })
+            | Self::End(End { id, .. })
+            | Self::Abort(id) => Some(id),
+            Self::Resolve(_) => None,
+        }
+    }
+}

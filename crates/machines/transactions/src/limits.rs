@@ -1,0 +1,12 @@
+//! The limits of transactions.
+
+use core::time::Duration;
+
+pub const ID_BYTES_MAX: usize = 1024;
+/// Flink asks for an hour by default.
+pub const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
+pub const PARTICIPANTS_MAX: usize = 100_000;
+/// The time after its last transaction for which an id is remembered.
+pub const ID_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
+/// The time that a request waits for the markers of the previous transaction.
+pub const HOLD_MAX: Duration = Duration::from_secs(1);

@@ -1,0 +1,45 @@
+//! Rebuilds a coordinator from its log.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+
+use model::Instant;
+
+use crate::{Coordinator, IdState, Options, Participant, StateRecord, TransactionalId};
+
+/// Replays the stored records in log order, before the coordinator starts.
+#[derive(Debug, Default)]
+pub struct CoordinatorLoader {
+    ids: BTreeMap<TransactionalId, (IdState, BTreeSet<Participant>)>,
+}
+
+impl CoordinatorLoader {
+    pub fn apply(&mut self, record: StateRecord) {
+        match record {
+            StateRecord::State { id, state } => {
+                let (known, participants) = self.ids.entry(id).or_insert((state, BTreeSet::new()));
+                if known.serial != state.serial || !state.phase.is_unfinished() {
+                    participants.clear();
+                }
+                *known = state;
+            }
+            // Without a state, the record precedes a rewrite of the log, which repeats it.
+            StateRecord::Enrolled { id, participants } => {
+                if let Some((_, known)) = self.ids.get_mut(&id) {
+                    known.extend(participants);
+                }
+            }
+            StateRecord::Forgotten(id) => drop(self.ids.remove(&id)),
+            StateRecord::Barrier => {}
+        }
+    }
+
+    /// Starts the coordinator. Each open transaction gets its whole timeout again. `seed` must be random, because producer
+    /// ids are drawn from it.
+    pub fn start(self, now: Instant, options: Options, seed: u64) -> Coordinator {
+        let mut coordinator = Coordinator::new(now, options, seed);
+        for (id, (state, participants)) in self.ids {
+            coordinator.restore(id, state, participants);
+        }
+        coordinator
+    }
+}

@@ -1,0 +1,134 @@
+//! The state of one transactional id.
+
+use alloc::sync::Arc;
+use core::fmt;
+use core::str::FromStr;
+use core::time::Duration;
+
+use model::{PartitionId, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
+use thiserror::Error;
+use wire::transaction::{Outcome, Serial};
+
+use crate::limits::ID_BYTES_MAX;
+
+/// The number of coordinators in a cluster.
+pub const COORDINATORS: u32 = 32;
+
+/// The name that a producer keeps across restarts.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TransactionalId(Arc<str>);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+#[error("a transactional id has 1 to {ID_BYTES_MAX} bytes (the limit is fixed)")]
+pub struct InvalidId;
+
+/// One incarnation of a transactional id. Each fences the earlier ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Producer {
+    pub id: ProducerId,
+    pub epoch: ProducerEpoch,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct IdState {
+    pub producer: Producer,
+    /// The incarnation that `producer` continues, whose holder may not have learned of the change.
+    pub previous: Option<Producer>,
+    pub timeout: Duration,
+    /// The number of the latest transaction.
+    pub serial: Serial,
+    pub phase: Phase,
+    /// The start of the latest transaction, for display only.
+    pub started: Timestamp,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Phase {
+    /// The producer has not begun a transaction.
+    Empty,
+    Open,
+    /// The outcome is decided, and some participants may lack their markers.
+    Ending(Outcome),
+    Ended(Outcome),
+}
+
+/// A place where a transaction has data, with the producer id under which it is stored there.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Participant {
+    pub target: Target,
+    pub producer: ProducerId,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Target {
+    Log(PartitionId),
+    Group(Arc<str>),
+}
+
+/// Returns the coordinator of a transactional producer, which the low bits of its id name.
+pub const fn coordinator_of(producer: ProducerId) -> PartitionIndex {
+    PartitionIndex((producer.0 % COORDINATORS as u64) as u32)
+}
+
+/// Returns `id` with the low bits that name `coordinator`.
+pub const fn routed_like(id: ProducerId, coordinator: PartitionIndex) -> ProducerId {
+    ProducerId(id.0 - id.0 % COORDINATORS as u64 + coordinator.0 as u64)
+}
+
+impl TransactionalId {
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl FromStr for TransactionalId {
+    type Err = InvalidId;
+
+    fn from_str(text: &str) -> Result<Self, InvalidId> {
+        let is_valid = (1..=ID_BYTES_MAX).contains(&text.len());
+        is_valid.then(|| Self(text.into())).ok_or(InvalidId)
+    }
+}
+
+impl fmt::Display for TransactionalId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl Phase {
+    /// Returns true if the transaction has participants that wait for its outcome.
+    pub const fn is_unfinished(self) -> bool {
+        matches!(self, Self::Open | Self::Ending(_))
+    }
+
+    pub const fn outcome(self) -> Option<Outcome> {
+        match self {
+            Self::Ending(outcome) | Self::Ended(outcome) => Some(outcome),
+            Self::Empty | Self::Open => None,
+        }
+    }
+
+    /// Returns Kafka's name of the phase.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Empty => "Empty",
+            Self::Open => "Ongoing",
+            Self::Ending(Outcome::Commit) => "PrepareCommit",
+            Self::Ending(Outcome::Abort) => "PrepareAbort",
+            Self::Ended(Outcome::Commit) => "CompleteCommit",
+            Self::Ended(Outcome::Abort) => "CompleteAbort",
+        }
+    }
+}
+
+impl Participant {
+    /// Returns the memory in B-tree nodes that are half full.
+    pub(crate) fn bytes(&self) -> usize {
+        let name = match &self.target {
+            Target::Log(_) => 0,
+            Target::Group(name) => name.len() + size_of::<Arc<str>>(),
+        };
+        2 * size_of::<Self>() + name
+    }
+}
