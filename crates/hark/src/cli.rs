@@ -93,6 +93,9 @@ pub(crate) enum Command {
     /// Administer consumer groups and work queues.
     #[command(subcommand)]
     Group(group::GroupCommand),
+    /// List and abort the transactions that hold readers back.
+    #[command(subcommand)]
+    Transaction(crate::commands::transaction::TransactionCommand),
     /// List, add, drain, replace, remove and recover nodes of the cluster.
     #[command(subcommand)]
     Node(node::NodeCommand),

@@ -10,6 +10,7 @@ pub(crate) mod status;
 pub(crate) mod subscription;
 pub(crate) mod token;
 pub(crate) mod topic;
+pub(crate) mod transaction;
 pub(crate) mod user;
 
 use measure::{analyze, bench, load, simulate, verify};
@@ -39,6 +40,9 @@ pub(crate) fn run(command: Command, settings: Settings, serve: ServeOptions) -> 
         }),
         Command::Subscribers => with_client(&settings, subscription::list),
         Command::Group(command) => with_client(&settings, |context| group::run(command, context)),
+        Command::Transaction(command) => {
+            with_client(&settings, |context| transaction::run(command, context))
+        }
         Command::Node(command) => node::run(command, &settings, serve.data),
         Command::User(command) => with_client(&settings, |context| user::run(command, context)),
         Command::Token(command) => with_client(&settings, |context| token::run(command, context)),

@@ -33,6 +33,7 @@ pub mod schema;
 mod stats;
 mod text;
 mod topic_list;
+mod transactions;
 mod unavailable;
 
 pub use access::*;
@@ -59,6 +60,7 @@ pub use scheduled::*;
 pub use stats::*;
 pub use text::{list_text_or_null, owned_text_or_null};
 pub use topic_list::*;
+pub use transactions::*;
 pub use unavailable::*;
 
 /// The request header with which a batch for a changed topic fails with `topic_changed`, instead of going to the topic's new

@@ -36,6 +36,7 @@ list_fields! {
     Topics, "topics", TOPICS_MAX;
     Leases, "leases", TAKE_RECORDS_MAX;
     Acks, "ack", TAKE_RECORDS_MAX;
+    TransactionMessages, "messages", 10_000;
     Brokers, "brokers", PEERS_SOUGHT_MAX;
     Partitions, "partition", PARTITIONS_PER_TOPIC_MAX as usize;
 }
@@ -58,6 +59,9 @@ list_fields! {
     Commits, "commits", PARTITIONS_PER_CLUSTER_MAX;
     Uncommitted, "uncommitted", PARTITIONS_PER_CLUSTER_MAX;
     Batches, "batches", PARTITIONS_PER_CLUSTER_MAX;
+    Receipts, "receipts", BATCH_RECORDS_MAX;
+    Transactions, "transactions", PARTITIONS_PER_CLUSTER_MAX;
+    TransactionGroups, "groups", PARTITIONS_PER_CLUSTER_MAX;
     Gaps, "gaps", PARTITIONS_PER_CLUSTER_MAX;
     ScheduledMessages, "messages", BATCH_RECORDS_MAX;
     Records, "records", BATCH_RECORDS_MAX;

@@ -288,6 +288,9 @@ pub struct PollAnswer<'a> {
     pub unavailable: Vec<UnavailableAnswer>,
     /// The position after this response. Pass it to the next poll. In a group, that also commits these records.
     pub cursor: String,
+    /// In a group that reads one topic: the position before these records, for the `commit` of a transaction.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
     /// With `topic_ids=true`: the id that is read under the name of each topic. A change of mode gives a topic a new id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(deserialize_with = "topic_ids")]

@@ -59,6 +59,7 @@ error_codes! {
     BodyTooLarge = "body_too_large": TooLarge,
     Busy = "busy": Transient,
     ClusterUnavailable = "cluster_unavailable": Transient,
+    CommitConflict = "commit_conflict": Conflict,
     CommitFailed = "commit_failed": Transient,
     CoordinatorUnavailable = "coordinator_unavailable": Transient,
     CrossOrigin = "cross_origin": Denied,

@@ -103,6 +103,17 @@ impl Cursor {
             .map(|(_, offset)| *offset)
     }
 
+    /// Returns the cursor moved back to the lowest of these offsets in each partition.
+    pub fn before(mut self, offsets: impl Iterator<Item = (PartitionIndex, Offset)>) -> Self {
+        for (partition, offset) in offsets {
+            self.set(
+                partition,
+                self.position(partition).map_or(offset, |it| it.min(offset)),
+            );
+        }
+        self
+    }
+
     pub fn set(&mut self, partition: PartitionIndex, offset: Offset) {
         let found = self
             .positions

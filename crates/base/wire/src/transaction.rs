@@ -36,6 +36,13 @@ pub enum Outcome {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Serial(pub u64);
 
+/// One transaction, as a group or queue knows it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Transaction {
+    pub producer: ProducerId,
+    pub serial: Serial,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Marker {
     pub producer: ProducerId,
@@ -81,6 +88,13 @@ impl Marker {
     }
 }
 
+impl Transaction {
+    /// Returns true if this transaction is over once `ending` is, because it is that one or an earlier one of its producer.
+    pub fn is_ended_by(self, ending: Self) -> bool {
+        self.producer == ending.producer && self.serial <= ending.serial
+    }
+}
+
 impl Outcome {
     pub const fn of(is_committed: bool) -> Self {
         if is_committed {
@@ -108,5 +122,16 @@ impl<F: Format> Coded<F> for Serial {
 
     fn read(from: &mut Reader<'_, F>) -> Result<Self, DecodeError> {
         from.get().map(Self)
+    }
+}
+
+impl<F: Format> Coded<F> for Transaction {
+    fn write(&self, to: &mut Writer<F>) {
+        to.put(&self.producer).put(&self.serial);
+    }
+
+    fn read(from: &mut Reader<'_, F>) -> Result<Self, DecodeError> {
+        let (producer, serial) = from.get()?;
+        Ok(Self { producer, serial })
     }
 }

@@ -39,7 +39,7 @@ pub use self::node::{Corruption, ForeignData, NodeError, NodeNameError, OpenErro
 pub use self::outage::Outage;
 pub use self::queue::QueueError;
 pub use self::schedule::ScheduleError;
-pub use self::transaction::TransactionError;
+pub use self::transaction::{TransactError, TransactionError};
 pub use self::trim::TrimError;
 
 /// The maximum size of a message id.
@@ -343,12 +343,21 @@ pub enum GroupError {
     },
     #[error(transparent)]
     Queue(#[from] QueueError),
+    #[error(
+        "the group's commit is not at 'from', or another transaction is about to move it; nothing was published; poll without a cursor to continue where the group stands"
+    )]
+    CommitConflict,
+    #[error("{0}; nothing was published")]
+    Lease(::queue::LeaseError),
 }
 codes!(GroupError, Self::Fetch(inner) => inner, Self::InTopic { cause, .. } => cause, Self::Queue(inner) => inner {
     Self::InvalidName => InvalidGroupName;
     Self::Unknown { .. } => UnknownGroup;
     Self::NotMember { .. } => NotAMember;
     Self::Rebalanced => Rebalanced;
+    Self::CommitConflict => CommitConflict;
+    Self::Lease(::queue::LeaseError::Invalid) => InvalidLease;
+    Self::Lease(_) => LeaseLost;
     Self::NotEmpty => GroupNotEmpty;
     Self::SessionTimeout => InvalidSessionTimeout;
     Self::Limit(_) => LimitReached;

@@ -249,6 +249,13 @@ impl Positions {
 }
 
 impl Polled {
+    /// Returns the position before the response's records and gaps.
+    pub fn start(&self) -> Cursor {
+        let records = self.records.iter().map(|it| (it.partition, it.offset));
+        let gaps = self.gaps.iter().map(|it| (it.partition, it.from));
+        self.cursor.clone().before(records.chain(gaps))
+    }
+
     /// Returns the empty response for a topic that does not exist yet.
     pub const fn before_topic() -> Self {
         Self {

@@ -2,8 +2,13 @@
 
 use std::time::Duration;
 
-use model::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicName};
+use model::{
+    Offset, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence, Timestamp, TopicName,
+};
 use transactions::{Phase, Producer, TransactionalId};
+use wire::Cursor;
+
+use crate::Receipt;
 
 /// The records of transactions that a read returns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,4 +60,67 @@ pub struct ActiveProducer {
     pub last_timestamp: Timestamp,
     /// The first offset of its open transaction.
     pub open_since: Option<Offset>,
+}
+
+/// A request that publishes messages and finishes its input, all or nothing.
+#[derive(Debug, Clone)]
+pub struct Transact {
+    /// A repeat with this id gets the first receipts, and changes nothing.
+    pub id: String,
+    pub messages: Vec<TransactMessage>,
+    pub input: Option<TransactInput>,
+}
+
+#[derive(Debug, Clone)]
+pub struct TransactMessage {
+    pub topic: TopicName,
+    pub partition: Option<PartitionIndex>,
+    pub record: Record,
+}
+
+/// The messages that a transaction has processed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TransactInput {
+    /// Moves a group's commit to `cursor`, provided that its next message is the first one after `from`.
+    Commit {
+        group: String,
+        from: Cursor,
+        cursor: Cursor,
+    },
+    /// Acknowledges messages of a queue, provided that these are their newest leases.
+    Ack { group: String, leases: Vec<String> },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Transacted {
+    /// One for each message, in order.
+    pub receipts: Vec<Receipt>,
+    pub is_repeat: bool,
+}
+
+impl TransactInput {
+    pub fn group(&self) -> &str {
+        match self {
+            Self::Commit { group, .. } | Self::Ack { group, .. } => group,
+        }
+    }
+}
+
+impl TransactionDescription {
+    pub fn age(&self, now: Timestamp) -> Duration {
+        let millis = self
+            .started
+            .map_or(0, |it| now.as_millis() - it.as_millis());
+        Duration::from_millis(millis.max(0).unsigned_abs())
+    }
+}
+
+/// The transactions of one node's coordinators.
+#[derive(Debug, Clone, Default)]
+pub struct TransactionStats {
+    pub unfinished: TransactionList,
+    pub committed: u64,
+    pub aborted: u64,
+    /// Aborted in this node's logs, because their coordinator had lost them.
+    pub orphaned: u64,
 }

@@ -123,14 +123,17 @@ impl Backups {
             until_committed(replica, end).await?;
         }
         let bounds = Vec::from_iter(replicas.iter().map(|it| it.start()..it.end()));
-        // A transaction that is still open when it is read is left out, and most end soon.
+        // Like any reader, a backup ends before the oldest open transaction. Most end soon.
         let until = Instant::now() + TRANSACTION_WAIT;
         for (replica, bounds) in replicas.iter().zip(&bounds) {
             while replica.stable_end() < bounds.end && Instant::now() < until {
                 sleep(COMMIT_CHECK_INTERVAL).await;
             }
         }
-        Ok(bounds)
+        let stable = replicas.iter().zip(bounds);
+        Ok(stable
+            .map(|(replica, it)| it.start..it.end.min(replica.stable_end()))
+            .collect())
     }
 
     /// Combines the replicas of all nodes. Returns the nodes that did not answer although their logs may have grown.
@@ -229,7 +232,7 @@ impl Backups {
         let limit = self.topics.read_limit(&topic, index);
         memory.take(&self.node.budget, PAGE_BYTES).await;
         loop {
-            let (start, end) = (replica.start(), replica.end().min(limit));
+            let (start, end) = (replica.start(), replica.stable_end().min(limit));
             let (id, from) = (replica.id, read.from.max(start));
             let mut page = BatchPage {
                 start,

@@ -114,14 +114,6 @@ impl Groups {
                     self.stage_offsets(coordinator, (group, fence), transaction, offsets);
                 failures.await.map(ClassicResponse::Failures)
             }
-            ClassicRequest::EndTransaction {
-                group,
-                transaction,
-                outcome,
-            } => {
-                let ended = self.end_transaction(coordinator, group, transaction, outcome);
-                ended.await.map(|()| ClassicResponse::Ended)
-            }
             ClassicRequest::DeleteOffsets { group, partitions } => {
                 let failures = self.delete_offsets(coordinator, &group, partitions);
                 failures.await.map(ClassicResponse::Failures)

@@ -144,10 +144,16 @@ impl Coordinator {
 
     /// Rejects a consumer's request if its group is a queue.
     pub(super) fn check_kind(&self, request: &GroupRequest) -> Result<(), QueueError> {
-        use GroupRequest::{Classic, Delete, Describe, Queue, Reset, ResetWith};
+        use GroupRequest::{Classic, Delete, Describe, Queue, Reset, ResetWith, Transaction};
         let is_allowed = matches!(
             request,
-            Queue(_) | Describe { .. } | Reset { .. } | ResetWith(_) | Delete { .. } | Classic(_)
+            Queue(_)
+                | Describe { .. }
+                | Reset { .. }
+                | ResetWith(_)
+                | Delete { .. }
+                | Classic(_)
+                | Transaction(_)
         );
         let is_queue =
             |name| self.queues.get(&name).is_some() || self.progress.queue(&name).is_some();

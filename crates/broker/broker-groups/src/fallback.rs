@@ -75,6 +75,7 @@ impl Groups {
             | GroupRequest::Reset { .. }
             | GroupRequest::ResetWith(_)
             | GroupRequest::Delete { .. }
+            | GroupRequest::Transaction(_)
             | GroupRequest::Classic(_) => false,
         }
     }

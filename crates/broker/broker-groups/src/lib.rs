@@ -43,6 +43,7 @@ mod survey;
 mod task;
 #[cfg(feature = "testing")]
 mod testing;
+mod transaction;
 mod usage;
 
 use std::sync::Arc;

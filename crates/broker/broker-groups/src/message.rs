@@ -3,6 +3,7 @@
 pub mod classic;
 pub mod multi_topic;
 pub mod queues;
+pub mod staged;
 pub mod survey;
 
 use std::time::Duration;
@@ -20,6 +21,7 @@ use wire::cursor::Cursor;
 use self::classic::{ClassicRequest, ClassicResponse};
 use self::multi_topic::{TopicsCommit, TopicsPoll, TopicsPolled};
 use self::queues::{QueueRequest, QueueResponse};
+use self::staged::TransactionRequest;
 
 /// The recent activity of one consumer on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -63,6 +65,7 @@ pub enum GroupRequest {
     CommitTopics(TopicsCommit),
     /// Supported from version 13 on.
     Classic(Box<ClassicRequest>),
+    Transaction(Box<TransactionRequest>),
     /// Supported from version 14 on.
     Queue(Box<QueueRequest>),
     /// A reset with options that `Reset` cannot carry. Supported from version 17 on.
@@ -125,6 +128,7 @@ impl GroupRequest {
             Self::CommitTopics(commit) => &commit.group,
             Self::Classic(request) => request.group().as_str(),
             Self::Queue(request) => request.group(),
+            Self::Transaction(request) => request.group(),
             Self::Unsubscribe { group, .. }
             | Self::Describe { group }
             | Self::Reset { group, .. }
@@ -136,7 +140,7 @@ impl GroupRequest {
         match self {
             Self::Subscribe(_) | Self::Poll(_) | Self::PollAfter(..) | Self::PollWith(..) => true,
             // Only a coordinator gives these requests their precise errors.
-            Self::Classic(_) => true,
+            Self::Classic(_) | Self::Transaction(_) => true,
             Self::Queue(request) => {
                 matches!(**request, QueueRequest::Take(..) | QueueRequest::Create(_))
             }
@@ -266,6 +270,7 @@ wire::coded! { Rpc:
         98 => Classic(request),
         100 => Queue(request),
         160 => ResetWith(reset),
+        180 => Transaction(request),
     }
     enum GroupResponse {
         1 => Done,

@@ -21,7 +21,7 @@ use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
 use broker_read::{Decoder, Read, ReadPurpose, Scan};
 use groups::{DeliveryAllowance, DeliveryRequest};
-use model::{PartitionId, TopicId, TopicName};
+use model::{Offset, PartitionId, PartitionIndex, TopicId, TopicName};
 use tokio::time::{Instant, timeout_at};
 use wire::cursor::Cursor;
 
@@ -216,6 +216,7 @@ impl Groups {
             0 => (Vec::new(), positions),
             _ => (positions, Vec::new()),
         };
+        let unread = self.topics.succession(topic).map(|_| positions.clone());
         let output = Decoder::new(grant.max_records, Order::Partition);
         let (purpose, max_bytes) = (ReadPurpose::Group, ReadAllowance::default());
         let scan = Scan::new(Arc::clone(topic), positions, purpose, max_bytes, output);
@@ -240,6 +241,10 @@ impl Groups {
             let positions = positions_of(topic, &polled.cursor);
             Box::pin(self.commit_positions(coordinator, slot, attempt.membership, positions))
                 .await?;
+        } else if let Some(unread) = unread.filter(|_| will_commit) {
+            let positions = passed_without_messages(attempt, &unread, &polled);
+            Box::pin(self.commit_positions(coordinator, slot, attempt.membership, positions))
+                .await?;
         }
         if !is_forwarded {
             self.read.count_delivery(
@@ -256,6 +261,29 @@ impl PollAttempt<'_> {
     fn is_withheld(&self) -> bool {
         self.grant.partitions.len() < self.claim.assigned.len() || self.grant.max_records == 0
     }
+}
+
+/// Returns the positions that an empty response has moved from their commits, past markers and aborted batches. A member
+/// need not commit an empty response, but the group reads a successor only once its commits are at the end.
+fn passed_without_messages(
+    attempt: &PollAttempt<'_>,
+    from: &[(PartitionIndex, Offset)],
+    polled: &Polled,
+) -> Vec<(PartitionId, Offset)> {
+    let (topic, granted) = (attempt.topic, Some(attempt.grant.partitions.clone()));
+    let commits = attempt.coordinator.commits(&attempt.slot.group, granted);
+    let is_empty = polled.records.is_empty() && polled.gaps.is_empty();
+    let mut positions = positions_of(topic, &polled.cursor);
+    positions.retain(|(id, to)| {
+        let first = attempt
+            .claim
+            .after
+            .is_none()
+            .then_some(topic.first_offset(id.index));
+        let committed = commits.get(id).copied().or(first);
+        is_empty && committed.is_some_and(|at| at < *to && from.contains(&(id.index, at)))
+    });
+    positions
 }
 
 /// Returns the empty response for a group that is still rebalancing. A member that reads ahead keeps its cursor.

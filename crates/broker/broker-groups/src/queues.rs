@@ -28,6 +28,7 @@ mod parking;
 mod reader;
 mod records;
 mod requests;
+mod staged;
 mod stored;
 mod take;
 mod task;

@@ -228,6 +228,10 @@ impl Groups {
                 Box::pin(self.delete_group(&groups, &group)).await?;
                 GroupResponse::Done
             }
+            GroupRequest::Transaction(request) => {
+                Box::pin(self.serve_transaction(&groups, *request)).await?;
+                GroupResponse::Done
+            }
             GroupRequest::Classic(request) => {
                 let response = Box::pin(self.serve_classic(&groups, *request)).await?;
                 GroupResponse::Classic(Box::new(response))

@@ -23,6 +23,7 @@ pub mod rpc;
 pub mod sources;
 mod successor;
 pub mod switching;
+pub mod transaction;
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

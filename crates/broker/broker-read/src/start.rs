@@ -441,7 +441,7 @@ fn position_in(local: &Replica, from: &Start) -> Position {
         // The origin logs of one topic have unrelated offset ranges.
         Start::Offset(wanted) if local.is_origin_log() => Ok(wanted.clamp(start, end)),
         // The offset lies in a successor, but another partition has it here.
-        Start::Offset(wanted) if wanted > end && local.is_closed() => Ok(end),
+        Start::Offset(wanted) if wanted > local.end() && local.is_closed() => Ok(local.end()),
         Start::Offset(wanted) if !(start..=end.max(local.synced_end())).contains(&wanted) => {
             Err(FetchError::OutOfRange {
                 partition,

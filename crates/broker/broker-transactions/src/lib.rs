@@ -15,6 +15,7 @@ mod orphans;
 mod query;
 mod route;
 pub mod rpc;
+mod single;
 
 use std::sync::Arc;
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::PublishError;
-use broker_groups::message::classic::ClassicRequest;
+use broker_groups::message::staged::TransactionRequest;
 use broker_partitions::node::until_catalog_change;
 use broker_remote::PartitionEpoch;
 use catalog::Catalog;
@@ -20,7 +20,7 @@ use model::{NodeId, PartitionId, ProducerId, TopicId};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use transactions::{Decision, Input, Participant, Target};
-use wire::transaction::{Outcome, Serial};
+use wire::transaction::{Outcome, Serial, Transaction};
 
 use crate::coordinator::Coordinator;
 use crate::{TRANSACTIONS, Transactions, rpc};
@@ -93,13 +93,10 @@ impl Transactions {
         // No offsets can be staged under an invalid name.
         let Ok(group) = name.parse() else { return };
         let serial = decision.serial;
-        let request = ClassicRequest::EndTransaction {
-            group,
-            transaction: groups::Transaction { producer, serial },
-            outcome: decision.outcome,
-        };
+        let request =
+            TransactionRequest::End(Transaction { producer, serial }, group, decision.outcome);
         let mut pause = RETRY_INTERVAL_MIN;
-        while let Err(error) = self.groups.call_classic(request.clone()).await {
+        while let Err(error) = self.groups.call_for_transaction(request.clone()).await {
             tracing::debug!(%error, group = %name, "could not end a transaction in a group; retrying");
             self.back_off(&mut pause).await;
         }
@@ -186,6 +183,9 @@ impl Transactions {
             .map(|it| it.leader_epoch);
         if known < Some(markers.coordinator.epoch) {
             self.remote.refresh().await;
+        }
+        // A deposed coordinator's marker may be older than a transaction whose serial a restart has lost.
+        if known != Some(markers.coordinator.epoch) {
             return Vec::new();
         }
         let writes = markers.logs.iter().map(|log| async {

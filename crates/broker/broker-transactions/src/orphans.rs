@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_groups::message::classic::ClassicRequest;
+use broker_groups::message::staged::TransactionRequest;
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::transactions::OpenTransaction;
 use broker_partitions::revision::RevisionWatcher;
@@ -93,13 +93,10 @@ impl Transactions {
                     }
                 }
                 Suspect::Group(group, transaction) => {
-                    let request = ClassicRequest::EndTransaction {
-                        group: group.clone(),
-                        transaction: *transaction,
-                        outcome: Outcome::Abort,
-                    };
+                    let request =
+                        TransactionRequest::End(*transaction, group.clone(), Outcome::Abort);
                     // After a failure, the next round finds the offsets again.
-                    let _ended = self.groups.call_classic(request).await;
+                    let _ended = self.groups.call_for_transaction(request).await;
                 }
             }
         }

@@ -18,6 +18,7 @@ mod queues;
 mod read;
 mod scheduled;
 mod topics;
+mod transact;
 mod transactions;
 mod writer;
 

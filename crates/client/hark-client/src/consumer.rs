@@ -10,6 +10,7 @@ mod membership;
 mod multi_topic;
 mod positions;
 mod progress;
+mod received;
 mod revocations;
 mod standalone;
 mod topics;

@@ -1,5 +1,5 @@
 //! The Rust client for Hark: an idempotent [`Producer`], a [`Consumer`], a [`GroupConsumer`], a [`Worker`] for queues,
-//! and administration.
+//! [`Transaction`]s, and administration.
 //!
 //! ```
 //! use hark_client::{Client, Error, Message, Start};
@@ -60,6 +60,7 @@ mod servers;
 pub mod sse;
 #[cfg(test)]
 mod testing;
+mod transaction;
 pub mod url;
 mod wait_limit;
 mod worker;
@@ -84,6 +85,7 @@ pub use http_api::{
     QueueMessagesAnswer as QueueMessagePage, Receipt, RedriveAnswer as Redriven,
     RetentionPolicyName as RetentionPolicy, ScheduleReceipt, ScheduledAnswer as ScheduledPage,
     StatsAnswer as ClusterStats, TopicAnswer as TopicDescription, TopicConfig, TopicSummary,
+    TransactAnswer as Transacted,
 };
 pub use message::{Message, ReceivedMessage};
 pub use model::{ErrorCode, Header};
@@ -94,4 +96,5 @@ pub use redact::escape;
 pub use request::Request;
 pub use scheduled::Schedule;
 pub use tls::Identity;
+pub use transaction::Transaction;
 pub use worker::{Lease, LeasedMessage, Verdict, Worker};

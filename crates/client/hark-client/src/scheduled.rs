@@ -144,7 +144,7 @@ impl Client {
 }
 
 /// Returns 128 bits in hexadecimal, from a hash whose random key differs for each call.
-fn random_id() -> String {
+pub(crate) fn random_id() -> String {
     let key = RandomState::new();
     format!("{:016x}{:016x}", key.hash_one(0), key.hash_one(1))
 }

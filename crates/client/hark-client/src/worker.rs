@@ -15,7 +15,10 @@ use tokio::time::{Instant, sleep};
 use crate::client::Call;
 use crate::consumer::{POLL_WAIT, record_gaps};
 use crate::request::RESPONSE_TIMEOUT;
-use crate::{Backoff, CallError, Client, Error, ErrorCode, Gap, ReceivedMessage, Request, Start};
+use crate::{
+    Backoff, CallError, Client, Error, ErrorCode, Gap, ReceivedMessage, Request, Start, Transacted,
+    Transaction,
+};
 
 /// The number of extensions within the duration of a lease. A lease survives one that fails.
 const EXTENSIONS_PER_LEASE: u32 = 3;
@@ -163,6 +166,18 @@ impl Worker {
     /// Marks a message as done. Like all answers, it returns once that is on disk, and may fail with `lease_lost`.
     pub async fn ack(&self, lease: &Lease) -> Result<(), Error> {
         self.answer_one(lease, Verdict::Ack).await
+    }
+
+    /// Publishes a transaction's messages and marks up to 1,000 leased ones as done, all or nothing. Fails with `lease_lost`
+    /// if another worker has received or finished one of them.
+    pub async fn transact(
+        &self,
+        leases: &[Lease],
+        transaction: Transaction,
+    ) -> Result<Transacted, Error> {
+        self.client
+            .transact(transaction.acknowledging(&self.take.group, leases))
+            .await
     }
 
     /// Reports a failed attempt. The message is delivered again after `delay`, or else after the queue's backoff.

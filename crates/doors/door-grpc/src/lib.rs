@@ -22,6 +22,7 @@ mod subscribe;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod topics;
+mod transactions;
 mod waiting;
 mod work;
 

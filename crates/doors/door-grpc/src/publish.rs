@@ -177,7 +177,7 @@ fn any_receipt(any: MessageReceipt) -> grpc_api::Receipt {
     }
 }
 
-fn receipt(topic: &TopicName, receipt: &broker::Receipt) -> grpc_api::Receipt {
+pub(crate) fn receipt(topic: &TopicName, receipt: &broker::Receipt) -> grpc_api::Receipt {
     grpc_api::Receipt {
         topic: topic.as_str().to_owned(),
         partition: receipt.partition.0,

@@ -18,7 +18,8 @@ use crate::frames::encode;
 use crate::incoming::{Payload, SMALL_BYTES_MAX};
 use crate::outgoing::{Outgoing, StreamingCall, refused, single, streamed};
 use crate::{
-    groups, health, leases, publish, queues, reflection, scheduled, status, subscribe, topics, work,
+    groups, health, leases, publish, queues, reflection, scheduled, status, subscribe, topics,
+    transactions, work,
 };
 
 #[derive(Clone, Copy)]
@@ -56,6 +57,7 @@ const UNMATCHED: &str = "unmatched";
 const METHODS: &[(&str, Method)] = &[
     ("/hark.v1.Hark/Publish", Method::Unary(|door, payload| Box::pin(publish::one(door, payload)))),
     ("/hark.v1.Hark/PublishStream", streaming!(publish::stream)),
+    ("/hark.v1.Hark/Transact", Method::Unary(|door, payload| Box::pin(transactions::transact(door, payload)))),
     ("/hark.v1.Hark/ListScheduled", unary!(scheduled::list)),
     ("/hark.v1.Hark/CancelScheduled", unary!(scheduled::cancel)),
     ("/hark.v1.Hark/Subscribe", streaming!(subscribe::subscribe)),

@@ -10,7 +10,7 @@ use door::{Delivery, Door, Encoding, MemberSettings, ReadOptions, Subscription};
 use grpc_api::{Gap, Record, SubscribeRequest, SubscribeResponse, Unavailable};
 use listener::LimitError;
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
-use model::{PartitionIndex, TopicName};
+use model::{Offset, PartitionIndex, TopicName};
 use prost::Message as _;
 use tokio::time::Instant;
 
@@ -97,7 +97,7 @@ pub(crate) async fn subscribe(
             records_max = usize::MAX;
         }
         let encoded = frames::encode_after(&items, &response);
-        (response.records, response.gaps) = Default::default();
+        (response.records, response.gaps, response.start) = Default::default();
         previous = response;
         tokio::select! {
             biased;
@@ -251,8 +251,22 @@ fn next_response(
     if let Some(held) = subscription.assignment() {
         response.generation = held.generation;
         response.assignment = fields::assignment(&held.partitions);
+        response.start = start_of(&response).unwrap_or_default();
     }
     response
+}
+
+/// Returns the position before the records of a response. `None` if it has none, or is about several topics.
+fn start_of(response: &SubscribeResponse) -> Option<String> {
+    response.records.first().filter(|it| it.topic.is_empty())?;
+    let firsts = response.records.iter().map(|it| (it.partition, it.offset));
+    let firsts = firsts.filter_map(|(index, at)| Some((PartitionIndex(index), Offset::new(at)?)));
+    Some(
+        door::parse_cursor(&response.cursor)
+            .ok()?
+            .before(firsts)
+            .encode(),
+    )
 }
 
 pub(crate) fn record(topic: String, delivered: Delivered) -> Record {

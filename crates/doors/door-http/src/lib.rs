@@ -49,6 +49,7 @@ mod stream;
 mod subscriptions;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod transactions;
 mod waiting;
 mod ws;
 

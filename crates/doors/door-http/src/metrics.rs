@@ -5,6 +5,7 @@ mod format;
 mod groups;
 mod page;
 mod queues;
+mod transactions;
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -33,6 +34,7 @@ pub(crate) async fn metrics(door: Door, headers: HeaderMap, _: NoQuery) -> Reply
     clients(&mut page, &door);
     publishers(&mut page, &monitor);
     scheduled(&mut page, &monitor);
+    transactions::write(&mut page, &monitor.transactions(), door.client().now());
     repairs(&mut page, monitor.repairs());
     logins(&mut page, &door, &counters);
     cluster::write(&mut page, &monitor);

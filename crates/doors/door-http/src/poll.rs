@@ -265,12 +265,14 @@ fn respond(
     mut polled: Polled,
     given: Option<&broker::Assignment>,
 ) -> Result<Response, HttpError> {
+    let from = given.map(|_| polled.start().encode());
     let large = paced::if_large(&mut polled.records);
     let answer = PollAnswer {
         records: polled.records.iter().map(record_answer).collect(),
         gaps: polled.gaps.iter().map(gap_answer).collect(),
         unavailable: unavailable(&polled.unavailable),
         cursor: polled.cursor.encode(),
+        from,
         topic_ids: None,
         generation: given.map(|given| given.generation),
         assignment: given.map(assignment),

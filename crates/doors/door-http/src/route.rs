@@ -13,7 +13,7 @@ use crate::input::{check_path, check_query, check_transfer};
 use crate::{
     access, admin, backup, batches, brokers, browse, cors, fetch, groups, history, leases, lists,
     metrics, nodes, poll, progress, publish, queues, scheduled, stats, status, stream,
-    subscriptions, ws,
+    subscriptions, transactions, ws,
 };
 
 pub(crate) struct Route {
@@ -52,6 +52,7 @@ pub(crate) const ROUTES: &[Route] = &[
     route("GET", "/topics/{topic}/last", || get(admin::last)),
     route("GET", "/topics/{topic}/browse", || get(browse::browse)),
     route("POST", "/topics/{topic}/browse", || post(browse::browse)),
+    route("POST", "/transactions", || post(transactions::transact)),
     route("GET", "/topics/{topic}/scheduled", || get(scheduled::list)),
     route("DELETE", "/topics/{topic}/scheduled/{id}", || {
         delete(scheduled::cancel)
@@ -73,6 +74,10 @@ pub(crate) const ROUTES: &[Route] = &[
     route("POST", "/admin/topics/{topic}/empty", || post(admin::empty)),
     route("POST", "/admin/topics/{topic}/preview", || {
         post(admin::preview)
+    }),
+    route("GET", "/admin/transactions", || get(transactions::list)),
+    route("POST", "/admin/transactions/abort", || {
+        post(transactions::abort)
     }),
     route("GET", "/admin/groups", || get(lists::groups)),
     route("GET", "/admin/groups/{group}", || get(groups::describe)),

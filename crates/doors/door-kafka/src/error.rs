@@ -146,7 +146,7 @@ const fn response_error(code: ErrorCode) -> ResponseError {
         GroupNotEmpty => Kafka::NonEmptyGroup,
         WrongGroupKind => Kafka::InconsistentGroupProtocol,
         NotAMember => Kafka::UnknownMemberId,
-        Rebalanced => Kafka::RebalanceInProgress,
+        Rebalanced | CommitConflict => Kafka::RebalanceInProgress,
         UnknownUser | UnknownToken | UnknownRule | UnknownNode | UnknownMessage | NotFound => {
             Kafka::ResourceNotFound
         }

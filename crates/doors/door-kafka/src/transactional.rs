@@ -58,7 +58,9 @@ pub(crate) const fn transaction_code(
             Error::Fenced if knows_fenced => ResponseError::ProducerFenced,
             Error::Fenced => ResponseError::InvalidProducerEpoch,
             Error::UnknownProducer => ResponseError::InvalidProducerIdMapping,
-            Error::InvalidState | Error::NotOpen => ResponseError::InvalidTxnState,
+            Error::InvalidState | Error::NotOpen | Error::IdReused => {
+                ResponseError::InvalidTxnState
+            }
             Error::Concurrent(_) => ResponseError::ConcurrentTransactions,
             Error::InvalidTimeout => ResponseError::InvalidTransactionTimeout,
             Error::TooManyParticipants | Error::OutOfMemory => ResponseError::PolicyViolation,

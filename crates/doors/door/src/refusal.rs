@@ -2,7 +2,8 @@
 
 use broker::{
     AccessError, BackupError, Denied, FetchError, GroupError, LeaseError, MultiCursorError,
-    NodeError, PublishError, ScheduleError, SelectionError, TopicError, lease_error_code,
+    NodeError, PublishError, ScheduleError, SelectionError, TopicError, TransactError,
+    TransactionError, lease_error_code,
 };
 use listener::LimitError;
 use model::{ErrorCode, Offset, PartitionIndex};
@@ -72,7 +73,9 @@ from_broker_errors!(
     NodeError,
     PublishError,
     ScheduleError,
-    TopicError
+    TopicError,
+    TransactError,
+    TransactionError
 );
 
 impl From<SelectionError> for Refusal {

@@ -115,6 +115,10 @@ impl Commits {
             .filter_map(|(partition, slot)| Some((*partition, slot.value()?)))
     }
 
+    pub(crate) fn has_writes_in_flight(&self) -> bool {
+        self.slots.values().any(|it| it.in_flight > 0)
+    }
+
     pub(crate) fn partitions(&self) -> Vec<PartitionId> {
         self.slots.keys().copied().collect()
     }

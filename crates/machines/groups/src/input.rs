@@ -7,8 +7,8 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use model::limits::{GROUP_PROTOCOLS_PER_MEMBER_MAX, GROUP_TOPICS_PER_MEMBER_MAX};
-use model::{PartitionId, ProducerId, TopicId, TopicName};
-use wire::transaction::{Outcome, Serial};
+use model::{PartitionId, TopicId, TopicName};
+use wire::transaction::{Outcome, Transaction};
 
 use crate::{Commit, GroupName, InstanceId, MemberId, WriteId};
 
@@ -236,12 +236,6 @@ pub struct CommitRequest {
     /// The committing member. `None` for a non-member, which is allowed only while the group is empty.
     pub fence: Option<MemberFence>,
     pub offsets: Vec<(PartitionId, Commit)>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Transaction {
-    pub producer: ProducerId,
-    pub serial: Serial,
 }
 
 #[derive(Debug, Clone)]

@@ -79,7 +79,7 @@ pub use deliveries::{
 pub use error::Error;
 pub use input::{
     CallId, CommitRequest, EndTransaction, FetchCommits, Input, Join, Leave, LeavingMember,
-    MemberFence, MemberSubscription, Request, Sync, Transaction,
+    MemberFence, MemberSubscription, Request, Sync,
 };
 pub use name::{GroupName, InstanceId, MemberId, NameError};
 pub use options::Options;
@@ -90,3 +90,4 @@ pub use output::{
 pub use record::{Assigner, Membership, StateRecord, StoredMember};
 pub use restore::CoordinatorLoader;
 pub use room::Room;
+pub use wire::transaction::Transaction;

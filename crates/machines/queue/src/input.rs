@@ -8,6 +8,7 @@ use core::time::Duration;
 
 use model::{Offset, PartitionId, TopicId, TopicName};
 use wire::Cursor;
+use wire::transaction::{Outcome, Transaction};
 
 use crate::{Lease, Message, MessageNumber, SavedQueue, SettingsChange};
 
@@ -76,6 +77,9 @@ pub enum Request {
         leases: Vec<Lease>,
         verdict: Verdict,
     },
+    /// Stages the acks of all these leases, or of none.
+    Stage(Transaction, Vec<Lease>),
+    EndTransaction(Transaction, Outcome),
     Configure(SettingsChange),
     /// Makes up to `max` failed messages ready, with all their attempts.
     Redrive {

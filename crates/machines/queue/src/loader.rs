@@ -35,6 +35,7 @@ pub(crate) struct Stored {
     pub(crate) parked: BTreeMap<MessageNumber, ParkedRange>,
     pub(crate) chosen: ChosenCopies,
     pub(crate) superseded: Superseded,
+    pub(crate) staged: crate::queue::StagedAcks,
 }
 
 impl Loader {
@@ -93,11 +94,15 @@ impl Stored {
                 self.messages.insert(number, (message, Status::default()));
             }
             Change::Status(number, status) => {
+                self.staged.remove(&number);
                 if let Some((_, stored)) = self.messages.get_mut(&number) {
                     *stored = status;
                 }
             }
-            Change::Closed(number) => drop(self.messages.remove(&number)),
+            Change::Closed(number) => {
+                drop((self.messages.remove(&number), self.staged.remove(&number)))
+            }
+            Change::Staged(number, transaction) => drop(self.staged.insert(number, transaction)),
             Change::Superseded(number, serial) => self.superseded.insert(number, serial),
             Change::Parked(number, Some(range)) => drop(self.parked.insert(number, range)),
             Change::Parked(number, None) => drop(self.parked.remove(&number)),

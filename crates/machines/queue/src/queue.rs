@@ -4,6 +4,7 @@ mod admin;
 mod answer;
 mod backup;
 mod query;
+mod staged;
 mod storage;
 mod take;
 
@@ -15,6 +16,7 @@ use model::{Instant, Offset, PartitionId};
 use wire::Cursor;
 
 pub use self::backup::SavedQueue;
+pub(crate) use self::staged::StagedAcks;
 use self::storage::Storage;
 use crate::loader::Stored;
 use crate::message::Status;
@@ -41,6 +43,7 @@ pub struct Queue {
     parking: Parking,
     chosen: ChosenCopies,
     superseded: Superseded,
+    staged: StagedAcks,
     totals: Totals,
     takes: BTreeMap<CallId, Take>,
     storage: Storage,
@@ -83,7 +86,8 @@ impl Queue {
             open.set_parked(number, Some(range));
         }
         for (number, (message, status)) in stored.messages {
-            let is_timed = matches!(status.state, State::Leased | State::Waiting);
+            let is_timed = matches!(status.state, State::Leased | State::Waiting)
+                && !stored.staged.contains_key(&number);
             open.insert(number, message, status);
             if is_timed {
                 open.start_timer(number, now);
@@ -91,6 +95,7 @@ impl Queue {
         }
         Self {
             now,
+            staged: stored.staged,
             storage: Storage::new(
                 stored.write,
                 stored.next,
@@ -184,6 +189,10 @@ impl Queue {
         Ok(Some(match request {
             Request::Take(take) => return Ok(self.on_take(token, take)),
             Request::Answer { leases, verdict } => self.answer_all(&leases, &verdict),
+            Request::Stage(transaction, leases) => self.stage(transaction, &leases),
+            Request::EndTransaction(transaction, outcome) => {
+                self.end_transaction(transaction, outcome)
+            }
             Request::Bind { topic, start } => self.bind(topic, start)?,
             Request::Configure(change) => self.configure(&change)?,
             Request::Redrive { max } => self.redrive(max),

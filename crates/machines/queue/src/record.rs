@@ -11,6 +11,7 @@ use core::time::Duration;
 
 use model::{Offset, PartitionId, PartitionIndex, TopicId, TopicName};
 use wire::codec::{Coded, DecodeError, Format};
+use wire::transaction::Transaction;
 
 use crate::message::{Holder, Status};
 use crate::open::BLOCK;
@@ -50,6 +51,8 @@ pub(crate) enum Change {
     Parked(MessageNumber, Option<ParkedRange>),
     /// A copy in the failed topic was redriven or discarded.
     Chosen(PartitionId, Offset),
+    /// Follows the status of a message whose ack is staged. From version 18 on.
+    Staged(MessageNumber, Transaction),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -155,6 +158,7 @@ wire::coded! { RecordFormat:
         8 => Position(source, partition, offset),
         9 => Parked(number, range),
         10 => Chosen(partition, offset),
+        11 => Staged(number, transaction),
     }
     struct ParkedRange {
         key, partition, from, to, count, is_count_exact, next

@@ -1,19 +1,20 @@
 //! Holds the transactional ids of one coordinator, runs their timers, and applies their changes.
 
 mod requests;
+mod single;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use model::{Instant, PartitionIndex, ProducerEpoch, ProducerId, Rng, Timestamp};
-use wire::transaction::Outcome;
+use wire::transaction::{Outcome, Serial};
 
 use self::requests::Handled;
-use crate::limits::{HOLD_MAX, ID_RETENTION};
+use crate::limits::{HOLD_MAX, ID_RETENTION, REQUEST_RETENTION};
 use crate::outbox::Outbox;
 use crate::{
     CallId, Decision, Description, Error, IdState, Input, Output, Participant, Phase, Producer,
-    Request, StateRecord, TransactionalId, WriteId, routed_like,
+    Request, SingleRequest, StateRecord, TransactionalId, WriteId, routed_like,
 };
 
 /// The memory of an id beside its text: its entry and its timer, in B-tree nodes that are two thirds full.
@@ -45,6 +46,10 @@ pub struct Coordinator {
     ids: BTreeMap<TransactionalId, Entry>,
     /// The participants of each unfinished transaction.
     unfinished: BTreeMap<TransactionalId, BTreeSet<Participant>>,
+    requests: BTreeMap<TransactionalId, SingleRequest>,
+    /// The producers that requests can borrow, each with the serial of its last transaction.
+    spare: Vec<(Producer, Serial)>,
+    unwritten: Vec<StateRecord>,
     timers: BTreeSet<(Instant, TransactionalId)>,
     /// Requests that wait for the markers of their id's previous transaction, oldest first.
     held: VecDeque<HeldRequest>,
@@ -86,6 +91,9 @@ impl Coordinator {
             random: Rng::new(seed),
             ids: BTreeMap::new(),
             unfinished: BTreeMap::new(),
+            requests: BTreeMap::new(),
+            spare: Vec::new(),
+            unwritten: Vec::new(),
             timers: BTreeSet::new(),
             held: VecDeque::new(),
             bytes: 0,
@@ -158,9 +166,15 @@ impl Coordinator {
     pub fn live_records(&self) -> impl Iterator<Item = StateRecord> {
         self.ids.iter().flat_map(|(id, entry)| {
             let enrolled = StateRecord::enrolled(id, &self.participants_of(id));
+            let request = self.requests.get(id).cloned();
+            let request = request.map(|request| StateRecord::Request {
+                id: id.clone(),
+                request,
+            });
             let (id, state) = (id.clone(), entry.state);
-            [StateRecord::State { id, state }]
+            request
                 .into_iter()
+                .chain([StateRecord::State { id, state }])
                 .chain(enrolled)
         })
     }
@@ -201,6 +215,9 @@ impl Coordinator {
         };
         let phase = Phase::Ended(outcome);
         self.store(id, IdState { phase, ..state }, &[]);
+        if id.is_of_request() {
+            self.release(id, state);
+        }
         for held in core::mem::take(&mut self.held) {
             match held.request.id() == Some(id) {
                 true => self.serve(held),
@@ -218,12 +235,12 @@ impl Coordinator {
             }
         }
         for held in core::mem::take(&mut self.held) {
-            let state = held.request.id().and_then(|id| self.state_of(id));
-            match state.filter(|_| held.until <= self.now) {
-                Some(state) => {
-                    let (token, result) = (held.token, Err(Error::Concurrent(state.serial)));
+            let entry = held.request.id().and_then(|id| self.ids.get(id));
+            match entry.filter(|_| held.until <= self.now) {
+                Some(entry) => {
+                    let (token, result) = (held.token, Err(Error::Concurrent(entry.state.serial)));
                     self.out
-                        .send_after(WriteId(0), Output::Reply { token, result });
+                        .send_after(entry.written, Output::Reply { token, result });
                 }
                 None => self.held.push_back(held),
             }
@@ -279,7 +296,7 @@ impl Coordinator {
 
     /// Changes an id's state, adds participants to its transaction, and writes both.
     fn store(&mut self, id: &TransactionalId, state: IdState, added: &[Participant]) {
-        let mut records = Vec::new();
+        let mut records = core::mem::take(&mut self.unwritten);
         if self.state_of(id) != Some(state) {
             self.set(id, state);
             let id = id.clone();
@@ -308,6 +325,7 @@ impl Coordinator {
         let timer = match state.phase {
             Phase::Open => Some(self.now.after(state.timeout)),
             Phase::Ending(_) => None,
+            _ if id.is_of_request() => Some(self.now.after(REQUEST_RETENTION)),
             Phase::Empty | Phase::Ended(_) => Some(self.now.after(ID_RETENTION)),
         };
         self.timers.extend(timer.map(|at| (at, id.clone())));
@@ -322,6 +340,7 @@ impl Coordinator {
 
     fn forget(&mut self, id: &TransactionalId) {
         self.remove(id);
+        self.set_request(id, None);
         self.out
             .persist([StateRecord::Forgotten(id.clone())].into());
     }

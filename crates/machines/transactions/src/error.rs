@@ -30,4 +30,8 @@ pub enum Error {
     OutOfMemory,
     #[error("this transactional id has no open transaction")]
     NotOpen,
+    #[error(
+        "this id was just used for a transaction with other contents; nothing was published; give each transaction its own id"
+    )]
+    IdReused,
 }

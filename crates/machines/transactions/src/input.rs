@@ -6,7 +6,7 @@ use core::time::Duration;
 use model::{Timestamp, TopicId};
 use wire::transaction::{Outcome, Serial};
 
-use crate::{Participant, Producer, TransactionalId, WriteId};
+use crate::{Participant, Producer, Target, TransactionalId, WriteId};
 
 /// A request id, which the reply carries back. It must be unique among pending requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,10 +41,32 @@ pub enum Request {
     Enrol(Enrol),
     /// Returns the producer of the next transaction, as soon as the outcome is on disk.
     End(End),
+    /// Begins the transaction of a single request, or returns the receipts of the one that it repeats.
+    Begin(Begin),
+    /// Commits that transaction with its receipts, or aborts it without. Returns [`Reply::Committed`](crate::Reply::Committed)
+    /// or [`Error::Fenced`](crate::Error::Fenced) when all participants have their markers, and
+    /// [`Error::Concurrent`](crate::Error::Concurrent) if that takes long although the outcome is on disk.
+    Finish {
+        id: TransactionalId,
+        attempt: u64,
+        receipts: Option<Vec<u8>>,
+    },
     /// Aborts the open transaction as its timeout would. Returns [`Reply::Producer`](crate::Reply::Producer).
     Abort(TransactionalId),
     /// Asks which of these participants will never get a marker. Returns [`Reply::Orphans`](crate::Reply::Orphans).
     Resolve(Vec<Participant>),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Begin {
+    /// From [`TransactionalId::of_request`].
+    pub id: TransactionalId,
+    /// A hash of the request's contents.
+    pub digest: [u8; 16],
+    /// Random, and different for each time that the client sends the request.
+    pub attempt: u64,
+    /// Without repeats.
+    pub targets: Vec<Target>,
 }
 
 /// A request for the permission to write to participants.
@@ -89,6 +111,8 @@ impl Request {
             Self::Init { id, .. }
             | Self::Enrol(Enrol { id, .. })
             | Self::End(End { id, .. })
+            | Self::Begin(Begin { id, .. })
+            | Self::Finish { id, .. }
             | Self::Abort(id) => Some(id),
             Self::Resolve(_) => None,
         }

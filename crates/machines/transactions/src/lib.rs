@@ -37,11 +37,11 @@ mod state;
 
 pub use coordinator::{Coordinator, Options, Room};
 pub use error::Error;
-pub use input::{CallId, End, EndProtocol, Enrol, Enrolment, Input, Request};
+pub use input::{Begin, CallId, End, EndProtocol, Enrol, Enrolment, Input, Request};
 pub use output::{Decision, Description, Output, Reply, WriteId};
 pub use record::StateRecord;
 pub use restore::CoordinatorLoader;
 pub use state::{
-    COORDINATORS, IdState, InvalidId, Participant, Phase, Producer, Target, TransactionalId,
-    coordinator_of, routed_like,
+    COORDINATORS, IdState, InvalidId, Participant, Phase, Producer, SingleRequest, Target,
+    TransactionalId, coordinator_of, routed_like,
 };

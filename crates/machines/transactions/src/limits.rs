@@ -10,3 +10,8 @@ pub const PARTICIPANTS_MAX: usize = 100_000;
 pub const ID_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The time that a request waits for the markers of the previous transaction.
 pub const HOLD_MAX: Duration = Duration::from_secs(1);
+/// The timeout of a transaction that one request runs. Readers wait for it if the request's node fails.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for which a repeat of such a request is recognised.
+pub const REQUEST_RETENTION: Duration = Duration::from_secs(5 * 60);
+pub const REQUEST_MESSAGES_MAX: usize = 10_000;

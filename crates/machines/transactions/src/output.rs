@@ -31,6 +31,9 @@ pub enum Reply {
     Producer(Producer),
     Enrolled(Serial),
     Orphans(Vec<Participant>),
+    Begun(Producer, Serial),
+    /// The receipts of a request that was committed before; empty in the reply to its own commit.
+    Committed(Vec<u8>),
 }
 
 /// The stored outcome of a transaction.

@@ -8,6 +8,7 @@
 //! 2 enrolled   id: text · list of participant
 //! 3 forgotten  id: text
 //! 4 barrier
+//! 5 request    id: text · digest: 16 bytes · attempt: u64 · receipts: list of u8
 //! producer     id: u64 · epoch: u16
 //! phase        u8 (0 empty, 1 open, 2 ending, 3 ended) · for the last two an outcome: u8 (0 abort, 1 commit)
 //! participant  u8 (1 log: topic of 16 bytes, partition u32; 2 group: text) · producer id: u64
@@ -18,7 +19,7 @@ use core::time::Duration;
 
 use wire::codec::{Coded, DecodeError, Format};
 
-use crate::{IdState, Participant, Phase, Producer, Target, TransactionalId};
+use crate::{IdState, Participant, Phase, Producer, SingleRequest, Target, TransactionalId};
 
 const VERSION: u8 = 1;
 /// Keeps a record far below the size of a batch.
@@ -39,6 +40,11 @@ pub enum StateRecord {
     Forgotten(TransactionalId),
     /// Changes nothing. Its commit proves that the writer still leads the log.
     Barrier,
+    /// Precedes the state of a single request's transaction.
+    Request {
+        id: TransactionalId,
+        request: SingleRequest,
+    },
 }
 
 #[derive(Debug)]
@@ -78,7 +84,9 @@ wire::coded! { RecordFormat:
         2 => Enrolled { id, participants },
         3 => Forgotten(id),
         4 => Barrier,
+        5 => Request { id, request },
     }
+    struct SingleRequest { digest, attempt, receipts }
     struct IdState { producer, previous, timeout, serial, phase, started }
     struct Producer { id, epoch }
     enum Phase { 0 => Empty, 1 => Open, 2 => Ending(outcome), 3 => Ended(outcome) }
@@ -92,7 +100,7 @@ impl<F: Format> Coded<F> for TransactionalId {
     }
 
     fn read(from: &mut wire::codec::Reader<'_, F>) -> Result<Self, DecodeError> {
-        from.name()
+        from.get().map(Self)
     }
 }
 

@@ -4,12 +4,15 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 use model::Instant;
 
-use crate::{Coordinator, IdState, Options, Participant, StateRecord, TransactionalId};
+use crate::{
+    Coordinator, IdState, Options, Participant, SingleRequest, StateRecord, TransactionalId,
+};
 
 /// Replays the stored records in log order, before the coordinator starts.
 #[derive(Debug, Default)]
 pub struct CoordinatorLoader {
     ids: BTreeMap<TransactionalId, (IdState, BTreeSet<Participant>)>,
+    requests: BTreeMap<TransactionalId, SingleRequest>,
 }
 
 impl CoordinatorLoader {
@@ -28,16 +31,18 @@ impl CoordinatorLoader {
                     known.extend(participants);
                 }
             }
-            StateRecord::Forgotten(id) => drop(self.ids.remove(&id)),
+            StateRecord::Forgotten(id) => drop((self.ids.remove(&id), self.requests.remove(&id))),
+            StateRecord::Request { id, request } => drop(self.requests.insert(id, request)),
             StateRecord::Barrier => {}
         }
     }
 
     /// Starts the coordinator. Each open transaction gets its whole timeout again. `seed` must be random, because producer
     /// ids are drawn from it.
-    pub fn start(self, now: Instant, options: Options, seed: u64) -> Coordinator {
+    pub fn start(mut self, now: Instant, options: Options, seed: u64) -> Coordinator {
         let mut coordinator = Coordinator::new(now, options, seed);
         for (id, (state, participants)) in self.ids {
+            coordinator.set_request(&id, self.requests.remove(&id));
             coordinator.restore(id, state, participants);
         }
         coordinator

@@ -1,6 +1,7 @@
 //! The state of one transactional id.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::fmt;
 use core::str::FromStr;
 use core::time::Duration;
@@ -14,12 +15,17 @@ use crate::limits::ID_BYTES_MAX;
 /// The number of coordinators in a cluster.
 pub const COORDINATORS: u32 = 32;
 
-/// The name that a producer keeps across restarts.
+/// Precedes the user and the id of a single request. No producer's id begins with it.
+const REQUEST_MARK: char = '\0';
+
+/// The name that a producer keeps across restarts, or the id of a single request.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct TransactionalId(Arc<str>);
+pub struct TransactionalId(pub(crate) Arc<str>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("a transactional id has 1 to {ID_BYTES_MAX} bytes (the limit is fixed)")]
+#[error(
+    "a transactional id has 1 to {ID_BYTES_MAX} bytes (the limit is fixed), and does not begin with a zero byte"
+)]
 pub struct InvalidId;
 
 /// One incarnation of a transactional id. Each fences the earlier ones.
@@ -52,6 +58,15 @@ pub enum Phase {
     Ended(Outcome),
 }
 
+/// A client's request that runs a whole transaction.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SingleRequest {
+    pub digest: [u8; 16],
+    pub attempt: u64,
+    /// Opaque. Empty until the commit.
+    pub receipts: Vec<u8>,
+}
+
 /// A place where a transaction has data, with the producer id under which it is stored there.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Participant {
@@ -76,6 +91,18 @@ pub const fn routed_like(id: ProducerId, coordinator: PartitionIndex) -> Produce
 }
 
 impl TransactionalId {
+    /// Returns the id of a request. Each user has ids of their own, and so do clients without a login.
+    pub fn of_request(user: Option<&str>, id: &str) -> Result<Self, InvalidId> {
+        let (user, id) = (user.unwrap_or_default(), id.parse::<Self>()?);
+        Ok(Self(
+            alloc::format!("{REQUEST_MARK}{user}{REQUEST_MARK}{id}").into(),
+        ))
+    }
+
+    pub fn is_of_request(&self) -> bool {
+        self.0.starts_with(REQUEST_MARK)
+    }
+
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -85,14 +112,22 @@ impl FromStr for TransactionalId {
     type Err = InvalidId;
 
     fn from_str(text: &str) -> Result<Self, InvalidId> {
-        let is_valid = (1..=ID_BYTES_MAX).contains(&text.len());
+        let is_valid = (1..=ID_BYTES_MAX).contains(&text.len()) && !text.starts_with(REQUEST_MARK);
         is_valid.then(|| Self(text.into())).ok_or(InvalidId)
     }
 }
 
 impl fmt::Display for TransactionalId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        match self
+            .0
+            .strip_prefix(REQUEST_MARK)
+            .and_then(|it| it.split_once(REQUEST_MARK))
+        {
+            Some(("", id)) => write!(f, "request {id}"),
+            Some((user, id)) => write!(f, "request {id} of {user}"),
+            None => f.write_str(&self.0),
+        }
     }
 }
 
@@ -119,6 +154,12 @@ impl Phase {
             Self::Ended(Outcome::Commit) => "CompleteCommit",
             Self::Ended(Outcome::Abort) => "CompleteAbort",
         }
+    }
+}
+
+impl SingleRequest {
+    pub(crate) const fn bytes(&self) -> usize {
+        2 * size_of::<Self>() + self.receipts.len()
     }
 }
 

@@ -94,6 +94,60 @@ pub mod publish_response {
         Error(super::Error),
     }
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactRequest {
+    /// Up to 1,024 bytes. A repeat within five minutes gets the first receipts, and changes nothing.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Up to 10,000 messages, for topics in leader mode. They can have no `id`, no `acks` and no delay.
+    #[prost(message, repeated, tag = "2")]
+    pub messages: ::prost::alloc::vec::Vec<PublishRequest>,
+    /// The messages that the transaction has processed.
+    #[prost(oneof = "transact_request::Input", tags = "3, 4")]
+    pub input: ::core::option::Option<transact_request::Input>,
+}
+/// Nested message and enum types in `TransactRequest`.
+pub mod transact_request {
+    /// The messages that the transaction has processed.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Input {
+        #[prost(message, tag = "3")]
+        Commit(super::TransactCommit),
+        #[prost(message, tag = "4")]
+        Ack(super::TransactAck),
+    }
+}
+/// A commit that fails with "commit_conflict" if anyone else has committed the same messages.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactCommit {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The `start` of the first response whose records were processed.
+    #[prost(string, tag = "2")]
+    pub start: ::prost::alloc::string::String,
+    /// The `cursor` of the last one.
+    #[prost(string, tag = "3")]
+    pub cursor: ::prost::alloc::string::String,
+}
+/// Acks that fail with "lease_lost" if another worker has received or finished one of the messages since.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactAck {
+    /// The queue.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// At most 1,000.
+    #[prost(string, repeated, tag = "2")]
+    pub leases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactResponse {
+    /// One for each message, in order.
+    #[prost(message, repeated, tag = "1")]
+    pub receipts: ::prost::alloc::vec::Vec<Receipt>,
+    /// True if an earlier call with this id had committed the transaction.
+    #[prost(bool, tag = "2")]
+    pub duplicate: bool,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListScheduledRequest {
     #[prost(string, tag = "1")]
@@ -218,6 +272,10 @@ pub struct SubscribeResponse {
     /// In a group: the consumer's partitions.
     #[prost(message, repeated, tag = "6")]
     pub assignment: ::prost::alloc::vec::Vec<Assignment>,
+    /// In a group that reads one topic: the position before this response's records, which Transact needs. Empty if there
+    /// are none.
+    #[prost(string, tag = "7")]
+    pub start: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Record {

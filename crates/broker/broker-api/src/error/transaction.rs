@@ -1,9 +1,12 @@
-//! The error of a transaction's operations.
+//! The errors of transactions.
 
 use thiserror::Error;
 use transactions::Error as Refusal;
 
-use super::{Denied, Outage, PublishError};
+use transactions::InvalidId;
+use transactions::limits::REQUEST_MESSAGES_MAX;
+
+use super::{Denied, GroupError, Outage, PublishError};
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum TransactionError {
@@ -23,10 +26,50 @@ codes!(TransactionError, Self::Publish(inner) => inner {
     Self::Refused(Refusal::InvalidTimeout) => InvalidRequest;
     Self::Refused(Refusal::TooManyParticipants | Refusal::OutOfMemory) => LimitReached;
     Self::Refused(Refusal::NotOpen) => NotFound;
+    Self::Refused(Refusal::IdReused) => IdReused;
 });
 
 impl From<Denied> for TransactionError {
     fn from(denied: Denied) -> Self {
         Self::Publish(denied.into())
+    }
+}
+
+/// The failure of a request that runs a whole transaction. Except with `OutcomeUnknown`, nothing of it has taken effect.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum TransactError {
+    #[error(transparent)]
+    InvalidId(#[from] InvalidId),
+    #[error("a transaction needs a message, a commit or a lease")]
+    Empty,
+    #[error("a transaction has at most {REQUEST_MESSAGES_MAX} messages (the limit is fixed)")]
+    TooManyMessages,
+    #[error(transparent)]
+    Transaction(#[from] TransactionError),
+    #[error(transparent)]
+    Group(#[from] GroupError),
+    #[error("the transaction was aborted, and nothing was published; repeat it. The cause: {0}")]
+    Aborted(Box<str>),
+    #[error(
+        "the transaction may have been committed or not; repeat it with the same id to find out. The cause: {0}"
+    )]
+    OutcomeUnknown(Outage),
+}
+codes!(TransactError, Self::Transaction(inner) => inner, Self::Group(inner) => inner {
+    Self::InvalidId(_) | Self::TooManyMessages => InvalidRequest;
+    Self::Empty => EmptyPublish;
+    Self::Aborted(_) => Busy;
+    Self::OutcomeUnknown(_) => OutcomeUnknown;
+});
+
+impl From<Denied> for TransactError {
+    fn from(denied: Denied) -> Self {
+        Self::Transaction(denied.into())
+    }
+}
+
+impl From<PublishError> for TransactError {
+    fn from(error: PublishError) -> Self {
+        Self::Transaction(error.into())
     }
 }

@@ -23,7 +23,7 @@ use crate::error::stopping;
 use crate::member::new_name;
 
 type Failures = PartitionMap<OffsetError>;
-pub(super) type Changes = Vec<(PartitionId, Option<Commit>)>;
+pub(crate) type Changes = Vec<(PartitionId, Option<Commit>)>;
 
 /// A commit request, resolved to the partitions of links.
 #[derive(Default)]

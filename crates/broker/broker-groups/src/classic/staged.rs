@@ -1,38 +1,18 @@
-//! Stages offsets in transactions, and ends them, on the group's coordinator.
+//! Stages the offsets of classic members in transactions, on the group's coordinator.
 
 use std::collections::BTreeMap;
 
-use broker_api::error::{GroupError, Outage};
 use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet, set_of};
-use groups::{
-    Commit, CommitRequest, EndTransaction, Error, GroupName, MemberFence, Request, Transaction,
-};
+use groups::{Commit, CommitRequest, GroupName, MemberFence, Request, Transaction};
 use model::PartitionId;
-use wire::transaction::Outcome;
 
 use super::links::ChainCommits;
 use super::offsets::{Changes, all_partitions};
 use crate::Groups;
 use crate::coordinator::Coordinator;
-use crate::error::stopping;
 use crate::member::new_name;
 
 impl Groups {
-    /// Returns the transactions that have staged offsets in this node's groups.
-    pub fn staged_transactions(&self) -> Vec<(GroupName, Transaction)> {
-        let mut all = Vec::new();
-        for coordinator in self.coordinators.all() {
-            let machine = coordinator.machine.lock();
-            all.extend(
-                machine
-                    .coordinator
-                    .transactions()
-                    .map(|(group, it)| (group.clone(), it)),
-            );
-        }
-        all
-    }
-
     pub(super) async fn stage_offsets(
         &self,
         coordinator: &Coordinator,
@@ -57,51 +37,6 @@ impl Groups {
         Ok(plan.failures)
     }
 
-    pub(super) async fn end_transaction(
-        &self,
-        coordinator: &Coordinator,
-        group: GroupName,
-        transaction: Transaction,
-        outcome: Outcome,
-    ) -> Result<(), ClassicError> {
-        let staged = coordinator
-            .machine
-            .lock()
-            .coordinator
-            .staged(&group, transaction);
-        let implied = match outcome {
-            Outcome::Commit => self.implied_by_staged(coordinator, &group, &staged)?,
-            Outcome::Abort => Changes::new(),
-        };
-        let set = implied
-            .iter()
-            .filter_map(|(id, it)| Some((*id, it.as_ref()?.offset)));
-        let set = Vec::from_iter(staged.iter().map(|(id, it)| (*id, it.offset)).chain(set));
-        let end = EndTransaction {
-            group: group.clone(),
-            transaction,
-            outcome,
-            implied,
-        };
-        let answer = coordinator
-            .call_with_permits(Request::EndTransaction(end), set.len())
-            .await;
-        match answer.ok_or_else(stopping)? {
-            Ok(_) | Err(Error::GroupNotFound) => {}
-            Err(error) => return Err(error.into()),
-        }
-        coordinator.slots.notify(&group);
-        // Without a write, a deposed coordinator would not notice that its successor has the offsets.
-        if staged.is_empty() && !coordinator.log.is_confirmed().await {
-            return Err(GroupError::CoordinatorUnavailable(Outage::EpochUnconfirmed).into());
-        }
-        if outcome == Outcome::Commit && !staged.is_empty() {
-            self.progress.set(&group, &self.in_gossip_topics(&set));
-            self.node.counts.commits.add(1);
-        }
-        Ok(())
-    }
-
     /// Returns the partitions of chains whose commit an open transaction may change.
     pub(super) fn unstable_partitions(
         &self,
@@ -118,7 +53,7 @@ impl Groups {
     }
 
     /// Returns the changes that these commits imply in the other links of their chains.
-    fn implied_by_staged(
+    pub(crate) fn implied_by_staged(
         &self,
         coordinator: &Coordinator,
         group: &GroupName,
@@ -142,14 +77,5 @@ impl Groups {
             changes.extend(ChainCommits::new(&chain, &commits).implied_by(&committed));
         }
         Ok(changes)
-    }
-}
-
-impl Coordinator {
-    pub(crate) fn unstable_partitions(
-        &self,
-        group: &GroupName,
-    ) -> std::collections::BTreeSet<PartitionId> {
-        self.machine.lock().coordinator.unstable_partitions(group)
     }
 }

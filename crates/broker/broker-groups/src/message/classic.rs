@@ -8,7 +8,6 @@ use groups::{
     Description, Error, GroupName, Join, JoinReply, Leave, MemberFence, SyncReply, Transaction,
 };
 use model::limits::REBALANCE_TIMEOUT_MAX;
-use wire::transaction::Outcome;
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum ClassicRequest {
@@ -48,11 +47,6 @@ pub enum ClassicRequest {
         transaction: Transaction,
         offsets: PartitionMap<Option<CommittedOffset>>,
     },
-    EndTransaction {
-        group: GroupName,
-        transaction: Transaction,
-        outcome: Outcome,
-    },
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -71,7 +65,6 @@ pub enum ClassicResponse {
         offsets: PartitionMap<CommittedOffset>,
         unstable: PartitionSet,
     },
-    Ended,
 }
 
 impl ClassicRequest {
@@ -86,7 +79,6 @@ impl ClassicRequest {
             | Self::DeleteOffsets { group, .. }
             | Self::FetchStableOffsets { group, .. }
             | Self::Stage { group, .. }
-            | Self::EndTransaction { group, .. }
             | Self::Describe(group) => group,
         }
     }
@@ -112,7 +104,6 @@ wire::coded! { Rpc:
         8 => Describe(group),
         9 => FetchStableOffsets { group, partitions },
         10 => Stage { group, fence, transaction, offsets },
-        11 => EndTransaction { group, transaction, outcome },
     }
     enum ClassicResponse {
         0 => Refused(error),
@@ -124,6 +115,5 @@ wire::coded! { Rpc:
         6 => Offsets(offsets),
         7 => Described(description),
         8 => StableOffsets { offsets, unstable },
-        9 => Ended,
     }
 }

@@ -176,7 +176,12 @@ impl Replica {
     /// Discards all records, and restarts the log at the leader's start offset.
     pub fn begin_at(&self, store: &dyn Store, start: Offset) -> Result<(), StoreError> {
         self.end_at(store, start)?;
-        self.delete_before(store, start)
+        self.delete_before(store, start)?;
+        // The markers of the transactions that were open may lie in the part that this replica skips.
+        match self.has_transactions() {
+            true => self.end_at(store, start),
+            false => Ok(()),
+        }
     }
 
     /// Deletes the records before `start`, unless they are gone. May block.

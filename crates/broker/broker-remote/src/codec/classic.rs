@@ -31,7 +31,6 @@ wire::coded! { Rpc:
     struct MemberDescription { member, instance, client, host, metadata, assignment; topics: BTreeSet::new() }
     enum StateName { 0 => Empty, 1 => PreparingRebalance, 2 => CompletingRebalance, 3 => Stable }
     enum OffsetError { 1 => Denied, 2 => UnknownPartition, 3 => Subscribed, 4 => Refused(error), 5 => Unstable }
-    struct groups::Transaction { producer, serial }
     enum NameError { 1 => Empty, 2 => TooLong }
     enum Error {
         1 => InvalidName(why),

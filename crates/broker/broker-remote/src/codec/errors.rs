@@ -88,6 +88,8 @@ wire::coded! { Rpc:
         9 => Fetch(error),
         10 => CoordinatorUnavailable(why),
         11 => Queue(error),
+        12 => CommitConflict,
+        13 => Lease(error),
         130 => InTopic { topic, cause },
     }
     enum ScheduleError {

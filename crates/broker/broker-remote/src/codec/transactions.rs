@@ -1,9 +1,12 @@
 //! The encoding of the types in the messages about transactions.
 
 use broker_api::error::TransactionError;
-use broker_api::{ActiveProducer, InTransaction, TransactionDescription, TransactionList};
+use broker_api::{
+    ActiveProducer, InTransaction, TransactInput, TransactionDescription, TransactionList,
+};
 use transactions::{
-    End, EndProtocol, Enrol, Enrolment, Error, Participant, Phase, Producer, Reply, Request, Target,
+    Begin, End, EndProtocol, Enrol, Enrolment, Error, Participant, Phase, Producer, Reply, Request,
+    Target,
 };
 
 use super::Rpc;
@@ -15,8 +18,11 @@ wire::coded! { Rpc:
         3 => End(end),
         4 => Abort(id),
         5 => Resolve(participants),
+        6 => Begin(begin),
+        7 => Finish { id, attempt, receipts },
     }
-    enum Reply { 1 => Producer(producer), 2 => Enrolled(serial), 3 => Orphans(participants) }
+    enum Reply { 1 => Producer(producer), 2 => Enrolled(serial), 3 => Orphans(participants), 4 => Begun(producer, serial), 5 => Committed(receipts) }
+    struct Begin { id, digest, attempt, targets }
     struct Enrol { id, producer, participants, enrolment }
     enum Enrolment { 1 => Add, 2 => Verify { predecessors } }
     struct End { id, producer, outcome, protocol }
@@ -34,8 +40,10 @@ wire::coded! { Rpc:
         6 => TooManyParticipants,
         7 => OutOfMemory,
         8 => NotOpen,
+        9 => IdReused,
     }
     enum TransactionError { 1 => Refused(error), 2 => CoordinatorUnavailable(why), 3 => Publish(error) }
+    enum TransactInput { 1 => Commit { group, from, cursor }, 2 => Ack { group, leases } }
     struct InTransaction { id, producer, enrols }
     struct TransactionDescription { id, producer, phase, timeout, started, partitions, groups }
     struct TransactionList { transactions, is_incomplete }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use broker_api::ReplicaSizes;
 use broker_api::error::{FetchError, TrimError};
-use broker_api::{ReplicaSizes, Start};
 use broker_partitions::topic::Topic;
 use broker_topics::chain::Chain;
 use futures_util::future::join_all;
@@ -98,10 +98,7 @@ impl Admin {
         if let Some(end) = chain.succession(link).and_then(|it| it.end_of(index)) {
             return Ok(end);
         }
-        let found = self
-            .read
-            .all_positions(link, &[index], &Start::Latest)
-            .await?;
+        let found = self.read.high_watermarks(link, &[index]).await?;
         Ok(found.first().map_or(Offset::ZERO, |(_, end)| *end))
     }
 

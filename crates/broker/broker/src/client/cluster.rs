@@ -98,6 +98,16 @@ impl Monitor {
         self.0.watchdog.clocks.ahead(self.0.node.id())
     }
 
+    pub fn transactions(&self) -> broker_api::TransactionStats {
+        let counts = &self.0.node.counts.transactions;
+        broker_api::TransactionStats {
+            unfinished: self.0.transactions.local_unfinished(),
+            committed: counts.committed.get(),
+            aborted: counts.aborted.get(),
+            orphaned: counts.orphaned.get(),
+        }
+    }
+
     pub fn scheduled(&self) -> broker_api::ScheduleStats {
         self.0.scheduler.stats()
     }

@@ -126,8 +126,8 @@ impl Client {
         Ok(&self.services)
     }
 
-    /// Authorizes a caller with a valid login for a list, which the operation must filter.
-    pub(super) fn authorize_lists(&self) -> Result<&Arc<Services>, Denied> {
+    /// Authorizes a caller with a valid login. The operation must check or filter each resource.
+    pub(super) fn authorize_login(&self) -> Result<&Arc<Services>, Denied> {
         self.has_all_rights().map(|_| &self.services)
     }
 

@@ -138,7 +138,7 @@ impl<'a> Client {
         })
     }
 
-    fn creation_permit(&'a self, topic: &'a TopicName) -> Permit<'a> {
+    pub(super) fn creation_permit(&'a self, topic: &'a TopicName) -> Permit<'a> {
         self.permit(Right::ToCreateByPublishing(topic))
     }
 
@@ -171,7 +171,7 @@ impl<'a> Client {
 }
 
 /// Checks a client's timestamps against the topic's bounds. The broker's own publishes, such as delayed messages, have none.
-fn check_timestamps(
+pub(super) fn check_timestamps(
     services: &Services,
     topic: &TopicName,
     mut timestamps: impl Iterator<Item = Timestamp>,

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage, PublishError, TransactionError};
 use broker_api::{
-    ActiveProducer, ClassicError, CommittedOffset, InTransaction, OffsetError, PartitionMap,
-    PartitionSet, TransactionDescription, TransactionList,
+    ActiveProducer, ClassicError, CommittedOffset, Finding, GroupCommit, GroupReport,
+    InTransaction, OffsetError, PartitionMap, PartitionSet, TransactionDescription,
+    TransactionList,
 };
 use broker_groups::message::classic::{ClassicRequest, ClassicResponse};
 use broker_groups::unexpected_answer;
@@ -16,7 +17,7 @@ use futures_util::future::BoxFuture;
 use groups::{GroupName, MemberFence};
 use model::{NodeId, PartitionIndex, TopicName};
 use transactions::{
-    End, Enrol, Enrolment, Error, IdState, Participant, Producer, Reply, Request, Target,
+    End, Enrol, Enrolment, Error, IdState, Participant, Phase, Producer, Reply, Request, Target,
     TransactionalId,
 };
 use wire::transaction::Serial;
@@ -24,6 +25,9 @@ use wire::transaction::Serial;
 use super::Operation::{Describe, Read, Write};
 use super::Resource::{self, Group, Topic};
 use super::{Call, Client, call};
+
+/// Readers of a busy topic are nearly always behind some younger transaction.
+const REPORTED_AGE_MIN: Duration = Duration::from_secs(2);
 
 type TransactionCall<'a, T> = Call<'a, T, TransactionError>;
 
@@ -214,7 +218,7 @@ impl Client {
 
     /// Returns the unfinished transactions that the caller may describe.
     pub fn transactions(&self) -> TransactionCall<'_, TransactionList> {
-        call(self.authorize_lists(), |services| async move {
+        call(self.authorize_login(), |services| async move {
             let mut list = services.transactions.unfinished().await;
             list.transactions
                 .retain(|it| self.may(Describe, resource(&it.id)));
@@ -232,15 +236,74 @@ impl Client {
         &'a self,
         is_wanted: impl Fn(&TransactionalId, &IdState) -> bool + Send + Sync + 'a,
     ) -> TransactionCall<'a, Vec<(TransactionalId, IdState)>> {
-        call(self.authorize_lists(), |services| async move {
+        call(self.authorize_login(), |services| async move {
             let mut all = Vec::new();
             services
                 .transactions
                 .visit_local_ids(|id, state| all.push((id.clone(), *state)))
                 .await?;
-            all.retain(|(id, state)| is_wanted(id, state) && self.may(Describe, resource(id)));
+            all.retain(|(id, state)| {
+                !id.is_of_request() && is_wanted(id, state) && self.may(Describe, resource(id))
+            });
             Ok(all)
         })
+    }
+
+    /// Adds a finding to each report whose lag waits behind a transaction.
+    pub(in crate::client) async fn diagnose_transactions(&self, reports: &mut [GroupReport]) {
+        let Some(services) = self
+            .authorize_login()
+            .ok()
+            .filter(|_| reports.iter().any(|it| it.group.lagging().next().is_some()))
+        else {
+            return;
+        };
+        let (list, now) = (services.transactions.unfinished().await, self.now());
+        let mut holders = BTreeMap::new();
+        for transaction in list
+            .transactions
+            .iter()
+            .filter(|it| it.age(now) >= REPORTED_AGE_MIN)
+            .rev()
+        {
+            holders.extend(
+                transaction
+                    .partitions
+                    .iter()
+                    .map(|(topic, index)| ((topic, *index), transaction)),
+            );
+        }
+        for report in reports {
+            let holder = |it: &GroupCommit| {
+                Some((
+                    it.topic.clone(),
+                    it.partition,
+                    *holders.get(&(&it.topic, it.partition))?,
+                ))
+            };
+            let Some((topic, index, transaction)) = report.group.lagging().find_map(holder) else {
+                continue;
+            };
+            let name = match self.may(Describe, resource(&transaction.id)) {
+                true => format!("The transaction '{}'", transaction.id),
+                false => "A transaction".to_owned(),
+            };
+            let seconds = transaction.age(now).as_secs();
+            let advice = match transaction.phase {
+                Phase::Open => format!("Wait for its producer or its timeout of {} s, or end it with `hark transaction abort`.", transaction.timeout.as_secs()),
+                _ => "Its outcome is decided; start or reconnect the nodes with the replicas of its partitions.".to_owned(),
+            };
+            // A member that waits for the transaction sends no requests either.
+            report.diagnosis.retain(|it| it.reason != "member_silent");
+            let finding = Finding {
+                reason: "open_transaction",
+                message: format!(
+                    "{name} began {seconds} s ago, and holds back the later messages in partition {index} of topic '{topic}'."
+                ),
+                advice,
+            };
+            report.diagnosis.push(finding);
+        }
     }
 
     fn call_for_producer(

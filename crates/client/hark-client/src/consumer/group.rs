@@ -11,12 +11,13 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::membership::parse_cursor;
+use super::received::Received;
 use super::{
     ConsumerBuilder, GroupMember, Membership, POLL_WAIT, POLL_WAIT_BRIEF, PollCursors, Selection,
     Start, record_gaps,
 };
 use crate::error::topic_name;
-use crate::{Backoff, CallError, Client, Error, Gap, ReceivedMessage};
+use crate::{Backoff, CallError, Client, Error, Gap, ReceivedMessage, Transacted, Transaction};
 
 const RECORDS_MAX: u64 = 500;
 /// The longest retry period of a commit, which covers the failover of the coordinator.
@@ -58,6 +59,9 @@ struct State {
     error: Option<CallError>,
     /// The error that revoked this member's uncommitted messages, such as a rebalance. `commit` returns it.
     lost: Option<CallError>,
+    received: Received,
+    /// The number of failed transactions. A poll that began before one continues at the wrong position.
+    restarts: u64,
 }
 
 impl ConsumerBuilder {
@@ -78,6 +82,8 @@ impl ConsumerBuilder {
             gaps: Vec::new(),
             error: None,
             lost: None,
+            received: Received::default(),
+            restarts: 0,
         };
         let driver = Arc::new(Driver {
             client: self.client,
@@ -125,7 +131,9 @@ impl GroupConsumer {
 
     /// Marks all received messages as processed. The background task commits them, usually within a second.
     pub fn mark_processed(&mut self) {
-        self.driver.state.lock().member.progress.finish();
+        let mut state = self.driver.state.lock();
+        state.received = Received::default();
+        state.member.progress.finish();
     }
 
     /// Marks all received messages as processed, and waits until they are committed. Fails with
@@ -133,13 +141,36 @@ impl GroupConsumer {
     /// given them to another member. The consumer then rejoins by itself. Messages of a deleted topic need no commit.
     pub async fn commit(&mut self) -> Result<(), Error> {
         self.mark_processed();
-        let mut backoff = Backoff::lasting(self.driver.retry_for.min(COMMIT_RETRY_MAX));
-        loop {
-            match self.driver.commit().await {
-                Err(error) if error.is_transient() && backoff.pause(&error).await => {}
-                result => return Ok(result?),
-            }
-        }
+        self.driver.commit_with_retries().await
+    }
+
+    /// Publishes a transaction's messages and commits all received messages, all or nothing. So each message is processed
+    /// exactly once. Fails with [`CommitConflict`](crate::ErrorCode::CommitConflict) or
+    /// [`Rebalanced`](crate::ErrorCode::Rebalanced) if another member has got them.
+    ///
+    /// After any error, or if the future is dropped, the consumer continues at the group's commits: discard the results,
+    /// and go on receiving.
+    pub async fn transact(&mut self, transaction: Transaction) -> Result<Transacted, Error> {
+        let (driver, mut restart) = (&self.driver, Restart(Some(&self.driver)));
+        // The transaction's commit must continue the stored one.
+        driver.commit_with_retries().await?;
+        let commit = driver
+            .state
+            .lock()
+            .received
+            .commit(&driver.membership.group)?;
+        let transacted = driver
+            .client
+            .transact(transaction.committing(commit))
+            .await?;
+        restart.0 = None;
+        let mut state = driver.state.lock();
+        state.received = Received::default();
+        // A plain commit of the same positions could arrive after the next transaction, and undo its commit.
+        let progress = &mut state.member.progress;
+        progress.finish();
+        progress.committed(progress.uncommitted().cloned());
+        Ok(transacted)
     }
 
     /// Returns the offset ranges skipped since the last call, because their messages were deleted or damaged.
@@ -162,6 +193,21 @@ impl Drop for GroupConsumer {
         task.iter().for_each(JoinHandle::abort);
         if let (false, Ok(runtime)) = (self.is_closed, Handle::try_current()) {
             runtime.spawn(async move { driver.leave(task).await });
+        }
+    }
+}
+
+/// Makes a consumer continue at the group's commits when it is dropped.
+struct Restart<'a>(Option<&'a Driver>);
+
+impl Drop for Restart<'_> {
+    fn drop(&mut self) {
+        if let Some(driver) = self.0 {
+            let mut state = driver.state.lock();
+            state.member.rewind();
+            state.received = Received::default();
+            state.restarts += 1;
+            driver.drained.notify_one();
         }
     }
 }
@@ -193,8 +239,10 @@ impl Driver {
         let mut backoff = Backoff::lasting(self.retry_for);
         let mut is_retry = false;
         loop {
-            let (request, sent) = {
-                let member = &self.state.lock().member;
+            let ((request, sent), restarts) = {
+                let State {
+                    member, restarts, ..
+                } = &*self.state.lock();
                 let is_idle = member.progress.fetched.is_some()
                     && member.progress.processing_since().is_none();
                 let wait = if is_idle && !is_retry {
@@ -202,12 +250,18 @@ impl Driver {
                 } else {
                     POLL_WAIT_BRIEF
                 };
-                member.poll(RECORDS_MAX, self.client.poll_wait(wait))
+                (
+                    member.poll(RECORDS_MAX, self.client.poll_wait(wait)),
+                    *restarts,
+                )
             };
             let error = match self.client.ask::<PollAnswer<'static>>(&request).await {
                 Ok(mut response) => {
                     let has_only_duplicates = {
                         let mut state = self.state.lock();
+                        if state.restarts != restarts {
+                            continue;
+                        }
                         record_gaps(&mut state.gaps, std::mem::take(&mut response.gaps));
                         state.member.on_records(sent, &mut response)?
                     };
@@ -248,12 +302,25 @@ impl Driver {
         }
         let mut up_to = state.member.progress.last_offered()?;
         let record = state.member.pop(&mut up_to)?;
+        if let Some(id) = state.member.topics.partition_of(&record) {
+            state.received.add(id, record.offset);
+        }
         state.member.progress.deliver(up_to);
         state.lost = None;
         if state.member.buffered().is_empty() {
             self.drained.notify_one();
         }
         Some(ReceivedMessage::from_json(record))
+    }
+
+    async fn commit_with_retries(&self) -> Result<(), Error> {
+        let mut backoff = Backoff::lasting(self.retry_for.min(COMMIT_RETRY_MAX));
+        loop {
+            match self.commit().await {
+                Err(error) if error.is_transient() && backoff.pause(&error).await => {}
+                result => return Ok(result?),
+            }
+        }
     }
 
     async fn commit(&self) -> Result<(), CallError> {

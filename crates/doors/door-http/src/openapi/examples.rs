@@ -44,6 +44,15 @@ fn publishing(schemas: &mut Components) {
         "id": "order-17", "deliver_at": TIME, "key": "customer-7", "message": "hello", "headers": {},
     }));
     schemas.add::<ScheduledAnswer<'_>>(&json!({"messages": [scheduled], "total": 1}));
+    schemas.add::<TransactRequest>(&json!({
+        "id": "order-17", "messages": [{"topic": "invoices", "message": "a"}, {"topic": "mail", "message": "b"}],
+    }));
+    schemas.add::<TransactAnswer>(&json!({"id": "order-17", "receipts": []}));
+    schemas.add::<TransactionsAnswer>(&json!({"transactions": [{
+        "id": "billing-1", "state": "open", "age_ms": 4200, "timeout_ms": 60_000,
+        "partitions": [{"topic": "invoices", "partition": 0}], "groups": ["billing"],
+    }]}));
+    schemas.add::<AbortTransaction>(&json!({"id": "billing-1"}));
     schemas.add::<BatchReceipt>(&json!({
         "topic": "orders", "partition": 3, "offset": 41, "timestamp": TIME, "mode": "leader", "epoch": 0, "copies": 1,
         "duplicate": true, "last_offset": 49,

@@ -62,6 +62,13 @@ fn publish() -> Vec<Operation> {
                 "oneOf": [reference::<Receipt>(), reference::<BulkReceipt>(), reference::<ScheduleReceipt>()],
             }))])
             .status::<BulkReceipt>(202, accepted),
+        op("POST /transactions", "transact", "Publish messages and finish their input, all or nothing")
+            .describe(&["After an error with status 503 the outcome is unknown. Repeat the request with the same `id`."])
+            .body::<TransactRequest>().ok::<TransactAnswer>("The transaction is committed, and its messages can be read."),
+        op("GET /admin/transactions", "listTransactions", "List the unfinished transactions")
+            .ok::<TransactionsAnswer>("The transactions that the client may describe."),
+        op("POST /admin/transactions/abort", "abortTransaction", "Abort a producer's open transaction")
+            .body::<AbortTransaction>().ok::<AbortTransaction>("The transaction is aborted."),
         op("GET /topics/{topic}/scheduled", "listScheduled", "List a topic's scheduled messages")
             .query::<ScheduledQuery>().ok::<ScheduledAnswer<'_>>("One page of messages, soonest first."),
         op("DELETE /topics/{topic}/scheduled/{id}", "cancelScheduled", "Cancel a scheduled message")

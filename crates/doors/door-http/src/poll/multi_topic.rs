@@ -126,6 +126,7 @@ fn group_poll(
 fn respond(door: &Door, polled: MultiPolled, has_ids: bool) -> Reply {
     let given = polled.assignment.as_ref();
     let mut answer = PollAnswer {
+        from: None,
         records: Vec::new(),
         gaps: polled.topics.iter().flat_map(gaps).collect(),
         unavailable: unavailable_in(&polled.unavailable),

@@ -22,6 +22,7 @@ GET /openapi.json | |
 GET /topics | |
 GET /admin/topics | |
 GET /admin/groups | |
+GET /admin/transactions | |
 GET /subscribers | |
 GET /topic-names | |
 GET /admin/users | |
@@ -35,6 +36,10 @@ POST /topics/{topic}/batches?partition=0 | BATCH | publish
 POST /producers?topic=t | | publish
 GET /topics/{topic}/ws?from=none | UPGRADE | publish
 POST /producers | | get a producer id
+POST /transactions | {"id":"x","messages":[{"topic":"t","message":"m"}]} | publish
+POST /transactions | {"id":"y","commit":{"group":"g","from":"CURSOR","cursor":"CURSOR"}} | read or commit
+POST /transactions | {"id":"z","ack":{"group":"g","leases":[]}} | answer for leases
+POST /admin/transactions/abort | {"id":"x"} | abort its
 GET /poll?topic=t&timeout_ms=0 | | read a topic
 GET /poll?topic=t&timeout_ms=0&order=hlc | | read a topic
 GET /topics/{topic}/batches?timeout_ms=0 | | read a topic
@@ -111,7 +116,12 @@ POST /admin/acls | {"principal":"eve","operation":"all","resource":"cluster"} | 
 DELETE /admin/acls?principal=eve&operation=all&resource=cluster | | manage other users
 "#;
 
-const EVERYTHING: [&str; 3] = ["all topic *", "all group *", "all cluster"];
+const EVERYTHING: [&str; 4] = [
+    "all topic *",
+    "all group *",
+    "all transactional-id *",
+    "all cluster",
+];
 
 fn rule(effect: Effect, right: &str) -> AclEntry {
     let words = Vec::from_iter(right.split(' '));
@@ -173,6 +183,7 @@ fn rights_to(words: &str) -> Vec<String> {
     let applied = |(operation, kind): (String, String)| match kind.as_str() {
         "topic" => format!("{operation} topic t"),
         "group" => format!("{operation} group g"),
+        "transactional-id" => format!("{operation} {kind} x"),
         _ => format!("{operation} {kind}"),
     };
     rights.into_iter().map(applied).collect()

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use model::PartitionId;
 use model::limits::{COMMIT_METADATA_BYTES_MAX, GROUP_COMMITS_MAX};
-use wire::transaction::{Outcome, Serial};
+use wire::transaction::Outcome;
 
 use super::{Context, Group};
 use crate::commits::Commits;
@@ -92,6 +92,15 @@ impl Group {
         token: CallId,
         end: EndTransaction,
     ) {
+        // A plain commit may be replacing a staged offset. The marker is repeated.
+        if self
+            .staged
+            .0
+            .get(&end.transaction)
+            .is_some_and(Commits::has_writes_in_flight)
+        {
+            return cx.out.refuse(token, Error::RebalanceInProgress);
+        }
         let mut changes = Vec::new();
         if end.outcome == Outcome::Commit {
             let staged = self.staged.of(end.transaction).into_iter();
@@ -108,14 +117,8 @@ impl Group {
                 value,
             });
         }
-        let first = Transaction {
-            serial: Serial(0),
-            ..end.transaction
-        };
         // After the commits, so that a write which is cut short leaves nothing out that a repeated marker would not add.
-        records.extend(
-            self.unstage(|transaction, _| (first..=end.transaction).contains(&transaction)),
-        );
+        records.extend(self.unstage(|transaction, _| transaction.is_ended_by(end.transaction)));
         self.write_commits(cx, token, records, GroupReply::Committed(Vec::new()));
     }
 

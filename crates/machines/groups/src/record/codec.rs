@@ -10,7 +10,7 @@ use wire::codec::{Coded, DecodeError, Format};
 use wire::coded;
 
 use super::{Assigner, Membership, StateRecord, StoredMember};
-use crate::{Assignment, Commit, GroupName, InstanceId, MemberId, MemberSubscription, Transaction};
+use crate::{Assignment, Commit, GroupName, InstanceId, MemberId, MemberSubscription};
 
 const KEY_COMMIT: u8 = 1;
 const KEY_MEMBERSHIP: u8 = 2;
@@ -84,7 +84,6 @@ fn versioned<T: Coded<RecordFormat>>(value: &[u8]) -> Result<T, DecodeError> {
 
 coded! { RecordFormat:
     struct Commit { offset, leader_epoch, metadata }
-    struct Transaction { producer, serial }
     struct Membership { generation, assigner, protocol_type, protocol, leader, members }
     enum Assigner { 0 => Nobody, 1 => Leader, 2 => Coordinator }
     struct StoredMember {

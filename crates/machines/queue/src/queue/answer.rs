@@ -35,6 +35,12 @@ impl Queue {
             Ordering::Greater => return Err(LeaseError::Invalid),
             Ordering::Equal => {}
         }
+        if self.staged.contains_key(&number) {
+            // A worker may still be extending the lease while its transaction runs.
+            return matches!(verdict, Verdict::Extend { .. })
+                .then_some(())
+                .ok_or(LeaseError::Ended);
+        }
         let is_being_copied =
             status.state == State::Failed && self.definition.settings.failed_topic.is_some();
         match (verdict, status.state) {
@@ -100,6 +106,7 @@ impl Queue {
     pub(super) fn is_live(&self, lease: &Lease) -> bool {
         let status = self.open.get(lease.number).map(|it| &it.status);
         status.is_some_and(|it| it.state == State::Leased && it.serial == lease.serial)
+            && !self.staged.contains_key(&lease.number)
     }
 
     pub(super) fn fire_timers(&mut self) {

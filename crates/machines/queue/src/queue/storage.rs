@@ -195,6 +195,11 @@ impl Queue {
                     status.set_period(end.since(self.now));
                 }
                 changes.push(Change::Status(number, status));
+                changes.extend(
+                    self.staged
+                        .get(&number)
+                        .map(|it| Change::Staged(number, *it)),
+                );
             } else {
                 changes.push(Change::Closed(number));
                 changes.extend(

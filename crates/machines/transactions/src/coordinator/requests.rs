@@ -34,6 +34,12 @@ impl Coordinator {
             } => self.init(id, *timeout, *current),
             Request::Enrol(enrol) => self.enrol(enrol, time),
             Request::End(end) => self.end(end),
+            Request::Begin(begin) => self.begin(begin, time),
+            Request::Finish {
+                id,
+                attempt,
+                receipts,
+            } => self.finish(id, *attempt, receipts.as_deref()),
             Request::Abort(id) => self.abort(id),
             Request::Resolve(participants) => Ok(self.resolve(participants)),
         }
@@ -148,7 +154,11 @@ impl Coordinator {
                 return Err(Error::Concurrent(state.serial));
             }
             (EndProtocol::SameEpoch(_), Phase::Open) => self.decide(&end.id, state, end.outcome),
-            (EndProtocol::SameEpoch(_), _) if is_repeated => {}
+            // A deposed coordinator would take the end of a later transaction for a repeat.
+            (EndProtocol::SameEpoch(_), _) if is_repeated => {
+                self.unwritten.push(StateRecord::Barrier);
+                self.store(&end.id, state, &[]);
+            }
             (EndProtocol::NextEpoch, Phase::Ending(_)) => return Ok(Handled::Later),
             (EndProtocol::NextEpoch, phase)
                 if phase == Phase::Open || end.outcome == Outcome::Abort =>

@@ -21,6 +21,8 @@ use crate::log_reader::{LogReader, Visibility};
 use crate::replica::Replica;
 
 const VERSION: u8 = 1;
+/// The number of markers that a replay keeps ready to be rolled back. A deeper truncation replays the log again.
+const UNSETTLED_MAX: usize = 1 << 14;
 
 /// The changes of a table since its last snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -99,7 +101,7 @@ impl TransactionTable {
                     ..marker
                 },
                 last,
-                &open,
+                &open.batches,
             );
         }
     }
@@ -128,6 +130,12 @@ pub fn replay(
                     table.abort_unknown(marker);
                 }
                 table.record(&batch);
+                if let Some(oldest) = table
+                    .first_uncommitted_marker()
+                    .filter(|_| table.ending.len() > UNSETTLED_MAX)
+                {
+                    table.settle(oldest.saturating_add(1));
+                }
             }
             Err(ReadError::Damaged { at, .. }) if is_beyond_repair => {
                 // The markers that are known must take effect first, to keep the ranges in order.

@@ -114,11 +114,12 @@ impl TransactionTable {
         self.settled = self.settled.max(committed_end);
         while let Some(ending) = self.ending.pop_front_if(|it| it.at < committed_end) {
             let Ending { at, marker, ended } = ending;
-            if let Some(ended) = ended {
+            if let Some(ended) = &ended {
                 self.firsts.remove(&ended.first);
-                if marker.outcome == Outcome::Abort {
-                    self.abort(marker, at, &ended);
-                }
+            }
+            // Even if compaction has removed the batches, a repair may bring them back.
+            if marker.outcome == Outcome::Abort && marker.first < at {
+                self.abort(marker, at, &ended.map(|it| it.batches).unwrap_or_default());
             }
             self.hidden.insert(at..at.saturating_add(1));
         }
@@ -213,7 +214,7 @@ impl TransactionTable {
         self.aborted_count += 1;
     }
 
-    pub(super) fn abort(&mut self, marker: Marker, at: Offset, ended: &Open) {
+    pub(super) fn abort(&mut self, marker: Marker, at: Offset, batches: &OffsetRuns) {
         let range = AbortedRange {
             producer: marker.producer,
             first: marker.first,
@@ -222,12 +223,7 @@ impl TransactionTable {
         self.insert_aborted(range);
         self.unsaved.push(range);
         // Earlier batches are those of a committed transaction whose marker was compacted.
-        for (start, end) in ended
-            .batches
-            .0
-            .iter()
-            .filter(|(_, end)| *end > marker.first)
-        {
+        for (start, end) in batches.0.iter().filter(|(_, end)| *end > marker.first) {
             self.hidden.insert(marker.first.max(*start)..*end);
         }
     }

@@ -91,6 +91,7 @@ impl Client {
             let is_short = |max: usize| max <= LIST_DIAGNOSED_GROUPS_MAX;
             if filter.names.max.is_some_and(is_short) {
                 groups.diagnose(&mut page.entries).await;
+                self.diagnose_transactions(&mut page.entries).await;
             }
             let silent = index.silent;
             GroupPage { page, silent }
@@ -114,6 +115,7 @@ impl Client {
             let mut report = self.visible_report(services.groups.describe_in_full(request).await?);
             let reports = std::slice::from_mut(&mut report);
             services.groups.diagnose(reports).await;
+            self.diagnose_transactions(reports).await;
             Ok(report)
         })
     }

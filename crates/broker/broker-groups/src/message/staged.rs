@@ -1,0 +1,27 @@
+//! The requests of transactions that are not Kafka's own. Supported from version 18 on.
+
+use broker_api::TransactInput;
+use broker_remote::codec::Rpc;
+use groups::GroupName;
+use wire::transaction::{Outcome, Transaction};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TransactionRequest {
+    /// Stages a commit or acks.
+    Stage(Transaction, TransactInput),
+    /// Applies or drops what a transaction has staged in a group or queue.
+    End(Transaction, GroupName, Outcome),
+}
+
+impl TransactionRequest {
+    pub(crate) fn group(&self) -> &str {
+        match self {
+            Self::Stage(_, input) => input.group(),
+            Self::End(_, group, _) => group.as_str(),
+        }
+    }
+}
+
+wire::coded! { Rpc:
+    enum TransactionRequest { 1 => Stage(transaction, input), 2 => End(transaction, group, outcome) }
+}

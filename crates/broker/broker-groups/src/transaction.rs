@@ -1,0 +1,251 @@
+//! Takes part in transactions: stages a cursor or acks, and applies or drops them when the marker arrives.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{FetchError, GroupError, Outage, QueueError};
+use broker_api::{ClassicError, Positions, ReadMode, ReadRequest, Start, TransactInput};
+use broker_partitions::topic::Topic;
+use groups::{CommitRequest, EndTransaction, Error, GroupName, GroupReply, Request};
+use model::{Offset, PartitionId};
+use wire::Cursor;
+use wire::transaction::{Outcome, Transaction};
+
+use crate::Groups;
+use crate::commit::{commit_at, positions_of};
+use crate::coordinator::Coordinator;
+use crate::error::stopping;
+use crate::member::name;
+use crate::message::GroupRequest;
+use crate::message::staged::TransactionRequest;
+
+impl Groups {
+    /// Sends a request to the group's coordinator, which may be this node.
+    pub async fn call_for_transaction(
+        &self,
+        request: TransactionRequest,
+    ) -> Result<(), GroupError> {
+        self.call_group(GroupRequest::Transaction(Box::new(request)))
+            .await
+            .map(drop)
+    }
+
+    /// Returns the transactions that have staged anything in this node's groups and queues.
+    pub fn staged_transactions(&self) -> Vec<(GroupName, Transaction)> {
+        let mut all = Vec::new();
+        for coordinator in self.coordinators.all() {
+            all.extend(
+                coordinator
+                    .queues
+                    .all()
+                    .iter()
+                    .flat_map(|it| it.transactions()),
+            );
+            let machine = coordinator.machine.lock();
+            all.extend(
+                machine
+                    .coordinator
+                    .transactions()
+                    .map(|(group, it)| (group.clone(), it)),
+            );
+        }
+        all
+    }
+
+    pub(crate) async fn serve_transaction(
+        &self,
+        coordinator: &Coordinator,
+        request: TransactionRequest,
+    ) -> Result<(), GroupError> {
+        let group: GroupName = name(request.group())?;
+        match (request, coordinator.queues.get(&group)) {
+            (TransactionRequest::End(transaction, _, outcome), Some(queue)) => {
+                queue.end_transaction(transaction, outcome).await
+            }
+            (TransactionRequest::End(transaction, _, outcome), None) => {
+                self.end_transaction(coordinator, group, transaction, outcome)
+                    .await
+            }
+            (
+                TransactionRequest::Stage(transaction, TransactInput::Ack { leases, .. }),
+                Some(queue),
+            ) => queue.stage(transaction, &leases).await,
+            (TransactionRequest::Stage(..), Some(_)) => Err(QueueError::IsQueue.into()),
+            (TransactionRequest::Stage(..), None)
+                if !coordinator.machine.lock().coordinator.has_group(&group) =>
+            {
+                Err(GroupError::Unknown {
+                    group: group.to_string(),
+                })
+            }
+            (TransactionRequest::Stage(_, TransactInput::Ack { .. }), None) => {
+                Err(QueueError::NotQueue.into())
+            }
+            (
+                TransactionRequest::Stage(transaction, TransactInput::Commit { from, cursor, .. }),
+                None,
+            ) => {
+                self.stage_cursor(coordinator, group, transaction, (&from, &cursor))
+                    .await
+            }
+        }
+    }
+
+    /// Membership would not be enough: a member that has lost its partitions may still commit what it has received.
+    async fn stage_cursor(
+        &self,
+        coordinator: &Coordinator,
+        group: GroupName,
+        transaction: Transaction,
+        (from, cursor): (&Cursor, &Cursor),
+    ) -> Result<(), GroupError> {
+        let topic = self.topic_of(cursor).await?;
+        // The group has moved on to a successor, or `from` is that of a poll before the topic existed.
+        let start = |id: &PartitionId| {
+            from.position(id.index)
+                .filter(|_| from.topic() == topic.id)
+                .unwrap_or_default()
+        };
+        let mut moved = positions_of(&topic, cursor);
+        moved.retain(|(id, to)| start(id) < *to);
+        let ledger = coordinator.ledgers.of(&group);
+        let exclusive = ledger.commits.write().await;
+        let own = coordinator
+            .machine
+            .lock()
+            .coordinator
+            .staged(&group, transaction);
+        let unstable = coordinator.unstable_partitions(&group);
+        let stored = coordinator.commits(&group, Some(moved.iter().map(|(id, _)| *id).collect()));
+        for (id, _) in &moved {
+            let is_taken = unstable.contains(id) && !own.iter().any(|(staged, _)| staged == id);
+            if is_taken
+                || !self
+                    .continues(&topic, *id, stored.get(id).copied(), start(id))
+                    .await?
+            {
+                return Err(GroupError::CommitConflict);
+            }
+        }
+        let offsets = moved
+            .into_iter()
+            .map(|(id, at)| (id, commit_at(at)))
+            .collect();
+        let request = CommitRequest {
+            group,
+            fence: None,
+            offsets,
+        };
+        let staged = coordinator.request(Request::Stage(transaction, request));
+        drop(exclusive);
+        match staged.await.map_err(|_| stopping())?.map_err(not_stored)? {
+            GroupReply::Committed(results) => results
+                .into_iter()
+                .try_for_each(|(_, it)| it.map_err(not_stored)),
+            _ => Err(stopping()),
+        }
+    }
+
+    /// Returns true if a group at `stored` has finished exactly the messages before `from`.
+    async fn continues(
+        &self,
+        topic: &Arc<Topic>,
+        id: PartitionId,
+        stored: Option<Offset>,
+        from: Offset,
+    ) -> Result<bool, FetchError> {
+        let stored = stored.unwrap_or_default();
+        // A cursor omits a partition that is read from its start.
+        let first = topic.first_offset(id.index);
+        if stored.max(first) >= from.max(first) {
+            return Ok(stored.max(first) == from.max(first));
+        }
+        // Markers, aborted and deleted records may lie between them.
+        let positions = Positions::Start {
+            start: Start::Cursor(Cursor::new(topic.id, [(id.index, stored)])),
+            partitions: Some(vec![id.index]),
+        };
+        let request = ReadRequest {
+            max_records: 1,
+            is_repeated: true,
+            mode: ReadMode::Passive,
+            ..ReadRequest::new(topic.name.clone(), positions, Duration::from_secs(1))
+        };
+        let polled = self.read.poll(request).await?;
+        match polled
+            .records
+            .first()
+            .map(|it| it.offset)
+            .or_else(|| polled.cursor.position(id.index))
+        {
+            _ if polled.cursor.topic() != topic.id => Ok(true),
+            Some(next) if next >= from || !polled.records.is_empty() => Ok(next >= from),
+            _ => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
+        }
+    }
+
+    async fn end_transaction(
+        &self,
+        coordinator: &Coordinator,
+        group: GroupName,
+        transaction: Transaction,
+        outcome: Outcome,
+    ) -> Result<(), GroupError> {
+        let staged = coordinator
+            .machine
+            .lock()
+            .coordinator
+            .staged(&group, transaction);
+        let implied = match outcome {
+            Outcome::Commit => self.implied_by_staged(coordinator, &group, &staged),
+            Outcome::Abort => Ok(Vec::new()),
+        };
+        let implied = implied.map_err(|error| match error {
+            ClassicError::Failed(error) => error,
+            ClassicError::Refused(error) => not_stored(error),
+        })?;
+        let set = implied
+            .iter()
+            .filter_map(|(id, it)| Some((*id, it.as_ref()?.offset)));
+        let set = Vec::from_iter(staged.iter().map(|(id, it)| (*id, it.offset)).chain(set));
+        let end = EndTransaction {
+            group: group.clone(),
+            transaction,
+            outcome,
+            implied,
+        };
+        match coordinator
+            .call_with_permits(Request::EndTransaction(end), set.len())
+            .await
+            .ok_or_else(stopping)?
+        {
+            Ok(_) | Err(Error::GroupNotFound) => {}
+            Err(error) => return Err(not_stored(error)),
+        }
+        // Without a write, a deposed coordinator would not notice that its successor has the offsets.
+        if staged.is_empty() && !coordinator.log.is_confirmed().await {
+            return Err(GroupError::CoordinatorUnavailable(Outage::EpochUnconfirmed));
+        }
+        if outcome == Outcome::Commit && !staged.is_empty() {
+            self.progress.set(&group, &self.in_gossip_topics(&set));
+            self.node.counts.commits.add(1);
+        }
+        coordinator.slots.notify(&group);
+        Ok(())
+    }
+}
+
+impl Coordinator {
+    /// Returns the partitions whose commit an open transaction may change.
+    pub(crate) fn unstable_partitions(&self, group: &GroupName) -> BTreeSet<PartitionId> {
+        self.machine.lock().coordinator.unstable_partitions(group)
+    }
+}
+
+fn not_stored(error: Error) -> GroupError {
+    GroupError::NotDurable(Outage::Reported {
+        text: error.to_string().into(),
+        advises_retry: false,
+    })
+}

@@ -1,0 +1,279 @@
+//! Runs the whole transaction of one request, on the node that has received it.
+//!
+//! ```text
+//! build batches ─► Begin ─► append to each partition, and stage the input ─► Finish ─► markers ─► receipts
+//! ```
+
+mod receipts;
+
+use std::sync::Arc;
+
+use broker_api::error::{Outage, TransactError, TransactionError};
+use broker_api::{Acks, InTransaction, Receipt, Transact, TransactInput, Transacted};
+use broker_groups::message::staged::TransactionRequest;
+use broker_partitions::topic::Topic;
+use broker_publish::chain::ChainAppend;
+use broker_publish::transaction::NumberedBatch;
+use futures_util::future::{join, try_join_all};
+use model::{PartitionIndex, Sequence};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
+use transactions::limits::{HOLD_MAX, REQUEST_TIMEOUT};
+use transactions::{Begin, Error, Reply, Request, Target, TransactionalId};
+use wire::transaction::Transaction;
+
+use crate::Transactions;
+use crate::route::unavailable;
+
+/// The batches of a request for one partition.
+struct Part {
+    topic: Arc<Topic>,
+    partition: PartitionIndex,
+    batches: Vec<NumberedBatch>,
+}
+
+/// Aborts the transaction when dropped, so that readers do not wait for a client that has gone.
+struct Attempt {
+    service: Arc<Transactions>,
+    id: TransactionalId,
+    number: u64,
+    is_finished: bool,
+}
+
+impl Transactions {
+    /// `topics` has each topic that a message names.
+    pub async fn transact(
+        self: &Arc<Self>,
+        id: TransactionalId,
+        request: Transact,
+        topics: Vec<Arc<Topic>>,
+    ) -> Result<Transacted, TransactError> {
+        let (parts, digest) = (
+            self.parts_of(&request, topics).await?,
+            receipts::digest(&request),
+        );
+        let Transact {
+            messages, input, ..
+        } = request;
+        drop(messages);
+        self.prepare().await?;
+        let logs = parts
+            .iter()
+            .map(|it| Target::Log(it.topic.partition_id(it.partition)));
+        let targets = logs
+            .chain(input.as_ref().map(|it| Target::Group(it.group().into())))
+            .collect();
+        let mut attempt = Attempt {
+            service: Arc::clone(self),
+            id: id.clone(),
+            number: u64::from_ne_bytes(self.node.random_bytes()),
+            is_finished: false,
+        };
+        let begin = Begin {
+            id: id.clone(),
+            digest,
+            attempt: attempt.number,
+            targets,
+        };
+        let (producer, serial) = match self.begin(begin).await? {
+            Reply::Begun(producer, serial) => (producer, serial),
+            Reply::Committed(stored) => {
+                attempt.is_finished = true;
+                let receipts =
+                    receipts::decode(&stored).ok_or(unavailable(Outage::UnexpectedOutcome))?;
+                return Ok(Transacted {
+                    receipts,
+                    is_repeat: true,
+                });
+            }
+            _ => return Err(unavailable(Outage::UnexpectedOutcome).into()),
+        };
+        let staged_by = Transaction {
+            producer: producer.id,
+            serial,
+        };
+        let transaction = InTransaction {
+            id,
+            producer,
+            enrols: false,
+        };
+        let written = timeout(
+            REQUEST_TIMEOUT,
+            self.write(&transaction, parts, input.map(|it| (staged_by, it))),
+        )
+        .await;
+        match written.unwrap_or_else(|_| Err(timed_out())) {
+            Ok(receipts) => attempt.commit(receipts).await,
+            Err(error) => {
+                // The client's next request must not meet what this one has staged.
+                let _aborted = attempt.finish(None).await;
+                Err(as_aborted(error))
+            }
+        }
+    }
+
+    async fn parts_of(
+        &self,
+        request: &Transact,
+        topics: Vec<Arc<Topic>>,
+    ) -> Result<Vec<Part>, TransactError> {
+        let mut by_topic = std::collections::BTreeMap::<_, Vec<_>>::new();
+        for (number, it) in request.messages.iter().enumerate() {
+            by_topic
+                .entry(&it.topic)
+                .or_default()
+                .push((number, it.partition, &it.record));
+        }
+        let mut parts = Vec::new();
+        for topic in topics {
+            let messages = by_topic.remove(&topic.name).unwrap_or_default();
+            for (partition, batches) in self.publish.build_for_transaction(&topic, messages).await?
+            {
+                let topic = Arc::clone(&topic);
+                parts.push(Part {
+                    topic,
+                    partition,
+                    batches,
+                });
+            }
+        }
+        Ok(parts)
+    }
+
+    /// Waits for an earlier attempt with the same id, which ends by its timeout at the latest.
+    async fn begin(&self, begin: Begin) -> Result<Reply, TransactError> {
+        let until = Instant::now() + REQUEST_TIMEOUT + HOLD_MAX;
+        loop {
+            match self.call(Request::Begin(begin.clone())).await {
+                Err(TransactionError::Refused(Error::Concurrent(_))) if Instant::now() < until => {}
+                replied => return Ok(replied?),
+            }
+        }
+    }
+
+    /// Returns a receipt for each message, in order.
+    async fn write(
+        &self,
+        transaction: &InTransaction,
+        parts: Vec<Part>,
+        input: Option<(Transaction, TransactInput)>,
+    ) -> Result<Vec<Receipt>, TransactError> {
+        let stage = async {
+            match input {
+                Some((by, input)) => {
+                    self.groups
+                        .call_for_transaction(TransactionRequest::Stage(by, input))
+                        .await
+                }
+                None => Ok(()),
+            }
+        };
+        let appends = try_join_all(
+            parts
+                .into_iter()
+                .map(|it| self.append_part(transaction, it)),
+        );
+        let (staged, appended) = join(Box::pin(stage), appends).await;
+        staged?;
+        let mut receipts = Vec::from_iter(appended?.into_iter().flatten());
+        receipts.sort_unstable_by_key(|(number, _)| *number);
+        Ok(receipts.into_iter().map(|(_, receipt)| receipt).collect())
+    }
+
+    async fn append_part(
+        &self,
+        transaction: &InTransaction,
+        part: Part,
+    ) -> Result<Vec<(usize, Receipt)>, TransactionError> {
+        let (mut receipts, placed) = (Vec::new(), Notify::new());
+        let uses_append_time = part.topic.timestamp_rules().uses_append_time;
+        for (batch, messages) in part.batches {
+            let producer = wire::batch::Producer {
+                id: transaction.producer.id,
+                epoch: transaction.producer.epoch,
+                base_sequence: Sequence::ZERO.wrapping_add(receipts.len() as u32),
+            };
+            let append = ChainAppend {
+                partition: part.partition,
+                batch: batch.produced_by(producer).in_transaction(),
+                acks: Acks::Usual,
+                replication_timeout: REQUEST_TIMEOUT,
+                placed: &placed,
+            };
+            let appended = Box::pin(self.append(&part.topic, append, transaction)).await?;
+            let first = appended.ok_or(unavailable(Outage::UnexpectedOutcome))?;
+            for (index, (number, timestamp)) in (0..).zip(messages) {
+                let receipt = Receipt {
+                    offset: first.offset.saturating_add(index),
+                    timestamp: if uses_append_time {
+                        first.timestamp
+                    } else {
+                        timestamp
+                    },
+                    duplicate: false,
+                    ..first.clone()
+                };
+                receipts.push((number, receipt));
+            }
+        }
+        Ok(receipts)
+    }
+}
+
+impl Attempt {
+    async fn commit(mut self, receipts: Vec<Receipt>) -> Result<Transacted, TransactError> {
+        match self.finish(Some(receipts::encode(&receipts))).await {
+            // The commit is on disk, and a partition that is slow to take its marker gets it later.
+            Ok(_) | Err(TransactionError::Refused(Error::Concurrent(_))) => Ok(Transacted {
+                receipts,
+                is_repeat: false,
+            }),
+            Err(TransactionError::CoordinatorUnavailable(why)) => {
+                Err(TransactError::OutcomeUnknown(why))
+            }
+            Err(_) => Err(timed_out()),
+        }
+    }
+
+    async fn finish(&mut self, receipts: Option<Vec<u8>>) -> Result<Reply, TransactionError> {
+        let finished = self.service.call(self.finish_request(receipts)).await;
+        self.is_finished = !matches!(finished, Err(TransactionError::CoordinatorUnavailable(_)));
+        finished
+    }
+
+    fn finish_request(&self, receipts: Option<Vec<u8>>) -> Request {
+        let (id, attempt) = (self.id.clone(), self.number);
+        Request::Finish {
+            id,
+            attempt,
+            receipts,
+        }
+    }
+}
+
+impl Drop for Attempt {
+    fn drop(&mut self) {
+        if !self.is_finished && !self.service.node.is_closed() {
+            let (service, abort) = (Arc::clone(&self.service), self.finish_request(None));
+            if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+                runtime.spawn(async move { drop(service.call(abort).await) });
+            }
+        }
+    }
+}
+
+fn timed_out() -> TransactError {
+    TransactError::Aborted(
+        format!("it took more than {} seconds", REQUEST_TIMEOUT.as_secs()).into(),
+    )
+}
+
+/// Replaces the errors that would leave the client in doubt, or tell it to give up, although a repeat is safe.
+fn as_aborted(error: TransactError) -> TransactError {
+    use model::ErrorCode::{OutOfOrderSequence, OutcomeUnknown, ProducerFenced};
+    match error.code() {
+        ProducerFenced | OutOfOrderSequence => timed_out(),
+        OutcomeUnknown => TransactError::Aborted("a partition did not confirm its records".into()),
+        _ => error,
+    }
+}

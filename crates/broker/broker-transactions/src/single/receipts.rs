@@ -1,0 +1,107 @@
+//! The digest and the receipts that a coordinator keeps for repeats of a request.
+//!
+//! Receipts are a version byte (1), a count and, for each message, partition, offset, timestamp, leader epoch and copies, in
+//! the encoding of [`wire::codec`] with varints.
+
+use broker_api::{NodeSet, Receipt, Transact, TransactInput};
+use model::{LeaderEpoch, Mode, Offset, PartitionIndex, Timestamp};
+use ring::digest::{Context, SHA256};
+use wire::codec::{Format, Reader, Writer};
+
+const VERSION: u8 = 1;
+
+#[derive(Debug)]
+struct Stored;
+
+impl Format for Stored {
+    const NAME: &str = "the receipts of a transaction";
+    const VARINTS: bool = true;
+}
+
+struct StoredReceipt {
+    partition: PartitionIndex,
+    offset: Offset,
+    timestamp: Timestamp,
+    leader_epoch: LeaderEpoch,
+    copies: u16,
+}
+
+wire::coded! { Stored:
+    struct StoredReceipt { partition, offset, timestamp, leader_epoch, copies }
+}
+
+pub(super) fn encode(receipts: &[Receipt]) -> Vec<u8> {
+    let stored = receipts.iter().map(|it| StoredReceipt {
+        partition: it.partition,
+        offset: it.offset,
+        timestamp: it.timestamp,
+        leader_epoch: it.leader_epoch,
+        copies: it.copies,
+    });
+    Writer::<Stored>::default()
+        .u8(VERSION)
+        .put(&Vec::from_iter(stored))
+        .finish()
+}
+
+pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Receipt>> {
+    let stored: Vec<StoredReceipt> = Reader::<Stored>::new(bytes)
+        .version(VERSION)
+        .ok()?
+        .last()
+        .ok()?;
+    let receipts = stored.into_iter().map(|it| Receipt {
+        mode: Mode::Leader,
+        partition: it.partition,
+        offset: it.offset,
+        leader_epoch: it.leader_epoch,
+        copies: it.copies,
+        nodes: NodeSet::EMPTY,
+        timestamp: it.timestamp,
+        duplicate: true,
+    });
+    Some(receipts.collect())
+}
+
+/// Hashes what a request means, so that it is recognised through any door. As with message ids, timestamps do not count.
+pub(super) fn digest(request: &Transact) -> [u8; 16] {
+    let mut hash = Context::new(&SHA256);
+    let mut add = |field: Option<&[u8]>| {
+        hash.update(&field.map_or(u64::MAX, |it| it.len() as u64).to_be_bytes());
+        hash.update(field.unwrap_or_default());
+    };
+    add(Some(&(request.messages.len() as u64).to_be_bytes()));
+    for message in &request.messages {
+        let (record, partition) = (
+            &message.record,
+            message.partition.map(|it| it.0.to_be_bytes()),
+        );
+        add(Some(message.topic.as_str().as_bytes()));
+        add(partition.as_ref().map(|it| &it[..]));
+        add(record.key.as_deref());
+        add(record.value.as_deref());
+        for header in &record.headers {
+            add(Some(&header.name));
+            add(header.value.as_deref());
+        }
+        add(None);
+    }
+    add(request.input.as_ref().map(|it| it.group().as_bytes()));
+    match &request.input {
+        Some(TransactInput::Commit { from, cursor, .. }) => {
+            add(None);
+            [from, cursor]
+                .iter()
+                .for_each(|it| add(Some(it.encode().as_bytes())));
+        }
+        Some(TransactInput::Ack { leases, .. }) => {
+            leases.iter().for_each(|it| add(Some(it.as_bytes())))
+        }
+        None => {}
+    }
+    hash.finish()
+        .as_ref()
+        .first_chunk()
+        .copied()
+        .unwrap_or_default()
+}

@@ -1,0 +1,75 @@
+//! The operation that runs a whole transaction in one request.
+
+use std::collections::BTreeMap;
+
+use broker_api::error::{GroupError, PublishError, TransactError};
+use broker_api::{FailedCopies, Transact, TransactInput, Transacted};
+use groups::GroupName;
+use model::Record;
+use transactions::TransactionalId;
+use transactions::limits::REQUEST_MESSAGES_MAX;
+
+use super::Operation::{Read, Write};
+use super::Resource::{Group, Topic};
+use super::publish::check_timestamps;
+use super::{Call, Client, call};
+
+impl Client {
+    /// Publishes messages and finishes their input, all or nothing. Needs the rights of the same plain requests.
+    pub fn transact(&self, request: Transact) -> Call<'_, Transacted, TransactError> {
+        call(self.authorize_login(), |services| async move {
+            let id = TransactionalId::of_request(self.caller().principal.user(), &request.id)?;
+            if request.messages.len() > REQUEST_MESSAGES_MAX {
+                return Err(TransactError::TooManyMessages);
+            }
+            match &request.input {
+                Some(input) => self.check_input(input).await?,
+                None if request.messages.is_empty() => return Err(TransactError::Empty),
+                None => {}
+            }
+            let mut by_topic = BTreeMap::<_, Vec<Record>>::new();
+            for message in &request.messages {
+                by_topic
+                    .entry(message.topic.clone())
+                    .or_default()
+                    .push(message.record.clone());
+            }
+            for (name, records) in &by_topic {
+                self.check(Write, Topic(name))?;
+                self.check_failed_copies(name, &FailedCopies::among(records))
+                    .await?;
+                check_timestamps(services, name, records.iter().filter_map(|it| it.timestamp))?;
+            }
+            let counts = Vec::from_iter(
+                by_topic
+                    .into_iter()
+                    .map(|(name, it)| (name, it.len() as u64)),
+            );
+            let mut topics = Vec::with_capacity(counts.len());
+            for (name, _) in &counts {
+                let topic = services
+                    .topics
+                    .topic_to_publish(name, self.creation_permit(name))
+                    .await;
+                topics.push(topic.map_err(PublishError::from)?);
+            }
+            let transacted = Box::pin(services.transactions.transact(id, request, topics)).await?;
+            for (name, count) in counts.iter().filter(|_| !transacted.is_repeat) {
+                self.record_publish(services, name, None, *count);
+            }
+            Ok(transacted)
+        })
+    }
+
+    async fn check_input(&self, input: &TransactInput) -> Result<(), GroupError> {
+        self.check(Read, Group(input.group()))?;
+        input
+            .group()
+            .parse::<GroupName>()
+            .map_err(|_| GroupError::InvalidName)?;
+        match input {
+            TransactInput::Commit { cursor, .. } => Ok(self.check_cursor(cursor).await?),
+            TransactInput::Ack { .. } => Ok(()),
+        }
+    }
+}

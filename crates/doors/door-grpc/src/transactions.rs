@@ -1,0 +1,64 @@
+//! The `Transact` method.
+
+use broker::{Transact, TransactInput, TransactMessage};
+use bytes::Bytes;
+use door::{Door, parse_cursor};
+use grpc_api::transact_request::Input;
+use grpc_api::{PublishRequest, TransactAck, TransactRequest, TransactResponse};
+
+use crate::error::GrpcError;
+use crate::frames;
+use crate::incoming::Payload;
+use crate::publish::{message_of, receipt};
+
+pub(crate) async fn transact(door: Door, payload: Payload) -> Result<Bytes, GrpcError> {
+    let (request, _memory) = payload
+        .one::<TransactRequest>(door.budget(), door.limits().body_bytes_max)
+        .await?;
+    let messages: Vec<_> = request
+        .messages
+        .into_iter()
+        .map(message)
+        .collect::<Result<_, _>>()?;
+    let topics = Vec::from_iter(messages.iter().map(|it| it.topic.clone()));
+    let (id, input) = (request.id, request.input.map(input).transpose()?);
+    let transacted = door
+        .client()
+        .transact(Transact {
+            id,
+            messages,
+            input,
+        })
+        .await?;
+    let receipts = topics.iter().zip(&transacted.receipts);
+    Ok(frames::encode(&TransactResponse {
+        receipts: receipts.map(|(topic, it)| receipt(topic, it)).collect(),
+        duplicate: transacted.is_repeat,
+    }))
+}
+
+fn message(request: PublishRequest) -> Result<TransactMessage, GrpcError> {
+    let has_options = !request.id.is_empty() || !request.acks.is_empty();
+    let message = message_of(request)?;
+    if has_options || message.due.is_some() {
+        return Err(GrpcError::request(
+            "a message in a transaction cannot have an 'id', 'acks' or a delay",
+        ));
+    }
+    Ok(TransactMessage {
+        topic: message.topic,
+        partition: message.partition,
+        record: message.record,
+    })
+}
+
+fn input(input: Input) -> Result<TransactInput, GrpcError> {
+    Ok(match input {
+        Input::Commit(commit) => TransactInput::Commit {
+            from: parse_cursor(&commit.start)?,
+            cursor: parse_cursor(&commit.cursor)?,
+            group: commit.group,
+        },
+        Input::Ack(TransactAck { group, leases }) => TransactInput::Ack { group, leases },
+    })
+}

@@ -1,0 +1,54 @@
+//! The transactions that this node coordinates, so that each appears once in a cluster.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use broker::TransactionStats;
+use model::Timestamp;
+
+use super::page::Page;
+
+/// Only old transactions get a series of their own. Ids of younger ones may change with every scrape.
+const NAMED_AGE_MIN: Duration = Duration::from_secs(2);
+const NAMED_MAX: usize = 20;
+
+pub(super) fn write(page: &mut Page, stats: &TransactionStats, now: Timestamp) {
+    let mut unfinished = Vec::from_iter(
+        stats
+            .unfinished
+            .transactions
+            .iter()
+            .map(|it| (it.age(now), &it.id)),
+    );
+    unfinished.sort_unstable_by_key(|(age, _)| Reverse(*age));
+    page.gauge(
+        "transactions_open",
+        "Transactions that readers may be waiting for",
+    )
+    .value(unfinished.len());
+    let oldest = unfinished.first().map_or(0, |(age, _)| age.as_secs());
+    page.gauge(
+        "transaction_oldest_age_seconds",
+        "Age of the oldest open transaction; 0 if there is none",
+    )
+    .value(oldest);
+    page.gauge(
+        "transaction_age_seconds",
+        "Age of each of the oldest open transactions",
+    );
+    for (age, id) in unfinished
+        .iter()
+        .take(NAMED_MAX)
+        .filter(|(age, _)| *age >= NAMED_AGE_MIN)
+    {
+        page.labelled(&[("id", &id.to_string())], age.as_secs());
+    }
+    page.counter("transactions_committed", "Transactions committed")
+        .value(stats.committed);
+    page.counter("transactions_aborted", "Transactions aborted")
+        .value(stats.aborted);
+    let help =
+        "Transactions aborted in a partition of this node, because their coordinator had lost them";
+    page.counter("transactions_orphaned", help)
+        .value(stats.orphaned);
+}

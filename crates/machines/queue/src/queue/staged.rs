@@ -1,0 +1,93 @@
+//! Acks that take effect only if their transaction commits.
+//!
+//! A staged message stays leased, keeps its key, does not expire, and accepts no other answer. After an abort, its lease
+//! starts again.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use wire::transaction::{Outcome, Transaction};
+
+use super::Queue;
+use crate::{Lease, LeaseError, MessageNumber, QueueReply, State};
+
+pub(crate) type StagedAcks = BTreeMap<MessageNumber, Transaction>;
+
+impl Queue {
+    /// Returns the transactions that have staged acks.
+    pub fn transactions(&self) -> BTreeSet<Transaction> {
+        self.staged.values().copied().collect()
+    }
+
+    /// Stages all leases or none.
+    pub(super) fn stage(&mut self, transaction: Transaction, leases: &[Lease]) -> QueueReply {
+        let results: Vec<_> = leases
+            .iter()
+            .map(|it| self.check_stageable(transaction, it))
+            .collect();
+        if results.iter().all(Result::is_ok) {
+            for lease in leases {
+                self.staged.insert(lease.number, transaction);
+                self.open.update(lease.number, |entry| {
+                    (entry.status.state, entry.deadline) = (State::Leased, None);
+                });
+            }
+        }
+        // Only a write proves that no other coordinator has taken over.
+        self.storage.require_write();
+        QueueReply::Answered(results)
+    }
+
+    /// Also gives up the acks that earlier transactions of the producer have staged after their ends.
+    pub(super) fn end_transaction(
+        &mut self,
+        transaction: Transaction,
+        outcome: Outcome,
+    ) -> QueueReply {
+        let ended = self
+            .staged
+            .extract_if(.., |_, it| it.is_ended_by(transaction));
+        for (number, staged_by) in Vec::from_iter(ended) {
+            // An operator may have closed the message.
+            if self
+                .open
+                .get(number)
+                .is_none_or(|it| it.status.state != State::Leased)
+            {
+                continue;
+            }
+            if staged_by == transaction && outcome == Outcome::Commit {
+                self.close(number, true);
+                self.totals.acked += 1;
+            } else {
+                self.open.update(number, |_| {});
+                self.open.start_timer(number, self.now);
+            }
+        }
+        self.storage.require_write();
+        QueueReply::Done
+    }
+
+    /// Unlike a plain ack, this refuses a closed message: another transaction has published its results.
+    fn check_stageable(&self, transaction: Transaction, lease: &Lease) -> Result<(), LeaseError> {
+        let status = self.open.get(lease.number).map(|it| &it.status);
+        let is_newest = status.is_some_and(|it| {
+            it.serial == lease.serial
+                && matches!(it.state, State::Leased | State::Ready | State::Waiting)
+        });
+        if lease.queue != self.definition.id {
+            Err(LeaseError::Foreign)
+        } else if lease.number >= self.next {
+            Err(LeaseError::Invalid)
+        } else if !is_newest
+            || self
+                .staged
+                .get(&lease.number)
+                .is_some_and(|it| *it != transaction)
+        {
+            Err(LeaseError::Ended)
+        } else {
+            Ok(())
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Transactions that one request of a client runs from start to end.
+//!
+//! The request's id takes the place of a transactional id, and keeps the receipts of a commit for repeats. The producer is
+//! borrowed, so that logs do not have to remember a new one for each request.
+
+use alloc::vec::Vec;
+
+use model::Timestamp;
+use wire::transaction::{Outcome, Serial};
+
+use super::requests::Handled;
+use super::{Coordinator, bytes_of};
+use crate::limits::{PARTICIPANTS_MAX, REQUEST_TIMEOUT};
+use crate::{
+    Begin, Error, IdState, Participant, Phase, Reply, SingleRequest, StateRecord, TransactionalId,
+};
+
+impl Coordinator {
+    pub(super) fn begin(&mut self, begin: &Begin, time: Timestamp) -> Result<Handled, Error> {
+        let Some((state, known)) = self.state_of(&begin.id).zip(self.requests.get(&begin.id))
+        else {
+            return self.open_for(begin, time);
+        };
+        Ok(match state.phase {
+            Phase::Open if known.attempt == begin.attempt => {
+                Handled::Done(Reply::Begun(state.producer, state.serial))
+            }
+            Phase::Open | Phase::Ending(_) => Handled::Later,
+            _ if known.digest != begin.digest => return Err(Error::IdReused),
+            _ => Handled::Done(Reply::Committed(known.receipts.clone())),
+        })
+    }
+
+    /// Commits with these receipts, or aborts without. Replies when all participants have their markers.
+    pub(super) fn finish(
+        &mut self,
+        id: &TransactionalId,
+        attempt: u64,
+        receipts: Option<&[u8]>,
+    ) -> Result<Handled, Error> {
+        let known = self.requests.get(id).filter(|it| it.attempt == attempt);
+        let (state, known) = self.state_of(id).zip(known).ok_or(Error::Fenced)?;
+        match (state.phase, receipts) {
+            (Phase::Open, None) => self.decide(id, state, Outcome::Abort),
+            (Phase::Open, Some(receipts)) => {
+                let receipts = receipts.to_vec();
+                self.store_request(id, SingleRequest { receipts, ..*known });
+                self.decide(id, state, Outcome::Commit);
+            }
+            (Phase::Ending(Outcome::Commit), _) => {}
+            (Phase::Ended(Outcome::Commit), _) => {
+                return Ok(Handled::Done(Reply::Committed(Vec::new())));
+            }
+            _ => return Err(Error::Fenced),
+        }
+        Ok(Handled::Later)
+    }
+
+    /// Takes back the producer of a transaction that has ended. After an abort, the id is free again.
+    pub(super) fn release(&mut self, id: &TransactionalId, state: IdState) {
+        let next = self.next_incarnation(state.producer);
+        self.spare.push((next, state.serial));
+        if state.phase.outcome() == Some(Outcome::Abort) {
+            self.forget(id);
+        }
+    }
+
+    pub(crate) fn set_request(&mut self, id: &TransactionalId, request: Option<SingleRequest>) {
+        self.bytes += request.as_ref().map_or(0, SingleRequest::bytes);
+        let before = match request {
+            Some(request) => self.requests.insert(id.clone(), request),
+            None => self.requests.remove(id),
+        };
+        self.bytes -= before.as_ref().map_or(0, SingleRequest::bytes);
+    }
+
+    fn open_for(&mut self, begin: &Begin, time: Timestamp) -> Result<Handled, Error> {
+        if begin.targets.len() > PARTICIPANTS_MAX {
+            return Err(Error::TooManyParticipants);
+        }
+        if bytes_of(&begin.id) > self.room.new_ids {
+            return Err(Error::OutOfMemory);
+        }
+        let (producer, last) = self
+            .spare
+            .pop()
+            .unwrap_or_else(|| (self.new_producer(), Serial(0)));
+        let state = IdState {
+            producer,
+            previous: None,
+            timeout: REQUEST_TIMEOUT,
+            serial: Serial(last.0 + 1),
+            phase: Phase::Open,
+            started: time,
+        };
+        let participants = begin.targets.iter().map(|target| Participant {
+            target: target.clone(),
+            producer: producer.id,
+        });
+        let request = SingleRequest {
+            digest: begin.digest,
+            attempt: begin.attempt,
+            receipts: Vec::new(),
+        };
+        self.store_request(&begin.id, request);
+        self.store(&begin.id, state, &Vec::from_iter(participants));
+        Ok(Handled::Done(Reply::Begun(producer, state.serial)))
+    }
+
+    /// Changes a request in memory, and puts its record first in the next write.
+    fn store_request(&mut self, id: &TransactionalId, request: SingleRequest) {
+        self.set_request(id, Some(request.clone()));
+        let id = id.clone();
+        self.unwritten.push(StateRecord::Request { id, request });
+    }
+}
