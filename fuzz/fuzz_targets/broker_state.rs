@@ -1,8 +1,12 @@
-//! Fuzzes the encodings of subscriptions, producer state and scheduled messages. Accepted input must round-trip.
+//! Fuzzes the encodings of subscriptions, producer state, transactions and scheduled messages.
+//! Accepted input must round-trip.
 
 #![no_main]
 
-use broker::testing::{reread_duplicates, reread_producers, reread_subscriptions};
+use broker::testing::{
+    reread_coordinator_record, reread_duplicates, reread_producers, reread_subscriptions,
+    reread_transactions,
+};
 use bytes::Bytes;
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
@@ -26,6 +30,8 @@ fuzz_target!(|input: &[u8]| {
         check(&bytes, reread_subscriptions);
         check(&bytes, reread_producers);
         check(&bytes, reread_duplicates);
+        check(&bytes, reread_transactions);
+        check(&bytes, reread_coordinator_record);
         check(&bytes, broker::reread_scheduled);
     }
 });

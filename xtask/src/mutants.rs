@@ -14,6 +14,7 @@ mod replicas;
 mod scheduled;
 mod seeds;
 mod storage;
+mod transactions;
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -26,7 +27,7 @@ use anyhow::{Result, bail, ensure};
 use crate::say;
 
 /// The simulator's scenarios, and the mutants that each must find.
-const SCENARIOS: [(&str, &[Mutant]); 10] = [
+const SCENARIOS: [(&str, &[Mutant]); 11] = [
     ("quick", storage::MUTANTS),
     ("quick-cluster", cluster::MUTANTS),
     ("replicas", replicas::MUTANTS),
@@ -36,6 +37,7 @@ const SCENARIOS: [(&str, &[Mutant]); 10] = [
     ("access", access::MUTANTS),
     ("queues", queues::MUTANTS),
     ("scheduled", scheduled::MUTANTS),
+    ("transactions", transactions::MUTANTS),
     ("rare-faults", rare_faults::MUTANTS),
 ];
 /// The processor time of a run. A mutant that hangs the simulator counts as not caught.

@@ -145,9 +145,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "group-commits-are-on-one-disk",
-        file: "broker/broker-coordinator/src/log.rs",
-        find: "replica.append(store, batch, Acks::All, memory)",
-        replace: "replica.append(store, batch, at.map_or(Acks::Leader, |_| Acks::All), memory)",
+        file: "broker/broker-partitions/src/replica/append.rs",
+        find: "(batch, Acks::All), budget",
+        replace: "(batch, at.map_or(Acks::Leader, |_| Acks::All)), budget",
         caught_by: &["C3"],
         why: "commits are small and frequent, which invites a weaker acknowledgement",
     },

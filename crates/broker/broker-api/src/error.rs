@@ -162,7 +162,7 @@ pub enum PublishError {
     #[error("this producer has an open transaction, and the batch is not part of it")]
     OutsideTransaction,
     #[error(
-        "topic '{0}' is in gossip mode, which has no transactions; set hark.mode=leader (`hark topic alter --mode leader`), or publish without a transaction"
+        "topic '{0}' is in gossip mode, which has no transactions; change it with `hark topic mode {0} leader` (for Kafka clients: hark.mode=leader), or publish without a transaction"
     )]
     TransactionInGossip(TopicRef),
     #[error("a message has at most one id, of 1 to {max} bytes (the limit is fixed)", max = ID_BYTES_MAX)]

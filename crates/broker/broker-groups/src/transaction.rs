@@ -101,12 +101,7 @@ impl Groups {
         (from, cursor): (&Cursor, &Cursor),
     ) -> Result<(), GroupError> {
         let topic = self.topic_of(cursor).await?;
-        // The group has moved on to a successor, or `from` is that of a poll before the topic existed.
-        let start = |id: &PartitionId| {
-            from.position(id.index)
-                .filter(|_| from.topic() == topic.id)
-                .unwrap_or_default()
-        };
+        let start = |id: &PartitionId| from.position(id.index).unwrap_or_default();
         let mut moved = positions_of(&topic, cursor);
         moved.retain(|(id, to)| start(id) < *to);
         let ledger = coordinator.ledgers.of(&group);
@@ -230,6 +225,8 @@ impl Groups {
         if outcome == Outcome::Commit && !staged.is_empty() {
             self.progress.set(&group, &self.in_gossip_topics(&set));
             self.node.counts.commits.add(1);
+            let (ledger, now) = (coordinator.ledgers.of(&group), coordinator.log.clock.now());
+            ledger.deliveries.lock().committed_for_readers(now, &set);
         }
         coordinator.slots.notify(&group);
         Ok(())

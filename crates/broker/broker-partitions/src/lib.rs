@@ -14,5 +14,6 @@ pub mod storage_identity;
 pub mod stored;
 pub mod tasks;
 pub mod topic;
+pub mod transaction_table;
 pub mod waiters;
 pub mod writes;

@@ -150,7 +150,7 @@ pub struct ReplicaContext {
     /// True if the topic has a predecessor.
     pub follows_others: bool,
     /// The cluster's rollback, and the topic's time of creation. Set only for user topics in leader mode.
-    pub rollback: Option<(Arc<RollbackTime>, Timestamp)>,
+    pub rollback: Option<Box<(Arc<RollbackTime>, Timestamp)>>,
 }
 
 /// The state that appends are serialized on.

@@ -12,7 +12,7 @@ use wire::{Batch, EpochStart};
 
 use crate::log_reader::{LogReader, Visibility};
 use crate::metadata::{Metadata, TopicRow};
-use crate::replica::transactions::{TransactionTable, replay};
+use crate::transaction_table::{TransactionTable, replay};
 
 /// A topic in a data directory. A topic that changed its mode or partition count appears as several with the same name.
 #[derive(Debug, Clone)]

@@ -18,13 +18,13 @@ use broker_partitions::replica::origin::GrownLogs;
 use broker_partitions::replica::partial::{NodeBatchCache, PartialBatchCache};
 use broker_partitions::replica::producers::ProducerTable;
 use broker_partitions::replica::tail::TailCache;
-use broker_partitions::replica::transactions::{self, TransactionTable};
 use broker_partitions::replica::unsynced::SpentEpochs;
 use broker_partitions::replica::{
     RecoveredState, Replica, ReplicaCaches, ReplicaContext, SkippedOffsets,
 };
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::duplicates::Duplicates;
+use broker_partitions::transaction_table::{self, TransactionTable};
 use broker_partitions::waiters::Waiters;
 use futures_util::future::BoxFuture;
 use model::{LeaderEpoch, Offset, OriginEpoch, PartitionId, PartitionIndex, Timestamp};
@@ -251,7 +251,7 @@ impl Topics {
             follows_others: topic.needs_leaders()
                 && !self.node.catalog().before(topic.id).is_empty(),
             rollback: (topic.needs_leaders() && !topic.name.is_internal())
-                .then(|| (Arc::clone(&shared.rollback), self.existing_since(topic))),
+                .then(|| Box::new((Arc::clone(&shared.rollback), self.existing_since(topic)))),
         };
         let cache = ReplicaCaches {
             tail: TailCache::new(Arc::clone(&shared.fresh_bytes)),
@@ -325,7 +325,7 @@ impl OpenPlan {
             let held = find(store, id, saved, ids, self.duplicates.as_deref())?;
             let table = snapshot
                 .flatten()
-                .map(|it| transactions::replay(store, (id, held.bounds), Some(it), false));
+                .map(|it| transaction_table::replay(store, (id, held.bounds), Some(it), false));
             Ok((
                 id.index,
                 held,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_api::error::PublishError;
 use broker_partitions::metadata::MetadataError;
 use broker_partitions::replica::Replica;
-use broker_partitions::replica::transactions::{SavedTransactions, TransactionTable};
+use broker_partitions::transaction_table::{SavedTransactions, TransactionTable};
 
 use super::Topics;
 

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use broker_groups::message::staged::TransactionRequest;
 use broker_partitions::replica::Replica;
-use broker_partitions::replica::transactions::OpenTransaction;
 use broker_partitions::revision::RevisionWatcher;
+use broker_partitions::transaction_table::OpenTransaction;
 use futures_util::future::join_all;
 use groups::GroupName;
 use model::PartitionIndex;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use transactions::{Participant, Reply, Request, Target, coordinator_of};
 use wire::transaction::Outcome;
 
@@ -87,7 +87,10 @@ impl Transactions {
         for suspect in suspects.iter().filter(|it| orphans.contains(&it.key().0)) {
             match suspect {
                 Suspect::Log(log, open) => {
-                    if let Ok(Some(_)) = log.abort_orphan(&*self.node.store, *open) {
+                    // A deposed leader has missed the real marker, and cannot commit this one.
+                    if let Ok(Some(marked)) = log.abort_orphan(&*self.node.store, *open)
+                        && let Ok(Ok(Ok(_))) = timeout(INTERVAL, marked).await
+                    {
                         self.node.counts.transactions.orphaned.add(1);
                         tracing::warn!(partition = %log.id, first = %open.first, "aborted a transaction that its coordinator has lost");
                     }

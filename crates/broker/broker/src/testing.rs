@@ -4,8 +4,9 @@ use broker_gossip::interest;
 pub use broker_partitions::blocking::simulated::simulate_disk_time;
 use broker_partitions::replica::producers::ProducerTable;
 use broker_partitions::topic::duplicates::Duplicates;
+use broker_partitions::transaction_table::TransactionTable;
 use bytes::Bytes;
-use model::Offset;
+use model::{Offset, PartitionId, PartitionIndex, TopicId};
 
 pub fn reread_subscriptions(bytes: &[u8]) -> Option<Bytes> {
     interest::reread(bytes)
@@ -20,4 +21,28 @@ pub fn reread_producers(bytes: &[u8]) -> Option<Bytes> {
 pub fn reread_duplicates(bytes: &[u8]) -> Option<Bytes> {
     let duplicates = Duplicates::decode(bytes)?;
     Some(duplicates.encode(std::iter::empty()).into())
+}
+
+/// Decodes the state of a log's transactions from `hark.db`, and encodes it again.
+pub fn reread_transactions(bytes: &[u8]) -> Option<Bytes> {
+    let partition = PartitionId {
+        topic: TopicId::from_bytes([0; 16]),
+        index: PartitionIndex(0),
+    };
+    Some(
+        TransactionTable::decode(bytes, Offset::MAX)?
+            .snapshot(partition)
+            .state
+            .into(),
+    )
+}
+
+/// Decodes a record of `__transactions`, and encodes it again.
+pub fn reread_coordinator_record(bytes: &[u8]) -> Option<Bytes> {
+    Some(
+        transactions::StateRecord::decode(bytes)
+            .ok()?
+            .encode()
+            .into(),
+    )
 }

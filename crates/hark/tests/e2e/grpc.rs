@@ -9,6 +9,7 @@ mod protocol;
 mod python;
 mod queues;
 mod scheduled;
+mod transactions;
 
 use std::collections::BTreeMap;
 

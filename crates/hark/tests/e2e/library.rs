@@ -2,6 +2,7 @@
 
 mod multi_topic;
 mod queues;
+mod transactions;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -239,6 +239,15 @@ impl DeliveryTracker {
         }
     }
 
+    /// Records a transaction's commit, which names no consumer, for those that read its partitions.
+    pub fn committed_for_readers(&mut self, now: Instant, positions: &[(PartitionId, Offset)]) {
+        for position in positions {
+            if let Some(name) = self.readers.get(&position.0).cloned() {
+                self.committed(now, &name, &[*position]);
+            }
+        }
+    }
+
     /// Flags the other consumers that read these partitions, so that their commits do not undo `name`'s late commit.
     pub fn overtake(&mut self, name: &InstanceId, positions: &[(PartitionId, Offset)]) {
         let readers = positions.iter().filter_map(|(id, _)| self.readers.get(id));

@@ -195,7 +195,7 @@ mod tests {
             ("allow ann read topic __groups", "reserved"),
             ("allow ann read group *-workers", "wildcard"),
             ("allow ann read group a,b", "wildcard"),
-            ("allow ann write transactional-id t", "no operation"),
+            ("allow ann write transactional-id t", ""),
             ("allow ann admin cluster", "every other right"),
             ("allow ann alter-configs cluster", "no more than"),
             ("deny ann alter-configs group g", "no effect"),

@@ -2,6 +2,8 @@
 
 mod requests;
 mod single;
+#[cfg(test)]
+mod tests;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;

@@ -10,7 +10,7 @@ use sim::crash::CrashRun;
 use sim::{Violation, chaos, crash, flip, offsets, rare_faults};
 
 const USAGE: &str =
-    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|new-topics|access|queues|scheduled|offsets|rare-faults] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
+    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|new-topics|access|queues|scheduled|transactions|offsets|rare-faults] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
 
 crash   cut the power at every disk operation of a trace, in four ways
 flip    flip bits in every file
@@ -33,6 +33,8 @@ access  brokers whose users lose their rights, COUNT seeds from N on
 queues  brokers with a work queue, COUNT seeds from N on
 scheduled
         brokers with delayed messages and one wrong clock, COUNT seeds from N on
+transactions
+        brokers with transactions of both protocols and of single requests, COUNT seeds from N on
 offsets one partition through restored disks and changes of mode, COUNT schedules from N on
 rare-faults
         scripted faults of disks and gossip topics, on COUNT seeds from N on
@@ -109,7 +111,9 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<(String, Args)> {
         match word.as_str() {
             "crash" | "flip" | "chaos" | "all" | "quick" | "pure" | "cluster" | "scripts"
             | "quick-cluster" | "replicas" | "quick-replicas" | "gossip" | "new-topics"
-            | "access" | "queues" | "scheduled" | "offsets" | "rare-faults" => what = word,
+            | "access" | "queues" | "scheduled" | "transactions" | "offsets" | "rare-faults" => {
+                what = word
+            }
             "--seed" => args.seed = words.next()?.parse().ok()?,
             "--seeds" => args.seeds = words.next()?.parse().ok()?,
             "--steps" => args.steps = words.next()?.parse().ok()?,
@@ -252,6 +256,7 @@ fn every_broker_seed(scenario: Scenario, args: &Args) -> Result<(), String> {
             "{acked} delayed messages, {} cancelled",
             sum(|it| it.cancelled)
         ),
+        Scenario::Transactions => format!("{acked} committed, {} aborted", sum(|it| it.aborted)),
     };
     println!("{}: {} seeds, {summary}", scenario.name(), args.seeds);
     Ok(())

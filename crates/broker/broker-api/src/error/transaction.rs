@@ -44,6 +44,8 @@ pub enum TransactError {
     Empty,
     #[error("a transaction has at most {REQUEST_MESSAGES_MAX} messages (the limit is fixed)")]
     TooManyMessages,
+    #[error("'from' must precede 'cursor' in the same topic; take both from the group's responses")]
+    CursorsOutOfOrder,
     #[error(transparent)]
     Transaction(#[from] TransactionError),
     #[error(transparent)]
@@ -56,7 +58,7 @@ pub enum TransactError {
     OutcomeUnknown(Outage),
 }
 codes!(TransactError, Self::Transaction(inner) => inner, Self::Group(inner) => inner {
-    Self::InvalidId(_) | Self::TooManyMessages => InvalidRequest;
+    Self::InvalidId(_) | Self::TooManyMessages | Self::CursorsOutOfOrder => InvalidRequest;
     Self::Empty => EmptyPublish;
     Self::Aborted(_) => Busy;
     Self::OutcomeUnknown(_) => OutcomeUnknown;

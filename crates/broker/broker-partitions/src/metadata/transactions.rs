@@ -4,7 +4,7 @@ use model::{Offset, PartitionId, ProducerId};
 use rusqlite::{OptionalExtension as _, params};
 
 use super::Metadata;
-use crate::replica::transactions::{AbortedRange, SavedTransactions, TransactionTable};
+use crate::transaction_table::{AbortedRange, SavedTransactions, TransactionTable};
 
 impl Metadata {
     /// Returns `None` if the partition has never had a transaction, and an empty table if its snapshot is unusable.

@@ -83,7 +83,7 @@ impl Replica {
 
     /// Returns the time of the rollback and the first safe offset, if a log that ends at `end` has not reached that.
     fn due_jump(&self, end: Offset) -> Option<(Timestamp, Offset)> {
-        let (rollback, created) = self.context.rollback.as_ref()?;
+        let (rollback, created) = self.context.rollback.as_deref()?;
         let at = rollback.since(*created)?;
         let first = OriginEpoch::after(Offset::ZERO, at).first_offset();
         (end < first).then_some((at, first))

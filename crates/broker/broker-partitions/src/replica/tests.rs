@@ -30,5 +30,6 @@ async fn a_resignation_ends_with_its_leader_epoch() {
 /// The allocator's next size class is a quarter larger, which costs 50 MB for 200,000 partitions.
 #[test]
 fn a_replica_and_its_reference_counts_fit_in_one_kibibyte() {
-    assert!(size_of::<Replica>() + 2 * size_of::<usize>() <= 1024);
+    let bytes = size_of::<Replica>() + 2 * size_of::<usize>();
+    assert!(bytes <= 1024, "{bytes}");
 }

@@ -9,10 +9,6 @@
 mod admission;
 mod marking;
 mod recovery;
-mod runs;
-mod table;
-#[cfg(test)]
-mod tests;
 
 use std::ops::Range;
 
@@ -24,10 +20,9 @@ use wire::{Batch, BatchHeader};
 
 use self::admission::Admissions;
 pub use self::admission::{AdmissionTicket, Permit};
-pub use self::recovery::{SavedTransactions, replay};
-pub use self::table::{AbortedRange, OpenTransaction, TransactionTable};
 use super::Replica;
 use crate::log_reader::Visibility;
+use crate::transaction_table::{OpenTransaction, TransactionTable};
 
 #[derive(Debug)]
 pub(super) struct Transactions(Mutex<State>);

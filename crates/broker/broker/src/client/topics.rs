@@ -145,9 +145,22 @@ impl<'a> Client {
     /// Deletes all records of a topic. Its settings, offsets and groups stay. Returns the number of records that it had.
     pub fn empty_topic(&'a self, name: &'a TopicName) -> Call<'a, u64, FetchError> {
         Box::pin(async move {
-            let admin = &self.authorize_confirmed(Delete, Topic(name)).await?.admin;
-            let records = admin.topic_detailed(name).await?.totals().records;
-            admin.empty(name).await.map(|()| records)
+            let services = self.authorize_confirmed(Delete, Topic(name)).await?;
+            let count = async || {
+                Ok::<_, FetchError>(services.admin.topic_detailed(name).await?.totals().records)
+            };
+            let records = count().await?;
+            services.admin.empty(name).await?;
+            // The records from the oldest open transaction on stay.
+            let open = services.transactions.unfinished().await.transactions;
+            match open
+                .iter()
+                .flat_map(|it| &it.partitions)
+                .any(|(topic, _)| topic == name)
+            {
+                true => Ok(records.saturating_sub(count().await?)),
+                false => Ok(records),
+            }
         })
     }
 

@@ -19,14 +19,10 @@ impl Client {
     pub fn transact(&self, request: Transact) -> Call<'_, Transacted, TransactError> {
         call(self.authorize_login(), |services| async move {
             let id = TransactionalId::of_request(self.caller().principal.user(), &request.id)?;
-            if request.messages.len() > REQUEST_MESSAGES_MAX {
-                return Err(TransactError::TooManyMessages);
+            if let Some(input) = &request.input {
+                self.check_input(input).await?;
             }
-            match &request.input {
-                Some(input) => self.check_input(input).await?,
-                None if request.messages.is_empty() => return Err(TransactError::Empty),
-                None => {}
-            }
+            check_contents(&request)?;
             let mut by_topic = BTreeMap::<_, Vec<Record>>::new();
             for message in &request.messages {
                 by_topic
@@ -71,5 +67,24 @@ impl Client {
             TransactInput::Commit { cursor, .. } => Ok(self.check_cursor(cursor).await?),
             TransactInput::Ack { .. } => Ok(()),
         }
+    }
+}
+
+fn check_contents(request: &Transact) -> Result<(), TransactError> {
+    let has_input = match &request.input {
+        Some(TransactInput::Commit { from, cursor, .. }) => {
+            let goes_back = |(index, to): &(_, _)| from.position(*index).is_some_and(|at| at > *to);
+            if from.topic() != cursor.topic() || cursor.positions().iter().any(goes_back) {
+                return Err(TransactError::CursorsOutOfOrder);
+            }
+            true
+        }
+        Some(TransactInput::Ack { leases, .. }) => !leases.is_empty(),
+        None => false,
+    };
+    match request.messages.len() {
+        0 if !has_input => Err(TransactError::Empty),
+        0..=REQUEST_MESSAGES_MAX => Ok(()),
+        _ => Err(TransactError::TooManyMessages),
     }
 }

@@ -293,8 +293,6 @@ impl Client {
                 Phase::Open => format!("Wait for its producer or its timeout of {} s, or end it with `hark transaction abort`.", transaction.timeout.as_secs()),
                 _ => "Its outcome is decided; start or reconnect the nodes with the replicas of its partitions.".to_owned(),
             };
-            // A member that waits for the transaction sends no requests either.
-            report.diagnosis.retain(|it| it.reason != "member_silent");
             let finding = Finding {
                 reason: "open_transaction",
                 message: format!(

@@ -12,7 +12,15 @@ const CURSOR: &str = "AQABAgMEBQYHCAkKCwwNDg8BAAB6oS-5";
 pub(super) fn all() -> Components {
     let mut components = Components::new();
     for add in [
-        publishing, reading, groups, queues, topics, cluster, monitoring, users,
+        publishing,
+        transactions,
+        reading,
+        groups,
+        queues,
+        topics,
+        cluster,
+        monitoring,
+        users,
     ] {
         add(&mut components);
     }
@@ -44,15 +52,6 @@ fn publishing(schemas: &mut Components) {
         "id": "order-17", "deliver_at": TIME, "key": "customer-7", "message": "hello", "headers": {},
     }));
     schemas.add::<ScheduledAnswer<'_>>(&json!({"messages": [scheduled], "total": 1}));
-    schemas.add::<TransactRequest>(&json!({
-        "id": "order-17", "messages": [{"topic": "invoices", "message": "a"}, {"topic": "mail", "message": "b"}],
-    }));
-    schemas.add::<TransactAnswer>(&json!({"id": "order-17", "receipts": []}));
-    schemas.add::<TransactionsAnswer>(&json!({"transactions": [{
-        "id": "billing-1", "state": "open", "age_ms": 4200, "timeout_ms": 60_000,
-        "partitions": [{"topic": "invoices", "partition": 0}], "groups": ["billing"],
-    }]}));
-    schemas.add::<AbortTransaction>(&json!({"id": "billing-1"}));
     schemas.add::<BatchReceipt>(&json!({
         "topic": "orders", "partition": 3, "offset": 41, "timestamp": TIME, "mode": "leader", "epoch": 0, "copies": 1,
         "duplicate": true, "last_offset": 49,
@@ -275,4 +274,21 @@ fn users(schemas: &mut Components) {
         "principal": "alice", "effect": "allow", "operation": "read", "resource": "topic", "name": "orders.*",
     }));
     schemas.add::<AclsAnswer>(&json!({"acls": [acl]}));
+}
+
+#[rustfmt::skip]
+fn transactions(schemas: &mut Components) {
+    schemas.add::<TransactCommit>(&json!({"group": "billing", "from": CURSOR, "cursor": CURSOR}));
+    schemas.add::<TransactAck>(&json!({"group": "mailers", "leases": ["9e3779b97f4a7c14-12c-2-477b7f"]}));
+    schemas.add::<TransactRequest>(&json!({
+        "id": "order-17", "messages": [{"topic": "invoices", "message": "a"}, {"topic": "mail", "message": "b"}],
+    }));
+    schemas.add::<TransactAnswer>(&json!({"id": "order-17", "receipts": []}));
+    let partition = schemas.add::<TransactionPartition>(&json!({"topic": "invoices", "partition": 0}));
+    let open = schemas.add::<TransactionAnswer>(&json!({
+        "id": "billing-1", "state": "open", "age_ms": 4200, "timeout_ms": 60_000,
+        "partitions": [partition], "groups": ["billing"],
+    }));
+    schemas.add::<TransactionsAnswer>(&json!({"transactions": [open]}));
+    schemas.add::<AbortTransaction>(&json!({"id": "billing-1"}));
 }

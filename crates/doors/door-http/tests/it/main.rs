@@ -42,6 +42,7 @@ mod server;
 mod slow;
 mod status;
 mod stream;
+mod transactions;
 mod web;
 mod ws;
 

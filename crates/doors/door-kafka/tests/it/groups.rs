@@ -178,15 +178,11 @@ fn commit_errors(response: &OffsetCommitResponse) -> Vec<Option<ResponseError>> 
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_version_finds_the_coordinator_and_refuses_transactions() {
+async fn every_version_finds_the_coordinators_of_groups_and_transactions() {
     let server = Server::start().await;
     let mut connection = server.connect();
     for version in 0..=5 {
-        let types = [
-            (0, None),
-            (1, Some(ClusterAuthorizationFailed)),
-            (2, Some(InvalidRequest)),
-        ];
+        let types = [(0, None), (1, None), (2, Some(InvalidRequest))];
         for (key_type, expected) in types.into_iter().filter(|it| version > 0 || it.0 == 0) {
             let request = FindCoordinatorRequest::default().with_key_type(key_type);
             let request = match version {

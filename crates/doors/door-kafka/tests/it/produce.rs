@@ -2,6 +2,7 @@
 
 mod failed_copies;
 mod idempotence;
+mod transactions;
 mod validation;
 
 use std::time::Duration;

@@ -68,11 +68,10 @@ impl Group {
         request: CommitRequest,
     ) {
         let fence = request.fence.as_ref();
-        if let Some(fence) = fence {
-            if let Err(error) = self.check(fence) {
-                return cx.out.refuse(token, error);
-            }
-            self.renew_session(&fence.member, cx.now);
+        // This does not renew the session. It comes from a producer, whose consumer may be listening to a deposed coordinator
+        // and would hold up every rebalance.
+        if let Some(Err(error)) = fence.map(|it| self.check(it)) {
+            return cx.out.refuse(token, error);
         }
         let (mut results, mut records) = (Vec::new(), Vec::new());
         for (partition, commit) in request.offsets {

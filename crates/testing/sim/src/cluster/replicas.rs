@@ -26,6 +26,7 @@ mod scheduled;
 mod startup;
 mod store;
 mod storm;
+mod transactions;
 mod uplink;
 mod view;
 mod world;
@@ -66,6 +67,8 @@ pub struct Report {
     pub redriven: u64,
     /// Delayed messages whose cancellation was confirmed.
     pub cancelled: u64,
+    /// Transactions that had stored messages, and were never committed.
+    pub aborted: u64,
     /// The longest time that a gossip topic took to converge after publishing stopped.
     pub convergence: Duration,
 }
@@ -79,16 +82,18 @@ pub enum Scenario {
     Access,
     Queues,
     Scheduled,
+    Transactions,
 }
 
 impl Scenario {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Replicas,
         Self::Gossip,
         Self::NewTopics,
         Self::Access,
         Self::Queues,
         Self::Scheduled,
+        Self::Transactions,
     ];
 
     /// Returns the name on the simulator's command line.
@@ -100,6 +105,7 @@ impl Scenario {
             Self::Access => "access",
             Self::Queues => "queues",
             Self::Scheduled => "scheduled",
+            Self::Transactions => "transactions",
         }
     }
 
@@ -120,6 +126,7 @@ impl Scenario {
             Self::Access => access::live(world).await,
             Self::Queues => queues::live(world).await,
             Self::Scheduled => scheduled::live(world).await,
+            Self::Transactions => transactions::live(world).await,
         })
     }
 

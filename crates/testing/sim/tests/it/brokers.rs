@@ -1,4 +1,4 @@
-//! Simulates brokers: replicated partitions, gossip topics, access rights, queues and delayed messages.
+//! Simulates brokers: replicated partitions, gossip topics, access rights, queues, delayed messages and transactions.
 
 use sim::cluster::replicas::{Report, Scenario};
 
@@ -63,6 +63,21 @@ fn delayed_messages_survive_fixed_seeds() {
     let messages = sum(&reports, |it| it.acknowledged);
     let cancelled = sum(&reports, |it| it.cancelled);
     assert!(messages > 300 && cancelled > 20, "{messages} {cancelled}");
+}
+
+#[test]
+fn transactions_survive_fixed_seeds() {
+    let reports = run(Scenario::Transactions, 100..104);
+    let (committed, aborted) = (
+        sum(&reports, |it| it.acknowledged),
+        sum(&reports, |it| it.aborted),
+    );
+    assert!(committed > 100 && aborted > 20, "{committed} {aborted}");
+}
+
+#[test]
+fn transactions_survive_further_seeds() {
+    run(Scenario::Transactions, further_seeds(1));
 }
 
 #[test]

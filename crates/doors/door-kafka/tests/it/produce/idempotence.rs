@@ -32,7 +32,7 @@ async fn every_version_issues_a_new_producer_id() {
     }
     let transactional = |id| plain.clone().with_transactional_id(Some(text(id).into()));
     for (request, error) in [
-        (transactional("t"), TransactionalIdAuthorizationFailed),
+        (transactional("t"), InvalidTransactionTimeout),
         (transactional(""), InvalidRequest),
         (plain.clone().with_producer_epoch(3), InvalidRequest),
     ] {

@@ -37,9 +37,9 @@ async fn invalid_batches_are_refused() {
         ("base offset", with(7, &[5]), InvalidRecord),
         ("control", with(ATTRIBUTES, &[0, 0x30]), InvalidRecord),
         (
-            "transactional",
+            "transactional without a producer",
             with(ATTRIBUTES, &[0, 0x10]),
-            TransactionalIdAuthorizationFailed,
+            InvalidRecord,
         ),
         ("not gzip", with(ATTRIBUTES, &[0, 1]), InvalidRecord),
         ("count", with(57, &[0, 0, 0, 3]), InvalidRecord),

@@ -30,6 +30,10 @@
 //! | D2 | no delayed message arrives before its time, although one clock is wrong | `scheduled::ledger` |
 //! | D3 | no delayed message arrives if its cancellation was confirmed | `scheduled::ledger` |
 //! | D4 | delayed messages that wait together reach a partition in the order of their times | `scheduled::ledger` |
+//! | T1 | no reader gets a message of a transaction that its client has not tried to commit | `transactions::ledger` |
+//! | T2 | readers get all messages of a transaction once, or none; all, if its commit was acknowledged | `transactions::ledger` |
+//! | T3 | a group that copies a topic in transactions writes each message exactly once | `transactions::ledger` |
+//! | T4 | after faults stop, every transaction ends, and readers pass it | `transactions` |
 
 pub(super) const A1: &str = "A1";
 pub(super) const D1: &str = "D1";
@@ -57,6 +61,10 @@ pub(super) const Q2: &str = "Q2";
 pub(super) const Q3: &str = "Q3";
 pub(super) const Q4: &str = "Q4";
 pub(super) const Q5: &str = "Q5";
+pub(super) const T1: &str = "T1";
+pub(super) const T2: &str = "T2";
+pub(super) const T3: &str = "T3";
+pub(super) const T4: &str = "T4";
 pub(super) const V4: &str = "V4";
 pub(super) const V5: &str = "V5";
 /// The storage invariant that a restart recovers every acknowledged record.

@@ -39,11 +39,11 @@ impl State {
         }
     }
 
-    /// Moves every partition of `__scheduled` to a random in-sync replica.
-    pub(super) fn hand_over_schedules(&mut self, rng: &mut Rng) {
+    /// Moves every partition of an internal topic to a random in-sync replica.
+    fn hand_over_all(&mut self, name: &str, rng: &mut Rng) {
         let newest = Arc::clone(&self.agreement.newest);
         for (topic, index, state) in newest.partitions() {
-            if topic.name.as_str() == "__scheduled" && state.isr.len() > 1 {
+            if topic.name.as_str() == name && state.isr.len() > 1 {
                 let topic = topic.id;
                 self.transfer(PartitionId { topic, index }, state, rng);
             }
@@ -117,6 +117,15 @@ impl State {
 }
 
 impl World {
+    /// Periodically moves the leaders of an internal topic.
+    pub(super) async fn move_coordinators(self, name: &'static str) {
+        let mut rng = self.lock().rng.fork();
+        loop {
+            self.think(2_500).await;
+            self.lock().hand_over_all(name, &mut rng);
+        }
+    }
+
     /// Periodically deletes a random prefix of a partition.
     pub(super) async fn delete_records(self, topic: Topic) {
         loop {

@@ -44,6 +44,15 @@ impl World {
         Some((machine, life, broker))
     }
 
+    /// Makes one attempt through a random node. Returns `None` if it is down or does not respond.
+    pub(super) async fn request<F: Future>(
+        &self,
+        send: impl FnOnce(Broker) -> F,
+    ) -> Option<F::Output> {
+        let (_, life, broker) = self.any_broker()?;
+        life.request(send(broker)).await
+    }
+
     pub(super) async fn publish_idempotently(self, topic: Topic) {
         let grant = self.grant().await;
         let mut sequences = vec![Sequence::ZERO; topic.partitions as usize];

@@ -47,7 +47,7 @@ pub(super) async fn live(world: &World) -> Result<(), Violation> {
         .collect();
     clients.push(tokio::spawn(workload.clone().move_clock()));
     if world.chance(60) {
-        clients.push(tokio::spawn(workload.clone().move_schedules()));
+        clients.push(tokio::spawn(world.clone().move_coordinators("__scheduled")));
     }
     world.storm(FAULT_PHASE).await?;
     world.heal();
@@ -74,7 +74,10 @@ impl Workload {
         loop {
             self.world.think(10).await;
             let poll = poll_of(&self.topic, start.clone(), 500, POLL_WAIT);
-            let Some(Ok(polled)) = self.request(|it| async move { it.poll(poll).await }).await
+            let Some(Ok(polled)) = self
+                .world
+                .request(|it| async move { it.poll(poll).await })
+                .await
             else {
                 continue;
             };
@@ -100,20 +103,14 @@ impl Workload {
         }
     }
 
-    async fn move_schedules(self) {
-        let mut rng = self.world.lock().rng.fork();
-        loop {
-            self.world.think(2_500).await;
-            self.world.lock().hand_over_schedules(&mut rng);
-        }
-    }
-
     /// Waits until no message is scheduled or missing, and a little longer for any duplicate to be read.
     async fn converge(&self) -> Result<(), Violation> {
         let until = self.world.now().after(CONVERGENCE_TIMEOUT);
         loop {
             self.world.pass(CHECK_INTERVAL).await?;
-            let page = self.request(|it| async move { it.scheduled(&self.topic, None, 1).await });
+            let page = self
+                .world
+                .request(|it| async move { it.scheduled(&self.topic, None, 1).await });
             let obstacle = match page.await {
                 Some(Ok(page)) if page.total == 0 && !page.is_incomplete => {
                     self.ledger.lock().first_missing()

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{Acks, Broker, DelayedMessage, DeliveryTime, ID_HEADER, ScheduleError};
+use broker::{Acks, DelayedMessage, DeliveryTime, ID_HEADER, ScheduleError};
 use model::{Header, Mode, PartitionIndex, Record};
 use tokio::time::sleep;
 
@@ -58,8 +58,9 @@ impl Workload {
 
     /// Returns true if the messages were acknowledged.
     async fn schedule(&self, messages: Vec<DelayedMessage>, is_retry: bool) -> bool {
-        let sent =
-            self.request(|it| async move { it.schedule(&self.topic, messages, Acks::Usual).await });
+        let sent = self
+            .world
+            .request(|it| async move { it.schedule(&self.topic, messages, Acks::Usual).await });
         let outcome = sent.await;
         let text = format_args!("scheduling: {outcome:?}");
         self.world.note(text);
@@ -85,7 +86,9 @@ impl Workload {
         sleep(Duration::from_millis(pause.saturating_sub(10))).await;
         self.ledger.lock().set_may_be_cancelled(&id, true);
         let (topic, id) = (&self.topic, id.as_str());
-        let outcome = self.request(|it| async move { it.cancel_scheduled(topic, id).await });
+        let outcome = self
+            .world
+            .request(|it| async move { it.cancel_scheduled(topic, id).await });
         let outcome = outcome.await;
         let text = format_args!("cancelling {id}: {outcome:?}");
         self.world.note(text);
@@ -100,14 +103,5 @@ impl Workload {
             }
             _ => {}
         }
-    }
-
-    /// Makes one attempt. Returns `None` if the node is down or does not respond.
-    pub(super) async fn request<F: Future>(
-        &self,
-        send: impl FnOnce(Broker) -> F,
-    ) -> Option<F::Output> {
-        let (_, life, broker) = self.world.any_broker()?;
-        life.request(send(broker)).await
     }
 }

@@ -2,13 +2,19 @@
 //!
 //! A marker takes effect when it is committed, and can be rolled back until then.
 
+mod runs;
+mod snapshot;
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use model::{Offset, ProducerEpoch, ProducerId};
 use wire::transaction::{Marker, Outcome, Serial};
 use wire::{Batch, BatchHeader};
 
-use super::runs::OffsetRuns;
+use self::runs::OffsetRuns;
+pub use self::snapshot::{SavedTransactions, replay};
 
 /// The memory of an open transaction, of a producer with aborted ones, and of each of those.
 const OPEN_BYTES: usize = 256;
@@ -18,49 +24,49 @@ const ABORTED_BYTES: usize = 24;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TransactionTable {
     /// The transactions without a marker.
-    pub(super) open: BTreeMap<ProducerId, Open>,
+    pub(crate) open: BTreeMap<ProducerId, Open>,
     /// The markers that are not committed, in log order.
-    pub(super) ending: VecDeque<Ending>,
+    pub(crate) ending: VecDeque<Ending>,
     /// The first offsets of the transactions in `open` and `ending`.
-    pub(super) firsts: BTreeSet<Offset>,
+    pub(crate) firsts: BTreeSet<Offset>,
     /// Each producer's aborted ranges, sorted.
-    pub(super) aborted: BTreeMap<ProducerId, Vec<(Offset, Offset)>>,
-    pub(super) aborted_count: usize,
+    pub(crate) aborted: BTreeMap<ProducerId, Vec<(Offset, Offset)>>,
+    pub(crate) aborted_count: usize,
     /// The offsets of markers and of aborted batches.
-    pub(super) hidden: OffsetRuns,
+    hidden: OffsetRuns,
     /// The markers before this offset are applied.
-    pub(super) settled: Offset,
+    pub(crate) settled: Offset,
     /// The aborted ranges before this offset are forgotten.
-    pub(super) start: Offset,
+    pub(crate) start: Offset,
     /// The aborted ranges that `hark.db` lacks, in log order.
-    pub(super) unsaved: Vec<AbortedRange>,
+    pub(crate) unsaved: Vec<AbortedRange>,
     /// `hark.db` has the aborted ranges of the markers before this offset.
-    pub(super) saved_until: Offset,
-    pub(super) damage: Option<Damage>,
+    pub(crate) saved_until: Offset,
+    pub(crate) damage: Option<Damage>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Open {
-    pub(super) first: Offset,
-    pub(super) epoch: ProducerEpoch,
+pub(crate) struct Open {
+    pub(crate) first: Offset,
+    pub(crate) epoch: ProducerEpoch,
     /// Known only to the leader that admitted the transaction.
-    pub(super) serial: Option<Serial>,
-    pub(super) batches: OffsetRuns,
+    pub(crate) serial: Option<Serial>,
+    batches: OffsetRuns,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Ending {
-    pub(super) at: Offset,
-    pub(super) marker: Marker,
-    pub(super) ended: Option<Open>,
+pub(crate) struct Ending {
+    pub(crate) at: Offset,
+    pub(crate) marker: Marker,
+    pub(crate) ended: Option<Open>,
 }
 
 /// A part of the log that a replay could not read. It may hold markers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Damage {
-    pub(super) at: Offset,
+pub(crate) struct Damage {
+    pub(crate) at: Offset,
     /// The last stable offset at that point.
-    pub(super) stable_end: Offset,
+    pub(crate) stable_end: Offset,
 }
 
 /// The offsets from a transaction's first batch to its abort marker.
@@ -126,7 +132,7 @@ impl TransactionTable {
     }
 
     /// Undoes the batches from `end` on, which are not committed.
-    pub(super) fn roll_back(&mut self, end: Offset) {
+    pub(crate) fn roll_back(&mut self, end: Offset) {
         while let Some(ending) = self.ending.pop_back_if(|it| it.at >= end) {
             self.open.remove(&ending.marker.producer);
             self.open
@@ -139,7 +145,7 @@ impl TransactionTable {
         self.firsts.retain(|first| *first < end);
     }
 
-    pub(super) fn forget_before(&mut self, start: Offset) {
+    pub(crate) fn forget_before(&mut self, start: Offset) {
         self.start = self.start.max(start);
         self.aborted.retain(|_, ranges| {
             ranges.drain(..ranges.partition_point(|(_, marker)| *marker < start));
@@ -151,7 +157,7 @@ impl TransactionTable {
     }
 
     /// Returns the first offset whose transaction has no known outcome.
-    pub(super) fn held_from(&self) -> Option<Offset> {
+    pub(crate) fn held_from(&self) -> Option<Offset> {
         let damaged = self.damage.map(|it| it.stable_end);
         self.firsts
             .first()
@@ -183,21 +189,21 @@ impl TransactionTable {
             .map(|(producer, open)| open.described(*producer))
     }
 
-    pub(super) fn hidden(&self) -> impl Iterator<Item = (Offset, Offset)> {
+    pub(crate) fn hidden(&self) -> impl Iterator<Item = (Offset, Offset)> {
         self.hidden.0.iter().copied()
     }
 
-    pub(super) fn first_uncommitted_marker(&self) -> Option<Offset> {
+    pub(crate) fn first_uncommitted_marker(&self) -> Option<Offset> {
         self.ending.front().map(|it| it.at)
     }
 
-    pub(super) fn set_serial(&mut self, producer: ProducerId, serial: Serial) {
+    pub(crate) fn set_serial(&mut self, producer: ProducerId, serial: Serial) {
         if let Some(open) = self.open.get_mut(&producer) {
             open.serial = Some(serial);
         }
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.firsts.len() * OPEN_BYTES
             + self.aborted.len() * ABORTING_PRODUCER_BYTES
             + self.aborted_count * ABORTED_BYTES
@@ -214,7 +220,7 @@ impl TransactionTable {
         self.aborted_count += 1;
     }
 
-    pub(super) fn abort(&mut self, marker: Marker, at: Offset, batches: &OffsetRuns) {
+    fn abort(&mut self, marker: Marker, at: Offset, batches: &OffsetRuns) {
         let range = AbortedRange {
             producer: marker.producer,
             first: marker.first,
@@ -241,7 +247,7 @@ impl TransactionTable {
 }
 
 impl Open {
-    pub(super) fn described(&self, producer: ProducerId) -> OpenTransaction {
+    pub(crate) fn described(&self, producer: ProducerId) -> OpenTransaction {
         OpenTransaction {
             producer,
             epoch: self.epoch,

@@ -1,0 +1,152 @@
+//! Takes snapshots of a transaction table, and rebuilds it from a snapshot and the batches after that.
+//!
+//! `hark.db` has a row for each aborted range, and the rest of the table in one value. Integers are big-endian:
+//!
+//! ```text
+//! state  version: u8 (1) · list of open · hidden: list of run
+//! open   producer id: u64 · first offset: u64 · epoch: u16 · batches: list of run
+//! run    start: u64 · end: u64
+//! ```
+
+use std::collections::BTreeSet;
+
+use model::{Offset, PartitionId, ProducerId};
+use seglog::{Bounds, ReadError, Reader as StoreReader};
+use wire::codec::Format;
+use wire::transaction::Marker;
+
+use super::runs::OffsetRuns;
+use super::{AbortedRange, Damage, Open, TransactionTable};
+use crate::log_reader::{LogReader, Visibility};
+
+const VERSION: u8 = 1;
+/// The number of markers that a replay keeps ready to be rolled back. A deeper truncation replays the log again.
+const UNSETTLED_MAX: usize = 1 << 14;
+
+/// The changes of a table since its last snapshot.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SavedTransactions {
+    pub partition: PartitionId,
+    /// The committed offset at which the state applies.
+    pub up_to: Offset,
+    pub state: Vec<u8>,
+    /// The saved ranges stay valid if their markers lie between these offsets.
+    pub kept: (Offset, Offset),
+    pub aborted: Vec<AbortedRange>,
+}
+
+#[derive(Debug)]
+struct Saved;
+
+impl Format for Saved {
+    const NAME: &str = "the table of transactions";
+}
+
+wire::coded! { Saved:
+    struct Open { first, epoch, batches; serial: None }
+    struct OffsetRuns { 0 }
+}
+
+impl TransactionTable {
+    /// Returns the state at the last committed offset that the table knows.
+    pub fn snapshot(&self, partition: PartitionId) -> SavedTransactions {
+        let mut committed = Self {
+            open: self.open.clone(),
+            ending: self.ending.clone(),
+            ..Self::default()
+        };
+        committed.roll_back(self.settled);
+        let mut state = wire::codec::Writer::<Saved>::default();
+        state
+            .u8(VERSION)
+            .put(&Vec::from_iter(committed.open))
+            .put(&self.hidden);
+        SavedTransactions {
+            partition,
+            up_to: self.settled,
+            state: state.finish(),
+            kept: (self.start, self.saved_until),
+            aborted: self.unsaved.clone(),
+        }
+    }
+
+    /// Decodes a snapshot's state. The caller [inserts](Self::insert_aborted) its aborted ranges.
+    pub fn decode(state: &[u8], up_to: Offset) -> Option<Self> {
+        let from = wire::codec::Reader::<Saved>::new(state)
+            .version(VERSION)
+            .ok()?;
+        let (open, hidden): (Vec<(ProducerId, Open)>, _) = from.last().ok()?;
+        let mut table = Self::empty_until(up_to);
+        table.firsts = open.iter().map(|(_, it)| it.first).collect();
+        table.open.extend(open);
+        (table.hidden, table.saved_until) = (hidden, up_to);
+        Some(table)
+    }
+
+    /// Aborts the batches that a marker ends although its transaction began later. Their own marker is unreadable.
+    fn abort_unknown(&mut self, marker: Marker) {
+        if let Some(mut open) = self
+            .open
+            .get(&marker.producer)
+            .filter(|it| it.first < marker.first)
+            .cloned()
+        {
+            open.batches.truncate(marker.first);
+            let last = Offset::new(marker.first.get() - 1).unwrap_or_default();
+            tracing::error!(from = %open.first, to = %last, "the marker of a transaction is damaged, so its records are withheld");
+            self.abort(
+                Marker {
+                    first: open.first,
+                    ..marker
+                },
+                last,
+                &open.batches,
+            );
+        }
+    }
+}
+
+/// Continues a snapshot to the end of the log, or replays the whole log if the snapshot does not fit it. Blocks on the disk.
+///
+/// Damage holds readers back until the next replay, unless it `is_beyond_repair`.
+pub fn replay(
+    store: &dyn StoreReader,
+    (id, bounds): (PartitionId, Bounds),
+    snapshot: Option<TransactionTable>,
+    is_beyond_repair: bool,
+) -> Result<TransactionTable, ReadError> {
+    // Retention stops at open transactions, so none began before the log's start.
+    let snapshot = snapshot.filter(|it| (bounds.start..=bounds.end).contains(&it.settled));
+    let mut table = snapshot.unwrap_or_else(|| TransactionTable::empty_until(bounds.start));
+    table.forget_before(bounds.start);
+    let mut doubtful = BTreeSet::new();
+    for batch in LogReader::new(store, id, table.settled..bounds.end, Visibility::Stored) {
+        match batch {
+            Ok(batch) => {
+                if let Some(marker) =
+                    Marker::read(&batch).filter(|it| doubtful.remove(&it.producer))
+                {
+                    table.abort_unknown(marker);
+                }
+                table.record(&batch);
+                if let Some(oldest) = table
+                    .first_uncommitted_marker()
+                    .filter(|_| table.ending.len() > UNSETTLED_MAX)
+                {
+                    table.settle(oldest.saturating_add(1));
+                }
+            }
+            Err(ReadError::Damaged { at, .. }) if is_beyond_repair => {
+                // The markers that are known must take effect first, to keep the ranges in order.
+                table.settle(at);
+                doubtful.extend(table.open.keys().copied());
+            }
+            Err(ReadError::Damaged { at, .. }) => {
+                let stable_end = table.held_from().map_or(at, |first| first.min(at));
+                table.damage.get_or_insert(Damage { at, stable_end });
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(table)
+}

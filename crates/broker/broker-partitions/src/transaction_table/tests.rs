@@ -1,0 +1,159 @@
+//! The table of a log's transactions agrees with a simple model.
+
+use std::collections::BTreeMap;
+
+use model::{
+    LeaderEpoch, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, Record, Rng,
+    Sequence, Timestamp, TopicId,
+};
+use wire::batch::Producer;
+use wire::transaction::{Marker, Outcome};
+use wire::{Batch, BatchBuilder};
+
+use super::TransactionTable;
+
+const PARTITION: PartitionId = PartitionId {
+    topic: TopicId::from_bytes([7; 16]),
+    index: PartitionIndex(0),
+};
+
+fn offset(at: usize) -> Offset {
+    Offset::new(at as u64).unwrap()
+}
+
+fn data(id: ProducerId, at: usize) -> Batch {
+    let producer = Producer {
+        id,
+        epoch: ProducerEpoch(0),
+        base_sequence: Sequence::ZERO,
+    };
+    let mut builder = BatchBuilder::new(Timestamp::default()).producer(producer);
+    builder.push(&Record::default()).unwrap();
+    builder
+        .build()
+        .unwrap()
+        .in_transaction()
+        .placed_at(offset(at), LeaderEpoch(0))
+}
+
+fn marker(producer: ProducerId, outcome: Outcome, first: Offset, at: usize) -> Batch {
+    let marker = Marker {
+        producer,
+        outcome,
+        first,
+    };
+    marker
+        .to_batch()
+        .unwrap()
+        .placed_at(offset(at), LeaderEpoch(0))
+}
+
+/// Returns the outcome that the first `committed` batches give to the batch at an offset.
+fn outcome_of(log: &[Batch], at: usize, committed: usize) -> Option<Outcome> {
+    let id = log[at].header().producer?.id;
+    let mut markers = log[..committed].iter().skip(at).filter_map(Marker::read);
+    markers.find(|it| it.producer == id).map(|it| it.outcome)
+}
+
+fn restarted(table: &TransactionTable, log: &[Batch]) -> TransactionTable {
+    let saved = table.snapshot(PARTITION);
+    let mut table = TransactionTable::decode(&saved.state, saved.up_to).unwrap();
+    saved
+        .aborted
+        .iter()
+        .for_each(|it| table.insert_aborted(*it));
+    table.unsaved = saved.aborted;
+    log[saved.up_to.get() as usize..]
+        .iter()
+        .for_each(|it| table.record(it));
+    table
+}
+
+#[test]
+fn appends_truncations_and_restarts_withhold_exactly_what_is_not_committed() {
+    for seed in 0..40 {
+        let (mut rng, mut table) = (Rng::new(seed), TransactionTable::default());
+        let (mut log, mut committed) = (Vec::<Batch>::new(), 0);
+        for _ in 0..60 {
+            let (id, end) = (ProducerId(rng.below(3)), log.len());
+            let uncommitted = committed + rng.below((end - committed) as u64 + 1) as usize;
+            let firsts = BTreeMap::from_iter(table.open().map(|it| (it.producer, it.first)));
+            let first = firsts.get(&id).copied().unwrap_or_else(|| offset(end));
+            match rng.below(10) {
+                0..4 => log.push(data(id, end)),
+                4..6 => log.push(marker(id, Outcome::of(rng.chance(50)), first, end)),
+                6..8 => committed = uncommitted,
+                8 => {
+                    log.truncate(uncommitted);
+                    table.roll_back(offset(uncommitted));
+                }
+                _ => table = restarted(&table, &log),
+            }
+            log.get(end).into_iter().for_each(|it| table.record(it));
+            table.settle(offset(committed));
+
+            let data = (0..log.len()).filter(|at| !log[*at].header().is_control);
+            let outcomes = Vec::from_iter(data.map(|at| (at, outcome_of(&log, at, committed))));
+            let undecided = outcomes.iter().find(|(_, outcome)| outcome.is_none());
+            assert_eq!(
+                table.held_from(),
+                undecided.map(|(at, _)| offset(*at)),
+                "seed {seed}"
+            );
+            let stable = outcomes.iter().take_while(|(_, outcome)| outcome.is_some());
+            for (at, outcome) in stable {
+                assert_eq!(
+                    table.withholds(&log[*at].header()),
+                    *outcome == Some(Outcome::Abort),
+                    "seed {seed}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn an_abort_covers_compacted_batches_that_a_repair_brings_back() {
+    let (mut table, id) = (TransactionTable::default(), ProducerId(1));
+    table.record(&marker(id, Outcome::Abort, offset(2), 5));
+    table.settle(offset(6));
+    let withheld = [1, 2, 4, 6].map(|at| table.withholds(&data(id, at).header()));
+    assert_eq!(withheld, [false, true, true, false]);
+}
+
+#[test]
+fn many_markers_are_counted_in_bounded_memory() {
+    let (mut table, id) = (TransactionTable::default(), ProducerId(1));
+    for at in (0..4_000).step_by(2) {
+        table.record(&data(id, at));
+        table.record(&marker(id, Outcome::Commit, offset(at), at + 1));
+        table.settle(offset(at + 2));
+    }
+    assert_eq!(
+        table
+            .hidden()
+            .map(|(start, end)| end.since(start))
+            .sum::<u64>(),
+        2_000
+    );
+    assert!(table.bytes() <= 4096, "{}", table.bytes());
+}
+
+#[test]
+fn markers_and_states_of_version_1_stay_readable() {
+    test_support::check_golden("transactions", |kind, bytes| match kind {
+        "state" => {
+            let table = TransactionTable::decode(&bytes, offset(9)).unwrap();
+            (
+                table.snapshot(PARTITION).state,
+                format!("{:?} {:?}", table.open, table.hidden),
+            )
+        }
+        _ => {
+            let batch = marker(ProducerId(37), Outcome::Commit, offset(4), 9);
+            let (_, record) = batch.records_in(batch.payload()).next().unwrap().unwrap();
+            let written = [record.key.unwrap(), record.value.unwrap()].concat();
+            (written, format!("{:?}", Marker::read(&batch).unwrap()))
+        }
+    });
+}
