@@ -20,6 +20,7 @@ import faults
 import one_model
 import processes
 import programs
+import transactions
 from clients import CLIENTS
 from world import World, in_background
 
@@ -72,6 +73,8 @@ def quick_scenarios() -> Scenarios:
         for membership in client.memberships:
             group = each_client.static if membership == "static" else partial(each_client.rebalance, assignor=membership)
             scenarios[f"{client.name}/{membership}"] = partial(group, client=client.name)
+        scenarios[f"{client.name}/transactions"] = partial(transactions.commit_abort_fence, client=client.name)
+    scenarios["kcat/transactional-input"] = transactions.kcat_input
     checks = [each_client.login, each_client.codecs, each_client.resume, each_client.history, each_client.seek]
     for check in *checks, each_client.unknown_offsets, each_client.admin:
         for client in CLIENTS:

@@ -151,7 +151,12 @@ def connect(world: World) -> None:
 
 
 def start_worker(
-    world: World, cluster: Cluster, name: str, address: str, converter: str = "storage.StringConverter", libraries: str = "connect"
+    world: World,
+    cluster: Cluster,
+    name: str,
+    address: str,
+    converter: str = "storage.StringConverter",
+    libraries: str = "connect",
 ) -> "subprocess.Popen[str]":
     settings: dict[str, object] = {
         "bootstrap.servers": cluster.servers,

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import processes
 from processes import INSTALLED, NICE, ROOT, Command, java
-from waiting import DEADLINE, Failure, NotYet, eventually, expect_none
+from waiting import DEADLINE, Failure, NotYet, eventually, expect, expect_none
 
 DRIVERS = ROOT / "tests/kafka/drivers"
 
@@ -61,6 +61,8 @@ class Job:
         self.description = description
         self.error: str | None = None
         self.ended = threading.Event()
+        # The steps of `transact` that have succeeded.
+        self.finished = 0
         self._driver = driver
         self._receipts: dict[str, Position] = {}
         self._records: list[Record] = []
@@ -74,6 +76,8 @@ class Job:
                 self._records.append(Record(Position(int(partition), int(offset)), Message(int(time), key, value), header))
             case ["topic", partitions, retention]:
                 self._topic = int(partitions), int(retention)
+            case ["finished"]:
+                self.finished += 1
             case ["done"]:
                 self.ended.set()
             case _:
@@ -82,6 +86,18 @@ class Job:
 
     def send(self, messages: Iterable[Message]) -> "Job":
         self._driver.write([self.name, "send", *message] for message in messages)
+        return self
+
+    def run(self, *steps: str) -> "Job":
+        """Runs steps of `transact`, and waits for the last."""
+        expected = self.finished + len(steps)
+        self._driver.write([self.name, "step", *step.split()] for step in steps)
+
+        def check() -> None:
+            self._check()
+            expect(self.finished, expected, f"finished steps of {self.description}, ending with {steps}")
+
+        eventually(check)
         return self
 
     def stop(self) -> "Job":

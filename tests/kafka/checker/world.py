@@ -56,7 +56,7 @@ class World:
         cluster.hark("user", "add", USER, "--password-file=-", text=PASSWORD)
         cluster.hark("acl", "allow", USER, "read,write", "private.*", "--group=*")
         cluster.hark("acl", "deny", "anonymous", "all", "private.*")
-        cluster.hark("acl", "allow", "anonymous", "all", "*", "--group=*", "--cluster")
+        cluster.hark("acl", "allow", "anonymous", "all", "*", "--group=*", "--transactional-id=*", "--cluster")
         revision = cluster.nodes[0].get("/status")["revision"]
         until("all nodes know the rules", lambda: all(node.get("/status")["revision"] >= revision for node in cluster.nodes))
         return cluster

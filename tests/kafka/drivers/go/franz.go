@@ -16,6 +16,7 @@ var franzCommands = commands{
 	"produce":   franzProduce,
 	"consume":   franzConsume,
 	"read":      franzRead,
+	"transact":  franzTransact,
 	"create":    franzAdmin(franzCreate),
 	"grow":      franzAdmin(franzGrow),
 	"configure": franzAdmin(franzConfigure),
@@ -32,6 +33,10 @@ var franzCodecs = map[string]kgo.CompressionCodec{
 }
 
 func franzClient(j *job, options ...kgo.Opt) *kgo.Client {
+	return must(kgo.NewClient(franzOptions(j, options...)...))
+}
+
+func franzOptions(j *job, options ...kgo.Opt) []kgo.Opt {
 	logger := kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, func() string { return "job " + j.id + " " })
 	options = append(options, kgo.SeedBrokers(j.servers()...), kgo.WithLogger(logger))
 	user, password := j.options["user"], j.options["password"]
@@ -50,7 +55,10 @@ func franzClient(j *job, options ...kgo.Opt) *kgo.Client {
 		age := time.Duration(j.number("refresh")) * time.Millisecond
 		options = append(options, kgo.MetadataMinAge(age), kgo.MetadataMaxAge(age))
 	}
-	return must(kgo.NewClient(options...))
+	if j.readsCommitted() {
+		options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	}
+	return options
 }
 
 func franzProduce(j *job) error {
@@ -118,6 +126,33 @@ func franzPoll(j *job, client *kgo.Client) error {
 		}
 	}
 	return nil
+}
+
+// franzTransact joins the group, because franz-go commits only the offsets of messages that it has read as a member.
+func franzTransact(j *job) error {
+	options := franzOptions(j, kgo.TransactionalID(j.options["id"]), kgo.ConsumerGroup(j.options["group"]), kgo.ConsumeTopics(j.topic()))
+	session := must(kgo.NewGroupTransactSession(options...))
+	defer session.Close()
+	return j.eachStep(func(name string, arguments []string) error {
+		switch name {
+		case "begin":
+			return session.Begin()
+		case "write":
+			return session.ProduceSync(j.stopped, franzRecord(arguments[0], arguments[1])).FirstErr()
+		case "offset":
+			return session.PollRecords(j.stopped, 1).Err()
+		}
+		committed, err := session.End(j.stopped, name == "commit")
+		if err == nil && name == "commit" && !committed {
+			return errors.New("the client aborted instead")
+		}
+		return err
+	})
+}
+
+func franzRecord(topic, value string) *kgo.Record {
+	bytes := []byte(value)
+	return &kgo.Record{Topic: topic, Key: bytes, Value: bytes, Headers: []kgo.RecordHeader{{Key: "key", Value: bytes}}}
 }
 
 func franzAdmin(command func(*job, *kadm.Client) error) func(*job) error {

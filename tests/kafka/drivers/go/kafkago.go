@@ -82,12 +82,17 @@ func kafkaGoProduce(j *job) error {
 func kafkaGoReader(j *job) *kafka.Reader {
 	dialer := *kafka.DefaultDialer
 	dialer.SASLMechanism, dialer.TLS, dialer.Timeout = kafkaGoMechanism(j), j.tls(), time.Minute
+	isolation := kafka.ReadUncommitted
+	if j.readsCommitted() {
+		isolation = kafka.ReadCommitted
+	}
 	return kafka.NewReader(kafka.ReaderConfig{
-		Brokers:     j.servers(),
-		Topic:       j.topic(),
-		GroupID:     j.options["group"],
-		Dialer:      &dialer,
-		ErrorLogger: log.Default(),
+		Brokers:        j.servers(),
+		Topic:          j.topic(),
+		GroupID:        j.options["group"],
+		Dialer:         &dialer,
+		ErrorLogger:    log.Default(),
+		IsolationLevel: isolation,
 		// Close and each rebalance wait for the pending fetch, by default for ten seconds.
 		MaxWait: 2 * time.Second,
 		// By default the reader fails after three attempts to find the leader, which take about a second.

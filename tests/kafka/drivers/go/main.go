@@ -20,10 +20,11 @@ type commands map[string]func(*job) error
 type job struct {
 	id      string
 	options map[string]string
-	// Cancelled by "stop", which also closes messages.
+	// Cancelled by "stop", which also closes messages and steps.
 	stopped  context.Context
 	stop     context.CancelFunc
 	messages chan message
+	steps    chan []string
 }
 
 type message struct {
@@ -40,9 +41,12 @@ func main() {
 		switch command {
 		case "send":
 			jobs[id].messages <- message{time.UnixMilli(number(rest[0])), []byte(rest[1]), []byte(rest[2])}
+		case "step":
+			jobs[id].steps <- rest
 		case "stop":
 			jobs[id].stop()
 			close(jobs[id].messages)
+			close(jobs[id].steps)
 		default:
 			jobs[id] = newJob(id, rest)
 			go jobs[id].run(client[command])
@@ -51,7 +55,7 @@ func main() {
 }
 
 func newJob(id string, options []string) *job {
-	j := &job{id: id, options: map[string]string{}, messages: make(chan message, 10_000)}
+	j := &job{id: id, options: map[string]string{}, messages: make(chan message, 10_000), steps: make(chan []string, 100)}
 	j.stopped, j.stop = context.WithCancel(context.Background())
 	for _, option := range options {
 		name, value, _ := strings.Cut(option, "=")
@@ -80,6 +84,21 @@ func (j *job) record(partition int32, offset int64, at time.Time, key, value, he
 	fmt.Printf("%s\trecord\t%d\t%d\t%d\t%s\t%s\t%s\n", j.id, partition, offset, at.UnixMilli(), key, value, header)
 }
 
+func (j *job) finished() {
+	fmt.Printf("%s\tfinished\n", j.id)
+}
+
+// eachStep runs the steps of "transact", until one fails.
+func (j *job) eachStep(run func(name string, arguments []string) error) error {
+	for step := range j.steps {
+		if err := run(step[0], step[1:]); err != nil {
+			return err
+		}
+		j.finished()
+	}
+	return nil
+}
+
 func (j *job) described(partitions int, retention string) {
 	fmt.Printf("%s\ttopic\t%d\t%s\n", j.id, partitions, retention)
 }
@@ -88,6 +107,7 @@ func (j *job) has(option string) bool   { return j.options[option] != "" }
 func (j *job) number(name string) int64 { return number(j.options[name]) }
 func (j *job) servers() []string        { return strings.Split(j.options["servers"], ",") }
 func (j *job) topic() string            { return j.options["topic"] }
+func (j *job) readsCommitted() bool     { return j.options["isolation"] == "read_committed" }
 
 // tls returns nil for a job without TLS.
 func (j *job) tls() *tls.Config {

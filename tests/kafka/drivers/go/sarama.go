@@ -13,6 +13,7 @@ var saramaCommands = commands{
 	"produce":   saramaProduce,
 	"consume":   saramaConsume,
 	"read":      saramaRead,
+	"transact":  saramaTransact,
 	"create":    saramaAdmin(saramaCreate),
 	"grow":      saramaAdmin(saramaGrow),
 	"configure": saramaAdmin(saramaConfigure),
@@ -38,6 +39,9 @@ func saramaConfig(j *job) *sarama.Config {
 	config.Consumer.Offsets.Retry.Max, config.Consumer.Group.Rebalance.Retry.Max = 30, 30
 	config.Consumer.Group.Session.Timeout = 30 * time.Second
 	config.Net.TLS.Enable, config.Net.TLS.Config = j.has("ca"), j.tls()
+	if j.readsCommitted() {
+		config.Consumer.IsolationLevel = sarama.ReadCommitted
+	}
 	if j.has("mechanism") {
 		sasl := &config.Net.SASL
 		sasl.Enable, sasl.User, sasl.Password = true, j.options["user"], j.options["password"]
@@ -156,6 +160,37 @@ func saramaRead(j *job) error {
 
 func saramaIsLeaderless(err error) bool {
 	return errors.Is(err, sarama.ErrNotLeaderForPartition) || errors.Is(err, sarama.ErrLeaderNotAvailable)
+}
+
+func saramaTransact(j *job) error {
+	config := saramaConfig(j)
+	config.Producer.Transaction.ID, config.Producer.Return.Successes = j.options["id"], true
+	// sarama refuses a transactional id without these settings.
+	config.Producer.Idempotent, config.Producer.RequiredAcks, config.Net.MaxOpenRequests = true, sarama.WaitForAll, 1
+	// The default gives up after five seconds, which is too short for a busy machine.
+	config.Producer.Transaction.Retry.Max = 600
+	producer, err := sarama.NewSyncProducer(j.servers(), config)
+	if err != nil {
+		return err
+	}
+	defer producer.Close()
+	return j.eachStep(func(name string, arguments []string) error {
+		switch name {
+		case "begin":
+			return producer.BeginTxn()
+		case "write":
+			value := sarama.ByteEncoder(arguments[1])
+			headers := []sarama.RecordHeader{{Key: []byte("key"), Value: value}}
+			_, _, err := producer.SendMessage(&sarama.ProducerMessage{Topic: arguments[0], Key: value, Value: value, Headers: headers})
+			return err
+		case "offset":
+			offsets := map[string][]*sarama.PartitionOffsetMetadata{j.topic(): {{Offset: number(arguments[0]), LeaderEpoch: -1}}}
+			return producer.AddOffsetsToTxn(offsets, j.options["group"])
+		case "commit":
+			return producer.CommitTxn()
+		}
+		return producer.AbortTxn()
+	})
 }
 
 func saramaAdmin(command func(*job, sarama.ClusterAdmin) error) func(*job) error {

@@ -14,6 +14,7 @@ import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.NewPartitions;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
@@ -34,7 +35,7 @@ final class Driver {
             String command = fields.get(1);
             List<String> rest = fields.subList(2, fields.size());
             switch (command) {
-                case "send" -> jobs.get(id).messages.add(rest);
+                case "send", "step" -> jobs.get(id).inputs.add(rest);
                 case "stop" -> jobs.get(id).stop();
                 default -> {
                     Job job = new Job(id, rest);
@@ -51,6 +52,7 @@ final class Driver {
             switch (command) {
                 case "produce" -> produce(job);
                 case "consume", "read" -> consume(job);
+                case "transact" -> transact(job);
                 default -> administer(command, job);
             }
             job.report("done");
@@ -62,7 +64,7 @@ final class Driver {
 
     private static void produce(Job job) throws Exception {
         try (var producer = new KafkaProducer<>(job.settings(), new StringSerializer(), new StringSerializer())) {
-            for (var message = job.messages.take(); !message.isEmpty(); message = job.messages.take()) {
+            for (var message = job.inputs.take(); !message.isEmpty(); message = job.inputs.take()) {
                 var record = new ProducerRecord<>(job.topic, null, Long.valueOf(message.get(0)), message.get(1), message.get(2));
                 record.headers().add("key", record.key().getBytes(UTF_8));
                 producer.send(record, (receipt, error) -> {
@@ -97,6 +99,33 @@ final class Driver {
                 }
             }
         }
+    }
+
+    private static void transact(Job job) throws Exception {
+        try (var producer = new KafkaProducer<>(job.settings(), new StringSerializer(), new StringSerializer());
+                var consumer = new KafkaConsumer<>(job.settings(), new StringDeserializer(), new StringDeserializer())) {
+            producer.initTransactions();
+            for (var step = job.inputs.take(); !step.isEmpty(); step = job.inputs.take()) {
+                switch (step.get(0)) {
+                    case "begin" -> producer.beginTransaction();
+                    case "write" -> producer.send(recordOf(step.get(1), step.get(2))).get();
+                    case "offset" -> {
+                        var offset = new OffsetAndMetadata(Long.parseLong(step.get(1)));
+                        producer.sendOffsetsToTransaction(Map.of(new TopicPartition(job.topic, 0), offset), consumer.groupMetadata());
+                    }
+                    case "commit" -> producer.commitTransaction();
+                    case "abort" -> producer.abortTransaction();
+                    default -> throw new IllegalArgumentException("unknown step " + step);
+                }
+                job.report("finished");
+            }
+        }
+    }
+
+    private static ProducerRecord<String, String> recordOf(String topic, String value) {
+        var record = new ProducerRecord<>(topic, value, value);
+        record.headers().add("key", value.getBytes(UTF_8));
+        return record;
     }
 
     private static void administer(String command, Job job) throws Exception {

@@ -18,12 +18,14 @@ final class Job {
             "group", "group.id",
             "instance", "group.instance.id",
             "session", "session.timeout.ms",
+            "id", "transactional.id",
+            "isolation", "isolation.level",
             "refresh", "metadata.max.age.ms");
 
     final Map<String, String> options = new HashMap<>();
     final String topic;
-    /** The time, key and value of each message to send. An empty list ends them. */
-    final BlockingQueue<List<String>> messages = new LinkedBlockingQueue<>();
+    /** The fields of each input "send" or "step". An empty list ends them. */
+    final BlockingQueue<List<String>> inputs = new LinkedBlockingQueue<>();
     volatile boolean stopped;
     private final String id;
 
@@ -38,7 +40,7 @@ final class Job {
 
     void stop() {
         stopped = true;
-        messages.add(List.of());
+        inputs.add(List.of());
     }
 
     void report(Object... fields) {

@@ -93,5 +93,29 @@
         </dependency>
       </dependencies>
     </profile>
+    <!-- Flink with an embedded cluster. Its connector changes private fields of the client, so it needs the release it was built for. -->
+    <profile>
+      <id>flink</id>
+      <properties>
+        <kafka.version>4.2.0</kafka.version>
+      </properties>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.flink</groupId>
+          <artifactId>flink-clients</artifactId>
+          <version>2.2.1</version>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.flink</groupId>
+          <artifactId>flink-connector-base</artifactId>
+          <version>2.2.1</version>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.flink</groupId>
+          <artifactId>flink-connector-kafka</artifactId>
+          <version>5.0.0-2.2</version>
+        </dependency>
+      </dependencies>
+    </profile>
   </profiles>
 </project>

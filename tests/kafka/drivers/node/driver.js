@@ -1,5 +1,6 @@
 // Drives kafkajs. ../../README.md describes the commands.
 
+import { EventEmitter, on } from "node:events";
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import kafkajs from "kafkajs";
@@ -9,6 +10,9 @@ import { CODECS } from "./codecs.js";
 class Job {
 	/** @type {import("kafkajs").Message[]} */
 	messages = [];
+	inputs = new EventEmitter();
+	/** @type {AsyncIterable<string[]>} */
+	steps = on(this.inputs, "step", { close: ["stop"] });
 	stop = () => {};
 	stopped = new Promise((resolve) => (this.stop = () => resolve(undefined)));
 
@@ -94,6 +98,27 @@ const COMMANDS = {
 			},
 		});
 		await disconnect(consumer);
+	},
+
+	async transact(job) {
+		const { id: transactionalId, group: consumerGroupId = "" } = job.options;
+		const producer = job.client().producer({ transactionalId, createPartitioner: kafkajs.Partitioners.DefaultPartitioner });
+		await producer.connect();
+		let transaction;
+		try {
+			for await (const [name, first = "", value = ""] of job.steps) {
+				const messages = [{ key: value, value, headers: { key: value } }];
+				const topics = [{ topic: job.topic, partitions: [{ partition: 0, offset: first }] }];
+				if (name === "begin") transaction = await producer.transaction();
+				else if (name === "write") await transaction?.send({ topic: first, messages });
+				else if (name === "offset") await transaction?.sendOffsets({ consumerGroupId, topics });
+				else if (name === "commit") await transaction?.commit();
+				else await transaction?.abort();
+				job.report("finished");
+			}
+		} finally {
+			await producer.disconnect();
+		}
 	},
 
 	create: (job) =>
@@ -205,7 +230,10 @@ for await (const line of createInterface({ input: process.stdin })) {
 	if (command === "send") {
 		const [timestamp, key, value = ""] = rest;
 		jobs.get(id)?.messages.push({ timestamp, key, value, headers: { key } });
+	} else if (command === "step") {
+		jobs.get(id)?.inputs.emit("step", ...rest);
 	} else if (command === "stop") {
+		jobs.get(id)?.inputs.emit("stop");
 		jobs.get(id)?.stop();
 	} else {
 		const job = new Job(id, rest);

@@ -31,7 +31,9 @@ async def produce(job: Job) -> None:
 
 @blocking
 async def consume(job: Job) -> None:
-    settings = job.settings(group="group_id", instance="group_instance_id", session="session_timeout_ms")
+    settings = job.settings(
+        group="group_id", instance="group_instance_id", session="session_timeout_ms", isolation="isolation_level"
+    )
     # The default of ten seconds is too short for a busy machine.
     settings.setdefault("session_timeout_ms", 30_000)
     async with AIOKafkaConsumer(job.topic, **connection_settings(job), **settings, auto_offset_reset="earliest") as consumer:
@@ -40,7 +42,8 @@ async def consume(job: Job) -> None:
 
 @blocking
 async def read(job: Job) -> None:
-    async with AIOKafkaConsumer(**connection_settings(job), auto_offset_reset="earliest") as consumer:
+    settings = job.settings(isolation="isolation_level")
+    async with AIOKafkaConsumer(**connection_settings(job), **settings, auto_offset_reset="earliest") as consumer:
         partition = TopicPartition(job.topic, 0)
         consumer.assign([partition])
         if "time" in job.options:
@@ -54,6 +57,24 @@ async def poll(job: Job, consumer: AIOKafkaConsumer) -> None:
         for records in (await consumer.getmany(timeout_ms=500)).values():
             for it in records:
                 job.report("record", it.partition, it.offset, it.timestamp, it.key, it.value, dict(it.headers)["key"])
+
+
+@blocking
+async def transact(job: Job) -> None:
+    steps = job.steps()
+    async with AIOKafkaProducer(**connection_settings(job), transactional_id=job.options["id"]) as producer:
+        while step := await asyncio.to_thread(lambda: next(steps, None)):
+            match step:
+                case ["begin"]:
+                    await producer.begin_transaction()
+                case ["write", topic, value]:
+                    await producer.send_and_wait(topic, value.encode(), value.encode(), headers=[("key", value.encode())])
+                case ["offset", offset]:
+                    await producer.send_offsets_to_transaction({TopicPartition(job.topic, 0): int(offset)}, job.options["group"])
+                case ["commit"]:
+                    await producer.commit_transaction()
+                case ["abort"]:
+                    await producer.abort_transaction()
 
 
 @asynccontextmanager
@@ -107,4 +128,4 @@ async def delete(job: Job) -> None:
         check((await admin.delete_topics([job.topic])).topic_error_codes[0][1])
 
 
-serve(produce, consume, read, create, grow, configure, describe, delete)
+serve(produce, consume, read, transact, create, grow, configure, describe, delete)

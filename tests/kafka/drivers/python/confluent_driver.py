@@ -58,6 +58,27 @@ def poll(job: Job, consumer: Consumer) -> None:
     consumer.close()
 
 
+def transact(job: Job) -> None:
+    producer = Producer(librdkafka_settings(job))
+    consumer = Consumer({"group.id": job.options["group"]})
+    producer.init_transactions()
+    for step in job.steps():
+        match step:
+            case ["begin"]:
+                producer.begin_transaction()
+            case ["write", topic, value]:
+                producer.produce(topic, value, value, headers=[("key", value)])
+                producer.flush()
+            case ["offset", offset]:
+                offsets = [TopicPartition(job.topic, 0, int(offset))]
+                producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata())
+            case ["commit"]:
+                producer.commit_transaction()
+            case ["abort"]:
+                producer.abort_transaction()
+    consumer.close()
+
+
 def create(job: Job) -> None:
     admin = AdminClient(librdkafka_settings(job))
     topic = NewTopic(job.topic, job.number("partitions"), config={"retention.ms": job.options["retention"]})
@@ -88,4 +109,4 @@ def delete(job: Job) -> None:
     admin.delete_topics([job.topic])[job.topic].result()
 
 
-serve(produce, consume, read, create, grow, configure, describe, delete)
+serve(produce, consume, read, transact, create, grow, configure, describe, delete)

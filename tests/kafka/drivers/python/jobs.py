@@ -27,12 +27,19 @@ class Job:
         self.topic = options["topic"]
         self.stopped = threading.Event()
         self.inbox: queue.SimpleQueue[Message | None] = queue.SimpleQueue()
+        self.step_inbox: queue.SimpleQueue[list[str] | None] = queue.SimpleQueue()
 
     def number(self, option: str) -> int:
         return int(self.options[option])
 
     def messages(self) -> Iterator[Message]:
         return iter(self.inbox.get, None)
+
+    def steps(self) -> Iterator[list[str]]:
+        """Yields the steps of `transact`. A step has finished when the caller asks for the next."""
+        for step in iter(self.step_inbox.get, None):
+            yield step
+            self.report("finished")
 
     def settings(self, **names: str) -> dict[str, Any]:
         """Returns the options that are set, under the client's names for them."""
@@ -83,6 +90,8 @@ def librdkafka_settings(job: Job) -> dict[str, Any]:
         instance="group.instance.id",
         session="session.timeout.ms",
         protocol="group.protocol",
+        id="transactional.id",
+        isolation="isolation.level",
         refresh="topic.metadata.refresh.interval.ms",
     )
     if "mechanism" in job.options:
@@ -107,9 +116,12 @@ def serve(*commands: Callable[[Job], None]) -> None:
         name, command, *rest = line.rstrip("\n").split("\t")
         if command == "send":
             jobs[name].inbox.put(Message(int(rest[0]), rest[1].encode(), rest[2].encode()))
+        elif command == "step":
+            jobs[name].step_inbox.put(rest)
         elif command == "stop":
             jobs[name].stopped.set()
             jobs[name].inbox.put(None)
+            jobs[name].step_inbox.put(None)
         else:
             jobs[name] = Job(name, dict(option.split("=", 1) for option in rest))
             threading.Thread(target=jobs[name].run, args=[by_name[command]]).start()

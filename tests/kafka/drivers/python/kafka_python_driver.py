@@ -5,7 +5,7 @@ from functools import partial
 from typing import Any
 
 from jobs import Job, connection_settings, serve
-from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
+from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType
 from kafka.coordinator.assignors.cooperative_sticky import CooperativeStickyAssignor
 
@@ -24,14 +24,16 @@ def produce(job: Job) -> None:
 
 
 def consume(job: Job) -> None:
-    settings = job.settings(group="group_id", instance="group_instance_id", session="session_timeout_ms")
+    settings = job.settings(
+        group="group_id", instance="group_instance_id", session="session_timeout_ms", isolation="isolation_level"
+    )
     if job.options.get("assignor") == "cooperative":
         settings["partition_assignment_strategy"] = [CooperativeStickyAssignor]
     poll(job, KafkaConsumer(job.topic, **connection_settings(job), **settings, auto_offset_reset="earliest"))
 
 
 def read(job: Job) -> None:
-    consumer = KafkaConsumer(**connection_settings(job))
+    consumer = KafkaConsumer(**connection_settings(job), **job.settings(isolation="isolation_level"))
     partition = TopicPartition(job.topic, 0)
     consumer.assign([partition])
     if "time" in job.options:
@@ -52,6 +54,24 @@ def poll(job: Job, consumer: KafkaConsumer) -> None:
                     timeout_ms = 500
                 for it in records:
                     job.report("record", it.partition, it.offset, it.timestamp, it.key, it.value, dict(it.headers)["key"])
+
+
+def transact(job: Job) -> None:
+    with closing(KafkaProducer(**connection_settings(job), transactional_id=job.options["id"])) as producer:
+        producer.init_transactions()
+        for step in job.steps():
+            match step:
+                case ["begin"]:
+                    producer.begin_transaction()
+                case ["write", topic, value]:
+                    producer.send(topic, value=value.encode(), key=value.encode(), headers=[("key", value.encode())]).get()
+                case ["offset", offset]:
+                    offsets = {TopicPartition(job.topic, 0): OffsetAndMetadata(int(offset))}
+                    producer.send_offsets_to_transaction(offsets, job.options["group"])
+                case ["commit"]:
+                    producer.commit_transaction()
+                case ["abort"]:
+                    producer.abort_transaction()
 
 
 def admin_of(job: Job) -> "closing[KafkaAdminClient]":
@@ -86,4 +106,4 @@ def delete(job: Job) -> None:
         admin.delete_topics([job.topic])
 
 
-serve(produce, consume, read, create, grow, configure, describe, delete)
+serve(produce, consume, read, transact, create, grow, configure, describe, delete)
