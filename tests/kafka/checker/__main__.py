@@ -21,6 +21,7 @@ import one_model
 import processes
 import programs
 import transactions
+import transfers
 from clients import CLIENTS
 from world import World, in_background
 
@@ -36,9 +37,10 @@ def main() -> int:
     parser.add_argument("patterns", nargs="*", default=["*"], help="run only matching scenarios, as in 'java/*' or '*/codecs'")
     parser.add_argument("--slow", action="store_true", help="run the slow scenarios instead of the quick ones")
     parser.add_argument("--upgrade-from", type=Path, metavar="PROGRAM", help="add a rolling upgrade from this older hark")
+    parser.add_argument("--transfer-seconds", type=int, default=600, metavar="N", help="the duration of faults/transfers")
     arguments = parser.parse_intermixed_args()
 
-    scenarios = slow_scenarios() if arguments.slow else quick_scenarios()
+    scenarios = slow_scenarios(arguments.transfer_seconds) if arguments.slow else quick_scenarios()
     if arguments.upgrade_from:
         scenarios["faults/upgrade"] = partial(faults.upgrade, older=arguments.upgrade_from.resolve())
     scenarios = {name: it for name, it in scenarios.items() if any(fnmatch(name, pattern) for pattern in arguments.patterns)}
@@ -83,9 +85,10 @@ def quick_scenarios() -> Scenarios:
     return scenarios
 
 
-def slow_scenarios() -> Scenarios:
+def slow_scenarios(transfer_seconds: int) -> Scenarios:
     tools = [apache.topics_and_configs, apache.console_and_groups, apache.users_and_acls]
-    scenarios: Scenarios = {"faults/partition": faults.partition}
+    scenarios: Scenarios = {"faults/transfers": partial(transfers.transfers, seconds=transfer_seconds)}
+    scenarios["faults/partition"] = faults.partition
     scenarios |= {f"programs/{name_of(it)}": it for it in (programs.spark, programs.debezium, programs.quix_streams)}
     return scenarios | {f"apache/{name_of(it)}": it for it in (apache.mirror_maker, apache.connect, apache.streams, *tools)}
 

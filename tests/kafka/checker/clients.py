@@ -61,7 +61,7 @@ class Job:
         self.description = description
         self.error: str | None = None
         self.ended = threading.Event()
-        # The steps of `transact` that have succeeded.
+        # The steps of `transact` that have succeeded, or the transactions that `split` has committed.
         self.finished = 0
         self._driver = driver
         self._receipts: dict[str, Position] = {}
@@ -137,7 +137,7 @@ class Driver:
 
     def __init__(self, client: Client, directory: Path) -> None:
         self.name = client.name
-        self._process = processes.start([*NICE, *client.command], directory / f"{client.name}.log", piped=True)
+        self.process = processes.start([*NICE, *client.command], directory / f"{client.name}.log", piped=True)
         self._jobs: dict[str, Job] = {}
         self._names = itertools.count()
         self._input_lock = threading.Lock()
@@ -150,14 +150,14 @@ class Driver:
         return job
 
     def write(self, lines: Iterable[list[object]]) -> None:
-        assert self._process.stdin
+        assert self.process.stdin
         # If the driver has exited, its jobs report that.
         with self._input_lock, suppress(BrokenPipeError, ValueError):
-            self._process.stdin.writelines("\t".join(map(str, fields)) + "\n" for fields in lines)
-            self._process.stdin.flush()
+            self.process.stdin.writelines("\t".join(map(str, fields)) + "\n" for fields in lines)
+            self.process.stdin.flush()
 
     def _read_reports(self) -> None:
-        for line in self._process.stdout or []:
+        for line in self.process.stdout or []:
             name, *fields = line.rstrip("\n").split("\t")
             self._jobs[name].on_report(fields)
         for job in list(self._jobs.values()):

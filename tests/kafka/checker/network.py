@@ -1,5 +1,6 @@
 """A private network whose links can be cut: one namespace for each node, joined by a bridge. Needs Linux and root."""
 
+import itertools
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -11,12 +12,15 @@ from processes import run
 # Frames sent to this address are silently dropped.
 UNUSED_MAC = "02:00:00:00:00:00"
 
+_numbers = itertools.count()
+
 
 class Network:
     def __init__(self, nodes: list[Node]) -> None:
         self._nodes = nodes
-        self._name = f"kf{os.getpid()}"
-        self._subnet = f"10.218.{os.getpid() % 251}"
+        number = next(_numbers)
+        self._name = f"kf{os.getpid()}-{number}"
+        self._subnet = f"10.{218 + number}.{os.getpid() % 251}"
         self._cleanup = ExitStack()
 
     def __enter__(self) -> Self:

@@ -98,3 +98,9 @@ def poll_to_end(cluster: Cluster, topic: str) -> list[str]:
 def kcat_to_end(cluster: Cluster, topic: str, isolation: str = "read_committed") -> list[str]:
     """Returns the values in a topic. kcat exits only when its position equals the end of each partition."""
     return run([*KCAT, "-b", cluster.servers, "-t", topic, "-Ceq", f"-Xisolation.level={isolation}"]).splitlines()
+
+
+def end_offsets(cluster: Cluster, topic: str, partitions: int, isolation: str) -> list[int]:
+    queries = [f"-t{topic}:{partition}:-1" for partition in range(partitions)]
+    lines = run([*KCAT, "-b", cluster.servers, "-Q", *queries, f"-Xisolation.level={isolation}"]).splitlines()
+    return [int(line.split()[-1]) for line in sorted(lines)]

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -17,6 +18,7 @@ var franzCommands = commands{
 	"consume":   franzConsume,
 	"read":      franzRead,
 	"transact":  franzTransact,
+	"split":     franzSplit,
 	"create":    franzAdmin(franzCreate),
 	"grow":      franzAdmin(franzGrow),
 	"configure": franzAdmin(franzConfigure),
@@ -130,8 +132,11 @@ func franzPoll(j *job, client *kgo.Client) error {
 
 // franzTransact joins the group, because franz-go commits only the offsets of messages that it has read as a member.
 func franzTransact(j *job) error {
-	options := franzOptions(j, kgo.TransactionalID(j.options["id"]), kgo.ConsumerGroup(j.options["group"]), kgo.ConsumeTopics(j.topic()))
-	session := must(kgo.NewGroupTransactSession(options...))
+	session := must(kgo.NewGroupTransactSession(franzOptions(j,
+		kgo.TransactionalID(j.options["id"]),
+		kgo.ConsumerGroup(j.options["group"]),
+		kgo.ConsumeTopics(j.topic()),
+	)...))
 	defer session.Close()
 	return j.eachStep(func(name string, arguments []string) error {
 		switch name {
@@ -148,6 +153,44 @@ func franzTransact(j *job) error {
 		}
 		return err
 	})
+}
+
+func franzSplit(j *job) error {
+	session := must(kgo.NewGroupTransactSession(franzOptions(j,
+		kgo.TransactionalID(j.options["id"]),
+		kgo.TransactionTimeout(time.Duration(j.number("timeout"))*time.Millisecond),
+		kgo.ConsumerGroup(j.options["group"]),
+		kgo.SessionTimeout(time.Duration(j.number("session"))*time.Millisecond),
+		// The other clients in the group offer this assignor.
+		kgo.Balancers(kgo.RangeBalancer()),
+		kgo.ConsumeTopics(j.topic()),
+	)...))
+	defer session.Close()
+	for transactions := int64(1); j.stopped.Err() == nil; transactions++ {
+		records := session.PollRecords(j.stopped, 20).Records()
+		if len(records) == 0 {
+			continue
+		}
+		if err := session.Begin(); err != nil {
+			return err
+		}
+		var words []*kgo.Record
+		for _, record := range records {
+			for word := range strings.FieldsSeq(string(record.Value)) {
+				words = append(words, franzRecord(j.options["output"], word))
+			}
+		}
+		written := session.ProduceSync(context.Background(), words...).FirstErr() == nil
+		// After an abort, the session reads the messages again.
+		committed, err := session.End(context.Background(), kgo.TransactionEndTry(written && transactions%j.number("abort") != 0))
+		if err != nil {
+			return err
+		}
+		if committed {
+			j.finished()
+		}
+	}
+	return nil
 }
 
 func franzRecord(topic, value string) *kgo.Record {

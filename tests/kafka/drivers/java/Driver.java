@@ -53,6 +53,7 @@ final class Driver {
                 case "produce" -> produce(job);
                 case "consume", "read" -> consume(job);
                 case "transact" -> transact(job);
+                case "split" -> split(job);
                 default -> administer(command, job);
             }
             job.report("done");
@@ -111,13 +112,45 @@ final class Driver {
                     case "write" -> producer.send(recordOf(step.get(1), step.get(2))).get();
                     case "offset" -> {
                         var offset = new OffsetAndMetadata(Long.parseLong(step.get(1)));
-                        producer.sendOffsetsToTransaction(Map.of(new TopicPartition(job.topic, 0), offset), consumer.groupMetadata());
+                        var offsets = Map.of(new TopicPartition(job.topic, 0), offset);
+                        producer.sendOffsetsToTransaction(offsets, consumer.groupMetadata());
                     }
                     case "commit" -> producer.commitTransaction();
                     case "abort" -> producer.abortTransaction();
                     default -> throw new IllegalArgumentException("unknown step " + step);
                 }
                 job.report("finished");
+            }
+        }
+    }
+
+    private static void split(Job job) throws Exception {
+        var settings = job.settings();
+        settings.putAll(Map.of("auto.offset.reset", "earliest", "enable.auto.commit", false, "max.poll.records", 20));
+        try (var producer = new KafkaProducer<>(job.settings(), new StringSerializer(), new StringSerializer());
+                var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
+            producer.initTransactions();
+            consumer.subscribe(List.of(job.topic));
+            int transactions = 0;
+            while (!job.stopped) {
+                var records = consumer.poll(Duration.ofMillis(200));
+                for (boolean committed = records.isEmpty(); !committed; ) {
+                    producer.beginTransaction();
+                    for (var record : records) {
+                        for (String word : record.value().split(" ")) {
+                            producer.send(recordOf(job.options.get("output"), word));
+                        }
+                    }
+                    producer.sendOffsetsToTransaction(records.nextOffsets(), consumer.groupMetadata());
+                    producer.flush();
+                    committed = ++transactions % Integer.parseInt(job.options.get("abort")) != 0;
+                    if (committed) {
+                        producer.commitTransaction();
+                        job.report("finished");
+                    } else {
+                        producer.abortTransaction();
+                    }
+                }
             }
         }
     }

@@ -19,6 +19,7 @@ final class Job {
             "instance", "group.instance.id",
             "session", "session.timeout.ms",
             "id", "transactional.id",
+            "timeout", "transaction.timeout.ms",
             "isolation", "isolation.level",
             "refresh", "metadata.max.age.ms");
 

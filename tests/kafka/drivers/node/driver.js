@@ -102,7 +102,9 @@ const COMMANDS = {
 
 	async transact(job) {
 		const { id: transactionalId, group: consumerGroupId = "" } = job.options;
-		const producer = job.client().producer({ transactionalId, createPartitioner: kafkajs.Partitioners.DefaultPartitioner });
+		const producer = job
+			.client()
+			.producer({ transactionalId, createPartitioner: kafkajs.Partitioners.DefaultPartitioner });
 		await producer.connect();
 		let transaction;
 		try {

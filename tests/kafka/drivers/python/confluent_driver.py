@@ -1,6 +1,9 @@
 """Drives confluent-kafka."""
 
+import faulthandler
+import itertools
 import queue
+from contextlib import closing
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
@@ -79,6 +82,48 @@ def transact(job: Job) -> None:
     consumer.close()
 
 
+def split(job: Job) -> None:
+    producer = Producer(librdkafka_settings(job))
+    producer.init_transactions()
+    settings = job.settings(servers="bootstrap.servers", group="group.id", session="session.timeout.ms")
+    numbers = itertools.count(1)
+    with closing(Consumer(settings | {"auto.offset.reset": "earliest", "enable.auto.commit": False})) as consumer:
+        batch: list[Message] = []
+        # After a rebalance, the consumer reads these messages again or another member does.
+        consumer.subscribe([job.topic], on_revoke=lambda *_: batch.clear())
+        while not job.stopped.is_set():
+            while len(batch) < 20 and (message := consumer.poll(0 if batch else 0.2)) is not None:
+                if message.error():
+                    raise KafkaException(message.error())
+                batch.append(message)
+            while batch:
+                write_words(job, producer, consumer, batch)
+                if next(numbers) % job.number("abort"):
+                    producer.commit_transaction()
+                    job.report("finished")
+                    batch.clear()
+                else:
+                    producer.abort_transaction()
+
+
+def write_words(job: Job, producer: Producer, consumer: Consumer, batch: list[Message]) -> None:
+    producer.begin_transaction()
+    for message in batch:
+        for word in (message.value() or b"").split():
+            producer.produce(job.options["output"], word, word, headers=[("key", word)])
+    ends = {it.partition() or 0: (it.offset() or 0) + 1 for it in batch}
+    offsets = [TopicPartition(job.topic, partition, end) for partition, end in ends.items()]
+    # If librdkafka has dropped the broker that it cached as the group's coordinator, this call hangs despite its timeout. That
+    # happens when the broker leaves the metadata, or when all brokers are down. Only a new process helps.
+    timeout = job.number("timeout") / 1000
+    faulthandler.dump_traceback_later(timeout + 3, exit=True)
+    try:
+        producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), timeout)
+    finally:
+        faulthandler.cancel_dump_traceback_later()
+    producer.flush()
+
+
 def create(job: Job) -> None:
     admin = AdminClient(librdkafka_settings(job))
     topic = NewTopic(job.topic, job.number("partitions"), config={"retention.ms": job.options["retention"]})
@@ -109,4 +154,4 @@ def delete(job: Job) -> None:
     admin.delete_topics([job.topic])[job.topic].result()
 
 
-serve(produce, consume, read, transact, create, grow, configure, describe, delete)
+serve(produce, consume, read, transact, split, create, grow, configure, describe, delete)

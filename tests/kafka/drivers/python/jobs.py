@@ -91,6 +91,7 @@ def librdkafka_settings(job: Job) -> dict[str, Any]:
         session="session.timeout.ms",
         protocol="group.protocol",
         id="transactional.id",
+        timeout="transaction.timeout.ms",
         isolation="isolation.level",
         refresh="topic.metadata.refresh.interval.ms",
     )
