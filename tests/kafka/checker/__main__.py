@@ -86,7 +86,7 @@ def quick_scenarios() -> Scenarios:
 
 
 def slow_scenarios(transfer_seconds: int) -> Scenarios:
-    tools = [apache.topics_and_configs, apache.console_and_groups, apache.users_and_acls]
+    tools = [apache.topics_and_configs, apache.console_and_groups, apache.users_and_acls, apache.transactions]
     scenarios: Scenarios = {"faults/transfers": partial(transfers.transfers, seconds=transfer_seconds)}
     scenarios["faults/partition"] = faults.partition
     scenarios |= {f"programs/{name_of(it)}": it for it in (programs.spark, programs.debezium, programs.quix_streams)}

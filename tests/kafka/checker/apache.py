@@ -12,7 +12,8 @@ from clients import wait_for_values
 from cluster import Cluster, request
 from load import messages, values_of
 from processes import NICE, Command, free_address, java, run
-from waiting import NotYet, eventually, expect, until
+from transactions import end_offsets, expect_fenced, kcat_to_end
+from waiting import Failure, NotYet, eventually, expect, until
 from world import World
 
 TOOLS = "org.apache.kafka.tools"
@@ -101,6 +102,36 @@ def users_and_acls(world: World) -> None:
     until("the rule is gone", lambda: "bob" not in world.cluster.hark("acl", "list"))
 
 
+def transactions(world: World) -> None:
+    """The tool shows an open transaction, does not take it for a hanging one, and aborts it."""
+    name = "TransactionsCommand"
+    topic = world.cluster.create_topic("invoices", 1)
+    producer = world.start("java", "transact", topic, id="billing", group="unused", timeout=900_000)
+    producer.run("begin", f"write {topic} committed", "commit", "begin", f"write {topic} open")
+    listed = re.search(r"(?m)^billing\s+(\d)\s+(\d+)\s+Ongoing\s*$", output := tool(world, name, "list"))
+    if not listed:
+        raise Failure(f"the open transaction is not listed:\n{output}")
+    coordinator, producer_id = listed.groups()
+    describe, producers = "describe --transactional-id billing", f"describe-producers --topic {topic} --partition 0"
+    shows(
+        world, name, describe, rf"(?m)^{coordinator}\s+billing\s+{producer_id}\s+1\s+Ongoing\s+900000\s+\d+\s+\d+\s+{topic}-0\s*$"
+    )
+    # The first message and its marker precede the open transaction.
+    shows(world, name, producers, rf"(?m)^{producer_id}\s+1\s+-?\d+\s+0\s+\d+\s+2\s*$")
+    # With a limit of zero every open transaction is a candidate, which the tool then looks up at the coordinator.
+    shows(world, name, f"find-hanging --topic {topic} --max-transaction-timeout 0", r"\ATopic\s.*\n\Z")
+    world.cluster.hark("pub", topic, text="plain")
+    expect(kcat_to_end(world.cluster, topic), ["committed"], "messages before the open transaction")
+    ends = [end_offsets(world.cluster, topic, 1, it) for it in ("read_committed", "read_uncommitted")]
+    expect(ends, [[2], [4]], "last stable offset and high watermark")
+
+    tool(world, name, "forceTerminateTransaction --transactionalId billing")
+    eventually(lambda: expect(kcat_to_end(world.cluster, topic), ["committed", "plain"], "messages after the abort"))
+    shows(world, name, describe, rf"\sbilling\s+{producer_id}\s+\d+\s+(Empty|CompleteAbort)\s")
+    shows(world, name, producers, rf"(?m)^{producer_id}\s.*\sNone\s*$")
+    expect_fenced(producer)
+
+
 def streams(world: World) -> None:
     """A word count continues after a restart, first with its local state and then from the changelog alone."""
     cluster = world.cluster
@@ -111,7 +142,9 @@ def streams(world: World) -> None:
     for number, text in enumerate(["to be or\nnot to be", "to see or\nnot", "to be\nseen"]):
         if number == 2:
             shutil.rmtree(state)
-        application = processes.start(program("WordCount", cluster.servers, state), world.directory / "streams.log")
+        application = processes.start(
+            program("WordCount", cluster.servers, state), world.directory / "streams.log"
+        )
         cluster.hark("pub", "text", text=text)
         expected.update(text.split())
         eventually(lambda: expect({it["key"]: int(it["message"]) for it in cluster.records("counts")}, dict(expected), "counts"))
