@@ -16,6 +16,7 @@ from pathlib import Path
 
 import apache
 import each_client
+import exactly_once
 import faults
 import one_model
 import processes
@@ -89,6 +90,9 @@ def slow_scenarios(transfer_seconds: int) -> Scenarios:
     tools = [apache.topics_and_configs, apache.console_and_groups, apache.users_and_acls, apache.transactions]
     scenarios: Scenarios = {"faults/transfers": partial(transfers.transfers, seconds=transfer_seconds)}
     scenarios["faults/partition"] = faults.partition
+    scenarios |= {
+        f"exactly-once/{name_of(it)}": it for it in (exactly_once.streams, exactly_once.quix_streams)
+    }
     scenarios |= {f"programs/{name_of(it)}": it for it in (programs.spark, programs.debezium, programs.quix_streams)}
     return scenarios | {f"apache/{name_of(it)}": it for it in (apache.mirror_maker, apache.connect, apache.streams, *tools)}
 

@@ -143,7 +143,7 @@ def streams(world: World) -> None:
         if number == 2:
             shutil.rmtree(state)
         application = processes.start(
-            program("WordCount", cluster.servers, state), world.directory / "streams.log"
+            program("WordCount", cluster.servers, state, "at_least_once"), world.directory / "streams.log"
         )
         cluster.hark("pub", "text", text=text)
         expected.update(text.split())

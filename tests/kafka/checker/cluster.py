@@ -106,8 +106,8 @@ class Cluster:
         eventually(check)
 
     def command(self, *arguments: str) -> Command:
-        """Returns a `hark` command with all rights."""
-        node = self.nodes[0]
+        """Returns a `hark` command with all rights, for the first node that runs."""
+        node = next((it for it in self.nodes if it.process.poll() is None), self.nodes[0])
         login = [f"--token-file={node.data}/admin.token"] if node.token else []
         return [node.program, "--server", node.address, *login, *arguments]
 

@@ -89,7 +89,9 @@ def quix_streams(world: World) -> None:
     cluster = world.new_cluster("quix").start()
     topic = cluster.create_topic("clicks", 3)
     cluster.create_topic("counts", 3)
-    application = start_script(world, "quix_count", cluster.servers, topic, "counts", world.directory / "quix-state")
+    application = start_script(
+        world, "quix_count", cluster.servers, topic, "counts", world.directory / "quix-state", "at-least-once"
+    )
     expected: Counter[str] = Counter()
 
     def check() -> None:

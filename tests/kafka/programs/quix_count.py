@@ -1,6 +1,6 @@
 """Counts the messages of each key, and publishes the counts.
 
-Usage: quix_count.py SERVERS INPUT OUTPUT DIRECTORY
+Usage: quix_count.py SERVERS INPUT OUTPUT DIRECTORY GUARANTEE
 """
 
 import sys
@@ -14,8 +14,10 @@ def count(_value: object, state: State) -> str:
     return str(total)
 
 
-servers, source, sink, directory = sys.argv[1:]
-application = Application(servers, consumer_group="count", auto_offset_reset="earliest", state_dir=directory)
+servers, source, sink, directory, guarantee = sys.argv[1:]
+application = Application(
+    servers, consumer_group="count", auto_offset_reset="earliest", state_dir=directory, processing_guarantee=guarantee
+)
 messages = application.dataframe(application.topic(source, value_deserializer="bytes"))
 messages.apply(count, stateful=True).to_topic(application.topic(sink, value_serializer="str"))
 application.run()
