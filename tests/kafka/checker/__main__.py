@@ -91,7 +91,7 @@ def slow_scenarios(transfer_seconds: int) -> Scenarios:
     scenarios: Scenarios = {"faults/transfers": partial(transfers.transfers, seconds=transfer_seconds)}
     scenarios["faults/partition"] = faults.partition
     scenarios |= {
-        f"exactly-once/{name_of(it)}": it for it in (exactly_once.streams, exactly_once.quix_streams)
+        f"exactly-once/{name_of(it)}": it for it in (exactly_once.flink, exactly_once.streams, exactly_once.quix_streams)
     }
     scenarios |= {f"programs/{name_of(it)}": it for it in (programs.spark, programs.debezium, programs.quix_streams)}
     return scenarios | {f"apache/{name_of(it)}": it for it in (apache.mirror_maker, apache.connect, apache.streams, *tools)}

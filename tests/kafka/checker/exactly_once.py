@@ -4,6 +4,7 @@ import signal
 import subprocess
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable
+from pathlib import Path
 
 import processes
 from apache import program
@@ -12,7 +13,7 @@ from faults import FAILURE_TIMEOUT
 from load import Load
 from programs import expect_running, start_script
 from transactions import kcat_to_end
-from waiting import eventually, expect, expect_none
+from waiting import eventually, expect, expect_none, until
 from world import World
 
 
@@ -103,3 +104,66 @@ def uncommitted(cluster: Cluster, topic: str) -> int:
 def kill_nodes(cluster: Cluster) -> None:
     for node in cluster.nodes:
         processes.kill(node.process)
+
+
+def flink(world: World) -> None:
+    """Flink copies each message once, with each of its ways to name transactions and to find those that it must abort."""
+    cluster = world.new_cluster("flink").start(FAILURE_TIMEOUT)
+    for naming in "INCREMENTING", "POOLING":
+        copy_through_restores(world, cluster, naming)
+    kill_nodes(cluster)
+
+
+def copy_through_restores(world: World, cluster: Cluster, naming: str) -> None:
+    source, sink = (cluster.create_topic(f"{naming.lower()}.{role}", 3) for role in ("source", "sink"))
+    directory = world.directory / f"flink-{naming.lower()}"
+    directory.mkdir()
+    load = Load(world.driver("franz-go").start("produce", cluster.servers, source), "event")
+
+    def start() -> "subprocess.Popen[str]":
+        command = program(
+            "FlinkCopy", cluster.servers, source, sink, naming, directory, *newest_checkpoint(directory), libraries="flink"
+        )
+        return processes.start(command, world.directory / "flink.log")
+
+    def copied() -> list[str]:
+        expect_running(job)
+        return [it["message"] for it in cluster.records(sink)]
+
+    def catch_up(values: Iterable[str]) -> None:
+        eventually(lambda: expect_none(set(values).difference(copied()), f"messages did not reach {sink}"))
+
+    # The restored job must abort the transaction that began after the checkpoint. Its timeout is an hour.
+    job = start()
+    catch_up(load.advance())
+    kill_in_transaction(cluster, job, sink)
+    job = start()
+    catch_up(load.advance())
+
+    # The restored job must commit the checkpoint's transaction, which another process began before all nodes were killed.
+    (directory / "stall").touch()
+    stalled = directory / "stalled"
+    until(
+        "the last checkpoint is complete",
+        lambda: stalled.exists() and any(directory.glob(f"*/chk-{stalled.read_text()}/_metadata")),
+    )
+    processes.kill(job)
+    (directory / "stall").unlink()
+    newest = max(kcat_to_end(cluster, sink, "read_uncommitted"), key=lambda it: [int(n) for n in it.split("-")[1:]])
+    expect(newest in kcat_to_end(cluster, sink), False, "the checkpoint's transaction is committed")
+    kill_nodes(cluster)
+    for node in cluster.nodes:
+        node.start()
+    cluster.wait_until_healthy()
+    job = start()
+
+    sent = load.stop()
+    catch_up(sent)
+    expect(sorted(eventually(copied)), sorted(sent), f"messages of {sink}")
+    processes.kill(job)
+
+
+def newest_checkpoint(directory: Path) -> list[Path]:
+    """Returns the newest complete checkpoint, if there is one. Their numbers continue after a restore."""
+    complete = [it.parent for it in directory.glob("*/chk-*/_metadata")]
+    return sorted(complete, key=lambda it: int(it.name.removeprefix("chk-")))[-1:]

@@ -93,7 +93,7 @@
         </dependency>
       </dependencies>
     </profile>
-    <!-- Flink with an embedded cluster. Its connector changes private fields of the client, so it needs the release it was built for. -->
+    <!-- Flink. Its connector changes private fields of the client, so it gets the release that it was built for. -->
     <profile>
       <id>flink</id>
       <properties>
