@@ -56,6 +56,9 @@ declare namespace Api {
 	type Position = Pick<QueueMessage, "partition" | "offset">;
 	type Redriven = Schemas["RedriveAnswer"];
 
+	type Transactions = Get<"/admin/transactions">;
+	type Transaction = Transactions["transactions"][number];
+
 	type Users = Schemas["UsersAnswer"];
 	type User = Schemas["User"];
 	type Token = Schemas["Token"];

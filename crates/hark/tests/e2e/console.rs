@@ -31,6 +31,11 @@ async fn the_access_scenarios_pass() -> Result<()> {
 }
 
 #[tokio::test]
+async fn the_transaction_scenarios_pass() -> Result<()> {
+    run("transactions", 1).await
+}
+
+#[tokio::test]
 async fn the_cluster_scenarios_pass() -> Result<()> {
     run("cluster", 3).await
 }

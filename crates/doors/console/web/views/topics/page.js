@@ -23,6 +23,7 @@ import { Rates } from "./rates.js";
 import { Replicas } from "./replicas.js";
 import { Settings } from "./settings.js";
 import { atLeast, isCompacted } from "./totals.js";
+import { OpenTransactions } from "./transactions.js";
 
 /** @type {Map<string, {label: string, view: (props: {topic: Api.Topic}) => Child, calls: (name: string) => Call[]}>} */
 const TABS = new Map([
@@ -71,6 +72,7 @@ export function TopicPage({ name, tab = "messages" }) {
 			summary: topic ? summaryOf(topic) : "\u00a0",
 			calls: current.calls(name),
 		},
+		topic && h(OpenTransactions, { topic: name }),
 		tabs(["topics", name], LABELS, tab),
 		loaded(query, (data) => h(current.view, { topic: data })),
 	);
