@@ -94,6 +94,15 @@ impl Coordinator {
         result
     }
 
+    /// Releases the records that a transaction has committed. The caller wakes the group's polls.
+    pub(super) fn finish_deliveries(&self, group: &GroupName, positions: &[(PartitionId, Offset)]) {
+        let ledger = self.ledgers.of(group);
+        ledger
+            .deliveries
+            .lock()
+            .committed_for_readers(self.log.clock.now(), positions);
+    }
+
     pub(super) fn stalls(&self, group: &GroupName, age_min: Duration) -> Vec<PartitionStall> {
         let ledger = self.ledgers.of(group);
         ledger

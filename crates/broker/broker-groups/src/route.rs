@@ -168,15 +168,7 @@ impl Groups {
         request: GroupRequest,
         memory: &mut ResponseMemory,
     ) -> Result<GroupResponse, GroupError> {
-        let groups = if index == FALLBACK_PARTITION {
-            self.local_fallback(request.group()).await?
-        } else {
-            if !matches!(request, GroupRequest::Describe { .. }) {
-                self.node.registration.check()?;
-            }
-            self.local_coordinator(index).await?
-        };
-        groups.check_kind(&request)?;
+        let groups = self.coordinator_for(index, &request).await?;
         Ok(match request {
             GroupRequest::Queue(request) => {
                 Box::pin(self.queues.serve(&groups, *request, memory)).await?
@@ -237,6 +229,23 @@ impl Groups {
                 GroupResponse::Classic(Box::new(response))
             }
         })
+    }
+
+    async fn coordinator_for(
+        &self,
+        index: PartitionIndex,
+        request: &GroupRequest,
+    ) -> Result<Arc<Coordinator>, GroupError> {
+        let groups = if index == FALLBACK_PARTITION {
+            self.local_fallback(request.group()).await?
+        } else {
+            if !matches!(request, GroupRequest::Describe { .. }) {
+                self.node.registration.check()?;
+            }
+            self.local_coordinator(index).await?
+        };
+        groups.check_kind(request)?;
+        Ok(groups)
     }
 
     async fn answer_poll(

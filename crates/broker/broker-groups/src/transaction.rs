@@ -225,8 +225,7 @@ impl Groups {
         if outcome == Outcome::Commit && !staged.is_empty() {
             self.progress.set(&group, &self.in_gossip_topics(&set));
             self.node.counts.commits.add(1);
-            let (ledger, now) = (coordinator.ledgers.of(&group), coordinator.log.clock.now());
-            ledger.deliveries.lock().committed_for_readers(now, &set);
+            coordinator.finish_deliveries(&group, &set);
         }
         coordinator.slots.notify(&group);
         Ok(())

@@ -213,7 +213,7 @@ impl Coordinator {
                     }
                 }
                 Output::Persist { write, records } => {
-                    self.write(machine, Purpose::Change(write), records)
+                    self.write(machine, Purpose::Change(write), records);
                 }
                 Output::Mark(decision) => drop(machine.decisions.send(decision)),
             }

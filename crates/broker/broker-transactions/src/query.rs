@@ -116,7 +116,7 @@ impl Transactions {
             match result.map_err(FetchError::from) {
                 Ok(found) => all.extend(found.into_iter().map(|(index, it)| (index, Ok(it)))),
                 Err(error) => {
-                    all.extend(asked.into_iter().map(|index| (index, Err(error.clone()))))
+                    all.extend(asked.into_iter().map(|index| (index, Err(error.clone()))));
                 }
             }
         }

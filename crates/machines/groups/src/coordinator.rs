@@ -209,7 +209,7 @@ impl Coordinator {
             Request::EndTransaction(end) => {
                 let name = end.group.clone();
                 self.dispatch(token, &name, Error::GroupNotFound, |g, cx| {
-                    g.end_transaction(cx, token, end)
+                    g.end_transaction(cx, token, end);
                 });
             }
             Request::FetchCommits(fetch) => {
@@ -285,7 +285,7 @@ impl Coordinator {
             return self.out.refuse(token, error);
         }
         self.dispatch(token, &name, Error::UnknownMember, |g, cx| {
-            g.stage(cx, token, transaction, commit)
+            g.stage(cx, token, transaction, commit);
         });
     }
 

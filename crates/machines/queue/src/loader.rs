@@ -100,7 +100,7 @@ impl Stored {
                 }
             }
             Change::Closed(number) => {
-                drop((self.messages.remove(&number), self.staged.remove(&number)))
+                drop((self.messages.remove(&number), self.staged.remove(&number)));
             }
             Change::Staged(number, transaction) => drop(self.staged.insert(number, transaction)),
             Change::Superseded(number, serial) => self.superseded.insert(number, serial),

@@ -203,7 +203,7 @@ impl Coordinator {
         };
         // Even a refusal may reveal a change, which a failed write would undo.
         let entry = id.and_then(|id| self.ids.get(id));
-        let after = entry.map_or(self.out.last(), |it| it.written);
+        let after = entry.map_or_else(|| self.out.last(), |it| it.written);
         let token = held.token;
         self.out.send_after(after, Output::Reply { token, result });
     }

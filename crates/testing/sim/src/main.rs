@@ -112,7 +112,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<(String, Args)> {
             "crash" | "flip" | "chaos" | "all" | "quick" | "pure" | "cluster" | "scripts"
             | "quick-cluster" | "replicas" | "quick-replicas" | "gossip" | "new-topics"
             | "access" | "queues" | "scheduled" | "transactions" | "offsets" | "rare-faults" => {
-                what = word
+                what = word;
             }
             "--seed" => args.seed = words.next()?.parse().ok()?,
             "--seeds" => args.seeds = words.next()?.parse().ok()?,

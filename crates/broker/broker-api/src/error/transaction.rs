@@ -13,7 +13,7 @@ pub enum TransactionError {
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The request may have taken effect, and can be repeated.
-    #[error("the transaction's coordinator does not answer: {}", .0.with_advice())]
+    #[error("the transaction's coordinator is not available: {}", .0.with_advice())]
     CoordinatorUnavailable(Outage),
     /// A missing right, or the failure of a partition.
     #[error(transparent)]

@@ -95,7 +95,7 @@ pub(super) fn digest(request: &Transact) -> [u8; 16] {
                 .for_each(|it| add(Some(it.encode().as_bytes())));
         }
         Some(TransactInput::Ack { leases, .. }) => {
-            leases.iter().for_each(|it| add(Some(it.as_bytes())))
+            leases.iter().for_each(|it| add(Some(it.as_bytes())));
         }
         None => {}
     }

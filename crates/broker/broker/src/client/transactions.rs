@@ -105,7 +105,7 @@ impl Client {
                         let writer = writer.as_ref().map_err(|it| it.clone().into());
                         match writer.and_then(|it| it.check(index, 0).map(|()| it.current())) {
                             Ok(topic) => {
-                                participants.extend(participant(topic, index, producer.id))
+                                participants.extend(participant(topic, index, producer.id));
                             }
                             Err(error) => refused.insert(name, index, error),
                         }

@@ -80,7 +80,7 @@ impl Replica {
     pub fn final_end(&self) -> Option<Offset> {
         let log = self.log.lock();
         let open =
-            self.with_transactions(|it| it.table.damage.is_none().then(|| it.table.open.len()));
+            self.with_transactions(|it| it.table.damage.is_none().then_some(it.table.open.len()));
         let open = open.unwrap_or(Some(0))?;
         (log.next == self.end()).then(|| log.next.saturating_add(open as u64))
     }

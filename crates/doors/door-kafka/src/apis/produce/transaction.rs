@@ -23,10 +23,9 @@ pub(super) fn of_batch(
     };
     let missing = "a transactional batch needs a valid transactional id in its request";
     Ok(Some(InTransaction {
-        id: id.cloned().ok_or(fixed(
-            ResponseError::TransactionalIdAuthorizationFailed,
-            missing,
-        ))?,
+        id: id
+            .cloned()
+            .ok_or_else(|| fixed(ResponseError::TransactionalIdAuthorizationFailed, missing))?,
         producer: Producer {
             id: producer.id,
             epoch: producer.epoch,
