@@ -4,8 +4,8 @@ from cluster import Cluster, Node
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 from doors import TOPIC, call, record_of
-from model import Model, Record
-from readers import Poll, Reader
+from model import KEYS, Model, Record
+from readers import Poll, Queue, Reader
 from waiting import NotYet, expect, expect_none
 
 KAFKA_TIMEOUT = 5
@@ -40,10 +40,12 @@ def last_values(model: Model, node: Node) -> None:
     by_key = {it.key: it for it in model.messages.values()}
     # A message that is stored again counts as new.
     repeated = {it.key for it in model.messages.values() if it.may_repeat}
-    for key, newest in by_key.items():
-        if key not in repeated and not (newest.is_deleted or newest.may_be_gone):
-            found = call(node, f"/topics/{TOPIC}/last?key={key}")["record"]
-            expect(found and found["message"], newest.value, "the last value of a key")
+    required = model.required()
+    for key in by_key.keys() | {f"key{it}" for it in range(KEYS)}:
+        found = call(node, f"/topics/{TOPIC}/last?key={key}")["record"]
+        model.check_committed("a request for the last value", [found["message"]] if found else [])
+        if key in by_key and key not in repeated and by_key[key].value in required:
+            expect(found and found["message"], by_key[key].value, "the last value of a key")
 
 
 def count(model: Model, node: Node) -> None:
@@ -54,7 +56,7 @@ def count(model: Model, node: Node) -> None:
 
 
 def kafka_offsets(model: Model, admin: AdminClient, records: list[Record]) -> None:
-    """Checks that each partition's end minus its start counts its records."""
+    """Checks that each partition's end minus its start counts its records, or at least those if it may have markers."""
     try:
         expect(len(admin.list_topics(TOPIC, KAFKA_TIMEOUT).topics[TOPIC].partitions), model.partitions, "Kafka's partitions")
         starts, ends = (_offsets(model, admin, it) for it in (OffsetSpec.earliest(), OffsetSpec.latest()))
@@ -62,7 +64,8 @@ def kafka_offsets(model: Model, admin: AdminClient, records: list[Record]) -> No
         raise NotYet(f"Kafka's offsets: {error}") from None
     if model.is_exact() and not model.may_have_jumped:
         counts = [sum(it.partition == partition for it in records) for partition in range(model.partitions)]
-        expect([end - start for start, end in zip(starts, ends, strict=True)], counts, "offsets between start and end")
+        spans = [end - start for start, end in zip(starts, ends, strict=True)]
+        expect(list(map(min, spans, counts)) if model.has_markers else spans, counts, "offsets between start and end")
         if len(records) == len(model.messages):
             expect(starts, [0] * model.partitions, "the start offsets")
 
@@ -71,7 +74,7 @@ def lag(model: Model, node: Node, reader: Reader) -> None:
     if reader.group and reader.records and model.is_exact() and not reader.has_seen_fault:
         unread = model.required() - {it.value for it in reader.records}
         # A queue counts the messages that it has opened until a worker finds them deleted.
-        if reader.group != "queue" or len(model.required()) == len(model.messages):
+        if not isinstance(reader, Queue) or len(model.required()) == len(model.messages):
             group = call(node, f"/admin/groups/{reader.group}")
             expect(group["lag"], len(unread), f"the lag of {reader.group}: {group.get('commits')}, {group.get('uncommitted')}")
 

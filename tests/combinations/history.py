@@ -5,17 +5,22 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 WRITERS = ["http", "ndjson", "grpc", "cli", "kafka"]
-READERS = ["poll", "group", "queue", "grpc", "cli", "kafka"]
+READERS = ["poll", "group", "queue", "grpc", "cli", "kafka", "exact_group", "exact_queue"]
 NODES = ["0", "1", "2"]
+COUNTS = ["1", "3", "8"]
 PARTITIONS = ["1", "2", "3", "5"]
 
 # The weight of each operation, and the choices for each of its arguments. `Run` has a method of each name.
 OPERATIONS: dict[str, tuple[int, list[list[str]]]] = {
-    "publish": (26, [WRITERS, NODES, ["1", "3", "8"]]),
+    "publish": (26, [WRITERS, NODES, COUNTS]),
     "publish_id": (3, [NODES]),
     "repeat_id": (3, []),
     "delay": (3, [NODES]),
-    "read": (18, [READERS, NODES]),
+    "transact": (5, [["http", "grpc"], NODES, COUNTS]),
+    "kafka_transaction": (6, [["commit", "abort"], COUNTS]),
+    "open_transaction": (3, [COUNTS]),
+    "end_transaction": (4, [["commit", "abort", "fence", "operator"]]),
+    "read": (22, [READERS, NODES]),
     "check": (10, [NODES]),
     "to_gossip": (7, [NODES]),
     "to_leader": (7, [NODES, ["same", "same", *PARTITIONS]]),

@@ -28,6 +28,8 @@ class Message:
     is_deleted: bool = False
     # Compaction, or a deletion on only some nodes, may have removed it.
     may_be_gone: bool = False
+    # Its transaction is open, so no reader may have it.
+    is_uncommitted: bool = False
 
 
 @dataclass
@@ -36,23 +38,35 @@ class Model:
     # The partitions that Kafka clients see.
     partitions: int
     messages: dict[str, Message] = field(default_factory=dict)
+    # The values of aborted and refused transactions. They are not in `messages`, so no count includes them.
+    aborted: set[str] = field(default_factory=set)
     # The value that each partition and offset has ever named, in a receipt or a read.
     named: dict[tuple[int, int], str] = field(default_factory=dict)
     may_have_jumped: bool = False
     is_compacted: bool = False
     was_gossip: bool = False
+    # Markers and aborted records take up offsets.
+    has_markers: bool = False
     _numbers: "itertools.count[int]" = field(default_factory=itertools.count)
 
-    def add(self, origin: Hashable | None, *, own_key: bool = False) -> Message:
+    def add(self, origin: Hashable | None, *, own_key: bool = False, is_uncommitted: bool = False) -> Message:
         number = next(self._numbers)
         key = f"own{number}" if own_key else f"key{number % KEYS}"
-        message = self.messages[f"m{number}"] = Message(key, f"m{number}", origin)
+        message = self.messages[f"m{number}"] = Message(key, f"m{number}", origin, is_uncommitted=is_uncommitted)
         self.note_superseded()
         return message
 
+    def end_transaction(self, messages: list[Message], *, commits: bool) -> None:
+        for message in messages:
+            message.is_uncommitted = False
+            if not commits:
+                self.aborted.add(self.messages.pop(message.value).value)
+        self.note_superseded()
+
     def note_superseded(self) -> None:
-        newest = {it.key: it for it in self.messages.values()}
-        for message in self.messages.values():
+        committed = [it for it in self.messages.values() if not it.is_uncommitted]
+        newest = {it.key: it for it in committed}
+        for message in committed:
             message.may_be_gone |= self.is_compacted and newest[message.key] is not message
 
     def note(self, records: Iterable[Record]) -> None:
@@ -61,16 +75,24 @@ class Model:
                 raise Failure(f"an offset names two records: {partition}/{offset} is {first} and {value}")
 
     def required(self) -> set[str]:
-        return {it.value for it in self.messages.values() if not (it.is_deleted or it.may_be_gone)}
+        """Returns the values that every reader must get. An open transaction may hold back all later messages."""
+        stable = itertools.takewhile(lambda it: not it.is_uncommitted, self.messages.values())
+        return {it.value for it in stable if not (it.is_deleted or it.may_be_gone)}
 
     def is_exact(self) -> bool:
         """Returns whether the number of stored records is known."""
-        return not any(it.may_repeat or (it.may_be_gone and not it.is_deleted) for it in self.messages.values())
+        return not any(it.may_repeat or it.is_uncommitted or (it.may_be_gone and not it.is_deleted) for it in self.messages.values())
+
+    def check_committed(self, reader: str, values: Iterable[str]) -> None:
+        hidden = self.aborted | {it.value for it in self.messages.values() if it.is_uncommitted}
+        if found := hidden.intersection(values):
+            raise Failure(f"{reader} got messages of an aborted or open transaction: {found}")
 
     def check_read(self, reader: str, records: list[Record], *, in_order: bool, may_repeat: bool) -> None:
         """Checks all that a reader has received. Raises NotYet if only messages are missing."""
         self.note(records)
         counts = Counter(it.value for it in records)
+        self.check_committed(reader, counts)
         if unknown := counts.keys() - self.messages.keys():
             raise Failure(f"{reader} got unknown messages: {unknown}")
         if repeats := [it for it, count in counts.items() if count > 1 and not (may_repeat or self.messages[it].may_repeat)]:

@@ -2,6 +2,7 @@
 
 import json
 import threading
+import uuid
 from abc import ABC, abstractmethod
 from contextlib import suppress
 from pathlib import Path
@@ -13,7 +14,7 @@ from cluster import Cluster, Node
 from confluent_kafka import Consumer, KafkaException
 from doors import TOPIC, call, kafka_settings, pb, record_of, stub
 from model import Record
-from waiting import Failure, NotYet
+from waiting import Failure, NotYet, eventually
 
 WAIT_MS = 100
 
@@ -22,6 +23,8 @@ class Reader(ABC):
     keeps_order = True
     # The group that holds its position. After a fault, a group may deliver messages again.
     group: str | None = None
+    # It finishes messages in transactions, so not even a fault repeats one.
+    is_exactly_once = False
 
     def __init__(self, cluster: Cluster, directory: Path) -> None:
         self.cluster = cluster
@@ -41,6 +44,23 @@ class Reader(ABC):
         self.records += map(record_of, response["records"])
         self.has_seen_gap |= bool(response.get("gaps"))
 
+    def _take_in_transaction(self, node: Node, response: Any, fields: dict[str, Any], conflict: str) -> None:
+        """Counts the records as received only if the transaction that finishes them commits."""
+        request = {"id": str(uuid.uuid4()), **fields}
+
+        def attempt() -> None:
+            try:
+                call(node, "/transactions", request)
+            except NotYet as error:
+                if conflict not in str(error):
+                    raise
+                if not self.has_seen_fault:
+                    raise Failure(f"the only reader of {self.group} has a conflict: {error}") from None
+            else:
+                self._take(response)
+
+        eventually(attempt)
+
 
 class Poll(Reader):
     cursor: str | None = None
@@ -57,9 +77,23 @@ class Group(Reader):
 
     def advance(self, node: Node) -> None:
         member = {"group": self.group, "consumer": "one"}
-        response = call(node, "/poll", {"topic": TOPIC, "timeout_ms": WAIT_MS, "session_timeout_ms": 600_000, **member})
+        self._finish(node, call(node, "/poll", {"topic": TOPIC, "timeout_ms": WAIT_MS, "session_timeout_ms": 600_000, **member}))
+
+    def _finish(self, node: Node, response: Any) -> None:
         self._take(response)
-        call(node, "/commit", {"cursor": response["cursor"], **member})
+        call(node, "/commit", {"cursor": response["cursor"], "group": self.group, "consumer": "one"})
+
+
+class ExactGroup(Group):
+    group = "exact_group"
+    is_exactly_once = True
+
+    def _finish(self, node: Node, response: Any) -> None:
+        if response["records"]:
+            commit = {"group": self.group, "from": response["from"], "cursor": response["cursor"]}
+            self._take_in_transaction(node, response, {"commit": commit}, "commit_conflict")
+        else:
+            self._take(response)
 
 
 class Queue(Reader):
@@ -67,9 +101,22 @@ class Queue(Reader):
 
     def advance(self, node: Node) -> None:
         response = call(node, "/take", {"topic": TOPIC, "group": self.group, "max": 100, "timeout_ms": WAIT_MS, "lease_ms": 5000})
-        self._take(response)
         if leases := [it["lease"] for it in response["records"]]:
-            call(node, "/ack", {"group": self.group, "leases": leases})
+            self._finish(node, response, {"group": self.group, "leases": leases})
+        else:
+            self._take(response)
+
+    def _finish(self, node: Node, response: Any, ack: dict[str, Any]) -> None:
+        self._take(response)
+        call(node, "/ack", ack)
+
+
+class ExactQueue(Queue):
+    group = "exact_queue"
+    is_exactly_once = True
+
+    def _finish(self, node: Node, response: Any, ack: dict[str, Any]) -> None:
+        self._take_in_transaction(node, response, {"ack": ack}, "lease_lost")
 
 
 class GrpcStream(Reader):
@@ -150,4 +197,6 @@ KINDS: dict[str, type[Reader]] = {
     "grpc": GrpcStream,
     "cli": Command,
     "kafka": KafkaGroup,
+    "exact_group": ExactGroup,
+    "exact_queue": ExactQueue,
 }

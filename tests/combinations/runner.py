@@ -2,6 +2,7 @@
 
 import signal
 import time
+import uuid
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -14,8 +15,9 @@ from confluent_kafka import KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, ResourceType
 from doors import TOPIC, call, kafka_settings
 from history import Step
-from model import Message, Model
-from readers import KINDS, Reader
+from model import Message, Model, Record
+from readers import KINDS, Group, Queue, Reader
+from transactions import TransactionalProducer, transact
 from waiting import Failure, NotYet, eventually, expect
 from writers import Writers, send
 
@@ -30,6 +32,9 @@ class Run:
         self.admin = AdminClient(kafka_settings(self.cluster))
         self.writers = Writers(self.cluster, directory)
         self.readers: dict[str, Reader] = {}
+        self.producers: dict[str, TransactionalProducer] = {}
+        # The messages of the transaction that stays open between operations.
+        self.uncommitted: list[Message] = []
         self.stopped: Node | None = None
         # The mode that the stopped node knows, and whether the topic has changed since.
         self.mode_at_stop, self.has_missed_change = "", False
@@ -43,6 +48,7 @@ class Run:
         for node in self.cluster.nodes:
             node.signal(signal.SIGCONT)
         self.writers.close()
+        self.producers.clear()
         for reader in self.readers.values():
             reader.close()
         for node in self.cluster.nodes:
@@ -57,10 +63,12 @@ class Run:
 
     def finish(self) -> None:
         self.heal()
+        self.end_transaction("commit")
         for name in self.readers:
             self.read(name, "0")
         for node in "012":
             self.check(node)
+        eventually(lambda: expect(self.cluster.nodes[0].get("/admin/transactions"), {"transactions": []}, "open transactions"))
 
     def publish(self, door: str, number: str, count: str) -> None:
         node = self.isolated or self._node(number)
@@ -69,6 +77,8 @@ class Run:
                 return
             # The other clients would wait for a paused node.
             door = door if door in ("ndjson", "grpc") else "http"
+        # Only a read shows that `hark pub` has stored a line, and an open transaction holds reads back.
+        door = "http" if door == "cli" and self.uncommitted else door
         # Kafka's producers move keys whenever they learn of more partitions, and `hark pub` changes its node.
         origin = None if door == "kafka" or (self.isolated and self.has_missed_change) else (door, node.address, self.era)
         messages = [self.model.add(origin) for _ in range(int(count))]
@@ -92,6 +102,35 @@ class Run:
         node, message = self._node(number), self.model.add(None, own_key=True)
         eventually(lambda: send("http", node, message, id=message.value, delay_ms=200))
 
+    def transact(self, door: str, number: str, count: str) -> None:
+        """Runs a transaction in one request, and repeats it through the other door and another node."""
+        self._until_known()
+        node, name = self._node(number), str(uuid.uuid4())
+        messages = [self.model.add((door, node.address, self.era), is_uncommitted=True) for _ in range(int(count))]
+        first = eventually(lambda: transact(door, node, name, messages))
+        self._note_written(first and first[0])
+        self.model.end_transaction(messages, commits=bool(first))
+        if first:
+            other_door, other_node = "grpc" if door == "http" else "http", self._node(str((int(number) + 1) % 3))
+            expect(eventually(lambda: transact(other_door, other_node, name, messages)), (first[0], True), "a repeated transaction")
+
+    def kafka_transaction(self, outcome: str, count: str) -> None:
+        messages: list[Message] = []
+        is_accepted = self._write("short", messages, count)
+        self._end("short", messages, outcome if is_accepted else "abort")
+
+    def open_transaction(self, count: str) -> None:
+        """Begins the transaction that stays open, or adds to it."""
+        # No delayed message may land behind it.
+        eventually(lambda: checks.stored(self.model, self.cluster, self._node("0")))
+        if not self._write("long", self.uncommitted, count):
+            self.end_transaction("abort")
+
+    def end_transaction(self, outcome: str) -> None:
+        if self.uncommitted:
+            self._end("long", self.uncommitted, outcome)
+            self.uncommitted = []
+
     def read(self, name: str, number: str) -> None:
         if name not in self.readers:
             self.readers[name] = KINDS[name](self.cluster, self.directory)
@@ -99,7 +138,7 @@ class Run:
 
         def catch_up() -> None:
             reader.advance(node)
-            may_repeat = bool(reader.group) and reader.has_seen_fault
+            may_repeat = bool(reader.group) and reader.has_seen_fault and not reader.is_exactly_once
             self.model.check_read(f"the reader {name}", reader.records.copy(), in_order=reader.keeps_order, may_repeat=may_repeat)
 
         eventually(catch_up)
@@ -155,6 +194,7 @@ class Run:
 
     def expire(self) -> None:
         self.heal()
+        self.end_transaction("commit")
         node = self.cluster.nodes[0]
         eventually(lambda: checks.stored(self.model, self.cluster, node))
         eventually(lambda: call(node, ADMIN, {"retention_ms": 1}, "PATCH"))
@@ -179,14 +219,18 @@ class Run:
         # No delayed message may reach the new topic.
         eventually(lambda: checks.stored(self.model, self.cluster, self.cluster.nodes[0]))
         self.writers.close()
-        # The group and the queue stay, and must start at the beginning of the new topic.
-        for name in self.readers.keys() - {"group", "queue"}:
+        # The groups and queues stay, and must start at the beginning of the new topic.
+        for name in [name for name, it in self.readers.items() if not isinstance(it, Group | Queue)]:
             self.readers.pop(name).close()
         for reader in self.readers.values():
             reader.records, reader.has_seen_gap = [], False
         self.cluster.hark("topic", "delete", TOPIC, "--yes")
         self._until_known()
         self._create(mode)
+        # A transaction that has outlived its topic must end, and leave nothing in the new one.
+        if self.uncommitted:
+            self.producers["long"].end(commits=True)
+        self.producers, self.uncommitted = {}, []
 
     def restart(self, number: str, how: str) -> None:
         self.heal()
@@ -223,6 +267,32 @@ class Run:
             self.cluster.wait_until_healthy()
             self._until_known()
             self._note_fault()
+
+    def _write(self, name: str, transaction: list[Message], count: str) -> bool:
+        """Adds messages to a Kafka transaction. Returns whether the topic has accepted them."""
+        self._until_known()
+        if name not in self.producers:
+            self.producers[name] = TransactionalProducer(self.cluster, name)
+        messages = [self.model.add(None, is_uncommitted=True) for _ in range(int(count))]
+        transaction += messages
+        receipts = self.producers[name].write(messages)
+        self._note_written(receipts)
+        return receipts is not None
+
+    def _note_written(self, receipts: list[Record] | None) -> None:
+        expect(receipts is not None, self.model.mode == "leader", f"a topic in {self.model.mode} mode accepts a transaction")
+        self.model.has_markers |= receipts is not None
+        self.model.note(receipts or [])
+
+    def _end(self, name: str, messages: list[Message], outcome: str) -> None:
+        if outcome == "fence":
+            self.producers[name] = TransactionalProducer(self.cluster, name)
+        elif outcome == "operator":
+            eventually(lambda: call(self._node("0"), "/admin/transactions/abort", {"id": name}))
+            del self.producers[name]
+        else:
+            self.producers[name].end(commits=outcome == "commit")
+        self.model.end_transaction(messages, commits=outcome == "commit")
 
     def _start_stopped(self) -> None:
         if node := self.stopped:
