@@ -263,8 +263,8 @@ impl PollAttempt<'_> {
     }
 }
 
-/// Returns the positions that an empty response has moved from their commits, past markers and aborted batches. A member
-/// need not commit an empty response, but the group reads a successor only once its commits are at the end.
+/// Returns the positions that an empty response has moved from their commits, past markers, aborted and deleted batches. A
+/// member need not commit an empty response, but the group reads a successor only once its commits are at the end.
 fn passed_without_messages(
     attempt: &PollAttempt<'_>,
     from: &[(PartitionIndex, Offset)],
@@ -272,16 +272,11 @@ fn passed_without_messages(
 ) -> Vec<(PartitionId, Offset)> {
     let (topic, granted) = (attempt.topic, Some(attempt.grant.partitions.clone()));
     let commits = attempt.coordinator.commits(&attempt.slot.group, granted);
-    let is_empty = polled.records.is_empty() && polled.gaps.is_empty();
     let mut positions = positions_of(topic, &polled.cursor);
-    positions.retain(|(id, to)| {
-        let first = attempt
-            .claim
-            .after
-            .is_none()
-            .then_some(topic.first_offset(id.index));
-        let committed = commits.get(id).copied().or(first);
-        is_empty && committed.is_some_and(|at| at < *to && from.contains(&(id.index, at)))
+    positions.retain(|(id, to)| match commits.get(id) {
+        _ if !polled.records.is_empty() => false,
+        Some(at) => at < to && from.contains(&(id.index, *at)),
+        None => attempt.claim.after.is_none(),
     });
     positions
 }

@@ -1,8 +1,10 @@
 //! `POST /transactions`.
 
+use reqwest::Method;
 use serde_json::{Value, json};
+use test_broker::until;
 
-use crate::node::{Node, assert_error, messages, node};
+use crate::node::{Node, assert_error, execute, messages, node};
 
 async fn transact(node: &Node, body: Value) -> (u16, Value) {
     node.post("/transactions", body).await
@@ -149,6 +151,22 @@ async fn a_group_that_commits_only_in_transactions_passes_an_empty_partition_of_
         }
     }
     assert_eq!(node.stored("out").await.len(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_commits_only_in_transactions_passes_an_emptied_predecessor() {
+    let node = node().await;
+    node.publish("in", "deleted").await;
+    let (status, _) = execute(node.request(Method::POST, "/admin/topics/in/empty")).await;
+    assert_eq!(status, 200);
+    node.post_ok("/admin/topics/in/mode", json!({"mode": "gossip"}))
+        .await;
+    node.publish("in", "kept").await;
+    let poll = async || {
+        node.get_ok("/poll?topic=in&group=g&consumer=c&timeout_ms=500")
+            .await
+    };
+    until(poll, |it| messages(it) == ["kept"]).await;
 }
 
 #[tokio::test(start_paused = true)]
