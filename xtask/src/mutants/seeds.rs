@@ -37,6 +37,8 @@ pub(super) const KNOWN: &[(&str, &str)] = &[
     ("restarted-leader-keeps-its-epoch", "replicas --seed 5 --seeds 1"),
     ("group-commits-are-on-one-disk", "replicas --seed 14 --seeds 1"),
     ("provisional-topics-are-forgotten-at-a-restart", "new-topics --seed 5 --seeds 1"),
+    ("aborted-ranges-are-not-restored", "transactions --seed 3 --seeds 1"),
+    ("markers-precede-the-decision", "transactions --seed 15 --seeds 1"),
     ("a-guard-leaves-out-the-rules", "access --seed 1 --seeds 1"),
     ("last-attempt-drops-the-message", "queues --seed 6 --seeds 1"),
 ];

@@ -8,7 +8,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         file: "broker/broker-partitions/src/replica/transactions.rs",
         find: "held.map_or(end, |first| first.max(self.start()).min(end))",
         replace: "end",
-        caught_by: &["T2", "T3"],
+        caught_by: &["T2", "T3", "T4"],
         why: "readers skip the undecided batches, and never return for them",
     },
     Mutant {

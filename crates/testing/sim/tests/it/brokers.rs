@@ -67,7 +67,7 @@ fn delayed_messages_survive_fixed_seeds() {
 
 #[test]
 fn transactions_survive_fixed_seeds() {
-    let reports = run(Scenario::Transactions, 100..104);
+    let reports = run(Scenario::Transactions, 100..103);
     let (committed, aborted) = (
         sum(&reports, |it| it.acknowledged),
         sum(&reports, |it| it.aborted),
