@@ -15,7 +15,7 @@ use crate::until;
 
 const ROUND: usize = 120;
 
-/// A Python code block from the manual that consumes in a group or a queue.
+/// A Python code block from the manual that consumes in a group or a queue, and prints the messages.
 struct Example {
     page: PathBuf,
     code: String,
@@ -40,7 +40,7 @@ fn examples(are_workers: bool) -> Vec<Example> {
         let text = fs::read_to_string(&page).unwrap();
         let blocks = text.split("```python\n").skip(1);
         let blocks = blocks.map(|rest| rest.split_once("```").unwrap().0);
-        let consumers = blocks.filter(|code| code.contains("consumer"));
+        let consumers = blocks.filter(|code| code.contains("consumer") && code.contains("print("));
         for code in consumers.filter(|code| code.contains("/take") == are_workers) {
             let (page, code) = (page.clone(), code.to_owned());
             examples.push(Example { page, code });
