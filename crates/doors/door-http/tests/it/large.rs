@@ -49,6 +49,11 @@ const CASES: [Case; 60] = [
     ("POST /publish", [r#"{"topic":"t","message":"m","headers":{""#, "h", r#"":1}}"#]),
     ("POST /publish", [r#"{"topic":"t","message_encoding":""#, "m", r#""}"#]),
     ("POST /topics/t/records", [r#"{"message":"m","headers":{"h":["h""#, r#","h""#, "]}}"]),
+    ("POST /transactions", [r#"{"id":"1","messages":[{"topic":"t","message":1}"#, r#",{"topic":"t","message":1}"#, "]}"]),
+    ("POST /transactions", [r#"{"id":"2","messages":[{"topic":"t","message":""#, "m", r#""}]}"#]),
+    ("POST /transactions", [r#"{"id":"3","ack":{"group":"q","leases":["""#, r#","""#, "]}}"]),
+    ("POST /transactions", [r#"{"id":""#, "4", r#""}"#]),
+    ("POST /admin/transactions/abort", [r#"{"id":""#, "t", r#""}"#]),
     ("POST /admin/topics", [r#"{"name":""#, "t", r#""}"#]),
     ("POST /admin/topics", [r#"{"name":"t","config":{""#, "t", r#"":1}}"#]),
     // Floats that the parser rewrites as integers.
