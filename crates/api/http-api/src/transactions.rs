@@ -1,11 +1,18 @@
 //! Requests and responses for transactions.
 
-use serde::{Deserialize, Serialize};
+use std::fmt;
+
+use serde::de::{Error as _, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::lists::{
-    AllPartitions, Leases, Receipts, TransactionGroups, TransactionMessages, Transactions, list,
+    AllPartitions, Leases, ListField as _, Receipts, TransactionGroups, TransactionMessages,
+    Transactions, list, too_many,
 };
 use crate::{PublishRequest, Receipt};
+
+/// The number of headers in all messages of a transaction. One of four bytes takes thirty times as much memory once parsed.
+const HEADERS_MAX: usize = 50_000;
 
 /// The body of `POST /transactions`. All of it takes effect, or nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,7 +22,7 @@ pub struct TransactRequest {
     /// Up to 1,024 bytes. A repeat within five minutes gets the first receipts, and changes nothing.
     pub id: String,
     /// Up to 10,000 messages, for topics in leader mode. They can have no `id` and no delay.
-    #[serde(default, deserialize_with = "list::<TransactionMessages, _, _>")]
+    #[serde(default, deserialize_with = "messages")]
     pub messages: Vec<PublishRequest>,
     /// The messages of a group that the transaction has processed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -107,4 +114,40 @@ pub struct TransactionPartition {
 pub struct AbortTransaction {
     /// The transactional id.
     pub id: String,
+}
+
+fn messages<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<PublishRequest>, D::Error> {
+    deserializer.deserialize_seq(MessagesVisitor)
+}
+
+struct MessagesVisitor;
+
+impl<'de> Visitor<'de> for MessagesVisitor {
+    type Value = Vec<PublishRequest>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a sequence")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self::Value, A::Error> {
+        let (mut messages, mut headers) = (Vec::new(), 0);
+        while let Some(message) = list.next_element::<PublishRequest>()? {
+            headers += message
+                .headers
+                .0
+                .iter()
+                .map(|(_, values)| values.len())
+                .sum::<usize>();
+            if headers > HEADERS_MAX {
+                return Err(A::Error::custom(format!(
+                    "a transaction has at most {HEADERS_MAX} headers (the limit is fixed)"
+                )));
+            }
+            if messages.len() == TransactionMessages::MAX {
+                return Err(A::Error::custom(too_many::<TransactionMessages>()));
+            }
+            messages.push(message);
+        }
+        Ok(messages)
+    }
 }

@@ -4,13 +4,15 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use listener::LimitError;
 use model::limits::{PARTITIONS_PER_TOPIC_MAX, RECORD_HEADERS_MAX};
 use prost::Message;
-use prost::encoding::{DecodeContext, decode_key, skip_field};
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
 use crate::error::GrpcError;
 
 pub(crate) const PREFIX_BYTES: usize = 5;
 /// Maximum number of fields in a request. A list entry of two bytes can take thirty times as much memory once decoded.
 const FIELDS_MAX: usize = PARTITIONS_PER_TOPIC_MAX as usize + RECORD_HEADERS_MAX;
+/// Maximum number of fields in the nested messages of a request: enough for 10,000 messages with 50,000 headers.
+const NESTED_FIELDS_MAX: usize = 100_000;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Frame {
@@ -44,12 +46,30 @@ pub(crate) fn split(buffer: &mut BytesMut, limit: usize) -> Result<Option<Frame>
 
 /// Decodes a request. Its fields of type `bytes` are slices of the input.
 pub(crate) fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, GrpcError> {
-    if bytes.len() > 2 * FIELDS_MAX && has_too_many_fields(&bytes) {
+    if bytes.len() > 2 * FIELDS_MAX && fields(&bytes).nth(FIELDS_MAX).is_some() {
         return Err(GrpcError::request(format!(
             "a request has at most {FIELDS_MAX} fields"
         )));
     }
     M::decode(bytes).map_err(GrpcError::malformed)
+}
+
+/// Like [`decode`], and also limits the fields of the messages that the fields with these `numbers` hold.
+pub(crate) fn decode_nested<M: Message + Default>(
+    bytes: Bytes,
+    numbers: &[u32],
+) -> Result<M, GrpcError> {
+    let nested = fields(&bytes).filter(|(number, _)| numbers.contains(number));
+    if nested
+        .flat_map(|(_, contents)| fields(contents))
+        .nth(NESTED_FIELDS_MAX)
+        .is_some()
+    {
+        return Err(GrpcError::request(format!(
+            "the messages of a request have at most {NESTED_FIELDS_MAX} fields and headers"
+        )));
+    }
+    decode(bytes)
 }
 
 pub(crate) fn append(to: &mut BytesMut, message: &impl Message) {
@@ -77,12 +97,16 @@ pub(crate) fn encode_after(fields: &[u8], message: &impl Message) -> Bytes {
     bytes.freeze()
 }
 
-/// Counts top-level fields up to the first invalid byte, where the decoder would stop too.
-fn has_too_many_fields(mut rest: &[u8]) -> bool {
-    (0..=FIELDS_MAX).all(|_| {
-        let key = decode_key(&mut rest);
-        key.and_then(|(tag, kind)| skip_field(kind, tag, &mut rest, DecodeContext::default()))
-            .is_ok()
+/// Returns the number and the contents of each top-level field up to the first invalid byte, where the decoder would stop too.
+fn fields(mut rest: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
+    std::iter::from_fn(move || {
+        let (number, kind) = decode_key(&mut rest).ok()?;
+        if kind != WireType::LengthDelimited {
+            skip_field(kind, number, &mut rest, DecodeContext::default()).ok()?;
+            return Some((number, &[][..]));
+        }
+        let length = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
+        Some((number, rest.split_off(..length)?))
     })
 }
 
@@ -136,5 +160,21 @@ mod tests {
             decode::<PublishRequest>(request.encode_to_vec().into()).is_ok()
         };
         assert!(is_decoded(FIELDS_MAX) && !is_decoded(FIELDS_MAX + 1));
+    }
+
+    #[test]
+    fn the_number_of_nested_fields_is_limited() {
+        let is_decoded = |count| {
+            let message = PublishRequest {
+                headers: vec![Header::default(); 1000],
+                ..PublishRequest::default()
+            };
+            let request = grpc_api::TransactRequest {
+                messages: vec![message; count],
+                ..Default::default()
+            };
+            decode_nested::<grpc_api::TransactRequest>(request.encode_to_vec().into(), &[2]).is_ok()
+        };
+        assert!(is_decoded(NESTED_FIELDS_MAX / 1000) && !is_decoded(NESTED_FIELDS_MAX / 1000 + 1));
     }
 }

@@ -88,7 +88,7 @@ impl Payload {
         Ok((frames::decode(bytes)?, memory))
     }
 
-    async fn one_undecoded(
+    pub(crate) async fn one_undecoded(
         self,
         budget: &Budget,
         limit: usize,

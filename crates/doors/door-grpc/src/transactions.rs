@@ -11,10 +11,15 @@ use crate::frames;
 use crate::incoming::Payload;
 use crate::publish::{message_of, receipt};
 
+/// The numbers of the request's fields that have lists of their own.
+const MESSAGES_FIELD: u32 = 2;
+const ACK_FIELD: u32 = 4;
+
 pub(crate) async fn transact(door: Door, payload: Payload) -> Result<Bytes, GrpcError> {
-    let (request, _memory) = payload
-        .one::<TransactRequest>(door.budget(), door.limits().body_bytes_max)
+    let (bytes, _memory) = payload
+        .one_undecoded(door.budget(), door.limits().body_bytes_max)
         .await?;
+    let request: TransactRequest = frames::decode_nested(bytes, &[MESSAGES_FIELD, ACK_FIELD])?;
     let messages: Vec<_> = request
         .messages
         .into_iter()

@@ -13,11 +13,13 @@ const TIMES_MAX: usize = 3;
 /// Allowance for the node's and the client's own allocations.
 const OVERHEAD_BYTES: usize = 256 << 10;
 
+const MANY_HEADERS: &str = r#"{"topic":"t","message":1,"headers":{"h":["h","h","h","h","h","h","h","h","h","h","h","h","h","h","h","h","h","h","h","h","h","h","h","h"]}},"#;
+
 /// A route, and a body as prefix, repeated middle part and suffix.
 type Case = (&'static str, [&'static str; 3]);
 
 #[rustfmt::skip]
-const CASES: [Case; 60] = [
+const CASES: [Case; 66] = [
     ("POST /subscribe", [r#"{"topics":["t""#, r#","t""#, "]}"]),
     ("POST /subscribe", [r#"{"group":"g","consumer":"c","topics":["t""#, r#","t""#, "]}"]),
     ("POST /subscribe", [r#"{"consumer":"c","topic":"t","group":""#, "g", r#""}"#]),
@@ -52,6 +54,7 @@ const CASES: [Case; 60] = [
     ("POST /transactions", [r#"{"id":"1","messages":[{"topic":"t","message":1}"#, r#",{"topic":"t","message":1}"#, "]}"]),
     ("POST /transactions", [r#"{"id":"2","messages":[{"topic":"t","message":""#, "m", r#""}]}"#]),
     ("POST /transactions", [r#"{"id":"3","ack":{"group":"q","leases":["""#, r#","""#, "]}}"]),
+    ("POST /transactions", [r#"{"id":"5","messages":["#, MANY_HEADERS, "{}]}"]),
     ("POST /transactions", [r#"{"id":""#, "4", r#""}"#]),
     ("POST /admin/transactions/abort", [r#"{"id":""#, "t", r#""}"#]),
     ("POST /admin/topics", [r#"{"name":""#, "t", r#""}"#]),
