@@ -241,7 +241,7 @@ impl Groups {
             let positions = positions_of(topic, &polled.cursor);
             Box::pin(self.commit_positions(coordinator, slot, attempt.membership, positions))
                 .await?;
-        } else if let Some(unread) = unread.filter(|_| will_commit) {
+        } else if let Some(unread) = unread.filter(|_| will_commit && polled.records.is_empty()) {
             let positions = passed_without_messages(attempt, &unread, &polled);
             Box::pin(self.commit_positions(coordinator, slot, attempt.membership, positions))
                 .await?;
@@ -274,7 +274,6 @@ fn passed_without_messages(
     let commits = attempt.coordinator.commits(&attempt.slot.group, granted);
     let mut positions = positions_of(topic, &polled.cursor);
     positions.retain(|(id, to)| match commits.get(id) {
-        _ if !polled.records.is_empty() => false,
         Some(at) => at < to && from.contains(&(id.index, *at)),
         None => attempt.claim.after.is_none(),
     });
