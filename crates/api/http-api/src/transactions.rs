@@ -32,7 +32,7 @@ pub struct TransactRequest {
     pub ack: Option<TransactAck>,
 }
 
-/// A commit that succeeds only if nobody else has committed the same messages.
+/// A commit that succeeds only if no other consumer has committed the same messages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -1,4 +1,4 @@
-//! Aborts the transactions that no coordinator knows, so that they cannot hold readers back for ever.
+//! Aborts orphaned transactions, which no coordinator knows. They would block readers indefinitely.
 //!
 //! A log has one only after its coordinator has lost data. A group also has one if offsets arrived after their marker.
 //! Participants never abort by their own clock: they ask about each transaction that stays open.

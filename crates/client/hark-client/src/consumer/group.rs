@@ -149,7 +149,7 @@ impl GroupConsumer {
     /// [`Rebalanced`](crate::ErrorCode::Rebalanced) if another member has got them.
     ///
     /// After any error, or if the future is dropped, the consumer continues at the group's commits: discard the results,
-    /// and go on receiving.
+    /// and continue to receive.
     pub async fn transact(&mut self, transaction: Transaction) -> Result<Transacted, Error> {
         let (driver, mut restart) = (&self.driver, Restart(Some(&self.driver)));
         // The transaction's commit must continue the stored one.

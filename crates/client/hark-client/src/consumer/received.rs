@@ -20,7 +20,7 @@ pub(super) struct Received {
 impl Received {
     pub(super) fn add(&mut self, id: PartitionId, offset: u64) {
         let at = Offset::new(offset).unwrap_or_default();
-        // A successor is read only after someone has committed the whole topic.
+        // A successor is read only after the group has committed the whole topic.
         self.has_repeats |= self
             .offsets
             .keys()

@@ -1,5 +1,5 @@
 //! Simulates transactions. Producers of both protocol versions and single requests write to one topic, and commit, abort
-//! or walk away. Some of their requests arrive a second time, much later. A group copies the topic into another one.
+//! or abandon their transactions. Some of their requests arrive a second time, much later. A group copies the topic into another one.
 //!
 //! In some seeds the first topic gains a partition meanwhile.
 

@@ -175,7 +175,7 @@ impl Workload {
         Some(builder.build()?.in_transaction())
     }
 
-    /// Repeats a request until it succeeds or fails for good. Sometimes a copy of it arrives later.
+    /// Repeats a request until it succeeds or fails permanently. Sometimes a copy of it arrives later.
     async fn send<T, F>(
         &self,
         number: u64,
