@@ -59,6 +59,10 @@ pub const VERSION_OF_HISTORY: u8 = 17;
 pub const VERSION_OF_GROWING_SESSIONS: u8 = 17;
 /// Adds transactions. An older node would deliver aborted records.
 pub const VERSION_OF_TRANSACTIONS: u8 = 18;
+/// Adds members that reconcile their assignment in heartbeats (KIP-848).
+pub const VERSION_OF_RECONCILING: u8 = 19;
+/// Adds share groups (KIP-932).
+pub const VERSION_OF_SHARE_GROUPS: u8 = 19;
 pub const VERSION_OF_CLOCKS: u8 = 8;
 
 pub const VERSION_OF_AGES: u8 = 8;
