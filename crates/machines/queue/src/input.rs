@@ -1,16 +1,17 @@
 //! The inputs of a queue.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
-use model::{Offset, PartitionId, TopicId, TopicName};
+use model::{Offset, PartitionId, PartitionIndex, TopicId, TopicName};
 use wire::Cursor;
 use wire::transaction::{Outcome, Transaction};
 
-use crate::{Lease, Message, MessageNumber, SavedQueue, SettingsChange};
+use crate::{Lease, Message, MessageNumber, SavedQueue, SettingsChange, Sharing};
 
 /// Maximum copies in a failed topic that were redriven or discarded singly while older ones remain.
 pub const CHOSEN_COPIES_MAX: usize = 10_000;
@@ -46,6 +47,8 @@ pub enum Input {
     Unreadable(PartitionId, Option<Offset>),
     /// Leases that never reached their worker. Their messages are ready again, and use no attempt.
     Undelivered(Vec<Lease>),
+    /// Like `Undelivered`, for messages that belong to these partitions, which their take has not selected.
+    Misrouted(Vec<(Lease, PartitionId)>),
     /// Leased or failed messages whose records no longer exist.
     Missing(Vec<Lease>),
     /// Retention has deleted the records before this offset.
@@ -103,6 +106,10 @@ pub enum Request {
     },
     /// Closes all messages, and continues at this cursor.
     Reset(Cursor),
+    Seek(Seek),
+    /// Closes all messages, and forgets the topic.
+    Unbind,
+    Share(Sharing),
     /// Closes the messages before this cursor that are neither leased nor failed, and skips those that are not open yet.
     Purge(Cursor),
     /// Replaces the whole state. Fails if the queue reads another topic.
@@ -130,6 +137,35 @@ pub struct Take {
     pub max: usize,
     /// `None` uses the queue's setting.
     pub lease: Option<Duration>,
+    /// `None` takes from all partitions.
+    pub selection: Option<Arc<Selection>>,
+}
+
+/// The partitions from which a take accepts messages.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Selection {
+    /// The queue's topic and its predecessors. A message of another topic is a redriven copy, which every take accepts
+    /// until it is [misrouted](Input::Misrouted).
+    pub links: Vec<TopicId>,
+    pub partitions: BTreeSet<PartitionIndex>,
+    /// A take exceeds this size only with its first message.
+    pub max_bytes: usize,
+}
+
+impl Selection {
+    pub(crate) fn contains(&self, partition: PartitionId) -> bool {
+        self.partitions.contains(&partition.index) || !self.links.contains(&partition.topic)
+    }
+}
+
+/// A new position for some partitions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Seek {
+    /// The partitions whose open messages are given up.
+    pub moved: BTreeSet<PartitionId>,
+    pub cursor: Cursor,
+    /// The offsets at which the queue begins partitions of the successors of the cursor's topic.
+    pub floors: Vec<(PartitionId, Offset)>,
 }
 
 /// A worker's answer for leased messages.

@@ -22,6 +22,9 @@
 //! key belongs to a worker, so nothing is ever rebalanced. A busy key does not fill the queue: its further messages are
 //! [parked](Parking), and read again when their turn is near.
 //!
+//! **Share groups.** A take can [select](Selection) partitions, because Kafka's clients ask each node only for those that
+//! it leads. [`Members`] and [`Sharing`] hold the rest of a share group.
+//!
 //! **Durability.** Every reply waits until the state that it reports is on disk, so a lease is stored before its message
 //! leaves. One write is in flight at a time, and the next one carries all changes since. [`Loader`] replays the writes.
 //!
@@ -35,16 +38,21 @@ extern crate alloc;
 mod input;
 mod lease;
 mod loader;
+mod members;
 mod message;
 mod open;
 mod output;
 mod queue;
 mod record;
 mod settings;
+mod sharing;
 
-pub use input::{CHOSEN_COPIES_MAX, CallId, Disposal, Input, Request, Take, Verdict};
+pub use input::{
+    CHOSEN_COPIES_MAX, CallId, Disposal, Input, Request, Seek, Selection, Take, Verdict,
+};
 pub use lease::{Lease, LeaseError};
 pub use loader::Loader;
+pub use members::{AssignedTopic, Heartbeat, Member, MemberError, MemberIdentity, Members};
 pub use message::{KeyHash, Message, MessageNumber, State};
 pub use open::{ParkedRange, Parking};
 pub use output::{
@@ -53,3 +61,4 @@ pub use output::{
 pub use queue::{Queue, SavedQueue};
 pub use record::{Record, reread};
 pub use settings::{InvalidSetting, Settings, SettingsChange, check_delay, check_lease};
+pub use sharing::{FAILED_KEPT_MAX, ShareStart, Sharing, SharingChange};

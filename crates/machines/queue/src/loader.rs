@@ -8,9 +8,9 @@ use model::Instant;
 use wire::Cursor;
 
 use crate::message::Status;
-use crate::queue::{ChosenCopies, Cursors, Superseded};
+use crate::queue::{ChosenCopies, Cursors, Floors, Superseded};
 use crate::record::{Change, Definition};
-use crate::{Message, MessageNumber, ParkedRange, Queue, Record, Totals};
+use crate::{Message, MessageNumber, ParkedRange, Queue, Record, Sharing, Totals};
 
 /// Replays the records of one queue in log order.
 ///
@@ -28,6 +28,8 @@ pub struct Loader {
 pub(crate) struct Stored {
     pub(crate) write: u64,
     pub(crate) definition: Definition,
+    pub(crate) sharing: Option<Sharing>,
+    pub(crate) floors: Floors,
     pub(crate) next: MessageNumber,
     pub(crate) totals: Totals,
     pub(crate) cursors: Cursors,
@@ -89,6 +91,8 @@ impl Stored {
     fn apply(&mut self, change: Change) {
         match change {
             Change::Definition(definition) => self.definition = Arc::unwrap_or_clone(definition),
+            Change::Sharing(sharing) => self.sharing = Some(Arc::unwrap_or_clone(sharing)),
+            Change::Floor(partition, offset) => drop(self.floors.insert(partition, offset)),
             Change::Counters { next, totals } => (self.next, self.totals) = (next, totals),
             Change::Opened(number, message) => {
                 self.messages.insert(number, (message, Status::default()));

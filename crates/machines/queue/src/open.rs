@@ -4,6 +4,7 @@
 //! the others by age. Only the head of a line can be ready. `Ready` and `Blocked` thus follow from the other states, and
 //! a switch between them needs no write.
 
+mod lanes;
 mod parked;
 
 use alloc::boxed::Box;
@@ -13,6 +14,7 @@ use core::ops::{Range, RangeInclusive};
 
 use model::{Instant, Offset, PartitionId};
 
+use self::lanes::Lanes;
 pub(crate) use self::parked::BLOCK;
 pub use self::parked::{ParkedRange, Parking};
 use crate::message::Status;
@@ -27,6 +29,8 @@ pub(crate) struct Entry {
     pub(crate) status: Status,
     /// The end of the lease or retry delay. `None` for a lease that is not on disk yet.
     pub(crate) deadline: Option<Instant>,
+    /// The partition of a redriven copy's original, once the host has reported it. Boxed, because it is rare.
+    pub(crate) origin: Option<Box<PartitionId>>,
 }
 
 #[derive(Debug, Default)]
@@ -50,6 +54,9 @@ struct Index {
     counts: StateCounts,
     /// The ready messages, without those that are `unreadable`.
     ready: BTreeSet<MessageNumber>,
+    /// The same messages as `ready`. `None` before the first selective take.
+    lanes: Option<Lanes>,
+    has_new_ready: bool,
     unreadable: BTreeMap<PartitionId, Offset>,
     ready_bytes: usize,
     /// The sum of [`Status::heap_bytes`].
@@ -195,6 +202,7 @@ impl OpenMessages {
             message,
             status,
             deadline,
+            origin: None,
         };
         self.insert_entry(number, Box::new(entry));
     }
@@ -246,6 +254,7 @@ impl OpenMessages {
         }
         self.index = Index {
             key_order,
+            lanes: self.index.lanes.as_ref().map(|_| Lanes::default()),
             unreadable: core::mem::take(&mut self.index.unreadable),
             ..Index::default()
         };
@@ -382,6 +391,10 @@ impl Index {
                 if unreadable.is_none_or(|from| entry.message.offset < *from) {
                     self.ready.insert(number);
                     self.ready_bytes += entry.message.bytes as usize;
+                    self.has_new_ready = true;
+                    self.lanes
+                        .iter_mut()
+                        .for_each(|it| it.insert(number, entry));
                 }
             }
             State::Leased => drop(self.leased.insert((entry.status.take(), number))),
@@ -401,6 +414,9 @@ impl Index {
             State::Ready => {
                 if self.ready.remove(&number) {
                     self.ready_bytes -= entry.message.bytes as usize;
+                    self.lanes
+                        .iter_mut()
+                        .for_each(|it| it.remove(number, entry));
                 }
             }
             State::Leased => drop(self.leased.remove(&(entry.status.take(), number))),

@@ -4,6 +4,7 @@ mod admin;
 mod answer;
 mod backup;
 mod query;
+mod share;
 mod staged;
 mod storage;
 mod take;
@@ -24,7 +25,7 @@ use crate::open::OpenMessages;
 use crate::record::{Definition, Source};
 use crate::{
     CallId, Error, Input, Lease, Message, MessageNumber, Output, Parking, QueueReply, Request,
-    Settings, State, Take, Totals,
+    Settings, Sharing, State, Take, Totals,
 };
 
 /// Beyond this, the oldest message is forgotten, and an ack with any of its leases counts as a repeat.
@@ -36,7 +37,9 @@ const SUPERSEDED_MAX: usize = 4096;
 pub struct Queue {
     now: Instant,
     definition: Definition,
+    sharing: Option<Sharing>,
     cursors: Cursors,
+    floors: Floors,
     /// The number of the next message to open.
     next: MessageNumber,
     open: OpenMessages,
@@ -46,6 +49,8 @@ pub struct Queue {
     staged: StagedAcks,
     totals: Totals,
     takes: BTreeMap<CallId, Take>,
+    /// The first take that has arrived since the takes were last served.
+    first_unserved: Option<CallId>,
     storage: Storage,
     outputs: VecDeque<Output>,
 }
@@ -59,6 +64,9 @@ pub(crate) struct Cursors {
 
 /// The copies beyond the cursor in the failed topic that were redriven or discarded singly.
 pub(crate) type ChosenCopies = BTreeSet<(PartitionId, Offset)>;
+
+/// The offsets at which the queue begins the partitions of successors, after a [`Seek`](crate::Seek).
+pub(crate) type Floors = BTreeMap<PartitionId, Offset>;
 
 /// The lowest valid serial of recently closed messages. It distinguishes a repeated ack from a late one.
 #[derive(Debug, Default)]
@@ -103,7 +111,9 @@ impl Queue {
                 needs_snapshot,
             ),
             definition: stored.definition,
+            sharing: stored.sharing,
             cursors: stored.cursors,
+            floors: stored.floors,
             next: stored.next,
             open,
             parking: Parking::OFF,
@@ -111,6 +121,7 @@ impl Queue {
             superseded: stored.superseded,
             totals: stored.totals,
             takes: BTreeMap::new(),
+            first_unserved: None,
             outputs: VecDeque::new(),
         }
     }
@@ -126,8 +137,13 @@ impl Queue {
                 Err(error) => self.reply(token, Err(error)),
             },
             Input::EndWait(token) => self.end_wait(token),
-            Input::Found { from, to, messages } if from == self.cursors.topic => {
+            Input::Found {
+                from,
+                to,
+                mut messages,
+            } if from == self.cursors.topic => {
                 self.move_cursor(to);
+                self.apply_floors(&mut messages);
                 for message in messages {
                     if !self.open.park(&message, self.parking, &mut self.next) {
                         self.open_one(message);
@@ -147,11 +163,13 @@ impl Queue {
             }
             Input::Unreadable(partition, from) => self.open.set_unreadable(partition, from),
             Input::Undelivered(leases) => self.give_back(&leases, Duration::ZERO),
+            Input::Misrouted(leases) => self.reroute(leases),
             Input::Missing(leases) => self.totals.lost += self.close_latest(&leases, |_| true),
             Input::Copied(leases) => {
                 self.totals.in_failed_topic += self.close_latest(&leases, |it| it == State::Failed);
             }
             Input::Trimmed(partition, start) => {
+                self.forget_failed_before(partition, start);
                 self.totals.lost += self.close_before(partition, start);
             }
             Input::TopicDeleted(topic) => self.on_topic_deleted(topic),
@@ -170,6 +188,7 @@ impl Queue {
 
     pub fn poll(&mut self) -> Option<Output> {
         if self.outputs.is_empty() {
+            self.cap_failed();
             self.serve_takes();
             self.flush();
         }
@@ -208,6 +227,9 @@ impl Queue {
                 copies,
             } => self.dispose(disposal, &open, copies)?,
             Request::Reset(cursor) => self.reset(cursor)?,
+            Request::Seek(seek) => self.seek(seek)?,
+            Request::Unbind => self.unbind()?,
+            Request::Share(sharing) => self.share(sharing),
             Request::Purge(end) => self.purge(&end),
             Request::Restore(saved) => self.restore(*saved)?,
             Request::Snapshot => {

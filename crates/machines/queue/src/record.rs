@@ -15,7 +15,9 @@ use wire::transaction::Transaction;
 
 use crate::message::{Holder, Status};
 use crate::open::BLOCK;
-use crate::{KeyHash, Message, MessageNumber, ParkedRange, Settings, State, Totals};
+use crate::{
+    KeyHash, Message, MessageNumber, ParkedRange, Settings, ShareStart, Sharing, State, Totals,
+};
 
 const VERSION: u8 = 1;
 /// Keeps a record below 1 MiB, even with the longest names and reasons.
@@ -53,6 +55,10 @@ pub(crate) enum Change {
     Chosen(PartitionId, Offset),
     /// Follows the status of a message whose ack is staged. From version 18 on.
     Staged(MessageNumber, Transaction),
+    /// From version 19 on, like the next one.
+    Sharing(Arc<Sharing>),
+    /// The offset at which the queue begins a partition of a successor.
+    Floor(PartitionId, Offset),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -159,7 +165,13 @@ wire::coded! { RecordFormat:
         9 => Parked(number, range),
         10 => Chosen(partition, offset),
         11 => Staged(number, transaction),
+        12 => Sharing(sharing),
+        13 => Floor(partition, offset),
     }
+    struct Sharing {
+        owner, caps_failed, start, session_timeout, heartbeat_interval, allows_renewal, failed_topic, texts,
+    }
+    enum ShareStart { 0 => Earliest, 1 => Latest, 2 => Ago(age) }
     struct ParkedRange {
         key, partition, from, to, count, is_count_exact, next
         => |it| it.from < it.to && it.count < BLOCK

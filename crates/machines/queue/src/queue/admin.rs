@@ -135,6 +135,7 @@ impl Queue {
         self.check_unused()?;
         self.close_partitions(|_| true);
         self.cursors.topic = cursor;
+        self.floors.clear();
         self.storage.require_snapshot();
         Ok(QueueReply::Done)
     }
@@ -164,9 +165,13 @@ impl Queue {
         QueueReply::Done
     }
 
+    /// Returns true if the queue has leases or waiting takes, and so refuses to be moved or deleted.
+    pub fn is_in_use(&self) -> bool {
+        !self.takes.is_empty() || self.open.counts().leased > 0
+    }
+
     pub(super) fn check_unused(&self) -> Result<(), Error> {
-        let is_unused = self.takes.is_empty() && self.open.counts().leased == 0;
-        is_unused.then_some(()).ok_or(Error::InUse)
+        (!self.is_in_use()).then_some(()).ok_or(Error::InUse)
     }
 
     /// Closes the topic's messages. A new topic of the same name is read from its start.

@@ -6,12 +6,13 @@ use alloc::vec::Vec;
 use model::{Offset, PartitionId, TopicId, TopicName};
 use wire::Cursor;
 
-use super::{ChosenCopies, Cursors, Queue};
+use super::{ChosenCopies, Cursors, Floors, Queue};
 use crate::loader::Stored;
 use crate::message::Status;
 use crate::record::{Change, Definition, Source};
 use crate::{
-    Error, Message, MessageNumber, ParkedRange, QueueReply, Record, Settings, State, Totals,
+    Error, Message, MessageNumber, ParkedRange, QueueReply, Record, Settings, Sharing, State,
+    Totals,
 };
 
 /// The state of a queue without its leases. A message that was leased is ready again, and keeps its attempts.
@@ -24,6 +25,8 @@ pub struct SavedQueue {
     /// Oldest first.
     messages: Vec<Saved>,
     chosen: ChosenCopies,
+    sharing: Option<Sharing>,
+    floors: Floors,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,6 +56,8 @@ impl Queue {
             cursors: self.cursors.clone(),
             messages: in_order(open, self.open.parked()),
             chosen: self.chosen.clone(),
+            sharing: self.sharing.clone(),
+            floors: self.floors.clone(),
         }
     }
 
@@ -69,6 +74,7 @@ impl Queue {
         self.open.set_key_order(saved.settings.key_order);
         (self.definition.topic, self.definition.settings) = (saved.topic, saved.settings);
         (self.totals, self.cursors, self.chosen) = (saved.totals, saved.cursors, saved.chosen);
+        (self.sharing, self.floors) = (saved.sharing, saved.floors);
         for saved in saved.messages {
             match saved {
                 Saved::Open(message, status) => {
@@ -129,6 +135,15 @@ impl SavedQueue {
             .iter()
             .filter_map(|(id, at)| Some((moved(*id)?, *at)))
             .collect();
+        let floor = |(id, at): (&PartitionId, &Offset)| {
+            Some((moved(*id)?, end_of(*id).map_or(*at, |end| end.min(*at))))
+        };
+        self.floors = self.floors.iter().filter_map(floor).collect();
+    }
+
+    /// Returns true if releases before command version 19 cannot read the records of this queue.
+    pub fn has_share_state(&self) -> bool {
+        self.sharing.is_some() || !self.floors.is_empty()
     }
 
     /// Returns true if releases before command version 17 cannot read the records of this queue.
@@ -164,6 +179,8 @@ impl SavedQueue {
             Change::Definition(definition.into()),
             Change::Counters { next, totals }
         ];
+        changes.extend(self.sharing.clone().map(|it| Change::Sharing(it.into())));
+        changes.extend(self.floors.iter().map(|(id, at)| Change::Floor(*id, *at)));
         changes.extend(messages);
         changes.extend(self.chosen.iter().map(|(id, at)| Change::Chosen(*id, *at)));
         for source in [Source::Topic, Source::FailedTopic] {
@@ -185,6 +202,8 @@ impl SavedQueue {
             cursors: stored.cursors,
             messages: in_order(stored.messages.into_iter(), &stored.parked),
             chosen: stored.chosen,
+            sharing: stored.sharing,
+            floors: stored.floors,
         })
     }
 }

@@ -128,9 +128,8 @@ impl Queue {
         let counts = self.open.counts();
         let has_demand =
             (expects_take || !self.takes.is_empty()) && !self.definition.settings.paused;
-        let has_enough = self.deliverable() >= READ_AHEAD
-            || self.open.ready_bytes() >= READ_AHEAD_BYTES
-            || !has_demand && counts.blocked >= READ_AHEAD as u64;
+        let has_enough =
+            self.has_read_enough() || !has_demand && counts.blocked >= READ_AHEAD as u64;
         match has_enough || self.definition.topic.is_none() {
             true => 0,
             false => self
@@ -138,6 +137,10 @@ impl Queue {
                 .saturating_sub(self.room_for_redrive())
                 .min(READ_AHEAD),
         }
+    }
+
+    pub(super) fn has_read_enough(&self) -> bool {
+        self.deliverable() >= READ_AHEAD || self.open.ready_bytes() >= READ_AHEAD_BYTES
     }
 
     /// Returns the room that reading ahead leaves free, so that a backlog cannot keep redriven copies out.

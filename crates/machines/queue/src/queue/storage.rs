@@ -154,6 +154,7 @@ impl Queue {
         let (mut ranges, mut unparked) = self.open.take_parking_changes();
         if due != Due::Nothing {
             changes.push(Change::Definition(Arc::new(self.definition.clone())));
+            changes.extend(self.sharing.clone().map(|it| Change::Sharing(it.into())));
         }
         if is_snapshot {
             self.storage.written_next = MessageNumber::default();
@@ -162,12 +163,9 @@ impl Queue {
             changed = delivered.map(|(number, _)| number).collect();
             ranges = self.open.parked().keys().copied().collect();
             changes.extend(self.chosen.iter().map(|(id, at)| Change::Chosen(*id, *at)));
-            changes.extend(
-                self.superseded
-                    .0
-                    .iter()
-                    .map(|(number, serial)| Change::Superseded(*number, *serial)),
-            );
+            changes.extend(self.floors.iter().map(|(id, at)| Change::Floor(*id, *at)));
+            let superseded = self.superseded.0.iter();
+            changes.extend(superseded.map(|(number, serial)| Change::Superseded(*number, *serial)));
         }
         changes.push(Change::Counters {
             next: self.next,

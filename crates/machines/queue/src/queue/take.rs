@@ -1,14 +1,17 @@
 //! Leases ready messages to waiting takes.
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 
+use model::PartitionId;
 use model::limits::TAKE_BYTES_MAX;
 
 use super::Queue;
 use crate::message::Holder;
 use crate::open::Entry;
-use crate::{CallId, GrantedLease, MessageNumber, QueueReply, State, Take};
+use crate::{CallId, GrantedLease, Lease, MessageNumber, QueueReply, Selection, State, Take};
 
 impl Queue {
     /// Returns the leases of an earlier attempt of this take, or else queues the take.
@@ -25,7 +28,11 @@ impl Queue {
                 ));
             }
         }
+        if take.selection.is_some() {
+            self.open.index_lanes();
+        }
         self.takes.insert(token, take);
+        self.first_unserved = Some(self.first_unserved.map_or(token, |it| it.min(token)));
         None
     }
 
@@ -36,24 +43,77 @@ impl Queue {
     }
 
     pub(super) fn serve_takes(&mut self) {
-        while !self.definition.settings.paused
-            && self.open.deliverable() > 0
-            && let Some((token, take)) = self.takes.pop_first()
+        if self.definition.settings.paused || self.takes.is_empty() {
+            return;
+        }
+        // Takes that have selected nothing need no second look until something changes.
+        let has_new_ready = self.open.take_has_new_ready();
+        let mut next = match (self.first_unserved.take(), has_new_ready) {
+            (_, true) => CallId(0),
+            (Some(first), false) => first,
+            (None, false) => return,
+        };
+        while let Some(token) = self.first_servable(next)
+            && let Some(take) = self.takes.remove(&token)
         {
             let grants = self.lease_ready(&take);
             self.storage.hold(token, QueueReply::Leased(grants));
+            next = token;
         }
+    }
+
+    /// Returns true if a take with this selection would get messages at once.
+    pub fn has_ready(&mut self, selection: &Selection) -> bool {
+        self.open.index_lanes();
+        !self.definition.settings.paused && self.open.oldest_lane(selection).is_some()
+    }
+
+    /// Gives leases back, and lets only the takes that select these partitions have their messages.
+    pub(super) fn reroute(&mut self, misrouted: Vec<(Lease, PartitionId)>) {
+        for (lease, origin) in misrouted {
+            self.open
+                .update(lease.number, |it| it.origin = Some(Box::new(origin)));
+            self.give_back(&[lease], Duration::ZERO);
+        }
+    }
+
+    fn first_servable(&self, first: CallId) -> Option<CallId> {
+        let takes = self.takes.range(first..);
+        let mut takes = takes.take_while(|_| self.open.deliverable() > 0);
+        let is_servable = |it: &Selection| self.open.oldest_lane(it).is_some();
+        let found = takes.find(|(_, it)| it.selection.as_deref().is_none_or(is_servable));
+        found.map(|(token, _)| *token)
+    }
+
+    /// Returns the next message for a take. A selective one stays in its `lane`, so that it gets runs of offsets.
+    fn next_ready(
+        &self,
+        take: &Take,
+        lane: &mut Option<PartitionId>,
+    ) -> Option<(MessageNumber, &Entry)> {
+        let Some(selection) = &take.selection else {
+            return self.open.first_ready();
+        };
+        lane.and_then(|it| self.open.first_ready_in(it))
+            .or_else(|| {
+                *lane = self.open.oldest_lane(selection);
+                self.open.first_ready_in((*lane)?)
+            })
     }
 
     fn lease_ready(&mut self, take: &Take) -> Vec<GrantedLease> {
         let duration = take.lease.unwrap_or(self.definition.settings.lease);
         let holder = take.holder();
-        let (mut grants, mut bytes) = (Vec::new(), 0);
+        let max_bytes = take
+            .selection
+            .as_ref()
+            .map_or(usize::MAX, |it| it.max_bytes);
+        let (mut grants, mut bytes, mut lane) = (Vec::new(), 0, None);
         while grants.len() < take.max
-            && let Some((number, entry)) = self.open.first_ready()
+            && let Some((number, entry)) = self.next_ready(take, &mut lane)
         {
             bytes += entry.message.bytes as usize;
-            if bytes > TAKE_BYTES_MAX && !grants.is_empty() {
+            if bytes > max_bytes.min(TAKE_BYTES_MAX) && !grants.is_empty() {
                 break;
             }
             self.open.update(number, |Entry { status, .. }| {

@@ -178,6 +178,7 @@ pub(crate) fn take(id: u64, max: usize) -> Take {
         consumer: "worker".into(),
         max,
         lease: None,
+        selection: None,
     }
 }
 

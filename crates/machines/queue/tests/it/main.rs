@@ -8,9 +8,11 @@
 
 mod history;
 mod host;
+mod members;
 mod parking;
 mod reading;
 mod records;
 mod scale;
 mod scenarios;
 mod script;
+mod share;

@@ -1,0 +1,209 @@
+//! The members of a share group (KIP-932).
+//!
+//! Every member gets every partition of its topics, so no assignment depends on another member, and nothing is handed
+//! over. Members are not stored: after a failover they are unknown, and join again.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use model::limits::{GROUP_BYTES_MAX, GROUP_MEMBERS_MAX};
+use model::{Instant, TopicId, TopicName};
+
+/// The approximate memory of a member, and of each mention of a topic, apart from their texts.
+const MEMBER_BYTES: usize = 384;
+const TOPIC_BYTES: usize = 96;
+/// Kafka's epochs are signed.
+const EPOCH_MAX: u32 = i32::MAX as u32;
+
+#[derive(Debug, Default)]
+pub struct Members {
+    /// Rises when a member joins or leaves, or gets another assignment.
+    epoch: u32,
+    all: BTreeMap<Arc<str>, Tracked>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Tracked {
+    member: Member,
+    heard: Instant,
+    /// The subscribed topics that did not exist at the last heartbeat.
+    awaited: BTreeSet<TopicName>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Member {
+    pub identity: MemberIdentity,
+    pub epoch: u32,
+    pub topics: BTreeSet<TopicName>,
+    pub assignment: Vec<AssignedTopic>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MemberIdentity {
+    /// Chosen by the client.
+    pub id: Arc<str>,
+    pub client: Arc<str>,
+    pub host: Arc<str>,
+    pub rack: Option<Arc<str>>,
+}
+
+/// All partitions of a topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AssignedTopic {
+    pub name: TopicName,
+    pub id: TopicId,
+    pub partitions: u32,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Heartbeat {
+    pub identity: MemberIdentity,
+    /// 0 joins.
+    pub epoch: u32,
+    /// `None` keeps the subscription.
+    pub topics: Option<BTreeSet<TopicName>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MemberError {
+    Unknown,
+    /// The member names an epoch that it never had.
+    Fenced,
+    /// The group has too many members or subscriptions, or the node too little memory.
+    GroupFull,
+}
+
+impl Members {
+    /// Admits a member, or renews its session. It may grow by `room` bytes. Returns its topics, each with whether it did
+    /// not exist at the last heartbeat.
+    pub fn heartbeat(
+        &mut self,
+        now: Instant,
+        beat: Heartbeat,
+        room: usize,
+    ) -> Result<Vec<(TopicName, bool)>, MemberError> {
+        let known = self.all.get(&beat.identity.id);
+        match known {
+            None if beat.epoch > 0 => return Err(MemberError::Unknown),
+            None if self.all.len() >= GROUP_MEMBERS_MAX => return Err(MemberError::GroupFull),
+            // An earlier epoch means a lost response. It is harmless, because no partition is exclusive.
+            Some(it) if beat.epoch > it.member.epoch => return Err(MemberError::Fenced),
+            _ => {}
+        }
+        let id = Arc::clone(&beat.identity.id);
+        if known.is_none() || beat.topics.is_some() {
+            self.subscribe(now, beat, room)?;
+        }
+        let tracked = self.all.get_mut(&id).ok_or(MemberError::Unknown)?;
+        tracked.heard = now;
+        let topics = tracked.member.topics.iter();
+        Ok(Vec::from_iter(
+            topics.map(|it| (it.clone(), tracked.awaited.contains(it))),
+        ))
+    }
+
+    /// Sets a member's assignment, and its topics that do not exist. Returns the member's epoch.
+    pub fn assign(
+        &mut self,
+        id: &str,
+        mut assignment: Vec<AssignedTopic>,
+        mut awaited: BTreeSet<TopicName>,
+    ) -> Result<u32, MemberError> {
+        let next = self.next_epoch();
+        let tracked = self.all.get_mut(id).ok_or(MemberError::Unknown)?;
+        let member = &mut tracked.member;
+        // Another heartbeat may have changed the subscription meanwhile.
+        assignment.retain(|it| member.topics.contains(&it.name));
+        awaited.retain(|it| member.topics.contains(it));
+        tracked.awaited = awaited;
+        if member.epoch == 0 || member.assignment != assignment {
+            (self.epoch, member.epoch, member.assignment) = (next, next, assignment);
+        }
+        Ok(member.epoch)
+    }
+
+    pub fn leave(&mut self, id: &str) {
+        if let Some(left) = self.all.remove(id) {
+            self.bytes -= left.member.bytes();
+            self.epoch = self.next_epoch();
+        }
+    }
+
+    /// Removes the members that have been silent for `session_timeout`.
+    pub fn expire(&mut self, now: Instant, session_timeout: Duration) {
+        let all = self.all.iter();
+        let silent = all.filter(|(_, it)| now.since(it.heard) >= session_timeout);
+        for id in Vec::from_iter(silent.map(|(id, _)| Arc::clone(id))) {
+            self.leave(&id);
+        }
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Member> {
+        self.all.values().map(|it| &it.member)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    pub const fn epoch(&self) -> u32 {
+        self.epoch
+    }
+
+    /// Returns an estimate of the members' memory.
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    fn subscribe(&mut self, now: Instant, beat: Heartbeat, room: usize) -> Result<(), MemberError> {
+        let known = self.all.get(&beat.identity.id);
+        let mut identity = beat.identity;
+        identity.rack = identity
+            .rack
+            .or_else(|| known?.member.identity.rack.clone());
+        let member = Member {
+            identity,
+            epoch: known.map_or(0, |it| it.member.epoch),
+            topics: beat.topics.unwrap_or_default(),
+            assignment: known
+                .map(|it| it.member.assignment.clone())
+                .unwrap_or_default(),
+        };
+        let before = known.map_or(0, |it| it.member.bytes());
+        let room = room.min(GROUP_BYTES_MAX.saturating_sub(self.bytes));
+        if member.bytes().saturating_sub(before) > room {
+            return Err(MemberError::GroupFull);
+        }
+        self.bytes = self.bytes - before + member.bytes();
+        let tracked = Tracked {
+            awaited: known.map(|it| it.awaited.clone()).unwrap_or_default(),
+            member,
+            heard: now,
+        };
+        self.all
+            .insert(Arc::clone(&tracked.member.identity.id), tracked);
+        Ok(())
+    }
+
+    const fn next_epoch(&self) -> u32 {
+        self.epoch % EPOCH_MAX + 1
+    }
+}
+
+impl Member {
+    /// Counts each topic twice, because it is also assigned or awaited.
+    fn bytes(&self) -> usize {
+        let MemberIdentity {
+            id,
+            client,
+            host,
+            rack,
+        } = &self.identity;
+        let texts = id.len() + client.len() + host.len() + rack.as_ref().map_or(0, |it| it.len());
+        let topics = self.topics.iter().map(|it| TOPIC_BYTES + it.as_str().len());
+        MEMBER_BYTES + texts + 2 * topics.sum::<usize>()
+    }
+}

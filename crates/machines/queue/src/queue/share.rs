@@ -1,0 +1,113 @@
+//! The parts of a queue that only share groups use.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use model::{Offset, PartitionId, PartitionIndex};
+use wire::Cursor;
+
+use super::Queue;
+use crate::{Error, FAILED_KEPT_MAX, Message, MessageNumber, QueueReply, Seek, Sharing, State};
+
+impl Queue {
+    /// Makes a new queue part of a share group, from its first write on.
+    #[must_use]
+    pub fn with_sharing(mut self, sharing: Option<Sharing>) -> Self {
+        self.sharing = sharing;
+        self
+    }
+
+    pub const fn sharing(&self) -> Option<&Sharing> {
+        self.sharing.as_ref()
+    }
+
+    /// Returns the offsets at which the queue begins partitions of successors.
+    pub fn floors(&self) -> impl Iterator<Item = (PartitionId, Offset)> {
+        self.floors.iter().map(|(id, at)| (*id, *at))
+    }
+
+    /// Returns the first offset and the number of the open and parked messages of each partition, without failed ones.
+    pub fn unfinished_by_partition(&self) -> BTreeMap<PartitionId, (Offset, u64)> {
+        let open = self
+            .open
+            .iter()
+            .filter(|(_, it)| it.status.state != State::Failed);
+        let open = open.map(|(_, it)| (it.message.partition, it.message.offset, 1));
+        let parked = self.open.parked().values();
+        let mut all = BTreeMap::new();
+        for (id, offset, count) in open.chain(parked.map(|it| (it.partition, it.from, it.count))) {
+            let (first, sum) = all.entry(id).or_insert((offset, 0));
+            (*first, *sum) = (offset.min(*first), *sum + count);
+        }
+        all
+    }
+
+    /// Returns the partitions for which takes wait, although the queue has enough ready messages in others to stop reading.
+    pub fn starved(&self) -> BTreeSet<PartitionIndex> {
+        if self.definition.settings.paused || !self.has_read_enough() {
+            return BTreeSet::new();
+        }
+        let selections = self.takes.values().filter_map(|it| it.selection.as_ref());
+        selections.flat_map(|it| &it.partitions).copied().collect()
+    }
+
+    pub(super) fn share(&mut self, sharing: Sharing) -> QueueReply {
+        self.sharing = Some(sharing);
+        self.storage.require_write();
+        QueueReply::Done
+    }
+
+    pub(super) fn seek(&mut self, seek: Seek) -> Result<QueueReply, Error> {
+        self.check_unused()?;
+        self.close_partitions(|it| seek.moved.contains(it));
+        self.cursors.topic = seek.cursor;
+        self.floors = seek.floors.into_iter().collect();
+        self.storage.require_snapshot();
+        Ok(QueueReply::Done)
+    }
+
+    pub(super) fn unbind(&mut self) -> Result<QueueReply, Error> {
+        self.reset(Cursor::awaiting())?;
+        (self.definition.topic, self.totals.in_failed_topic) = (None, 0);
+        Ok(QueueReply::Done)
+    }
+
+    /// Removes the messages below their floors from those that were just found, and moves the cursor past the others.
+    pub(super) fn apply_floors(&mut self, found: &mut Vec<Message>) {
+        if self.floors.is_empty() {
+            return;
+        }
+        found.retain(|it| self.floors.get(&it.partition) <= Some(&it.offset));
+        let cursor = &mut self.cursors.topic;
+        for (id, floor) in &self.floors {
+            // An unresolved position is above every offset, and is resolved by a later read.
+            if id.topic == cursor.topic() && cursor.position(id.index) < Some(*floor) {
+                cursor.set(id.index, *floor);
+            }
+        }
+    }
+
+    /// Gives up the oldest failed messages of a queue that has too many.
+    pub(super) fn cap_failed(&mut self) {
+        let kept = FAILED_KEPT_MAX.min(self.definition.settings.max_open / 2);
+        let excess = self.open.counts().failed.saturating_sub(kept.into());
+        if excess > 0 && self.caps_failed() {
+            let oldest = self.open.failed(MessageNumber::default());
+            for number in Vec::from_iter(oldest.take(excess as usize)) {
+                self.close(number, false);
+            }
+        }
+    }
+
+    /// Closes failed messages whose records are deleted. They do not count as lost, because the queue may give them up.
+    pub(super) fn forget_failed_before(&mut self, partition: PartitionId, end: Offset) {
+        if self.caps_failed() {
+            self.close_before_if(partition, end, |status| status.state == State::Failed);
+        }
+    }
+
+    fn caps_failed(&self) -> bool {
+        self.sharing.as_ref().is_some_and(|it| it.caps_failed)
+            && self.definition.settings.failed_topic.is_none()
+    }
+}

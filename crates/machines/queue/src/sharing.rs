@@ -1,0 +1,100 @@
+//! The settings that a queue has as part of a share group (KIP-932), beyond its [`Settings`].
+
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use model::TopicName;
+
+use crate::{Settings, SettingsChange};
+
+/// The number of failed messages that a queue keeps if it [caps](Sharing::caps_failed) them.
+pub const FAILED_KEPT_MAX: u32 = 1_000;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Sharing {
+    /// The share group for which this queue reads a further topic. `None` in the queue that has the group's name.
+    pub owner: Option<Arc<str>>,
+    /// True to give up the oldest failed messages while there is no failed topic, so that they cannot fill the queue.
+    pub caps_failed: bool,
+    /// The position at which the group begins a topic.
+    pub start: ShareStart,
+    pub session_timeout: Duration,
+    pub heartbeat_interval: Duration,
+    pub allows_renewal: bool,
+    /// The failed topic of the queues that the group creates.
+    pub failed_topic: Option<TopicName>,
+    /// The names and values of the settings that a client has set explicitly, sorted by name.
+    pub texts: Vec<(String, String)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ShareStart {
+    Earliest,
+    Latest,
+    /// The first record that is at most this old.
+    Ago(Duration),
+}
+
+/// A change of a share group's settings. `None` keeps a value.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SharingChange {
+    /// Applies to all queues of the group.
+    pub queues: SettingsChange,
+    pub start: Option<ShareStart>,
+    pub session_timeout: Option<Duration>,
+    pub heartbeat_interval: Option<Duration>,
+    pub allows_renewal: Option<bool>,
+    /// Sets or removes entries of [`Sharing::texts`].
+    pub texts: Vec<(String, Option<String>)>,
+}
+
+impl Default for Sharing {
+    fn default() -> Self {
+        Self {
+            owner: None,
+            caps_failed: false,
+            start: ShareStart::Latest,
+            session_timeout: Duration::from_secs(45),
+            heartbeat_interval: Duration::from_secs(5),
+            allows_renewal: true,
+            failed_topic: None,
+            texts: Vec::new(),
+        }
+    }
+}
+
+impl Sharing {
+    #[must_use]
+    pub fn changed(mut self, change: &SharingChange) -> Self {
+        self.start = change.start.unwrap_or(self.start);
+        self.session_timeout = change.session_timeout.unwrap_or(self.session_timeout);
+        self.heartbeat_interval = change.heartbeat_interval.unwrap_or(self.heartbeat_interval);
+        self.allows_renewal = change.allows_renewal.unwrap_or(self.allows_renewal);
+        self.failed_topic = change
+            .queues
+            .failed_topic
+            .clone()
+            .unwrap_or(self.failed_topic);
+        for (name, text) in &change.texts {
+            self.texts.retain(|(known, _)| known != name);
+            let by_name = self.texts.partition_point(|(known, _)| known < name);
+            if let Some(text) = text {
+                self.texts.insert(by_name, (name.clone(), text.clone()));
+            }
+        }
+        self
+    }
+}
+
+impl Settings {
+    /// Returns the settings of a queue that a share group creates, which are Kafka's defaults.
+    pub fn of_share_group() -> Self {
+        Self {
+            max_attempts: 5,
+            key_order: false,
+            ..Self::default()
+        }
+    }
+}
