@@ -40,7 +40,7 @@ impl Groups {
     ) -> Result<(), GroupError> {
         let group = name::<GroupName>(group)?;
         if let Some(queue) = coordinator.queues.get(&group) {
-            return self.queues.delete(&queue).await;
+            return self.queues.delete_group(coordinator, &queue).await;
         }
         let ledger = coordinator.ledgers.of(&group);
         let exclusive = ledger.commits.write().await;

@@ -144,10 +144,13 @@ impl Coordinator {
 
     /// Rejects a consumer's request if its group is a queue.
     pub(super) fn check_kind(&self, request: &GroupRequest) -> Result<(), QueueError> {
-        use GroupRequest::{Classic, Delete, Describe, Queue, Reset, ResetWith, Transaction};
+        use GroupRequest::{
+            Classic, Delete, Describe, Queue, Reset, ResetWith, Share, Transaction,
+        };
         let is_allowed = matches!(
             request,
             Queue(_)
+                | Share(_)
                 | Describe { .. }
                 | Reset { .. }
                 | ResetWith(_)

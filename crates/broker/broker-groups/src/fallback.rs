@@ -75,6 +75,7 @@ impl Groups {
             | GroupRequest::Reset { .. }
             | GroupRequest::ResetWith(_)
             | GroupRequest::Delete { .. }
+            | GroupRequest::Share(_)
             | GroupRequest::Transaction(_)
             | GroupRequest::Classic(_) => false,
         }

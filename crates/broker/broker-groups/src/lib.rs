@@ -38,6 +38,7 @@ mod queues;
 mod reset;
 mod route;
 pub mod rpc;
+mod share;
 mod slot;
 mod survey;
 mod task;

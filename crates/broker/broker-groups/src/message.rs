@@ -3,6 +3,7 @@
 pub mod classic;
 pub mod multi_topic;
 pub mod queues;
+pub mod share;
 pub mod staged;
 pub mod survey;
 
@@ -21,6 +22,7 @@ use wire::cursor::Cursor;
 use self::classic::{ClassicRequest, ClassicResponse};
 use self::multi_topic::{TopicsCommit, TopicsPoll, TopicsPolled};
 use self::queues::{QueueRequest, QueueResponse};
+use self::share::{ShareRequest, ShareResponse};
 use self::staged::TransactionRequest;
 
 /// The recent activity of one consumer on one node.
@@ -70,6 +72,8 @@ pub enum GroupRequest {
     Queue(Box<QueueRequest>),
     /// A reset with options that `Reset` cannot carry. Supported from version 17 on.
     ResetWith(Box<GroupReset>),
+    /// Supported from version 19 on.
+    Share(Box<ShareRequest>),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -81,6 +85,7 @@ pub enum GroupResponse {
     Described(GroupDescription),
     Classic(Box<ClassicResponse>),
     Queue(Box<QueueResponse>),
+    Share(Box<ShareResponse>),
 }
 
 impl GroupRequest {
@@ -128,6 +133,7 @@ impl GroupRequest {
             Self::CommitTopics(commit) => &commit.group,
             Self::Classic(request) => request.group().as_str(),
             Self::Queue(request) => request.group(),
+            Self::Share(request) => request.group(),
             Self::Transaction(request) => request.group(),
             Self::Unsubscribe { group, .. }
             | Self::Describe { group }
@@ -144,6 +150,7 @@ impl GroupRequest {
             Self::Queue(request) => {
                 matches!(**request, QueueRequest::Take(..) | QueueRequest::Create(_))
             }
+            Self::Share(request) => request.may_create_group(),
             // A member's commit implies that the group exists.
             Self::Commit(commit) => commit.consumer.is_none(),
             Self::CommitTopics(commit) => commit.consumer.is_none(),
@@ -184,6 +191,7 @@ impl GroupRequest {
                 poll.wait = poll.wait.saturating_sub(waited);
             }
             Self::PollTopics(poll) => poll.wait = poll.wait.saturating_sub(waited),
+            Self::Share(request) => request.prepare_retry(waited),
             Self::Queue(request) => {
                 if let QueueRequest::Take(take, id) = &mut **request {
                     take.wait = take.wait.saturating_sub(waited);
@@ -204,6 +212,7 @@ impl GroupRequest {
             // The other members have this long to rejoin.
             Self::Subscribe(subscribe) => subscribe.session_timeout.min(SESSION_TIMEOUT_MAX),
             Self::Classic(request) => request.wait(),
+            Self::Share(request) => request.wait(),
             Self::Queue(request) if let QueueRequest::Take(take, _) = &**request => {
                 take.wait.min(POLL_TIMEOUT_MAX)
             }
@@ -271,6 +280,7 @@ wire::coded! { Rpc:
         100 => Queue(request),
         160 => ResetWith(reset),
         180 => Transaction(request),
+        200 => Share(request),
     }
     enum GroupResponse {
         1 => Done,
@@ -280,5 +290,6 @@ wire::coded! { Rpc:
         4 => Described(description),
         98 => Classic(response),
         100 => Queue(response),
+        200 => Share(response),
     }
 }

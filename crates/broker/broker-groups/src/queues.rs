@@ -28,6 +28,7 @@ mod parking;
 mod reader;
 mod records;
 mod requests;
+mod share;
 mod staged;
 mod stored;
 mod take;

@@ -15,7 +15,9 @@ use broker_api::{GroupPoll, MemberOptions, Start, deadline, set_of};
 use broker_coordinator::Location;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::node::until_catalog_change;
-use broker_remote::version::{VERSION_OF_KAFKA, VERSION_OF_QUEUES, VERSION_OF_REPAIR_TOOLS};
+use broker_remote::version::{
+    VERSION_OF_KAFKA, VERSION_OF_QUEUES, VERSION_OF_REPAIR_TOOLS, VERSION_OF_SHARE_GROUPS,
+};
 use broker_remote::{PartitionEpoch, RpcError, no_leader, unexpected_response};
 use futures_util::future::BoxFuture;
 use model::{LeaderEpoch, NodeId, PartitionIndex};
@@ -173,6 +175,7 @@ impl Groups {
             GroupRequest::Queue(request) => {
                 Box::pin(self.queues.serve(&groups, *request, memory)).await?
             }
+            GroupRequest::Share(request) => self.serve_share(&groups, *request, memory).await?,
             GroupRequest::Poll(poll) => {
                 self.answer_poll(&groups, poll, None.into(), memory).await?
             }
@@ -394,6 +397,7 @@ impl Groups {
                 self.remote.check_announced(node, VERSION_OF_REPAIR_TOOLS)?;
             }
             GroupRequest::Classic(_) => self.remote.check_announced(node, VERSION_OF_KAFKA)?,
+            GroupRequest::Share(_) => self.remote.check_announced(node, VERSION_OF_SHARE_GROUPS)?,
             GroupRequest::Queue(_)
             | GroupRequest::PollTopics(_)
             | GroupRequest::CommitTopics(_) => {

@@ -7,6 +7,7 @@ mod classic;
 mod compat;
 mod errors;
 mod queues;
+mod share_groups;
 mod transactions;
 
 use wire::codec::Format;

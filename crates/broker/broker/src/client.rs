@@ -17,6 +17,7 @@ mod publish;
 mod queues;
 mod read;
 mod scheduled;
+mod share_groups;
 mod topics;
 mod transact;
 mod transactions;

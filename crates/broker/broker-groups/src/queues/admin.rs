@@ -13,10 +13,10 @@ use broker_remote::version::VERSION_OF_QUEUES;
 use groups::GroupName;
 use model::limits::QUEUES_PER_NODE_MAX;
 use model::{Offset, PartitionIndex, TopicName};
-use queue::{Queue, Request, Settings, SettingsChange};
+use queue::{Queue, Request, Settings, SettingsChange, Sharing};
 use wire::Cursor;
 
-use super::host::stored_reply;
+use super::host::{HostState, PendingReply, stored_reply};
 use super::{QueueHost, QueueService};
 use crate::coordinator::Coordinator;
 use crate::error::stopping;
@@ -64,7 +64,7 @@ impl QueueService {
                 (Settings::default(), start)
             }
         };
-        let host = self.add_queue(coordinator, group, settings).await?;
+        let host = self.add_queue(coordinator, group, settings, None).await?;
         let topic = take.topic.clone();
         host.call(Request::Bind { topic, start }).await?;
         host.update(|state| host.exchange_marks(state));
@@ -115,7 +115,9 @@ impl QueueService {
             let cursor = self.end_of(settings.failed_topic.as_ref()).await?;
             requests.push(skip_copies(cursor));
         }
-        let host = self.add_queue(coordinator, group, settings.clone()).await?;
+        let host = self
+            .add_queue(coordinator, group, settings.clone(), None)
+            .await?;
         if *host.state.lock().queue.settings() != settings {
             return Err(QueueError::Exists.into());
         }
@@ -128,6 +130,7 @@ impl QueueService {
         coordinator: &Coordinator,
         group: GroupName,
         settings: Settings,
+        sharing: Option<Sharing>,
     ) -> Result<Arc<QueueHost>, GroupError> {
         let queues = &coordinator.queues;
         if let Some(host) = queues.get(&group) {
@@ -156,7 +159,9 @@ impl QueueService {
             self.progress.forget(&group);
         }
         let queue = Queue::new(queues.log.clock.now(), queues.new_id(), settings);
-        queues.add(group, queue).ok_or_else(stopping)
+        queues
+            .add(group, queue.with_sharing(sharing))
+            .ok_or_else(stopping)
     }
 
     pub(crate) async fn reset(
@@ -196,12 +201,7 @@ impl QueueService {
             start: start.clone(),
         };
         host.call(bind).await?;
-        let (_, mut reply) = host.update(|state| {
-            self.progress.forget(&host.name);
-            state.marks.clear();
-            host.interrupt_reader();
-            host.submit(state, Request::Reset(start))
-        });
+        let mut reply = host.update(|state| host.submit_move(state, Request::Reset(start)));
         stored_reply(&mut reply).await?;
         Ok(host.describe())
     }
@@ -217,7 +217,7 @@ impl QueueService {
         Ok(host.describe())
     }
 
-    pub(crate) async fn delete(&self, host: &QueueHost) -> Result<(), GroupError> {
+    pub(super) async fn delete(&self, host: &QueueHost) -> Result<(), GroupError> {
         host.call(Request::Delete).await?;
         self.progress.define_queue(&host.name, None);
         self.progress.forget(&host.name);
@@ -247,6 +247,14 @@ impl QueueHost {
             requests.push(skip_copies(end));
         }
         self.call_all(requests).await
+    }
+
+    /// Submits a request that may move the queue back, and forgets the marks that would move it forward again.
+    pub(super) fn submit_move(&self, state: &mut HostState, request: Request) -> PendingReply {
+        self.services.progress.forget(&self.name);
+        state.marks.clear();
+        self.interrupt_reader();
+        self.submit(state, request).1
     }
 
     /// Submits requests that are stored in one write.
@@ -290,13 +298,17 @@ impl QueueHost {
 
     /// Describes the queue as a group without members, whose commits are the queue's cursor.
     pub(crate) fn describe(&self) -> GroupDescription {
-        let state = self.state.lock();
+        self.describe_in(&self.state.lock())
+    }
+
+    pub(super) fn describe_in(&self, state: &HostState) -> GroupDescription {
         let summary = state.queue.summary();
         let positions = self.resolved_positions(state.queue.cursor()).into_iter();
         let commits = positions.filter_map(|(partition, offset)| {
             Some(GroupCommit::new(summary.topic.clone()?, partition, offset))
         });
-        let has_workers = summary.waiting_takes + summary.open.leased > 0;
+        let has_workers =
+            summary.waiting_takes + summary.open.leased > 0 || !state.members.is_empty();
         GroupDescription {
             name: self.name.as_str().to_owned(),
             state: if has_workers { "stable" } else { "empty" },
@@ -313,7 +325,7 @@ impl QueueHost {
                 waiting_takes: summary.waiting_takes,
                 idle: self.services.node.now().since(state.reader.last_take),
                 oldest: summary.oldest,
-                is_full: state.room() == 0 || self.crowding(&state).is_some(),
+                is_full: state.room() == 0 || self.crowding(state).is_some(),
                 blocker: summary.blocker.map(|it| BlockingMessage {
                     partition: it.message.partition.index,
                     offset: it.message.offset,

@@ -49,8 +49,11 @@ impl QueueService {
             let known = self.remote.require_version(VERSION_OF_PARKING).await;
             known.map_err(FetchError::from)?;
         }
+        if saved.has_share_state() {
+            self.require_share_groups().await?;
+        }
         let host = self
-            .add_queue(coordinator, name, saved.settings.clone())
+            .add_queue(coordinator, name, saved.settings.clone(), None)
             .await?;
         let _lock = host.failed_lock.lock().await;
         let (_, mut reply) = host.update(|state| {

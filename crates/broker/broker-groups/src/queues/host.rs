@@ -10,7 +10,9 @@ use groups::GroupName;
 use memory::Share;
 use model::{Instant, Offset, PartitionId};
 use parking_lot::Mutex;
-use queue::{CallId, GrantedLease, Input, Message, Output, Queue, QueueReply, Request, Totals};
+use queue::{
+    CallId, GrantedLease, Input, Members, Message, Output, Queue, QueueReply, Request, Totals,
+};
 use tokio::sync::{Notify, SetOnce, oneshot};
 use tokio::time::timeout;
 
@@ -38,6 +40,8 @@ pub(crate) struct QueueHost {
     pub(super) signals: Signals,
     /// Held while failed messages are copied, redriven or discarded, so that none is both copied and redriven.
     pub(super) failed_lock: tokio::sync::Mutex<()>,
+    /// Held while the share group of this name changes its queues or their settings.
+    pub(super) group_lock: tokio::sync::Mutex<()>,
 }
 
 /// The events that wake the queue's tasks.
@@ -55,6 +59,8 @@ pub(super) struct Signals {
 #[derive(Debug)]
 pub(super) struct HostState {
     pub(super) queue: Queue,
+    /// The members of the share group that has the queue's name.
+    pub(super) members: Members,
     replies: BTreeMap<CallId, oneshot::Sender<Reply>>,
     last_token: u64,
     /// The write in flight, until the task starts to wait for it.
@@ -70,7 +76,7 @@ pub(super) struct HostState {
     pub(super) copy_error: Option<String>,
     /// The first message that could not be read, in each partition that takes pass over.
     pub(super) unreadable: BTreeMap<PartitionId, Message>,
-    /// The estimated memory of the open messages and cached records. `None` once the queue has stopped.
+    /// The estimated memory of the open messages, cached records and members. `None` once the queue has stopped.
     memory: Option<Share>,
 }
 
@@ -89,6 +95,7 @@ impl QueueHost {
     ) -> Self {
         let state = HostState {
             queue,
+            members: Members::default(),
             replies: BTreeMap::new(),
             last_token: 0,
             write: None,
@@ -109,6 +116,7 @@ impl QueueHost {
             state: Mutex::new(state),
             signals: Signals::default(),
             failed_lock: tokio::sync::Mutex::default(),
+            group_lock: tokio::sync::Mutex::default(),
         }
     }
 
@@ -216,15 +224,19 @@ impl Drop for QueueHost {
 impl HostState {
     /// Returns the number of further messages that the queue may open, within its own limit and the node's budget.
     pub(super) fn room(&self) -> usize {
-        let free = self.memory.as_ref().map_or(0, Share::room) / OPEN_MESSAGE_BYTES;
+        let free = self.free_bytes() / OPEN_MESSAGE_BYTES;
         let guaranteed = OPEN_MESSAGES_MIN.saturating_sub(self.queue.open_count());
         self.queue.room().min(free.max(guaranteed))
+    }
+
+    pub(super) fn free_bytes(&self) -> usize {
+        self.memory.as_ref().map_or(0, Share::room)
     }
 
     fn account(&mut self) {
         let open = self.queue.open_count() * OPEN_MESSAGE_BYTES + self.queue.status_bytes();
         if let Some(memory) = &mut self.memory {
-            memory.set(open + self.cache.bytes());
+            memory.set(open + self.cache.bytes() + self.members.bytes());
         }
     }
 

@@ -9,6 +9,7 @@ use broker_api::error::FetchError;
 use broker_api::{Delivered, Gap, Polled, Unavailable};
 use broker_partitions::revision::Revision;
 use broker_read::detached;
+use model::limits::TAKE_RECORDS_MAX;
 use model::{Instant, PartitionId, PartitionIndex, Record, TopicId, TopicName};
 use queue::{Input, KeyHash, Message, Parking};
 use tokio::sync::Notify;
@@ -43,6 +44,8 @@ pub(super) struct ReaderState {
     is_idle: bool,
     /// The number of crowded partitions that the current read leaves out.
     left_out: usize,
+    /// The partitions to which the current read is limited, because takes wait for them. Sorted.
+    starved: Vec<PartitionIndex>,
     catch_ups: u64,
     pub(super) running_takes: usize,
     /// The time at which a take last began or ended, or at which the queue was loaded.
@@ -80,6 +83,7 @@ impl ReaderState {
         Self {
             is_idle: false,
             left_out: 0,
+            starved: Vec::new(),
             catch_ups: 0,
             running_takes: 0,
             last_take: now,
@@ -160,12 +164,14 @@ impl QueueHost {
 
     pub(super) fn wake_reader(&self, state: &mut HostState) {
         let left_out = || self.crowding(state).map_or(0, |it| it.crowded.len());
-        let is_due = match state.reader.is_idle {
-            true => self.wanted(state, false) > 0,
+        let is_left_out = |it: &PartitionIndex| state.reader.starved.binary_search(it).is_err();
+        let is_due = match state.reader.is_idle || !state.reader.starved.is_empty() {
+            true => self.wanted(state, false) > 0 || self.starved(state).iter().any(is_left_out),
             false => state.reader.left_out > 0 && left_out() < state.reader.left_out,
         };
         if is_due {
             (state.reader.is_idle, state.reader.left_out) = (false, 0);
+            state.reader.starved.clear();
             self.interrupt_reader();
         }
     }
@@ -191,6 +197,24 @@ impl QueueHost {
         }
     }
 
+    /// Returns the partitions that must be read for waiting takes, although the queue has enough messages of others.
+    fn starved(&self, state: &HostState) -> Vec<PartitionIndex> {
+        let (starved, id) = (state.queue.starved(), state.queue.cursor().topic());
+        if starved.is_empty()
+            || self.unreserved_room(state) == 0
+            // To keep the order of keys, such a topic must be read in all its partitions.
+            || self.has_grown(id) && state.queue.settings().key_order
+        {
+            return Vec::new();
+        }
+        let count = self
+            .services
+            .topics
+            .by_id(id)
+            .map_or(0, |it| it.partition_count());
+        starved.into_iter().filter(|it| it.0 < count).collect()
+    }
+
     fn plan_read(&self, state: &mut HostState) -> Option<PlannedRead> {
         let topic = state.queue.cursor().topic();
         if self.services.node.catalog().is_deleted(topic) {
@@ -198,7 +222,12 @@ impl QueueHost {
         }
         let requested = state.reader.catch_ups;
         let catch_up = Some(requested).filter(|it| *it > self.signals.reader.caught_up.get());
-        let max_records = self.wanted(state, catch_up.is_some());
+        state.reader.starved = self.starved(state);
+        let starved = Some(state.reader.starved.clone()).filter(|it| !it.is_empty());
+        let max_records = match starved {
+            Some(_) => self.unreserved_room(state).min(TAKE_RECORDS_MAX),
+            None => self.wanted(state, catch_up.is_some()),
+        };
         let Some(topic) = state.queue.topic().filter(|_| max_records > 0).cloned() else {
             state.reader.is_idle = true;
             self.end_catch_up(catch_up);
@@ -210,7 +239,7 @@ impl QueueHost {
         Some(PlannedRead {
             topic,
             cursor: state.queue.cursor().clone(),
-            partitions: crowding.map(|it| it.others()),
+            partitions: starved.or_else(|| crowding.map(|it| it.others())),
             max_records,
             catch_up,
             parking: self.wanted_parking(state),

@@ -32,7 +32,7 @@ impl QueueService {
                 QueueResponse::Taken(host.take(&take, id, until, memory).await?)
             }
             QueueRequest::Answer(answer) => {
-                let host = existing(coordinator, &answer.group)?;
+                let host = coordinator.queue(&answer.group)?;
                 QueueResponse::Answered(host.answer(&answer.leases, answer.verdict).await?)
             }
             QueueRequest::Create(new) => {
@@ -40,45 +40,48 @@ impl QueueService {
                 return Ok(GroupResponse::Described(host.describe()));
             }
             QueueRequest::Configure { group, change } => {
-                let host = existing(coordinator, &group)?;
+                let host = coordinator.queue(&group)?;
                 Box::pin(host.configure(change)).await?;
                 return Ok(GroupResponse::Described(host.describe()));
             }
             QueueRequest::Purge { group } => {
-                let host = existing(coordinator, &group)?;
+                let host = coordinator.queue(&group)?;
                 return Ok(GroupResponse::Described(Box::pin(self.purge(&host)).await?));
             }
             QueueRequest::Messages(mut query) => {
                 query.max = query.max.clamp(1, TAKE_RECORDS_MAX);
-                let host = existing(coordinator, &query.group)?;
+                let host = coordinator.queue(&query.group)?;
                 QueueResponse::Messages(Box::pin(host.list(&query)).await?)
             }
-            QueueRequest::Redrive { group, max } => QueueResponse::Redriven(
-                Box::pin(existing(coordinator, &group)?.redrive(max)).await?,
-            ),
+            QueueRequest::Redrive { group, max } => {
+                QueueResponse::Redriven(Box::pin(coordinator.queue(&group)?.redrive(max)).await?)
+            }
             QueueRequest::Dispose(choice) => {
-                let host = existing(coordinator, &choice.group)?;
+                let host = coordinator.queue(&choice.group)?;
                 QueueResponse::Disposed(Box::pin(host.dispose(choice)).await?)
             }
             QueueRequest::Discard { group } => QueueResponse::Redriven(
-                Box::pin(existing(coordinator, &group)?.discard_failed()).await?,
+                Box::pin(coordinator.queue(&group)?.discard_failed()).await?,
             ),
         };
         Ok(GroupResponse::Queue(Box::new(response)))
     }
 }
 
-fn existing(coordinator: &Coordinator, group: &str) -> Result<Arc<QueueHost>, GroupError> {
-    let name = name(group)?;
-    coordinator.queues.get(&name).ok_or_else(|| {
-        if coordinator.machine.lock().coordinator.has_group(&name) {
-            QueueError::NotQueue.into()
-        } else if coordinator.is_current() {
-            GroupError::Unknown {
-                group: group.to_owned(),
+impl Coordinator {
+    /// Returns a queue that must exist.
+    pub(crate) fn queue(&self, group: &str) -> Result<Arc<QueueHost>, GroupError> {
+        let name = name(group)?;
+        self.queues.get(&name).ok_or_else(|| {
+            if self.machine.lock().coordinator.has_group(&name) {
+                QueueError::NotQueue.into()
+            } else if self.is_current() {
+                GroupError::Unknown {
+                    group: group.to_owned(),
+                }
+            } else {
+                crate::error::stopping()
             }
-        } else {
-            crate::error::stopping()
-        }
-    })
+        })
+    }
 }

@@ -20,10 +20,10 @@ const SHORT_WAIT: Duration = Duration::from_secs(1);
 const RECORD_OVERHEAD_BYTES: usize = 128;
 
 /// A take in progress. When dropped, it gives back the leases that it has not handed to its caller.
-struct RunningTake<'a> {
+pub(super) struct RunningTake<'a> {
     host: &'a QueueHost,
-    waiting: Option<(CallId, PendingReply)>,
-    grants: Vec<GrantedLease>,
+    pub(super) waiting: Option<(CallId, PendingReply)>,
+    pub(super) grants: Vec<GrantedLease>,
 }
 
 /// An answer that waits for its write.
@@ -51,6 +51,7 @@ impl QueueHost {
             consumer: Arc::from(take.consumer.as_str()),
             max: take.max_records,
             lease: take.lease,
+            selection: None,
         };
         let acks = self.update(|state| {
             let acks = (!take.acks.is_empty())
@@ -95,22 +96,26 @@ impl QueueHost {
 
     /// Registers a take. Also returns whether the reader may lack records that the take should get.
     fn begin_take(&self, take: &Take) -> (RunningTake<'_>, bool) {
-        let now = self.services.node.now();
-        let must_catch_up = self.update(|state| {
-            self.adopt_marks(state);
-            let is_first = !state.reader.has_workers(now);
-            state.reader.running_takes += 1;
-            (state.reader.last_take, state.reader.has_had_take) = (now, true);
-            !take.skips_catch_up
+        self.update(|state| {
+            let is_first = !state.reader.has_workers(self.services.node.now());
+            let running = self.register_take(state);
+            let must_catch_up = !take.skips_catch_up
                 && (is_first || take.wait < SHORT_WAIT)
-                && state.queue.deliverable() < take.max_records
-        });
-        let running = RunningTake {
+                && state.queue.deliverable() < take.max_records;
+            (running, must_catch_up)
+        })
+    }
+
+    /// Counts a take as running until the result is dropped, which must happen outside the queue's lock.
+    pub(super) fn register_take(&self, state: &mut HostState) -> RunningTake<'_> {
+        self.adopt_marks(state);
+        state.reader.running_takes += 1;
+        (state.reader.last_take, state.reader.has_had_take) = (self.services.node.now(), true);
+        RunningTake {
             host: self,
             waiting: None,
             grants: Vec::new(),
-        };
-        (running, must_catch_up)
+        }
     }
 
     fn finish_take(&self, mut taken: Taken) -> Result<Taken, GroupError> {
@@ -162,7 +167,7 @@ impl PendingAnswer {
 
 impl RunningTake<'_> {
     /// Waits for leases. Leases that were granted before `until` are awaited until they are on disk.
-    async fn receive(&mut self, until: Instant) -> Result<(), GroupError> {
+    pub(super) async fn receive(&mut self, until: Instant) -> Result<(), GroupError> {
         let Some((token, reply)) = &mut self.waiting else {
             return Ok(());
         };
@@ -180,7 +185,7 @@ impl RunningTake<'_> {
     }
 
     /// Attaches the records to the leases. Closes the messages whose records are gone, and defers unreadable ones.
-    async fn deliver(&mut self, memory: &mut ResponseMemory) -> Vec<LeasedRecord> {
+    pub(super) async fn deliver(&mut self, memory: &mut ResponseMemory) -> Vec<LeasedRecord> {
         let host = self.host;
         if self.grants.is_empty() {
             return Vec::new();

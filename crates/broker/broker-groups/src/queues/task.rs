@@ -89,13 +89,14 @@ impl QueueHost {
         }
     }
 
-    /// Frees the cache of an idle queue, shares progress, and lets the reader use memory that other queues have freed.
+    /// Frees the cache of an idle queue, removes silent members, shares progress, and lets the reader use memory that other queues have freed.
     async fn keep_up(&self) {
         loop {
             let is_gossip = self.update(|state| {
                 if !state.reader.has_workers(self.services.node.now()) {
                     state.cache.clear();
                 }
+                self.expire_members(state);
                 self.exchange_marks(state)
             });
             match is_gossip {

@@ -144,7 +144,7 @@ impl Client {
     }
 
     /// Validates a change, and creates its failed topic as a publish by the caller would.
-    async fn prepare_settings(
+    pub(super) async fn prepare_settings(
         &self,
         services: &Services,
         change: &QueueSettingsChange,

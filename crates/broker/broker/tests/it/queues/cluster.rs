@@ -17,13 +17,13 @@ use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::fixtures::{three_replicas, topic, topic_in_mode};
 
 /// Three nodes with the queue "q". The first node is its coordinator.
-struct Cluster {
-    hub: Arc<Hub>,
+pub(super) struct Cluster {
+    pub(super) hub: Arc<Hub>,
     nodes: Vec<ClusterNode>,
 }
 
 impl Cluster {
-    async fn new(mode: Mode) -> Self {
+    pub(super) async fn new(mode: Mode) -> Self {
         let (hub, mut nodes) = Hub::with_options(3, three_replicas()).await;
         nodes[0].create(topic_in_mode("t", mode, Some(3))).await;
         create(&nodes[0].broker, QueueSettingsChange::default()).await;
@@ -34,7 +34,7 @@ impl Cluster {
         Self { hub, nodes }
     }
 
-    fn node(&self, index: usize) -> (NodeId, &Broker) {
+    pub(super) fn node(&self, index: usize) -> (NodeId, &Broker) {
         (self.nodes[index].id, &self.nodes[index].broker)
     }
 }

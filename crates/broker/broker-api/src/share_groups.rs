@@ -1,0 +1,105 @@
+//! The request and response types of share groups (KIP-932). A share group has one queue for each of its topics.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use groups::GroupName;
+use model::{Offset, PartitionIndex, TopicId, TopicName};
+pub use queue::{
+    AssignedTopic, Heartbeat as ShareHeartbeat, Member as ShareMember,
+    MemberError as ShareMemberError, MemberIdentity as ShareMemberIdentity, ShareStart, Sharing,
+    SharingChange,
+};
+
+use super::{Lease, LeasedRecord, QueueSettings, Verdict};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShareAssignment {
+    pub epoch: u32,
+    pub topics: Vec<AssignedTopic>,
+    /// The time until the member's next heartbeat.
+    pub interval: Duration,
+}
+
+/// A member's answers for leases, and its request for more messages. Both share a write.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShareFetch {
+    pub group: String,
+    pub member: String,
+    pub topics: Vec<ShareFetchTopic>,
+    /// 0 only answers. Clamped to `TAKE_RECORDS_MAX`.
+    pub max_records: usize,
+    pub max_bytes: usize,
+    pub wait: Duration,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShareFetchTopic {
+    pub name: TopicName,
+    /// The partitions to take from.
+    pub partitions: BTreeSet<PartitionIndex>,
+    pub answers: Vec<(Verdict, Vec<Lease>)>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ShareFetched {
+    /// One entry for each topic of the request; `None` if the group has no queue for it.
+    pub topics: Vec<Option<ShareFetchedTopic>>,
+    /// The duration of the new leases, or else of the leases of the first topic.
+    pub lease: Duration,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ShareFetchedTopic {
+    /// The leases whose answers had no effect.
+    pub refused: BTreeSet<Lease>,
+    pub records: Vec<LeasedRecord>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShareGroupDescription {
+    pub epoch: u32,
+    pub members: Vec<ShareMember>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShareGroupSummary {
+    pub group: GroupName,
+    pub has_members: bool,
+}
+
+/// A share group's progress in a topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShareProgress {
+    pub name: TopicName,
+    pub id: TopicId,
+    /// One entry for each partition, in order.
+    pub partitions: Vec<SharePosition>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SharePosition {
+    /// All messages before this offset are done or have failed.
+    pub start: Offset,
+    /// The number of messages that are neither done nor failed; `None` if the partition's leader does not respond.
+    pub lag: Option<u64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShareSettings {
+    /// The settings of the queue that has the group's name.
+    pub queue: QueueSettings,
+    pub sharing: Sharing,
+}
+
+impl Default for ShareSettings {
+    fn default() -> Self {
+        Self {
+            queue: QueueSettings::of_share_group(),
+            sharing: Sharing {
+                caps_failed: true,
+                ..Sharing::default()
+            },
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The messages between a share group's coordinator and the nodes that its clients connect to.
+
+use std::time::Duration;
+
+use broker_api::{
+    ShareAssignment, ShareFetch, ShareFetched, ShareGroupDescription, ShareHeartbeat,
+    ShareMemberError, ShareProgress, ShareSettings, SharingChange,
+};
+use broker_remote::codec::Rpc;
+use model::limits::POLL_TIMEOUT_MAX;
+use model::{Offset, PartitionIndex, TopicName};
+
+use super::queues::TakeId;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ShareRequest {
+    Heartbeat {
+        group: String,
+        beat: ShareHeartbeat,
+    },
+    Leave {
+        group: String,
+        member: String,
+    },
+    Fetch(ShareFetch, TakeId),
+    Describe {
+        group: String,
+    },
+    Progress {
+        group: String,
+    },
+    /// Moves a group without members in some partitions of a topic.
+    Seek {
+        group: String,
+        topic: TopicName,
+        offsets: Vec<(PartitionIndex, Offset)>,
+    },
+    /// Deletes the progress of a group without members in a topic.
+    Forget {
+        group: String,
+        topic: TopicName,
+    },
+    Settings {
+        group: String,
+    },
+    Configure {
+        group: String,
+        change: SharingChange,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ShareResponse {
+    Done,
+    Assigned(Result<ShareAssignment, ShareMemberError>),
+    Fetched(ShareFetched),
+    Described(ShareGroupDescription),
+    Progress(Vec<ShareProgress>),
+    /// False if the group had no progress in the topic.
+    Forgotten(bool),
+    Settings(ShareSettings),
+}
+
+impl ShareRequest {
+    pub fn group(&self) -> &str {
+        match self {
+            Self::Fetch(ShareFetch { group, .. }, _)
+            | Self::Heartbeat { group, .. }
+            | Self::Leave { group, .. }
+            | Self::Describe { group }
+            | Self::Progress { group }
+            | Self::Seek { group, .. }
+            | Self::Forget { group, .. }
+            | Self::Settings { group }
+            | Self::Configure { group, .. } => group,
+        }
+    }
+
+    pub(super) const fn may_create_group(&self) -> bool {
+        matches!(
+            self,
+            Self::Heartbeat { .. } | Self::Seek { .. } | Self::Configure { .. }
+        )
+    }
+
+    pub(super) const fn prepare_retry(&mut self, waited: Duration) {
+        if let Self::Fetch(fetch, id) = self {
+            fetch.wait = fetch.wait.saturating_sub(waited);
+            id.retries += 1;
+        }
+    }
+
+    pub(super) fn wait(&self) -> Duration {
+        match self {
+            Self::Fetch(fetch, _) => fetch.wait.min(POLL_TIMEOUT_MAX),
+            _ => Duration::ZERO,
+        }
+    }
+}
+
+wire::coded! { Rpc:
+    enum ShareRequest {
+        1 => Heartbeat { group, beat },
+        2 => Leave { group, member },
+        3 => Fetch(fetch, id),
+        4 => Describe { group },
+        5 => Progress { group },
+        6 => Seek { group, topic, offsets },
+        7 => Forget { group, topic },
+        8 => Settings { group },
+        9 => Configure { group, change },
+    }
+    enum ShareResponse {
+        1 => Done,
+        2 => Assigned(assignment),
+        3 => Fetched(fetched),
+        4 => Described(group),
+        5 => Progress(topics),
+        6 => Forgotten(was_known),
+        7 => Settings(settings),
+    }
+}

@@ -1,0 +1,256 @@
+//! Share groups (KIP-932), which have one queue for each topic.
+//!
+//! The group's *main* queue has its name, its members and its settings, and reads the first topic. A further topic gets a
+//! queue named `GROUP.TOPIC.N`, where `N` is the lowest number that gives it the same coordinator. All are ordinary queues,
+//! which any worker or operator can use by name.
+
+mod fetch;
+mod members;
+mod offsets;
+
+use std::sync::Arc;
+
+use broker_api::error::{FetchError, GroupError, QueueError};
+use broker_api::{ShareSettings, ShareStart, Sharing, SharingChange, Start};
+use broker_remote::version::VERSION_OF_SHARE_GROUPS;
+use groups::GroupName;
+use model::TopicName;
+use model::limits::GROUP_NAME_BYTES_MAX;
+use queue::{Request, Settings, SettingsChange};
+use wire::Cursor;
+
+use super::{QueueHost, QueueService, QueueTable};
+use crate::GROUPS;
+use crate::coordinator::Coordinator;
+use crate::member::{name, new_name};
+
+/// One number in 32 gives the right coordinator, so these suffice for all the queues that a node may have.
+const NAME_NUMBERS_MAX: u32 = 99_999;
+/// The part of `GROUP.TOPIC` that fits before `.N`.
+const NAME_STEM_BYTES_MAX: usize = GROUP_NAME_BYTES_MAX - ".99999".len();
+
+impl QueueTable {
+    /// Returns the queues of a share group, the main one first.
+    pub(crate) fn of_group(&self, main: &Arc<QueueHost>) -> Vec<Arc<QueueHost>> {
+        let is_owned = |it: &Arc<QueueHost>| {
+            let is_named = it.name.as_str().starts_with(stem(main.name.as_str()));
+            is_named && it.owner().as_deref() == Some(main.name.as_str())
+        };
+        let further = self.all().into_iter().filter(is_owned);
+        [Arc::clone(main)].into_iter().chain(further).collect()
+    }
+
+    /// Returns a share group's queue for each of these topics, if it has one.
+    fn of_topics<'a>(
+        &self,
+        main: &Arc<QueueHost>,
+        topics: impl Iterator<Item = &'a TopicName>,
+    ) -> Vec<Option<Arc<QueueHost>>> {
+        let (own, mut all) = (main.topic(), None);
+        let by_topic = || {
+            let hosts = self.of_group(main).into_iter();
+            broker_api::map_of(hosts.filter_map(|it| Some((it.topic()?, it))))
+        };
+        let find = |topic: &TopicName| match own.as_ref() == Some(topic) {
+            true => Some(Arc::clone(main)),
+            false => all.get_or_insert_with(by_topic).get(topic).cloned(),
+        };
+        topics.map(find).collect()
+    }
+
+    fn of_topic(&self, main: &Arc<QueueHost>, topic: &TopicName) -> Option<Arc<QueueHost>> {
+        self.of_topics(main, [topic].into_iter()).pop().flatten()
+    }
+}
+
+impl QueueService {
+    /// Changes the settings of a share group and of all its queues. Creates the group if a setting is given a value.
+    pub(crate) async fn configure_group(
+        &self,
+        coordinator: &Coordinator,
+        group: &str,
+        change: SharingChange,
+    ) -> Result<(), GroupError> {
+        let sets_nothing = change.texts.iter().all(|(_, text)| text.is_none());
+        if sets_nothing && coordinator.queues.get(&name(group)?).is_none() {
+            return Ok(());
+        }
+        self.require_share_groups().await?;
+        let main = self.main_queue(coordinator, group).await?;
+        let _lock = main.group_lock.lock().await;
+        let hosts = coordinator.queues.of_group(&main);
+        for host in &hosts {
+            let topic = host.topic();
+            host.share_settings()
+                .queue
+                .changed(&change.queues, topic.as_ref())?;
+        }
+        for host in &hosts {
+            host.configure(change.queues.clone()).await?;
+        }
+        let sharing = main.share_settings().sharing.changed(&change);
+        main.call(Request::Share(sharing)).await.map(drop)
+    }
+
+    /// Deletes a queue, and the further queues of its share group.
+    pub(crate) async fn delete_group(
+        &self,
+        coordinator: &Coordinator,
+        main: &Arc<QueueHost>,
+    ) -> Result<(), GroupError> {
+        let _lock = main.group_lock.lock().await;
+        main.check_no_members()?;
+        let hosts = coordinator.queues.of_group(main);
+        let is_in_use = |it: &Arc<QueueHost>| it.state.lock().queue.is_in_use();
+        if hosts.iter().any(is_in_use) {
+            return Err(QueueError::InUse.into());
+        }
+        // The main queue goes last, so that a failure leaves no queue without its group.
+        for host in hosts.iter().rev() {
+            self.delete(host).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn require_share_groups(&self) -> Result<(), FetchError> {
+        Ok(self.remote.require_version(VERSION_OF_SHARE_GROUPS).await?)
+    }
+
+    /// Returns the queue that has a share group's name, and creates it if necessary.
+    async fn main_queue(
+        &self,
+        coordinator: &Coordinator,
+        group: &str,
+    ) -> Result<Arc<QueueHost>, GroupError> {
+        if let Some(host) = coordinator.queues.get(&name(group)?) {
+            return Ok(host);
+        }
+        let group = new_name(group)?;
+        let shared = self.progress.queue(&group);
+        let Some((id, (topic, settings))) =
+            shared.and_then(|it| Some((self.topics.gossip_by_name(&it.0)?.id, it)))
+        else {
+            self.require_share_groups().await?;
+            let ShareSettings { queue, sharing } = ShareSettings::default();
+            return self
+                .add_queue(coordinator, group, queue, Some(sharing))
+                .await;
+        };
+        // Workers have created the queue at a fallback coordinator. It continues at the shared marks.
+        let host = self.add_queue(coordinator, group, settings, None).await?;
+        host.bind(topic, Cursor::new(id, [])).await.map(|()| host)
+    }
+
+    /// Returns a share group's queue for a topic. A new one begins at `start`, or else as the group's settings say.
+    async fn queue_of_topic(
+        &self,
+        coordinator: &Coordinator,
+        main: &Arc<QueueHost>,
+        topic: &TopicName,
+        start: Option<Start>,
+    ) -> Result<Arc<QueueHost>, GroupError> {
+        let _lock = main.group_lock.lock().await;
+        if let Some(host) = coordinator.queues.of_topic(main, topic) {
+            return Ok(host);
+        }
+        let start = start.unwrap_or_else(|| match main.share_settings().sharing.start {
+            ShareStart::Earliest => Start::Earliest,
+            ShareStart::Latest => Start::Latest,
+            ShareStart::Ago(age) => Start::Time(self.node.clock.wall().before(age)),
+        });
+        let start = self.resolve(topic, start).await?;
+        let host = match main.topic() {
+            None => Arc::clone(main),
+            Some(_) => self.further_queue(coordinator, main, topic).await?,
+        };
+        host.bind(topic.clone(), start).await.map(|()| host)
+    }
+
+    /// Creates the queue for a further topic, with the settings of the main one.
+    async fn further_queue(
+        &self,
+        coordinator: &Coordinator,
+        main: &QueueHost,
+        topic: &TopicName,
+    ) -> Result<Arc<QueueHost>, GroupError> {
+        self.require_share_groups().await?;
+        let ShareSettings { queue, sharing } = main.share_settings();
+        // The main queue's own failed topic is not inherited: whoever chose it may lack the right to read this topic.
+        let settings = Settings {
+            failed_topic: None,
+            paused: false,
+            ..queue
+        };
+        let owned = Sharing {
+            owner: Some(main.name.as_str().into()),
+            caps_failed: sharing.caps_failed,
+            ..Sharing::default()
+        };
+        let name = self.free_name(coordinator, &main.name, topic)?;
+        let host = self
+            .add_queue(coordinator, name, settings, Some(owned))
+            .await?;
+        // A client may have taken the name meanwhile.
+        if host.owner().as_deref() != Some(main.name.as_str()) {
+            return Err(QueueError::NotStored.into());
+        }
+        let change = SettingsChange {
+            failed_topic: Some(sharing.failed_topic),
+            ..SettingsChange::default()
+        };
+        host.configure(change).await.map(|()| host)
+    }
+
+    /// Returns the name for a further queue. It is unused, unless an earlier attempt has left the queue without its topic.
+    fn free_name(
+        &self,
+        coordinator: &Coordinator,
+        group: &GroupName,
+        topic: &TopicName,
+    ) -> Result<GroupName, GroupError> {
+        let (catalog, whole) = (self.node.catalog(), format!("{group}.{topic}"));
+        let partition = |name: &str| GROUPS.partition_of(&catalog, name.as_bytes());
+        let is_free = |name: &GroupName| match coordinator.queues.get(name) {
+            Some(it) => it.topic().is_none() && it.owner().as_deref() == Some(group.as_str()),
+            None => {
+                !coordinator.machine.lock().coordinator.has_group(name)
+                    && self.progress.queue(name).is_none()
+            }
+        };
+        (1..=NAME_NUMBERS_MAX)
+            .map(|number| format!("{}.{number}", stem(&whole)))
+            .filter(|name| partition(name) == partition(group.as_str()))
+            .filter_map(|name| name.parse().ok())
+            .find(is_free)
+            .ok_or_else(|| QueueError::TooManyQueues.into())
+    }
+}
+
+impl QueueHost {
+    pub(crate) fn share_settings(&self) -> ShareSettings {
+        let queue = &self.state.lock().queue;
+        ShareSettings {
+            queue: queue.settings().clone(),
+            sharing: queue.sharing().cloned().unwrap_or_default(),
+        }
+    }
+
+    fn topic(&self) -> Option<TopicName> {
+        self.state.lock().queue.topic().cloned()
+    }
+
+    fn owner(&self) -> Option<Arc<str>> {
+        self.state.lock().queue.sharing()?.owner.clone()
+    }
+
+    async fn bind(&self, topic: TopicName, start: Cursor) -> Result<(), GroupError> {
+        self.call(Request::Bind { topic, start }).await?;
+        self.update(|state| self.exchange_marks(state));
+        Ok(())
+    }
+}
+
+fn stem(name: &str) -> &str {
+    name.split_at(name.floor_char_boundary(NAME_STEM_BYTES_MAX))
+        .0
+}

@@ -1,0 +1,310 @@
+//! Serves a member's answers and its take, in all topics that it names.
+//!
+//! A response has the messages of one topic. If several have some, they take turns at random. If none has, the take waits in
+//! all their queues, and the first one to deliver wins.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use broker_api::error::GroupError;
+use broker_api::{
+    LeasedRecord, ShareFetch, ShareFetchTopic, ShareFetched, ShareFetchedTopic, Verdict, deadline,
+};
+use broker_partitions::node::budget::ResponseMemory;
+use broker_topics::chain::Chain;
+use futures_util::StreamExt as _;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use groups::InstanceId;
+use model::{PartitionId, PartitionIndex};
+use queue::{Input, Lease, QueueReply, Request, Selection};
+use tokio::time::{Instant, sleep_until};
+
+use crate::coordinator::Coordinator;
+use crate::member::new_name;
+use crate::message::queues::TakeId;
+use crate::message::wrong_response;
+use crate::queues::host::{HostState, PendingReply, stored_reply};
+use crate::queues::take::RunningTake;
+use crate::queues::{QueueHost, QueueService};
+
+/// The part of a fetch that concerns one queue.
+struct Part<'a> {
+    /// The position of the topic in the request.
+    place: usize,
+    host: &'a QueueHost,
+    answers: Vec<(Verdict, Vec<Lease>)>,
+    /// The answers that wait for their write.
+    submitted: Vec<(Vec<Lease>, PendingReply)>,
+    /// `None` if the fetch only answers in this queue.
+    take: Option<(queue::Take, Chain)>,
+    running: Option<RunningTake<'a>>,
+}
+
+impl QueueService {
+    pub(crate) async fn fetch(
+        &self,
+        coordinator: &Coordinator,
+        mut fetch: ShareFetch,
+        id: TakeId,
+        memory: &mut ResponseMemory,
+    ) -> Result<ShareFetched, GroupError> {
+        new_name::<InstanceId>(&fetch.member)?;
+        let (until, topics) = (deadline(fetch.wait), std::mem::take(&mut fetch.topics));
+        let main = coordinator.queue(&fetch.group)?;
+        let hosts = coordinator
+            .queues
+            .of_topics(&main, topics.iter().map(|it| &it.name));
+        if topics
+            .iter()
+            .any(|it| self.topics.gossip_by_name(&it.name).is_some())
+        {
+            Box::pin(self.exchange.pull_from_returned_nodes()).await;
+        }
+        let mut fetched = ShareFetched {
+            topics: vec![None; topics.len()],
+            lease: hosts
+                .iter()
+                .flatten()
+                .next()
+                .unwrap_or(&main)
+                .state
+                .lock()
+                .queue
+                .settings()
+                .lease,
+        };
+        let parts = topics.into_iter().zip(&hosts).enumerate();
+        let parts = parts.filter_map(|(place, (topic, host))| {
+            Some(self.part(place, host.as_deref()?, topic, &fetch, id))
+        });
+        let mut parts = Vec::from_iter(parts);
+        let allows_renewal = main
+            .state
+            .lock()
+            .queue
+            .sharing()
+            .is_none_or(|it| it.allows_renewal);
+        let mut refused = Vec::from_iter(parts.iter_mut().map(|it| match allows_renewal {
+            true => BTreeSet::new(),
+            false => it.remove_renewals(),
+        }));
+        join_all(parts.iter().map(Part::catch_up_if_idle)).await;
+        submit(&mut parts, id);
+        for (part, refused) in parts.iter_mut().zip(&mut refused) {
+            part.add_refused(refused).await?;
+        }
+        let mut taken = None;
+        if fetch.max_records > 0 {
+            taken = self.first_records(&mut parts, id, until, memory).await?;
+        }
+        for (part, refused) in parts.iter().zip(refused) {
+            let records = taken.take_if(|(place, _)| *place == part.place);
+            let records = records.map(|(_, records)| records).unwrap_or_default();
+            fetched.lease = records.first().map_or(fetched.lease, |it| it.duration);
+            if let Some(slot) = fetched.topics.get_mut(part.place) {
+                *slot = Some(ShareFetchedTopic { refused, records });
+            }
+        }
+        Ok(fetched)
+    }
+
+    fn part<'a>(
+        &self,
+        place: usize,
+        host: &'a QueueHost,
+        topic: ShareFetchTopic,
+        fetch: &ShareFetch,
+        id: TakeId,
+    ) -> Part<'a> {
+        let takes = fetch.max_records > 0 && !topic.partitions.is_empty();
+        let current = self.topics.by_name(&topic.name).filter(|_| takes);
+        let take = current.map(|current| {
+            let chain = self.topics.chain(&current);
+            let selection = Selection {
+                links: chain.links().iter().map(|it| it.id).collect(),
+                partitions: topic.partitions,
+                max_bytes: fetch.max_bytes,
+            };
+            let take = queue::Take {
+                id: id.random,
+                retries: id.retries,
+                consumer: fetch.member.as_str().into(),
+                max: fetch.max_records,
+                lease: None,
+                selection: Some(Arc::new(selection)),
+            };
+            (take, chain)
+        });
+        Part {
+            place,
+            host,
+            answers: topic.answers,
+            submitted: Vec::new(),
+            take,
+            running: None,
+        }
+    }
+
+    /// Waits for the records of one part, and returns them with its place.
+    async fn first_records(
+        &self,
+        parts: &mut [Part<'_>],
+        id: TakeId,
+        until: Instant,
+        memory: &mut ResponseMemory,
+    ) -> Result<Option<(usize, Vec<LeasedRecord>)>, GroupError> {
+        if parts.iter().all(|it| it.take.is_none()) {
+            sleep_until(until).await;
+            return Ok(None);
+        }
+        loop {
+            let winner = first_leased(parts, until).await?;
+            // The other takes end before the records are read, and give back what they may have got.
+            let mut won = None;
+            for part in &mut *parts {
+                match (part.running.take(), Some(part.place) == winner) {
+                    (Some(running), true) => won = Some((running, &*part)),
+                    _ => {}
+                }
+            }
+            if let Some((mut running, part)) = won {
+                let records = part.selected(running.deliver(memory).await);
+                if !records.is_empty() {
+                    let sizes = records.iter().map(|it| it.delivered.record.size());
+                    let topic = part.take.as_ref().map(|(_, chain)| &**chain.current());
+                    self.read
+                        .count_delivery(topic, (records.len(), sizes.sum()));
+                    return Ok(Some((part.place, records)));
+                }
+                memory.release();
+            }
+            if Instant::now() >= until {
+                return Ok(None);
+            }
+            submit(parts, id);
+        }
+    }
+}
+
+/// Submits the answers, and a take to one queue that has messages, or else to all.
+fn submit(parts: &mut [Part<'_>], id: TakeId) {
+    // A retry must reach the queue that has leased messages to an earlier attempt.
+    let has_choice = parts.len() > 1 && id.retries == 0;
+    let ready = parts.iter().filter(|it| has_choice && it.has_ready());
+    let ready = Vec::from_iter(ready.map(|it| it.place));
+    let chosen = ready.get(id.random as usize % ready.len().max(1));
+    for part in parts {
+        let (host, takes) = (part.host, chosen.is_none_or(|it| *it == part.place));
+        host.update(|state| part.submit(state, takes));
+    }
+}
+
+/// Returns the place of the first part that gets leases, or `None` if none does.
+async fn first_leased(parts: &mut [Part<'_>], until: Instant) -> Result<Option<usize>, GroupError> {
+    let mut waits = FuturesUnordered::from_iter(parts.iter_mut().map(|it| it.receive(until)));
+    while let Some(received) = waits.next().await {
+        if let Some(place) = received? {
+            return Ok(Some(place));
+        }
+    }
+    Ok(None)
+}
+
+impl Part<'_> {
+    fn remove_renewals(&mut self) -> BTreeSet<Lease> {
+        let is_renewal = |(verdict, _): &mut (_, _)| matches!(verdict, Verdict::Extend { .. });
+        let renewals = self.answers.extract_if(.., is_renewal);
+        renewals.flat_map(|(_, leases)| leases).collect()
+    }
+
+    fn selection(&self) -> Option<&Selection> {
+        self.take.as_ref()?.0.selection.as_deref()
+    }
+
+    fn has_ready(&self) -> bool {
+        self.selection()
+            .is_some_and(|it| self.host.state.lock().queue.has_ready(it))
+    }
+
+    /// Without workers a queue opens only one message, which would be all that the first fetch gets.
+    async fn catch_up_if_idle(&self) {
+        let now = self.host.services.node.now();
+        if self.take.is_some() && !self.host.state.lock().reader.has_workers(now) {
+            Box::pin(self.host.catch_up()).await;
+        }
+    }
+
+    fn submit(&mut self, state: &mut HostState, takes: bool) {
+        for (verdict, leases) in std::mem::take(&mut self.answers) {
+            let answer = Request::Answer {
+                leases: leases.clone(),
+                verdict,
+            };
+            self.submitted
+                .push((leases, self.host.submit(state, answer).1));
+        }
+        if let Some((take, _)) = &self.take {
+            // Even a queue whose turn it is not must know that it has workers, or it would not read ahead.
+            let running = self.running.insert(self.host.register_take(state));
+            running.waiting = takes.then(|| self.host.submit(state, Request::Take(take.clone())));
+        }
+    }
+
+    /// Waits until the answers are on disk.
+    async fn add_refused(&mut self, refused: &mut BTreeSet<Lease>) -> Result<(), GroupError> {
+        for (leases, mut reply) in std::mem::take(&mut self.submitted) {
+            let QueueReply::Answered(results) = stored_reply(&mut reply).await? else {
+                return Err(wrong_response());
+            };
+            let all = leases.into_iter().zip(results);
+            refused.extend(all.filter(|(_, it)| it.is_err()).map(|(lease, _)| lease));
+        }
+        Ok(())
+    }
+
+    /// Returns the part's place if its take gets leases.
+    async fn receive(&mut self, until: Instant) -> Result<Option<usize>, GroupError> {
+        let Some(running) = &mut self.running else {
+            return Ok(None);
+        };
+        running.receive(until).await?;
+        Ok((!running.grants.is_empty()).then_some(self.place))
+    }
+
+    /// Gives back the records of other partitions. Only the record of a redriven copy tells the partition of its original.
+    fn selected(&self, mut records: Vec<LeasedRecord>) -> Vec<LeasedRecord> {
+        let (Some(selection), Some((_, chain))) = (self.selection(), &self.take) else {
+            return records;
+        };
+        let (topic, count) = (chain.current().id, chain.partitions().max(1));
+        let mut misrouted = Vec::new();
+        records.retain_mut(|it| {
+            let index = &mut it.delivered.partition;
+            // The original may be from a deleted topic of the same name, which had more partitions.
+            if index.0 >= count && self.host.lacks_partition(*index) {
+                *index = PartitionIndex(index.0 % count);
+            }
+            let is_selected = selection.partitions.contains(index);
+            misrouted.extend((!is_selected).then_some((
+                it.lease,
+                PartitionId {
+                    topic,
+                    index: *index,
+                },
+            )));
+            is_selected
+        });
+        if !misrouted.is_empty() {
+            self.host.feed(Input::Misrouted(misrouted));
+        }
+        records
+    }
+}
+
+impl QueueHost {
+    /// Looks at the current topic, which may have grown while a take waited.
+    fn lacks_partition(&self, index: PartitionIndex) -> bool {
+        self.chain().is_some_and(|it| index.0 >= it.partitions())
+    }
+}

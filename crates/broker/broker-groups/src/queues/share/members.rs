@@ -1,0 +1,153 @@
+//! Serves the heartbeats of a share group's members, and creates the queues of their topics.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{GroupError, Limit};
+use broker_api::{
+    AssignedTopic, ShareAssignment, ShareGroupDescription, ShareGroupSummary, ShareHeartbeat,
+    ShareMemberError, Sharing, Start,
+};
+use groups::InstanceId;
+use model::TopicName;
+use model::limits::GROUP_TOPICS_PER_MEMBER_MAX;
+use tokio::time::Instant;
+
+use crate::coordinator::Coordinator;
+use crate::member::{name, new_name};
+use crate::queues::host::HostState;
+use crate::queues::{QueueHost, QueueService};
+
+/// The longest heartbeat interval of a member that lacks one of its topics.
+const INCOMPLETE_INTERVAL: Duration = Duration::from_secs(1);
+/// The time after which a heartbeat leaves the creation of further queues to the next one.
+const CREATION_TIME_MAX: Duration = Duration::from_secs(2);
+/// The memory that a group's members may have even when the node's budget is used up.
+const MEMBERS_BYTES_MIN: usize = 16 << 10;
+
+impl QueueService {
+    pub(crate) async fn heartbeat(
+        &self,
+        coordinator: &Coordinator,
+        group: &str,
+        beat: ShareHeartbeat,
+    ) -> Result<Result<ShareAssignment, ShareMemberError>, GroupError> {
+        let id = Arc::clone(&beat.identity.id);
+        new_name::<InstanceId>(&id)?;
+        if beat
+            .topics
+            .iter()
+            .any(|it| it.len() > GROUP_TOPICS_PER_MEMBER_MAX)
+        {
+            return Err(GroupError::Limit(Limit::MemberTopics));
+        }
+        if beat.epoch > 0 && coordinator.queues.get(&name(group)?).is_none() {
+            return Ok(Err(ShareMemberError::Unknown));
+        }
+        let main = self.main_queue(coordinator, group).await?;
+        // A topic that only seems to be missing would later be read from its start.
+        if beat
+            .topics
+            .iter()
+            .flatten()
+            .any(|it| self.topics.by_name(it).is_none())
+        {
+            let refreshed = self.topics.refresh().await;
+            refreshed.map_err(broker_api::error::FetchError::from)?;
+        }
+        let subscribed = main.update(|state| {
+            let guaranteed = MEMBERS_BYTES_MIN.saturating_sub(state.members.bytes());
+            let room = state.free_bytes().max(guaranteed);
+            state.members.heartbeat(main.log.clock.now(), beat, room)
+        });
+        let subscribed = match subscribed {
+            Ok(subscribed) => subscribed,
+            Err(error) => return Ok(Err(error)),
+        };
+        let (topics, awaited) = self.assignment(coordinator, &main, &subscribed).await?;
+        let sharing = main.share_settings().sharing;
+        let mut interval = sharing.heartbeat_interval.min(sharing.session_timeout / 3);
+        if topics.len() < subscribed.len() {
+            interval = interval.min(INCOMPLETE_INTERVAL);
+        }
+        let epoch = main.update(|state| state.members.assign(&id, topics.clone(), awaited));
+        Ok(epoch.map(|epoch| ShareAssignment {
+            epoch,
+            topics,
+            interval,
+        }))
+    }
+
+    /// Returns the topics that have a queue, and those that the member awaits. It reads those from their start.
+    async fn assignment(
+        &self,
+        coordinator: &Coordinator,
+        main: &Arc<QueueHost>,
+        subscribed: &[(TopicName, bool)],
+    ) -> Result<(Vec<AssignedTopic>, BTreeSet<TopicName>), GroupError> {
+        let hosts = coordinator
+            .queues
+            .of_topics(main, subscribed.iter().map(|(name, _)| name));
+        let (mut assigned, mut awaited) = (Vec::new(), BTreeSet::new());
+        let until = Instant::now() + CREATION_TIME_MAX;
+        for ((name, was_awaited), mut host) in subscribed.iter().zip(hosts) {
+            let topic = self.topics.by_name(name);
+            if topic.is_some() && host.is_none() && Instant::now() < until {
+                let start = was_awaited.then_some(Start::Earliest);
+                host = match self.queue_of_topic(coordinator, main, name, start).await {
+                    Ok(host) => Some(host),
+                    // The other topics need not wait for this one.
+                    Err(GroupError::Fetch(_)) => None,
+                    Err(error) => return Err(error),
+                };
+            }
+            match (topic, host) {
+                (Some(topic), Some(_)) => {
+                    let chain = self.topics.chain(&topic);
+                    assigned.push(AssignedTopic {
+                        name: name.clone(),
+                        id: chain.id(),
+                        partitions: chain.partitions(),
+                    });
+                }
+                (Some(_), None) if !was_awaited => {}
+                _ => drop(awaited.insert(name.clone())),
+            }
+        }
+        Ok((assigned, awaited))
+    }
+}
+
+impl QueueHost {
+    pub(crate) fn leave(&self, member: &str) {
+        self.update(|state| state.members.leave(member));
+    }
+
+    pub(crate) fn describe_members(&self) -> ShareGroupDescription {
+        let members = &self.state.lock().members;
+        ShareGroupDescription {
+            epoch: members.epoch(),
+            members: members.iter().cloned().collect(),
+        }
+    }
+
+    /// Returns `None` for a further queue of a share group.
+    pub(crate) fn share_summary(&self) -> Option<ShareGroupSummary> {
+        self.owner().is_none().then(|| ShareGroupSummary {
+            group: self.name.clone(),
+            has_members: !self.state.lock().members.is_empty(),
+        })
+    }
+
+    pub(in crate::queues) fn expire_members(&self, state: &mut HostState) {
+        let own = state.queue.sharing().map(|it| it.session_timeout);
+        let timeout = own.unwrap_or_else(|| Sharing::default().session_timeout);
+        state.members.expire(self.log.clock.now(), timeout);
+    }
+
+    pub(super) fn check_no_members(&self) -> Result<(), GroupError> {
+        let is_empty = self.state.lock().members.is_empty();
+        is_empty.then_some(()).ok_or(GroupError::NotEmpty)
+    }
+}

@@ -1,0 +1,139 @@
+//! Sends the requests of share groups to their coordinator, and dispatches them there. [`queues`](crate::queues) serves them.
+
+use std::collections::BTreeMap;
+
+use broker_api::error::{GroupError, Outage};
+use broker_api::{ShareFetch, ShareFetched, ShareGroupSummary, SharePosition, ShareProgress};
+use broker_partitions::node::budget::ResponseMemory;
+use futures_util::future::BoxFuture;
+use groups::GroupName;
+use model::PartitionIndex;
+use model::limits::TAKE_RECORDS_MAX;
+
+use crate::Groups;
+use crate::coordinator::Coordinator;
+use crate::member::name;
+use crate::message::queues::TakeId;
+use crate::message::share::{ShareRequest, ShareResponse};
+use crate::message::{GroupRequest, GroupResponse, wrong_response};
+use crate::queues::QueueHost;
+
+impl Groups {
+    /// Sends a request to the group's coordinator, which may be this node.
+    pub async fn call_share(&self, request: ShareRequest) -> Result<ShareResponse, GroupError> {
+        name::<GroupName>(request.group())?;
+        match self
+            .call_group(GroupRequest::Share(Box::new(request)))
+            .await?
+        {
+            GroupResponse::Share(response) => Ok(*response),
+            _ => Err(wrong_response()),
+        }
+    }
+
+    pub async fn share_fetch(&self, mut fetch: ShareFetch) -> Result<ShareFetched, GroupError> {
+        fetch.max_records = fetch.max_records.min(TAKE_RECORDS_MAX);
+        let id = TakeId {
+            random: u64::from_le_bytes(self.node.random_bytes()),
+            retries: 0,
+        };
+        match self.call_share(ShareRequest::Fetch(fetch, id)).await? {
+            ShareResponse::Fetched(fetched) => Ok(fetched),
+            _ => Err(wrong_response()),
+        }
+    }
+
+    /// Returns the share groups that this node coordinates. Every queue is one, or belongs to one.
+    pub async fn local_share_groups(&self) -> Result<Vec<ShareGroupSummary>, GroupError> {
+        let mut coordinators = self.local_coordinators().await;
+        if self.late_coordinators().is_some() {
+            let why = Outage::CoordinatorLoading;
+            return Err(GroupError::CoordinatorUnavailable(why));
+        }
+        coordinators.retain(|it| !it.log.is_discarding());
+        let queues = coordinators.iter().flat_map(|it| it.queues.all());
+        Ok(queues.filter_map(|it| it.share_summary()).collect())
+    }
+
+    /// Handles a request on this node, which is the group's coordinator.
+    pub(crate) fn serve_share<'a>(
+        &'a self,
+        coordinator: &'a Coordinator,
+        request: ShareRequest,
+        memory: &'a mut ResponseMemory,
+    ) -> BoxFuture<'a, Result<GroupResponse, GroupError>> {
+        let queues = &self.queues;
+        Box::pin(async move {
+            let response = match request {
+                ShareRequest::Fetch(fetch, id) => {
+                    ShareResponse::Fetched(queues.fetch(coordinator, fetch, id, memory).await?)
+                }
+                ShareRequest::Heartbeat { group, beat } => ShareResponse::Assigned(
+                    Box::pin(queues.heartbeat(coordinator, &group, beat)).await?,
+                ),
+                ShareRequest::Leave { group, member } => {
+                    coordinator.queue(&group)?.leave(&member);
+                    ShareResponse::Done
+                }
+                ShareRequest::Describe { group } => {
+                    ShareResponse::Described(coordinator.queue(&group)?.describe_members())
+                }
+                ShareRequest::Progress { group } => {
+                    let hosts = coordinator.queues.of_group(&coordinator.queue(&group)?);
+                    let mut all = Vec::new();
+                    for host in hosts {
+                        all.extend(Box::pin(self.share_progress_of(&host)).await);
+                    }
+                    ShareResponse::Progress(all)
+                }
+                ShareRequest::Seek {
+                    group,
+                    topic,
+                    offsets,
+                } => {
+                    Box::pin(queues.seek(coordinator, &group, &topic, offsets)).await?;
+                    ShareResponse::Done
+                }
+                ShareRequest::Forget { group, topic } => ShareResponse::Forgotten(
+                    Box::pin(queues.forget(coordinator, &group, &topic)).await?,
+                ),
+                ShareRequest::Settings { group } => {
+                    ShareResponse::Settings(coordinator.queue(&group)?.share_settings())
+                }
+                ShareRequest::Configure { group, change } => {
+                    Box::pin(queues.configure_group(coordinator, &group, change)).await?;
+                    ShareResponse::Done
+                }
+            };
+            Ok(GroupResponse::Share(Box::new(response)))
+        })
+    }
+
+    /// Adds the unread messages to the open ones. Returns `None` if the queue's topic does not exist.
+    async fn share_progress_of(&self, host: &QueueHost) -> Option<ShareProgress> {
+        let (chain, mut group, open) = host.share_progress()?;
+        self.add_offsets_and_lags(std::slice::from_mut(&mut group))
+            .await;
+        let unread = group.commits.iter().chain(&group.uncommitted);
+        let unread = BTreeMap::from_iter(unread.map(|it| (it.partition, (it.offset, it.lag))));
+        let position = |index| {
+            let (next, lag) = unread
+                .get(&index)
+                .copied()
+                .unwrap_or((Default::default(), Some(0)));
+            let (first, count) = open.get(&index).copied().unwrap_or((next, 0));
+            SharePosition {
+                start: first.min(next),
+                lag: lag.map(|lag| lag + count),
+            }
+        };
+        Some(ShareProgress {
+            name: chain.current().name.clone(),
+            id: chain.id(),
+            partitions: (0..chain.partitions())
+                .map(PartitionIndex)
+                .map(position)
+                .collect(),
+        })
+    }
+}

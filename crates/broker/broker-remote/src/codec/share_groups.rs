@@ -1,0 +1,31 @@
+//! The encoding of the API's types for share groups.
+
+use broker_api::{
+    AssignedTopic, ShareAssignment, ShareFetch, ShareFetchTopic, ShareFetched, ShareFetchedTopic,
+    ShareGroupDescription, ShareHeartbeat, ShareMember, ShareMemberError, ShareMemberIdentity,
+    SharePosition, ShareProgress, ShareSettings, ShareStart, Sharing, SharingChange,
+};
+
+use super::Rpc;
+
+wire::coded! { Rpc:
+    struct ShareHeartbeat { identity, epoch, topics }
+    struct ShareMemberIdentity { id, client, host, rack }
+    enum ShareMemberError { 1 => Unknown, 2 => Fenced, 3 => GroupFull }
+    struct ShareAssignment { epoch, topics, interval }
+    struct AssignedTopic { name, id, partitions }
+    struct ShareFetch { group, member, topics, max_records, max_bytes, wait }
+    struct ShareFetchTopic { name, partitions, answers }
+    struct ShareFetched { topics, lease }
+    struct ShareFetchedTopic { refused, records }
+    struct ShareGroupDescription { epoch, members }
+    struct ShareMember { identity, epoch, topics, assignment }
+    struct ShareProgress { name, id, partitions }
+    struct SharePosition { start, lag }
+    struct ShareSettings { queue, sharing }
+    struct Sharing {
+        owner, caps_failed, start, session_timeout, heartbeat_interval, allows_renewal, failed_topic, texts,
+    }
+    struct SharingChange { queues, start, session_timeout, heartbeat_interval, allows_renewal, texts }
+    enum ShareStart { 0 => Earliest, 1 => Latest, 2 => Ago(age) }
+}

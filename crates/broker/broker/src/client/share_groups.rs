@@ -1,0 +1,227 @@
+//! Operations of share groups' members, and of the tools that administer the groups. They need the rights that Kafka demands,
+//! except that a member must be allowed to read the topics that it subscribes to.
+
+use broker_api::error::{Denied, FetchError, GroupError, TopicRef};
+use broker_api::{
+    AssignedTopic, ChangeMode, ShareAssignment, ShareFetch, ShareFetched, ShareGroupDescription,
+    ShareGroupSummary, ShareHeartbeat, ShareMemberError, ShareProgress, ShareSettings,
+    SharingChange,
+};
+use broker_groups::message::share::{ShareRequest, ShareResponse};
+use broker_groups::message::wrong_response;
+use model::{Offset, PartitionIndex, TopicId, TopicName};
+
+use super::Operation::{AlterConfigs, Delete, Describe, DescribeConfigs, Read};
+use super::Resource::{Group, Topic};
+use super::{Call, Client, call};
+
+type ShareCall<'a, T> = Call<'a, T, GroupError>;
+
+impl Client {
+    /// Joins a share group or stays in it. The group begins a topic when its first member subscribes to it.
+    pub fn share_heartbeat(
+        &self,
+        group: &str,
+        beat: ShareHeartbeat,
+    ) -> ShareCall<'_, Result<ShareAssignment, ShareMemberError>> {
+        let granted = self.authorize(Read, Group(group)).and_then(|services| {
+            let mut topics = beat.topics.iter().flatten();
+            topics
+                .try_for_each(|it| self.check(Read, Topic(it)))
+                .map(|()| services)
+        });
+        let group = group.to_owned();
+        call(granted, |services| async {
+            let request = ShareRequest::Heartbeat { group, beat };
+            let ShareResponse::Assigned(mut assigned) = services.groups.call_share(request).await?
+            else {
+                return Err(wrong_response());
+            };
+            // The subscription may be older than a rule, or another user's.
+            if let Ok(assigned) = &mut assigned {
+                assigned
+                    .topics
+                    .retain(|it| self.may(Describe, Topic(&it.name)));
+            }
+            Ok(assigned)
+        })
+    }
+
+    pub fn share_leave(&self, group: &str, member: &str) -> ShareCall<'_, ()> {
+        let granted = self.authorize(Read, Group(group));
+        let (group, member) = (group.to_owned(), member.to_owned());
+        call(granted, |services| async {
+            match services
+                .groups
+                .call_share(ShareRequest::Leave { group, member })
+                .await
+            {
+                Ok(_) | Err(GroupError::Unknown { .. }) => Ok(()),
+                Err(error) => Err(error),
+            }
+        })
+    }
+
+    /// Returns the topic that a member names by this id, if the caller may read it.
+    pub fn share_topic(&self, id: TopicId) -> Result<AssignedTopic, FetchError> {
+        let chain = self.authorize_login()?.topics.chain_by_id(id);
+        let chain = chain.ok_or(FetchError::UnknownTopic(TopicRef::Id(id)))?;
+        let (name, partitions) = (chain.current().name.clone(), chain.partitions());
+        self.check(Read, Topic(&name))?;
+        Ok(AssignedTopic {
+            name,
+            id,
+            partitions,
+        })
+    }
+
+    /// Answers for leases, then waits for messages and leases them. Both are on disk when it returns.
+    pub fn share_fetch(&self, mut fetch: ShareFetch) -> ShareCall<'_, ShareFetched> {
+        fetch.wait = self.caller().limit(fetch.wait);
+        let topics = Vec::from_iter(fetch.topics.iter().map(|it| it.name.clone()));
+        let group = fetch.group.clone();
+        let granted = move || {
+            topics
+                .iter()
+                .try_for_each(|it| self.check(Read, Topic(it)))?;
+            self.authorize(Read, Group(&group))
+        };
+        let fetched = call(granted(), |services| services.groups.share_fetch(fetch));
+        Box::pin(self.while_allowed(fetched, move || granted().map(drop)))
+    }
+
+    /// Returns an empty share of the node's memory for groups, in which a door accounts for a member's session.
+    pub fn share_session_memory(&self, group: &str) -> Result<memory::Share, Denied> {
+        Ok(self
+            .authorize(Read, Group(group))?
+            .node
+            .budget
+            .groups
+            .share())
+    }
+
+    /// Returns the share groups that this node coordinates.
+    pub fn local_share_groups(&self) -> ShareCall<'_, Vec<ShareGroupSummary>> {
+        call(self.authorize_login(), |services| async {
+            let mut groups = services.groups.local_share_groups().await?;
+            groups.retain(|it| self.may(Describe, Group(it.group.as_str())));
+            Ok(groups)
+        })
+    }
+
+    pub fn share_group(&self, group: &str) -> ShareCall<'_, ShareGroupDescription> {
+        let (granted, group) = (self.authorize(Describe, Group(group)), group.to_owned());
+        call(granted, |services| async {
+            let request = ShareRequest::Describe { group };
+            let ShareResponse::Described(mut group) = services.groups.call_share(request).await?
+            else {
+                return Err(wrong_response());
+            };
+            for member in &mut group.members {
+                member.topics.retain(|it| self.may(Describe, Topic(it)));
+                member
+                    .assignment
+                    .retain(|it| member.topics.contains(&it.name));
+            }
+            Ok(group)
+        })
+    }
+
+    pub fn share_progress(&self, group: &str) -> ShareCall<'_, Vec<ShareProgress>> {
+        let (granted, group) = (self.authorize(Describe, Group(group)), group.to_owned());
+        call(granted, |services| async {
+            let request = ShareRequest::Progress { group };
+            let ShareResponse::Progress(mut topics) = services.groups.call_share(request).await?
+            else {
+                return Err(wrong_response());
+            };
+            topics.retain(|it| self.may(Describe, Topic(&it.name)));
+            Ok(topics)
+        })
+    }
+
+    /// Moves a share group without members in some partitions of a topic, and gives up its open messages there.
+    pub fn share_seek(
+        &self,
+        group: &str,
+        topic: TopicName,
+        offsets: Vec<(PartitionIndex, Offset)>,
+    ) -> ShareCall<'_, ()> {
+        let group = group.to_owned();
+        call(self.check(Read, Topic(&topic)), |()| async {
+            let services = self.authorize_confirmed(Read, Group(&group)).await?;
+            let request = ShareRequest::Seek {
+                group,
+                topic,
+                offsets,
+            };
+            services.groups.call_share(request).await.map(drop)
+        })
+    }
+
+    /// Deletes the progress of a share group without members in a topic. Returns false if it has none.
+    pub fn share_forget(&self, group: &str, topic: TopicName) -> ShareCall<'_, bool> {
+        let group = group.to_owned();
+        call(self.check(Read, Topic(&topic)), |()| async {
+            let services = self.authorize_confirmed(Delete, Group(&group)).await?;
+            match services
+                .groups
+                .call_share(ShareRequest::Forget { group, topic })
+                .await?
+            {
+                ShareResponse::Forgotten(was_known) => Ok(was_known),
+                _ => Err(wrong_response()),
+            }
+        })
+    }
+
+    /// Returns the settings of a share group, or the defaults if there is none of this name.
+    pub fn share_settings(&self, group: &str) -> ShareCall<'_, ShareSettings> {
+        let (granted, group) = (
+            self.authorize(DescribeConfigs, Group(group)),
+            group.to_owned(),
+        );
+        call(granted, |services| async {
+            let mut settings = match services
+                .groups
+                .call_share(ShareRequest::Settings { group })
+                .await
+            {
+                Ok(ShareResponse::Settings(settings)) => settings,
+                Ok(_) => return Err(wrong_response()),
+                Err(GroupError::Unknown { .. } | GroupError::Queue(_)) => ShareSettings::default(),
+                Err(error) => return Err(error),
+            };
+            for name in [
+                &mut settings.queue.failed_topic,
+                &mut settings.sharing.failed_topic,
+            ] {
+                name.take_if(|it| !self.may(Describe, Topic(it)));
+            }
+            Ok(settings)
+        })
+    }
+
+    /// Changes the settings of a share group, which need not exist. Members may later subscribe to any topic, so choosing a
+    /// failed topic needs the right to read all.
+    pub fn configure_share_group(
+        &self,
+        group: &str,
+        change: SharingChange,
+        mode: ChangeMode,
+    ) -> ShareCall<'_, ()> {
+        let group = group.to_owned();
+        Box::pin(async move {
+            let services = self
+                .authorize_confirmed(AlterConfigs, Group(&group))
+                .await?;
+            if mode == ChangeMode::Validate {
+                return Ok(());
+            }
+            self.prepare_settings(services, &change.queues, None)
+                .await?;
+            let request = ShareRequest::Configure { group, change };
+            services.groups.call_share(request).await.map(drop)
+        })
+    }
+}
