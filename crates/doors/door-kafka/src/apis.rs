@@ -40,6 +40,15 @@ mod offset_delete;
 mod offset_fetch;
 mod sync_group;
 
+// Share groups.
+mod alter_share_group_offsets;
+mod delete_share_group_offsets;
+mod describe_share_group_offsets;
+mod share_acknowledge;
+mod share_fetch;
+mod share_group_describe;
+mod share_group_heartbeat;
+
 // Topics and settings.
 mod alter_configs;
 mod create_partitions;
@@ -81,6 +90,7 @@ mod messages {
 
     pub(super) use super::fetch::FetchResponseWithBatches;
     pub(super) use super::produce::{AnyProduceRequest, AnyProduceResponse};
+    pub(super) use crate::share::messages::*;
 }
 
 /// A decoded request, which starts when it is first polled.
@@ -168,6 +178,15 @@ const SERVED: &[Api] = served! {
     ListGroups 0..=5 => list_groups(ListGroupsRequest) -> ListGroupsResponse,
     DeleteGroups 0..=2 => delete_groups(DeleteGroupsRequest) -> DeleteGroupsResponse,
     ConsumerGroupHeartbeat 0..=1 => consumer_group_heartbeat(ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse,
+
+    // Share groups.
+    ShareGroupHeartbeat 1..=1 => share_group_heartbeat(ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse,
+    ShareGroupDescribe 1..=1 => share_group_describe(ShareGroupDescribeRequest) -> ShareGroupDescribeResponse,
+    ShareFetch 1..=2 => share_fetch(AnyShareFetchRequest) -> AnyShareFetchResponse,
+    ShareAcknowledge 1..=2 => share_acknowledge(AnyShareAcknowledgeRequest) -> AnyShareAcknowledgeResponse,
+    DescribeShareGroupOffsets 0..=1 => describe_share_group_offsets(AnyShareOffsetsRequest) -> AnyShareOffsetsResponse,
+    AlterShareGroupOffsets 0..=0 => alter_share_group_offsets(AlterShareGroupOffsetsRequest) -> AlterShareGroupOffsetsResponse,
+    DeleteShareGroupOffsets 0..=0 => delete_share_group_offsets(DeleteShareGroupOffsetsRequest) -> DeleteShareGroupOffsetsResponse,
 
     // Topics and settings.
     AlterConfigs 0..=2 => alter_configs(AlterConfigsRequest) -> AlterConfigsResponse,

@@ -1,6 +1,7 @@
-//! Kafka's settings of topics and brokers, and their translation to Hark's.
+//! Kafka's settings of topics, groups and brokers, and their translation to Hark's.
 
 pub(crate) mod alter;
+pub(crate) mod group;
 pub(crate) mod node;
 mod table;
 pub(crate) mod topic;
@@ -42,6 +43,7 @@ pub(crate) enum Source {
     /// An option of the node.
     Node = 4,
     Default = 5,
+    Group = 8,
 }
 
 /// A kind of resource that has settings.
@@ -50,6 +52,7 @@ pub(crate) enum ResourceKind {
     Topic,
     Broker,
     BrokerLoggers,
+    Group,
 }
 
 impl ResourceKind {
@@ -58,6 +61,7 @@ impl ResourceKind {
             2 => Ok(Self::Topic),
             4 => Ok(Self::Broker),
             8 => Ok(Self::BrokerLoggers),
+            32 => Ok(Self::Group),
             _ => Err(invalid_request(format!(
                 "resources of type {code} have no settings"
             ))),

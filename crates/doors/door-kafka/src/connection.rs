@@ -20,6 +20,7 @@ use crate::KafkaService;
 use crate::apis::{Job, Outcome};
 use crate::error::Close;
 use crate::session::Session;
+use crate::share::exchange::end_session;
 
 /// A request or response with its place among the requests in flight, which bounds the channels.
 struct InFlight<T> {
@@ -48,6 +49,7 @@ pub(crate) async fn serve(service: Arc<KafkaService>, stream: Stream, connection
     if let Err(why) = ended {
         log(&session, &why);
     }
+    Box::pin(end_session(&session)).await;
     let _ = tokio::time::timeout(listener::LINGER, writer.shutdown()).await;
 }
 

@@ -23,6 +23,7 @@ mod nearby;
 mod redirects;
 mod service;
 mod session;
+mod share;
 mod transactional;
 mod waiting;
 

@@ -16,3 +16,9 @@ pub(crate) const ACLS_DELETED_MAX: usize = 10_000;
 pub(crate) const REQUEST_FIELDS_MAX: usize = 500_000;
 /// A longer client id is truncated where the node remembers it.
 pub(crate) const CLIENT_ID_CHARS_MAX: usize = 128;
+/// The partitions of a share session.
+pub(crate) const SHARE_PARTITIONS_MAX: usize = 50_000;
+/// The unacknowledged records of a share session. At this number its fetches return none.
+pub(crate) const SHARE_LEASES_MAX: usize = 20_000;
+/// The assigned partitions that one `ShareGroupDescribe` response lists. Every member has all partitions of its topics.
+pub(crate) const SHARE_PARTITIONS_DESCRIBED_MAX: u32 = 1_000_000;

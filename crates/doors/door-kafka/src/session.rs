@@ -21,6 +21,7 @@ use crate::fetch_turn::FetchTurn;
 use crate::limits::{CLIENT_ID_CHARS_MAX, REQUEST_BYTES_BEFORE_LOGIN_MAX};
 use crate::nearby::Referrals;
 use crate::redirects::Redirects;
+use crate::share::session::ShareSession;
 use crate::transactional::KnownSerials;
 use crate::{KafkaService, Port};
 
@@ -35,6 +36,7 @@ pub(crate) struct Session {
     pub(crate) cut_off: CutOff,
     pub(crate) fetch_turn: FetchTurn,
     pub(crate) serials: KnownSerials,
+    pub(crate) share: tokio::sync::Mutex<Option<ShareSession>>,
     /// True if the client library is known to report the base offset -1 as unknown for every record of a batch.
     pub(crate) knows_unknown_offsets: AtomicBool,
     identity: Mutex<Identity>,
@@ -79,10 +81,16 @@ impl Session {
             cut_off: CutOff::new(Instant::now()),
             fetch_turn: FetchTurn::default(),
             serials: KnownSerials::default(),
+            share: tokio::sync::Mutex::default(),
             knows_unknown_offsets: AtomicBool::new(false),
             identity: Mutex::new(Identity { door, client_id }),
             login: Mutex::default(),
         })
+    }
+
+    /// Returns the broker, with the client's rights.
+    pub(crate) fn client(&self) -> Client {
+        self.identity.lock().door.client().clone()
     }
 
     pub(crate) fn request_bytes_max(&self) -> usize {

@@ -1,4 +1,4 @@
-//! ApiVersions, versions 0 to 4. The only feature is `transaction.version`. `consumer_group_heartbeat` explains the case of librdkafka.
+//! ApiVersions, versions 0 to 4. `consumer_group_heartbeat` explains the case of librdkafka.
 
 use std::future::{Ready, ready};
 use std::sync::atomic::Ordering;
@@ -13,6 +13,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::{Api, SERVED};
 use crate::session::Context;
 
+/// The name of each feature, its lowest supported level, and the level in use.
+const FEATURES: [(&str, i16, i16); 2] = [("share.version", 1, 1), ("transaction.version", 1, 2)];
 /// The libraries that do not add a record's index to the base offset -1.
 const KNOW_UNKNOWN_OFFSETS: [&str; 2] = ["apache-kafka-java", "kafka-python"];
 
@@ -42,20 +44,23 @@ pub(crate) fn respond(version: i16, request: ApiVersionsRequest) -> ApiVersionsR
         let by_key = apis.partition_point(|it| it.api_key < api.key);
         apis.insert(by_key, advertised(api));
     }
-    let name = StrBytes::from_static_str("transaction.version");
-    let supported = SupportedFeatureKey::default()
-        .with_name(name.clone())
-        .with_min_version(1)
-        .with_max_version(2);
-    let finalized = FinalizedFeatureKey::default()
-        .with_name(name)
-        .with_min_version_level(2)
-        .with_max_version_level(2);
+    let supported = FEATURES.map(|(name, min, level)| {
+        SupportedFeatureKey::default()
+            .with_name(StrBytes::from_static_str(name))
+            .with_min_version(min)
+            .with_max_version(level)
+    });
+    let finalized = FEATURES.map(|(name, _, level)| {
+        FinalizedFeatureKey::default()
+            .with_name(StrBytes::from_static_str(name))
+            .with_min_version_level(level)
+            .with_max_version_level(level)
+    });
     match version >= 3 {
         true => response
-            .with_supported_features(vec![supported])
+            .with_supported_features(supported.into())
             .with_finalized_features_epoch(0)
-            .with_finalized_features(vec![finalized]),
+            .with_finalized_features(finalized.into()),
         false => response,
     }
     .with_api_keys(apis)

@@ -1,6 +1,7 @@
 //! DescribeConfigs, versions 1 to 4.
 //!
 //! - A broker lists only the settings that mean something in Hark, all read-only. It has no loggers.
+//! - A group lists the settings of share groups, even if it does not exist.
 //! - A resource that is repeated with the same keys gets one result.
 
 use std::collections::HashSet;
@@ -14,9 +15,11 @@ use kafka_protocol::messages::describe_configs_response::{
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::admin::status;
+use crate::admin::{Sequence, status};
 use crate::brokers::brokers;
-use crate::configs::{Entry, RESOURCE_BYTES, ResourceKind, Source, check_broker_name, node, topic};
+use crate::configs::{
+    Entry, RESOURCE_BYTES, ResourceKind, Source, check_broker_name, group, node, topic,
+};
 use crate::convert::topic_name;
 use crate::error::KafkaError;
 use crate::session::Context;
@@ -45,8 +48,16 @@ pub(super) async fn handle(
     };
     let bytes = resources.len() * RESOURCE_BYTES;
     let _memory = cx.door.budget().response_memory(bytes).await;
-    let results = resources.into_iter().map(|resource| {
-        let found = entries(cx, &resource, &refreshed);
+    let (mut results, mut sequence) = (Vec::new(), Sequence::default());
+    for resource in resources {
+        let found = match ResourceKind::parse(resource.resource_type) {
+            Ok(ResourceKind::Group) => {
+                sequence
+                    .run(group::entries(cx, &resource.resource_name))
+                    .await
+            }
+            _ => entries(cx, &resource, &refreshed),
+        };
         let (code, message) = status(&found);
         let keys = resource.configuration_keys.unwrap_or_default();
         let is_asked = |entry: &Entry| {
@@ -55,14 +66,14 @@ pub(super) async fn handle(
         let asked = found.unwrap_or_default().into_iter().filter(is_asked);
         let mut configs: Vec<_> = asked.map(|entry| row(entry, &request)).collect();
         configs.shrink_to_fit();
-        DescribeConfigsResult::default()
+        let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name)
             .with_error_code(code)
-            .with_error_message(message)
-            .with_configs(configs)
-    });
-    DescribeConfigsResponse::default().with_results(results.collect())
+            .with_error_message(message);
+        results.push(result.with_configs(configs));
+    }
+    DescribeConfigsResponse::default().with_results(results)
 }
 
 fn entries(
@@ -99,7 +110,7 @@ fn configured(
 }
 
 fn row(entry: Entry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
-    let is_own = entry.value.source == Source::Topic || entry.is_read_only;
+    let is_own = matches!(entry.value.source, Source::Topic | Source::Group) || entry.is_read_only;
     let own = Some(&entry.value).filter(|_| is_own);
     let synonyms = own
         .into_iter()

@@ -1,6 +1,6 @@
 //! ListGroups, versions 0 to 5.
 //!
-//! As in Kafka, a node lists only the groups that it coordinates. Every group has the type `classic`. The client needs
+//! As in Kafka, a node lists only the groups that it coordinates. Every queue has the type `share`. The client needs
 //! the right to describe each group; the right to describe the cluster does not replace it.
 
 use broker::ListOf;
@@ -12,10 +12,22 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::membership::text;
 use crate::session::Context;
+use crate::share;
 
 const GROUP_TYPE: &str = "classic";
 
 pub(super) async fn handle(cx: &Context, request: ListGroupsRequest) -> ListGroupsResponse {
+    let mut response = consumer_groups(cx, &request).await;
+    if response.error_code == 0 && passes(&request.types_filter, share::GROUP_TYPE) {
+        match share_groups(cx, &request.states_filter).await {
+            Some(groups) => response.groups.extend(groups),
+            None => response.error_code = ResponseError::CoordinatorLoadInProgress.code(),
+        }
+    }
+    response
+}
+
+async fn consumer_groups(cx: &Context, request: &ListGroupsRequest) -> ListGroupsResponse {
     let response = ListGroupsResponse::default();
     if !passes(&request.types_filter, GROUP_TYPE) {
         return response;
@@ -49,4 +61,18 @@ fn listed(group: &Summary) -> ListedGroup {
         .with_protocol_type(text(&group.protocol_type))
         .with_group_state(text(group.state.as_str()))
         .with_group_type(text(GROUP_TYPE))
+}
+
+async fn share_groups(cx: &Context, states: &[StrBytes]) -> Option<Vec<ListedGroup>> {
+    let [empty, stable] = [false, true].map(|it| passes(states, share::group_state(it)));
+    let mut groups = cx.client().local_share_groups().await.ok()?;
+    groups.retain(|it| if it.has_members { stable } else { empty });
+    let listed = groups.iter().map(|it| {
+        ListedGroup::default()
+            .with_group_id(GroupId(text(it.group.as_str())))
+            .with_protocol_type(text(share::GROUP_TYPE))
+            .with_group_state(text(share::group_state(it.has_members)))
+            .with_group_type(text(share::GROUP_TYPE))
+    });
+    Some(listed.collect())
 }

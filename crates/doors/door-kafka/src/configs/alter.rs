@@ -7,7 +7,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 
 use super::topic::{Edit, Overrides};
-use super::{ResourceKind, check_broker_name};
+use super::{ResourceKind, check_broker_name, group};
 use crate::admin::{Sequence, distinct, existing_name, invalid_request};
 use crate::error::KafkaError;
 use crate::session::Context;
@@ -58,7 +58,12 @@ async fn alter(
     intent: ChangeMode,
 ) -> Result<(), KafkaError> {
     let edits = edits(alteration)?;
-    if ResourceKind::parse(alteration.kind)? != ResourceKind::Topic {
+    let kind = ResourceKind::parse(alteration.kind)?;
+    if kind == ResourceKind::Group {
+        let resets = matches!(unnamed, Unnamed::Reset);
+        return group::alter(cx, &alteration.name, &edits, resets, intent).await;
+    }
+    if kind != ResourceKind::Topic {
         let allowed = cx
             .client()
             .check(Operation::AlterConfigs, Resource::Cluster);

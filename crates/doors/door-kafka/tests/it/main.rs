@@ -20,3 +20,4 @@ mod produce;
 mod sasl;
 mod scram_credentials;
 mod server;
+mod share;

@@ -1,0 +1,61 @@
+//! DeleteShareGroupOffsets, version 0.
+//!
+//! The group also gives up its failed messages of the topic. Their copies in a failed topic stay, but cannot be redriven.
+
+use broker::{Operation, Resource};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as TopicRow;
+use kafka_protocol::messages::{
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, TopicName,
+};
+
+use crate::admin::{distinct, existing_name, status};
+use crate::convert::uuid;
+use crate::error::KafkaError;
+use crate::membership::text;
+use crate::session::Context;
+use crate::share::group_error;
+
+pub(super) async fn handle(
+    cx: &Context,
+    request: DeleteShareGroupOffsetsRequest,
+) -> DeleteShareGroupOffsetsResponse {
+    let response = DeleteShareGroupOffsetsResponse::default();
+    match delete_all(cx, request).await {
+        Ok(rows) => response.with_responses(rows),
+        Err(error) => response
+            .with_error_code(error.code.code())
+            .with_error_message(Some(error.message)),
+    }
+}
+
+async fn delete_all(
+    cx: &Context,
+    request: DeleteShareGroupOffsetsRequest,
+) -> Result<Vec<TopicRow>, KafkaError> {
+    let (client, group, mut rows) = (cx.client(), request.group_id.as_str(), Vec::new());
+    let allowed = client.check(Operation::Delete, Resource::Group(group));
+    allowed.map_err(|it| group_error(it.into()))?;
+    for (topic, _) in distinct(request.topics, |it| it.topic_name.clone()) {
+        let mut name = existing_name(&topic.topic_name).and_then(|name| {
+            client.check(Operation::Read, Resource::Topic(&name))?;
+            Ok(name)
+        });
+        if let Ok(known) = &name
+            && !client
+                .share_forget(group, known.clone())
+                .await
+                .map_err(group_error)?
+        {
+            let why = "the share group has no offsets in this topic";
+            name = Err(KafkaError::new(ResponseError::UnknownTopicOrPartition, why));
+        }
+        let (code, message) = status(&name);
+        let route = name.ok().and_then(|it| client.route(&it).ok());
+        let row = TopicRow::default()
+            .with_topic_name(TopicName(text(&topic.topic_name)))
+            .with_topic_id(route.map(|it| uuid(it.id)).unwrap_or_default());
+        rows.push(row.with_error_code(code).with_error_message(message));
+    }
+    Ok(rows)
+}

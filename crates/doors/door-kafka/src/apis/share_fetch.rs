@@ -1,0 +1,113 @@
+//! ShareFetch, versions 1 and 2.
+//!
+//! - Any node serves any partition, through the group's coordinator. None redirects.
+//! - A response has at most the requested number of records in either acquire mode, at most 1,000, and those of one topic.
+//! - A fetch returns with the first record, whatever its minimum of bytes.
+//! - A connection has one share session.
+
+use std::time::Duration;
+
+use kafka_protocol::messages::ShareFetchResponse;
+use kafka_protocol::messages::share_fetch_request::AcknowledgementBatch;
+use kafka_protocol::messages::share_fetch_response::{
+    LeaderIdAndEpoch, PartitionData, ShareFetchableTopicResponse,
+};
+use model::PartitionIndex;
+use uuid::Uuid;
+
+use crate::admin::status;
+use crate::convert::{topic_id, uuid};
+use crate::session::Context;
+use crate::share::exchange::{Exchange, FetchOptions, Row, exchange};
+use crate::share::messages::{AnyShareFetchRequest, AnyShareFetchResponse};
+use crate::share::records;
+use crate::share::session::{AckRange, SharePartition};
+
+pub(super) async fn handle(cx: &Context, request: AnyShareFetchRequest) -> AnyShareFetchResponse {
+    let response = ShareFetchResponse::default();
+    AnyShareFetchResponse(match exchange(cx, parse(cx, request)).await {
+        Ok(done) => {
+            let response = response.with_acquisition_lock_timeout_ms(done.lock_timeout_ms);
+            let topics = done.by_topic(row).into_iter().map(|(id, rows)| {
+                ShareFetchableTopicResponse::default()
+                    .with_topic_id(uuid(id))
+                    .with_partitions(rows)
+            });
+            response.with_responses(topics.collect())
+        }
+        Err(error) => response
+            .with_error_code(error.code.code())
+            .with_error_message(Some(error.message)),
+    })
+}
+
+/// Turns a negative number into one that is too large, so that it fails like those.
+pub(super) const fn share_partition(topic: Uuid, index: i32) -> SharePartition {
+    (topic_id(topic), PartitionIndex(index.cast_unsigned()))
+}
+
+fn parse(
+    cx: &Context,
+    AnyShareFetchRequest {
+        request,
+        is_renewal,
+    }: AnyShareFetchRequest,
+) -> Exchange {
+    let size = |value: i32| usize::try_from(value).unwrap_or(0);
+    let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| {
+        let indexes = topic.partitions.iter();
+        indexes.map(|index| share_partition(topic.topic_id, *index))
+    });
+    let mut parsed = Exchange {
+        group: request.group_id,
+        member: request.member_id,
+        epoch: request.share_session_epoch,
+        may_renew: is_renewal,
+        fetch: Some(FetchOptions {
+            forgotten: forgotten.collect(),
+            max_records: if is_renewal {
+                0
+            } else {
+                size(request.max_records)
+            },
+            max_bytes: size(request.max_bytes).min(cx.door.share().bytes()),
+            wait: Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0)),
+        }),
+        ..Exchange::default()
+    };
+    let range = |it: AcknowledgementBatch| AckRange {
+        first: it.first_offset,
+        last: it.last_offset,
+        types: it.acknowledge_types,
+    };
+    for topic in request.topics {
+        for partition in topic.partitions {
+            let named = parsed
+                .named
+                .entry(share_partition(topic.topic_id, partition.partition_index));
+            named
+                .or_default()
+                .extend(partition.acknowledgement_batches.into_iter().map(range));
+        }
+    }
+    parsed
+}
+
+fn row(index: i32, row: Row) -> PartitionData {
+    let (records, acquired) = records::encode(&row.records);
+    let (code, message) = status(&row.fetch_error.map_or(Ok(()), Err));
+    let (ack_code, ack_message) = status(&row.ack_error.map_or(Ok(()), Err));
+    PartitionData::default()
+        .with_partition_index(index)
+        .with_error_code(code)
+        .with_error_message(message)
+        .with_acknowledge_error_code(ack_code)
+        .with_acknowledge_error_message(ack_message)
+        .with_current_leader(
+            LeaderIdAndEpoch::default()
+                .with_leader_id(-1)
+                .with_leader_epoch(-1),
+        )
+        .with_records(Some(records))
+        .with_acquired_records(acquired)
+}

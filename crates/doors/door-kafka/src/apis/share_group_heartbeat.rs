@@ -1,0 +1,141 @@
+//! ShareGroupHeartbeat, version 1.
+//!
+//! - Every member gets every partition of its topics.
+//! - A member needs the right to read its topics, because its heartbeat makes the group begin them.
+//! - After a failover of the coordinator, members get `UNKNOWN_MEMBER_ID` and join again. They keep their records.
+
+use std::collections::BTreeSet;
+
+use broker::{
+    AssignedTopic, Operation, Resource, ShareHeartbeat, ShareMemberError, ShareMemberIdentity,
+};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
+use kafka_protocol::messages::{self, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use model::TopicName;
+use model::limits::{GROUP_NAME_BYTES_MAX, GROUP_TOPICS_PER_MEMBER_MAX};
+
+use crate::admin::invalid_request;
+use crate::convert::{topic_name, uuid};
+use crate::error::KafkaError;
+use crate::membership::text;
+use crate::session::Context;
+use crate::share::group_error;
+
+const LEAVING_EPOCH: i32 = -1;
+
+pub(super) async fn handle(
+    cx: &Context,
+    request: ShareGroupHeartbeatRequest,
+) -> ShareGroupHeartbeatResponse {
+    match heartbeat(cx, &request).await {
+        Ok(response) => response.with_member_id(Some(text(&request.member_id))),
+        Err(error) => ShareGroupHeartbeatResponse::default()
+            .with_error_code(error.code.code())
+            .with_error_message(Some(error.message)),
+    }
+}
+
+async fn heartbeat(
+    cx: &Context,
+    request: &ShareGroupHeartbeatRequest,
+) -> Result<ShareGroupHeartbeatResponse, KafkaError> {
+    let (client, group) = (cx.client(), request.group_id.as_str());
+    let allowed = client.check(Operation::Read, Resource::Group(group));
+    allowed.map_err(|it| group_error(it.into()))?;
+    let (identity, response) = (
+        identity(cx, request)?,
+        ShareGroupHeartbeatResponse::default(),
+    );
+    if request.member_epoch == LEAVING_EPOCH {
+        let left = client.share_leave(group, &identity.id).await;
+        return left
+            .map(|()| response.with_member_epoch(LEAVING_EPOCH))
+            .map_err(group_error);
+    }
+    let epoch = u32::try_from(request.member_epoch);
+    let epoch = epoch.map_err(|_| invalid_request("the member epoch must be at least -1"))?;
+    let names = request.subscribed_topic_names.as_deref();
+    if epoch == 0 && names.is_none_or(<[_]>::is_empty) {
+        return Err(invalid_request("a member that joins must name its topics"));
+    }
+    let topics = names.map(|it| topics(cx, it)).transpose()?;
+    let assigned = client.share_heartbeat(
+        group,
+        ShareHeartbeat {
+            identity,
+            epoch,
+            topics,
+        },
+    );
+    let assigned = assigned.await.map_err(group_error)?.map_err(refusal)?;
+    let is_news = names.is_some() || assigned.epoch != epoch;
+    let partitions = || assigned.topics.iter().map(partitions).collect();
+    Ok(response
+        .with_member_epoch(assigned.epoch.cast_signed())
+        .with_heartbeat_interval_ms(assigned.interval.as_millis().try_into().unwrap_or(i32::MAX))
+        .with_assignment(
+            is_news.then(|| Assignment::default().with_topic_partitions(partitions())),
+        ))
+}
+
+fn identity(
+    cx: &Context,
+    request: &ShareGroupHeartbeatRequest,
+) -> Result<ShareMemberIdentity, KafkaError> {
+    let is_name =
+        |it: &str| (1..=GROUP_NAME_BYTES_MAX).contains(&it.len()) && !it.contains(char::is_control);
+    let rack = request.rack_id.as_deref().filter(|it| !it.is_empty());
+    if !is_name(&request.group_id) || !is_name(&request.member_id) || !rack.is_none_or(is_name) {
+        return Err(invalid_request(format!(
+            "the group id, the member id and the rack have 1 to {GROUP_NAME_BYTES_MAX} bytes, and no control characters"
+        )));
+    }
+    let caller = cx.client().caller();
+    let host = caller
+        .address
+        .map(|it| format!("/{}", it.ip().to_canonical()));
+    Ok(ShareMemberIdentity {
+        id: request.member_id.as_str().into(),
+        client: caller.agent.clone().unwrap_or_default(),
+        host: host.unwrap_or_default().into(),
+        rack: rack.map(Into::into),
+    })
+}
+
+/// Leaves out the names that no topic can have. Clients learn of those from their metadata.
+fn topics(cx: &Context, names: &[messages::TopicName]) -> Result<BTreeSet<TopicName>, KafkaError> {
+    if names.len() > GROUP_TOPICS_PER_MEMBER_MAX {
+        let why = format!("a member subscribes to at most {GROUP_TOPICS_PER_MEMBER_MAX} topics");
+        return Err(invalid_request(why));
+    }
+    let topics = BTreeSet::from_iter(names.iter().filter_map(|it| topic_name(it).ok()));
+    for topic in &topics {
+        cx.client().check(Operation::Read, Resource::Topic(topic))?;
+    }
+    Ok(topics)
+}
+
+fn partitions(topic: &AssignedTopic) -> TopicPartitions {
+    TopicPartitions::default()
+        .with_topic_id(uuid(topic.id))
+        .with_partitions((0..topic.partitions.cast_signed()).collect())
+}
+
+fn refusal(error: ShareMemberError) -> KafkaError {
+    let (code, why) = match error {
+        ShareMemberError::Unknown => (
+            ResponseError::UnknownMemberId,
+            "the group has no such member; join again",
+        ),
+        ShareMemberError::Fenced => (
+            ResponseError::FencedMemberEpoch,
+            "the member never had this epoch; join again",
+        ),
+        ShareMemberError::GroupFull => (
+            ResponseError::GroupMaxSizeReached,
+            "the group has too many members or subscriptions, or its coordinator too little memory",
+        ),
+    };
+    KafkaError::new(code, why)
+}

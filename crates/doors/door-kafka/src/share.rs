@@ -1,0 +1,37 @@
+//! Share groups (KIP-932): the parts that their APIs have in common.
+//!
+//! Kafka's clients name a delivery by its partition and offset, and a queue names it by its lease. The `session` of a
+//! connection translates between the two, `exchange` serves a request with one call to the coordinator, and `records` builds
+//! the batches of the response.
+
+pub(crate) mod exchange;
+pub(crate) mod messages;
+pub(crate) mod records;
+pub(crate) mod session;
+
+use broker::GroupError;
+use kafka_protocol::ResponseError;
+use model::ErrorCode;
+
+use crate::error::KafkaError;
+use crate::membership::group_code;
+
+/// The type and the protocol type of a share group.
+pub(crate) const GROUP_TYPE: &str = "share";
+
+pub(crate) const fn group_state(has_members: bool) -> &'static str {
+    if has_members { "Stable" } else { "Empty" }
+}
+
+/// Converts the error of a request to a share group's coordinator.
+pub(crate) fn group_error(error: GroupError) -> KafkaError {
+    let code = match error.code() {
+        ErrorCode::WrongGroupKind => ResponseError::GroupIdNotFound,
+        ErrorCode::UnknownTopic => ResponseError::UnknownTopicOrPartition,
+        ErrorCode::LimitReached | ErrorCode::InvalidSetting | ErrorCode::InvalidRequest => {
+            ResponseError::InvalidRequest
+        }
+        _ => group_code(&error),
+    };
+    KafkaError::new(code, error)
+}

@@ -1,0 +1,432 @@
+//! Serves a `ShareFetch` or `ShareAcknowledge` request with one call to the group's coordinator.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use broker::{
+    AssignedTopic, Client, FetchError, GroupError, Lease, LeasedRecord, ShareFetch,
+    ShareFetchTopic, ShareFetched, TopicKey,
+};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::GroupId;
+use kafka_protocol::protocol::StrBytes;
+use listener::{LINGER, LimitError};
+use model::limits::{GROUP_NAME_BYTES_MAX, TAKE_RECORDS_MAX};
+use model::{ErrorCode, TopicId};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::group_error;
+use super::session::{
+    Ack, AckKind, AckRange, SharePartition, ShareSession, check_ranges, not_held,
+};
+use crate::admin::invalid_request;
+use crate::error::KafkaError;
+use crate::session::{Context, Session};
+
+const OPENING_EPOCH: i32 = 0;
+const CLOSING_EPOCH: i32 = -1;
+/// The longest pause before a fetch fails. Clients fetch again at once.
+const FAILURE_PAUSE_MAX: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Default)]
+pub(crate) struct Exchange {
+    pub(crate) group: Option<GroupId>,
+    pub(crate) member: Option<StrBytes>,
+    pub(crate) epoch: i32,
+    pub(crate) may_renew: bool,
+    /// The partitions that the request names, with their acknowledgements.
+    pub(crate) named: BTreeMap<SharePartition, Vec<AckRange>>,
+    /// `None` only acknowledges, and keeps the session's partitions.
+    pub(crate) fetch: Option<FetchOptions>,
+}
+
+#[derive(Debug)]
+pub(crate) struct FetchOptions {
+    pub(crate) forgotten: Vec<SharePartition>,
+    pub(crate) max_records: usize,
+    pub(crate) max_bytes: usize,
+    pub(crate) wait: Duration,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Exchanged {
+    /// The partitions that the request names, and those that have records or an error.
+    pub(crate) rows: BTreeMap<SharePartition, Row>,
+    pub(crate) lock_timeout_ms: i32,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Row {
+    pub(crate) ack_error: Option<KafkaError>,
+    pub(crate) fetch_error: Option<KafkaError>,
+    /// Sorted by offset.
+    pub(crate) records: Vec<LeasedRecord>,
+}
+
+/// The call to the coordinator, and what its response is matched against.
+struct Call {
+    fetch: ShareFetch,
+    /// The id and the acknowledgements of each topic of `fetch`.
+    topics: Vec<(TopicId, Vec<Ack>)>,
+    /// False if the request only acknowledges.
+    is_fetching: bool,
+}
+
+/// Serves a request. An error concerns the whole request.
+pub(crate) async fn exchange(cx: &Context, request: Exchange) -> Result<Exchanged, KafkaError> {
+    let mut slot = cx.session.share.lock().await;
+    let session = enter(cx.client(), &mut slot, &request).await?;
+    let mut done = Exchanged::default();
+    let mut acks = find_acks(session, &request, &mut done);
+    let is_closing = request.epoch == CLOSING_EPOCH;
+    let options = request.fetch.filter(|_| !is_closing);
+    if let Some(options) = &options {
+        if !session.change_partitions(request.named.into_keys(), &options.forgotten) {
+            release_all(cx.client(), slot.take()).await;
+            let why = "the session has too many partitions for this node's memory";
+            return Err(KafkaError::new(
+                ResponseError::ShareSessionLimitReached,
+                why,
+            ));
+        }
+        add_moved(cx.client(), session, &options.forgotten, &mut acks);
+    }
+    let options = options.filter(|it| it.max_records > 0);
+    let call = plan(cx.client(), session, acks, options.as_ref(), &mut done);
+    let outcome = run(cx, session, call, &mut done).await;
+    done.lock_timeout_ms = session.lease.as_millis().try_into().unwrap_or(i32::MAX);
+    if is_closing {
+        release_all(cx.client(), slot.take()).await;
+    }
+    let has_failed = outcome.is_err() || done.rows.values().any(|it| it.fetch_error.is_some());
+    if let Some(options) = options
+        && has_failed
+        && done.rows.values().all(|it| it.records.is_empty())
+    {
+        sleep(options.wait.min(FAILURE_PAUSE_MAX)).await;
+    }
+    outcome.map(|()| done)
+}
+
+/// Releases the records of a connection that has ended, so that other members need not wait for their locks to expire.
+pub(crate) async fn end_session(session: &Session) {
+    if let Some(ended) = session.share.lock().await.take() {
+        let _ = timeout(LINGER, release_all(&session.client(), Some(ended))).await;
+    }
+}
+
+/// Opens the connection's session, or checks and advances its epoch.
+async fn enter<'a>(
+    client: &Client,
+    slot: &'a mut Option<ShareSession>,
+    request: &Exchange,
+) -> Result<&'a mut ShareSession, KafkaError> {
+    let is_name = |it: &&str| (1..=GROUP_NAME_BYTES_MAX).contains(&it.len());
+    let group = request.group.as_ref().map(|it| it.as_str()).filter(is_name);
+    let Some((group, member)) = group.zip(request.member.as_deref().filter(is_name)) else {
+        let why = format!("the group id and the member id have 1 to {GROUP_NAME_BYTES_MAX} bytes");
+        return Err(invalid_request(why));
+    };
+    let is_own = |it: &ShareSession| it.group == group && it.member == member;
+    if request.epoch == OPENING_EPOCH && request.fetch.is_some() {
+        if request.named.values().any(|it| !it.is_empty()) {
+            return Err(invalid_request(
+                "the request that opens a share session cannot acknowledge records",
+            ));
+        }
+        let memory = client
+            .share_session_memory(group)
+            .map_err(|it| group_error(it.into()))?;
+        // A member that opens its session again may still acknowledge its records.
+        release_all(client, slot.take_if(|it| !is_own(it))).await;
+        let session = slot.get_or_insert_with(|| ShareSession::new(group, member, memory));
+        (session.epoch, session.partitions) = (OPENING_EPOCH, BTreeSet::new());
+    }
+    let session = slot.as_mut().filter(|it| is_own(it));
+    let session = match session {
+        Some(session) if [session.epoch, CLOSING_EPOCH].contains(&request.epoch) => session,
+        None if request.epoch != OPENING_EPOCH => {
+            let why = "this connection has no share session of the member";
+            return Err(KafkaError::new(ResponseError::ShareSessionNotFound, why));
+        }
+        _ => {
+            let why = "the request does not have the next epoch of the share session";
+            return Err(KafkaError::new(
+                ResponseError::InvalidShareSessionEpoch,
+                why,
+            ));
+        }
+    };
+    session.epoch = session.epoch.checked_add(1).unwrap_or(OPENING_EPOCH + 1);
+    Ok(session)
+}
+
+fn find_acks(session: &ShareSession, request: &Exchange, done: &mut Exchanged) -> Vec<Ack> {
+    let mut acks = Vec::new();
+    for (partition, ranges) in &request.named {
+        let found = check_ranges(ranges, request.may_renew)
+            .and_then(|()| session.find_acks(*partition, ranges, &mut acks));
+        done.row(*partition).ack_error = found.err();
+    }
+    acks
+}
+
+/// Releases the records of forgotten partitions that another node leads now. Clients acknowledge them at neither node.
+fn add_moved(
+    client: &Client,
+    session: &ShareSession,
+    forgotten: &[SharePartition],
+    acks: &mut Vec<Ack>,
+) {
+    if forgotten.is_empty() {
+        return;
+    }
+    let held = BTreeSet::from_iter(session.releases(|_| true).map(|it| it.partition));
+    let is_moved = |(id, index): &&SharePartition| {
+        held.contains(&(*id, *index))
+            && !client
+                .routes_elsewhere(&TopicKey::Id(*id), &[*index])
+                .is_empty()
+    };
+    let moved = BTreeSet::from_iter(forgotten.iter().filter(is_moved));
+    let answered = BTreeSet::from_iter(acks.iter().map(|it| it.lease));
+    let releases = session.releases(|it| moved.contains(it));
+    acks.extend(releases.filter(|it| !answered.contains(&it.lease)));
+}
+
+/// Groups the acknowledgements and the session's partitions by topic. Fails those of topics that cannot be read.
+fn plan(
+    client: &Client,
+    session: &mut ShareSession,
+    acks: Vec<Ack>,
+    options: Option<&FetchOptions>,
+    done: &mut Exchanged,
+) -> Call {
+    let wanted = options.map_or(0, |it| it.max_records.min(TAKE_RECORDS_MAX));
+    let mut call = Call {
+        fetch: ShareFetch {
+            group: session.group.clone(),
+            member: session.member.clone(),
+            topics: Vec::new(),
+            max_records: session.room(Instant::now(), wanted),
+            max_bytes: options.map_or(0, |it| it.max_bytes),
+            wait: options.map_or(Duration::ZERO, |it| it.wait),
+        },
+        topics: Vec::new(),
+        is_fetching: options.is_some(),
+    };
+    let mut by_topic = BTreeMap::<TopicId, (BTreeSet<_>, Vec<Ack>)>::new();
+    for (id, index) in session.partitions.iter().filter(|_| call.is_fetching) {
+        by_topic.entry(*id).or_default().0.insert(*index);
+    }
+    for ack in acks {
+        by_topic.entry(ack.partition.0).or_default().1.push(ack);
+    }
+    for (id, (mut partitions, acks)) in by_topic {
+        let AssignedTopic {
+            name,
+            partitions: count,
+            ..
+        } = match client.share_topic(id) {
+            Ok(topic) => topic,
+            Err(error) => {
+                let fetched = partitions.into_iter().map(|index| (id, index));
+                done.fail(fetched, &acks, &topic_error(error));
+                continue;
+            }
+        };
+        let unknown = partitions
+            .extract_if(.., |it| it.0 >= count)
+            .map(|index| (id, index));
+        for partition in unknown {
+            let error = KafkaError::new(
+                ResponseError::UnknownTopicOrPartition,
+                "the topic lacks this partition",
+            );
+            done.row(partition).fetch_error = Some(error);
+        }
+        let mut answers = BTreeMap::<AckKind, Vec<Lease>>::new();
+        acks.iter()
+            .for_each(|it| answers.entry(it.kind).or_default().push(it.lease));
+        let answers = answers
+            .into_iter()
+            .map(|(kind, leases)| (kind.verdict(), leases))
+            .collect();
+        call.fetch.topics.push(ShareFetchTopic {
+            name,
+            partitions,
+            answers,
+        });
+        call.topics.push((id, acks));
+    }
+    call
+}
+
+async fn run(
+    cx: &Context,
+    session: &mut ShareSession,
+    call: Call,
+    done: &mut Exchanged,
+) -> Result<(), KafkaError> {
+    let is_full = call.is_fetching && call.fetch.max_records == 0;
+    let has_acks = call.topics.iter().any(|(_, acks)| !acks.is_empty());
+    if !has_acks && (is_full || call.topics.is_empty()) {
+        let _ = cx
+            .door
+            .unless_closing(sleep(call.fetch.wait.min(FAILURE_PAUSE_MAX)))
+            .await;
+        return Ok(());
+    }
+    let fetched = |id: TopicId| {
+        let partitions = session
+            .partitions
+            .iter()
+            .filter(move |it| it.0 == id && call.is_fetching);
+        partitions.copied()
+    };
+    let response = match fetch_or_wait(cx, call.fetch).await {
+        Ok(response) => response,
+        Err(error) => {
+            let error = partition_error(cx, error)?;
+            for (id, acks) in &call.topics {
+                done.fail(fetched(*id), acks, &error);
+            }
+            return Ok(());
+        }
+    };
+    let topics = call.topics.iter().zip(&response.topics);
+    for ((id, acks), _) in topics.filter(|(_, it)| it.is_none()) {
+        let why = "the share group has not begun this topic; subscribe to it";
+        done.fail(
+            fetched(*id),
+            acks,
+            &KafkaError::new(ResponseError::UnknownTopicOrPartition, why),
+        );
+    }
+    done.receive(session, call.topics, response);
+    Ok(())
+}
+
+/// Fetches without waiting if too many readers wait already, or if the node shuts down meanwhile.
+async fn fetch_or_wait(cx: &Context, mut fetch: ShareFetch) -> Result<ShareFetched, GroupError> {
+    if !fetch.wait.is_zero() {
+        match cx
+            .door
+            .wait_for_records(cx.client().share_fetch(fetch.clone()))
+            .await
+        {
+            Ok(fetched) => return fetched,
+            Err(LimitError::Readers(_)) => {}
+            Err(_) => fetch.max_records = 0,
+        }
+    }
+    fetch.wait = Duration::ZERO;
+    cx.client().share_fetch(fetch).await
+}
+
+async fn release_all(client: &Client, session: Option<ShareSession>) {
+    let Some(mut session) = session else { return };
+    let acks = Vec::from_iter(session.releases(|_| true));
+    let call = plan(client, &mut session, acks, None, &mut Exchanged::default());
+    if !call.topics.is_empty()
+        && let Err(error) = client.share_fetch(call.fetch).await
+    {
+        tracing::debug!(%error, "could not release the records of a share session; their locks will expire");
+    }
+}
+
+fn topic_error(error: FetchError) -> KafkaError {
+    match error {
+        FetchError::UnknownTopic(_) => KafkaError::new(ResponseError::UnknownTopicId, error),
+        error => error.into(),
+    }
+}
+
+/// Returns the error for each partition of a call that has failed, or else the one for the whole request. Clients retry
+/// `KAFKA_STORAGE_ERROR` in both fetches and acknowledgements, and refresh their metadata.
+fn partition_error(cx: &Context, error: GroupError) -> Result<KafkaError, KafkaError> {
+    let code = match error.code() {
+        ErrorCode::NotAuthenticated | ErrorCode::NotAuthorized => return Err(group_error(error)),
+        ErrorCode::InvalidGroupName => return Err(invalid_request(error)),
+        ErrorCode::UnknownGroup | ErrorCode::WrongGroupKind => {
+            ResponseError::UnknownTopicOrPartition
+        }
+        _ => {
+            let readiness = cx.client().readiness();
+            if !readiness.has_majority && !readiness.is_edge {
+                cx.session.cut_off.disconnect();
+            }
+            ResponseError::KafkaStorageError
+        }
+    };
+    Ok(KafkaError::new(code, error))
+}
+
+impl Exchanged {
+    fn row(&mut self, partition: SharePartition) -> &mut Row {
+        self.rows.entry(partition).or_default()
+    }
+
+    fn fail(
+        &mut self,
+        fetched: impl Iterator<Item = SharePartition>,
+        acks: &[Ack],
+        error: &KafkaError,
+    ) {
+        for partition in fetched {
+            self.row(partition).fetch_error = Some(error.clone());
+        }
+        for ack in acks {
+            self.row(ack.partition).ack_error = Some(error.clone());
+        }
+    }
+
+    fn receive(
+        &mut self,
+        session: &mut ShareSession,
+        topics: Vec<(TopicId, Vec<Ack>)>,
+        response: ShareFetched,
+    ) {
+        let now = Instant::now();
+        session.lease = response.lease;
+        for ((id, acks), topic) in topics.into_iter().zip(response.topics) {
+            let Some(mut topic) = topic else { continue };
+            for ack in &acks {
+                let is_refused = topic.refused.contains(&ack.lease);
+                let is_renewed = ack.kind == AckKind::Renew && !is_refused;
+                // A record whose renewal was refused can still be acknowledged, if its lock has not expired.
+                if ack.kind != AckKind::Renew || is_renewed {
+                    session.settle(ack, is_renewed.then(|| now + response.lease));
+                }
+                if is_refused {
+                    self.row(ack.partition)
+                        .ack_error
+                        .get_or_insert_with(not_held);
+                }
+            }
+            // Only repeated redrives open a position twice. The second lease expires.
+            let position = |it: &LeasedRecord| (it.delivered.partition, it.delivered.offset);
+            topic.records.sort_by_key(position);
+            topic.records.dedup_by_key(|it| position(it));
+            session.hold(id, &topic.records, now);
+            for record in topic.records {
+                self.row((id, record.delivered.partition))
+                    .records
+                    .push(record);
+            }
+        }
+    }
+
+    /// Returns the rows of each topic.
+    pub(crate) fn by_topic<T>(self, row: impl Fn(i32, Row) -> T) -> Vec<(TopicId, Vec<T>)> {
+        let mut topics = Vec::<(TopicId, Vec<T>)>::new();
+        for ((id, index), found) in self.rows {
+            let found = row(index.0.cast_signed(), found);
+            match topics.last_mut().filter(|(last, _)| *last == id) {
+                Some((_, rows)) => rows.push(found),
+                None => topics.push((id, vec![found])),
+            }
+        }
+        topics
+    }
+}
