@@ -21,6 +21,7 @@ import faults
 import one_model
 import processes
 import programs
+import share_groups
 import transactions
 import transfers
 from clients import CLIENTS
@@ -72,6 +73,10 @@ def quick_scenarios() -> Scenarios:
     refusals = [one_model.refusals, one_model.new_group_protocol]
     for scenario in one_model.changes, one_model.mixed_group, one_model.kcat_and_curl, *refusals:
         scenarios[f"hark/{name_of(scenario)}"] = scenario
+    for scenario in share_groups.with_http_worker, share_groups.through_changes:
+        scenarios[f"share/{name_of(scenario)}"] = scenario
+    for name in share_groups.CLIENTS:
+        scenarios[f"{name}/share"] = partial(share_groups.acknowledgements, client=name)
     for client in CLIENTS:
         for membership in client.memberships:
             group = each_client.static if membership == "static" else partial(each_client.rebalance, assignor=membership)
@@ -90,6 +95,8 @@ def slow_scenarios(transfer_seconds: int) -> Scenarios:
     tools = [apache.topics_and_configs, apache.console_and_groups, apache.users_and_acls, apache.transactions]
     scenarios: Scenarios = {"faults/transfers": partial(transfers.transfers, seconds=transfer_seconds)}
     scenarios["faults/partition"] = faults.partition
+    scenarios["share/faults"] = share_groups.through_faults
+    scenarios["share/tools"] = share_groups.tools
     scenarios |= {
         f"exactly-once/{name_of(it)}": it for it in (exactly_once.flink, exactly_once.streams, exactly_once.quix_streams)
     }

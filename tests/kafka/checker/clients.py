@@ -63,6 +63,8 @@ class Job:
         self.ended = threading.Event()
         # The steps of `transact` that have succeeded, or the transactions that `split` has committed.
         self.finished = 0
+        # The value and the delivery count of each record that `share` has received.
+        self.deliveries: list[tuple[str, int]] = []
         self._driver = driver
         self._receipts: dict[str, Position] = {}
         self._records: list[Record] = []
@@ -74,6 +76,8 @@ class Job:
                 self._receipts[value] = Position(int(partition), int(offset))
             case ["record", partition, offset, time, key, value, header]:
                 self._records.append(Record(Position(int(partition), int(offset)), Message(int(time), key, value), header))
+            case ["delivery", value, count]:
+                self.deliveries.append((value, int(count)))
             case ["topic", partitions, retention]:
                 self._topic = int(partitions), int(retention)
             case ["finished"]:

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -17,6 +18,7 @@ var franzCommands = commands{
 	"produce":   franzProduce,
 	"consume":   franzConsume,
 	"read":      franzRead,
+	"share":     franzShare,
 	"transact":  franzTransact,
 	"split":     franzSplit,
 	"create":    franzAdmin(franzCreate),
@@ -111,6 +113,30 @@ func franzRead(j *job) error {
 	client := franzClient(j, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{j.topic(): {0: start}}))
 	defer client.Close()
 	return franzPoll(j, client)
+}
+
+func franzShare(j *job) error {
+	client := franzClient(j, kgo.ConsumeTopics(strings.Split(j.topic(), ",")...), kgo.ShareGroup(j.options["group"]))
+	defer client.Close()
+	statuses := map[string]kgo.AckStatus{"release": kgo.AckRelease, "reject": kgo.AckReject}
+	for j.stopped.Err() == nil {
+		fetches := client.PollFetches(j.stopped)
+		fetches.EachRecord(func(r *kgo.Record) {
+			j.record(r.Partition, r.Offset, r.Timestamp, r.Key, r.Value, r.Headers[0].Value)
+			j.delivery(r.Value, r.DeliveryCount())
+			prefix, _, _ := strings.Cut(string(r.Value), "-")
+			if j.has("explicit") {
+				r.Ack(cmp.Or(statuses[prefix], kgo.AckAccept))
+			}
+		})
+		for _, failure := range fetches.Errors() {
+			if !errors.Is(failure.Err, context.Canceled) {
+				return failure.Err
+			}
+		}
+	}
+	client.MarkAcks(kgo.AckAccept)
+	return client.FlushAcks(context.Background())
 }
 
 func franzPoll(j *job, client *kgo.Client) error {

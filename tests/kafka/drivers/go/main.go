@@ -84,6 +84,10 @@ func (j *job) record(partition int32, offset int64, at time.Time, key, value, he
 	fmt.Printf("%s\trecord\t%d\t%d\t%d\t%s\t%s\t%s\n", j.id, partition, offset, at.UnixMilli(), key, value, header)
 }
 
+func (j *job) delivery(value []byte, count int32) {
+	fmt.Printf("%s\tdelivery\t%s\t%d\n", j.id, value, count)
+}
+
 func (j *job) finished() {
 	fmt.Printf("%s\tfinished\n", j.id)
 }

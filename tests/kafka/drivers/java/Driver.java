@@ -5,15 +5,19 @@ import java.io.IOException;
 import java.io.InputStreamReader;
 import java.time.Duration;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.stream.Stream;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.NewPartitions;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -52,6 +56,7 @@ final class Driver {
             switch (command) {
                 case "produce" -> produce(job);
                 case "consume", "read" -> consume(job);
+                case "share" -> share(job);
                 case "transact" -> transact(job);
                 case "split" -> split(job);
                 default -> administer(command, job);
@@ -99,6 +104,43 @@ final class Driver {
                     job.report("record", it.partition(), it.offset(), it.timestamp(), it.key(), it.value(), header);
                 }
             }
+        }
+    }
+
+    private static void share(Job job) throws Exception {
+        var settings = job.settings();
+        boolean isExplicit = job.options.containsKey("explicit");
+        if (isExplicit) {
+            settings.putAll(Map.of("share.acknowledgement.mode", "explicit", "share.acquire.mode", "record_limit"));
+        }
+        var renewed = new HashSet<String>();
+        try (var consumer = new KafkaShareConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
+            consumer.subscribe(List.of(job.topic.split(",")));
+            while (!job.stopped) {
+                for (var it : consumer.poll(Duration.ofMillis(200))) {
+                    // The client returns a renewed record again.
+                    if (!renewed.contains(it.value())) {
+                        String header = new String(it.headers().lastHeader("key").value(), UTF_8);
+                        job.report("record", it.partition(), it.offset(), it.timestamp(), it.key(), it.value(), header);
+                        job.report("delivery", it.value(), it.deliveryCount().orElseThrow());
+                    }
+                    if (isExplicit) {
+                        consumer.acknowledge(it, switch (it.value().split("-")[0]) {
+                            case "release" -> AcknowledgeType.RELEASE;
+                            case "reject" -> AcknowledgeType.REJECT;
+                            case "renew" -> renewed.add(it.value()) ? AcknowledgeType.RENEW : AcknowledgeType.ACCEPT;
+                            default -> AcknowledgeType.ACCEPT;
+                        });
+                    }
+                }
+                if (isExplicit) {
+                    for (var error : consumer.commitSync().values()) {
+                        error.ifPresent(it -> job.report("failed", it));
+                    }
+                }
+            }
+            // Closing would release the last records.
+            consumer.commitSync();
         }
     }
 
@@ -176,6 +218,13 @@ final class Driver {
                 case "configure" -> {
                     var change = new AlterConfigOp(retention, AlterConfigOp.OpType.SET);
                     admin.incrementalAlterConfigs(Map.of(resource, List.of(change))).all().get();
+                }
+                case "configure-group" -> {
+                    var changes = Stream.of(job.options.get("settings").split(","))
+                            .map(it -> new ConfigEntry(it.split("=")[0], it.split("=")[1]))
+                            .map(it -> new AlterConfigOp(it, AlterConfigOp.OpType.SET));
+                    var group = new ConfigResource(ConfigResource.Type.GROUP, job.topic);
+                    admin.incrementalAlterConfigs(Map.of(group, changes.toList())).all().get();
                 }
                 case "describe" -> {
                     var topic = admin.describeTopics(List.of(job.topic)).allTopicNames().get().get(job.topic);

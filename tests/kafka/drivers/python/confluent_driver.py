@@ -5,7 +5,17 @@ import itertools
 import queue
 from contextlib import closing
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    AcknowledgeType,
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Message,
+    Producer,
+    ShareConsumer,
+    TopicPartition,
+)
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
 from confluent_kafka.cimpl import NewPartitions, NewTopic
 from jobs import Job, librdkafka_settings, serve
@@ -48,16 +58,37 @@ def read(job: Job) -> None:
     poll(job, consumer)
 
 
+def share(job: Job) -> None:
+    settings = librdkafka_settings(job) | {"group.id": job.options["group"]}
+    # The start is a setting of the group.
+    del settings["auto.offset.reset"]
+    is_explicit = "explicit" in job.options
+    types = {b"release": AcknowledgeType.RELEASE, b"reject": AcknowledgeType.REJECT}
+    with ShareConsumer(settings | {"share.acknowledgement.mode": "explicit" if is_explicit else "implicit"}) as consumer:
+        consumer.subscribe(job.topic.split(","))
+        while not job.stopped.is_set():
+            for message in consumer.poll(0.2):
+                report(job, message)
+                job.report("delivery", message.value(), message.delivery_count())
+                if is_explicit:
+                    consumer.acknowledge(message, types.get((message.value() or b"").split(b"-")[0], AcknowledgeType.ACCEPT))
+            for error in consumer.commit_sync().values() if is_explicit else []:
+                if error:
+                    raise error
+        consumer.commit_sync()
+
+
+def report(job: Job, message: Message) -> None:
+    if message.error():
+        raise KafkaException(message.error())
+    header = dict(message.headers() or [])["key"]
+    job.report("record", message.partition(), message.offset(), message.timestamp()[1], message.key(), message.value(), header)
+
+
 def poll(job: Job, consumer: Consumer) -> None:
     while not job.stopped.is_set():
-        if (message := consumer.poll(0.2)) is None:
-            continue
-        if message.error():
-            raise KafkaException(message.error())
-        header = dict(message.headers() or [])["key"]
-        job.report(
-            "record", message.partition(), message.offset(), message.timestamp()[1], message.key(), message.value(), header
-        )
+        if (message := consumer.poll(0.2)) is not None:
+            report(job, message)
     consumer.close()
 
 
@@ -154,4 +185,4 @@ def delete(job: Job) -> None:
     admin.delete_topics([job.topic])[job.topic].result()
 
 
-serve(produce, consume, read, transact, split, create, grow, configure, describe, delete)
+serve(produce, consume, read, share, transact, split, create, grow, configure, describe, delete)
