@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use groups::{
     Assigner, Assignment, CallId, Commit, Coordinator, CoordinatorLoader, GroupName, Input, Join,
-    MemberSubscription, Membership, Options, Output, Request, StateRecord, StoredMember,
+    HeldPartition, MemberSubscription, Membership, Options, Output, ReconcilingMember, Request, StateRecord, StoredMember,
 };
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
@@ -66,7 +66,17 @@ begin_with!(|| {
         value: Some(commit),
     };
     let opaque = Assignment::Opaque(vec![3].into());
+    let reconciling = ReconcilingMember {
+        held: vec![HeldPartition {
+            partition: PARTITION,
+            since: 1,
+            is_revoked: true,
+        }],
+        target: [PARTITION].into(),
+        ..ReconcilingMember::default()
+    };
     let valid = [
+        (3, member_record(Some(reconciling)).value()),
         (1, commit.value()),
         (
             2,
@@ -98,7 +108,7 @@ fuzz_target!(|input: &[u8]| {
         return;
     };
     let group: GroupName = "g".parse().unwrap();
-    match choice % 3 {
+    match choice % 4 {
         0 => {
             let (length, rest) = rest.split_first().unwrap_or((&0, rest));
             let (key, value) = rest.split_at(usize::from(*length).min(rest.len()));
@@ -116,9 +126,18 @@ fuzz_target!(|input: &[u8]| {
                 rest,
             );
         }
-        _ => check(&StateRecord::Membership { group, value: None }.key(), rest),
+        2 => check(&StateRecord::Membership { group, value: None }.key(), rest),
+        _ => check(&member_record(None).key(), rest),
     }
 });
+
+fn member_record(state: Option<ReconcilingMember>) -> StateRecord {
+    StateRecord::Member {
+        group: "g".parse().unwrap(),
+        member: "a".parse().unwrap(),
+        value: state.map(Arc::new),
+    }
+}
 
 fn check(key: &[u8], value: &[u8]) {
     for value in [Some(value), None] {

@@ -14,6 +14,7 @@
 
 mod fill;
 mod quota;
+mod range;
 mod share;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ use alloc::vec::Vec;
 
 use model::{PartitionId, TopicId};
 
+pub use self::range::assign_ranges;
 use crate::insert::InsertAll;
 
 #[derive(Debug, Clone, Copy)]

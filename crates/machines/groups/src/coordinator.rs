@@ -13,8 +13,9 @@ use crate::outbox::Outbox;
 use crate::restore::StoredGroup;
 use crate::topics::Topics;
 use crate::{
-    CallId, Commit, CommitRequest, Error, GroupName, GroupReply, Input, Join, Leave, Options,
-    Output, Request, Room, StateRecord, Transaction, WriteId,
+    CallId, Commit, CommitRequest, Error, FetchCommits, GroupName, GroupReply, GroupTargets, Input,
+    Join, Leave, MemberEpoch, MemberId, Options, Output, Reconcile, Request, Room, StateRecord,
+    Transaction, WriteId,
 };
 
 /// Boxed, because the nodes of a B-tree may be half empty.
@@ -63,6 +64,7 @@ impl Coordinator {
             this.groups.insert(name.clone(), Box::new(group));
             this.with_group(&name, |group, cx| {
                 group.erase_lost_topics(cx, &is_lost);
+                group.rebalance_if_torn(cx);
                 group.on_topics_changed(cx);
             });
         }
@@ -153,6 +155,23 @@ impl Coordinator {
             .unwrap_or_default()
     }
 
+    /// Returns the partitions that a reconciling member waits for, each with the partitions of its index in the whole chain.
+    pub fn pending_partitions(
+        &self,
+        group: &GroupName,
+        member: &MemberId,
+    ) -> Vec<(PartitionId, Vec<PartitionId>)> {
+        let group = self.groups.get(group);
+        group
+            .map(|it| it.pending(&self.topics, member))
+            .unwrap_or_default()
+    }
+
+    /// Describes a group that has reconciling members, or has been empty since it had some.
+    pub fn targets(&self, group: &GroupName) -> Option<GroupTargets> {
+        self.groups.get(group)?.targets(&self.topics)
+    }
+
     /// Returns the transactions that have staged offsets.
     pub fn transactions(&self) -> impl Iterator<Item = (&GroupName, Transaction)> {
         let groups = self.groups.iter();
@@ -186,6 +205,15 @@ impl Coordinator {
                 let beat = |g: &mut Group, cx: &mut Context<'_>| g.heartbeat(cx, token, &fence);
                 self.dispatch(token, &group, Error::UnknownMember, beat);
             }
+            Request::Reconcile {
+                heartbeat,
+                handed_over,
+            } => self.on_reconcile(token, &heartbeat, handed_over.as_ref()),
+            Request::Rematch(rematch) => {
+                self.dispatch(token, &rematch.group, Error::UnknownMember, |g, cx| {
+                    g.rematch(cx, token, &rematch)
+                });
+            }
             Request::Leave(leave) => self.on_leave(token, leave),
             Request::Commit(commit) => self.on_commit(token, commit),
             Request::Begin(begin) => {
@@ -212,17 +240,9 @@ impl Coordinator {
                     g.end_transaction(cx, token, end);
                 });
             }
-            Request::FetchCommits(fetch) => {
-                let nothing = Group::new(fetch.group.clone(), self.now);
-                let answer = self
-                    .groups
-                    .get(&fetch.group)
-                    .map_or(&nothing, |it| it)
-                    .fetch(fetch);
-                self.out.reply(token, Ok(answer));
-            }
+            Request::FetchCommits(fetch) => self.on_fetch(token, fetch),
             Request::Describe(name) => {
-                let described = self.groups.get(&name).map(|it| it.describe());
+                let described = self.groups.get(&name).map(|it| it.describe(&self.topics));
                 let described = described.ok_or(Error::GroupNotFound);
                 self.out
                     .reply(token, described.map(GroupReply::Description));
@@ -249,6 +269,28 @@ impl Coordinator {
         self.dispatch(token, &name, Error::UnknownMember, |g, cx| {
             g.join(cx, token, join);
         });
+    }
+
+    fn on_reconcile(
+        &mut self,
+        token: CallId,
+        request: &Reconcile,
+        handed_over: Option<&BTreeSet<PartitionId>>,
+    ) {
+        if request.epoch == MemberEpoch::Joining
+            && let Err(error) = self.ensure_group(&request.group)
+        {
+            return self.out.refuse(token, error);
+        }
+        self.dispatch(token, &request.group, Error::UnknownMember, |g, cx| {
+            g.reconcile(cx, token, request, handed_over)
+        });
+    }
+
+    fn on_fetch(&mut self, token: CallId, fetch: FetchCommits) {
+        let nothing = Group::new(fetch.group.clone(), self.now);
+        let group = self.groups.get(&fetch.group).map_or(&nothing, |it| it);
+        self.out.reply(token, Ok(group.fetch(fetch)));
     }
 
     fn on_leave(&mut self, token: CallId, leave: Leave) {

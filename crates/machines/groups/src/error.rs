@@ -20,6 +20,16 @@ pub enum Error {
     /// Another process has joined with this instance id. The client must stop.
     #[error("another process has taken this instance id")]
     FencedInstance,
+    /// A reconciling member's heartbeat has an epoch other than its own. It must give up its partitions and rejoin.
+    #[error("the member's epoch is not the one that the group has for it")]
+    FencedMemberEpoch,
+    /// A reconciling member's commit is from before it received the partition. It may retry with its current epoch.
+    #[error("the epoch of the commit is stale")]
+    StaleMemberEpoch,
+    #[error(
+        "a running member has this instance id; stop it, or wait until its session has expired"
+    )]
+    UnreleasedInstance,
     /// The member shares no assignment protocol with the rest of the group.
     #[error("no assignment protocol is common to all members")]
     InconsistentProtocol,

@@ -6,6 +6,7 @@ mod expired;
 mod join;
 mod mixed;
 mod rebalance;
+mod reconcile;
 mod session;
 mod staged;
 mod storage;
@@ -19,7 +20,9 @@ use model::{Instant, TopicId, TopicName};
 use self::expired::ExpiredMembers;
 use self::staged::StagedOffsets;
 use crate::commits::{Commits, Slot};
-use crate::member::{MEMBER_BYTES, Member, Members};
+use crate::member::{MEMBER_BYTES, Member};
+use crate::member_records::MemberRecords;
+use crate::members::Members;
 use crate::name::MemberIds;
 use crate::outbox::Outbox;
 use crate::record::{Assigner, Membership};
@@ -52,6 +55,7 @@ pub(crate) struct Group {
     protocol: Option<Arc<str>>,
     leader: Option<MemberId>,
     members: Members,
+    records: MemberRecords,
     expired: ExpiredMembers,
     /// Member ids that were issued but not yet used, with their expiry times.
     reserved: BTreeMap<MemberId, Instant>,
@@ -95,6 +99,7 @@ impl Group {
             protocol: None,
             leader: None,
             members: Members::default(),
+            records: MemberRecords::default(),
             expired: ExpiredMembers::default(),
             reserved: BTreeMap::new(),
             commits: Commits::default(),
@@ -114,6 +119,7 @@ impl Group {
             && self.commits.is_vacant()
             && self.staged.0.is_empty()
             && self.stored.is_vacant()
+            && self.records.is_empty()
     }
 
     /// Returns the approximate memory of the group. The stored membership shares most of its bytes with the members.
@@ -137,10 +143,11 @@ impl Group {
             state: self.state_name(),
             protocol_type: self.protocol_type.clone(),
             members: self.members.len(),
+            reconciliation: self.reconciliation_state(),
         }
     }
 
-    pub(crate) fn describe(&self) -> Description {
+    pub(crate) fn describe(&self, topics: &Topics) -> Description {
         let protocol = self.protocol.as_deref();
         Description {
             group: self.name.clone(),
@@ -152,7 +159,7 @@ impl Group {
             members: self
                 .members
                 .iter()
-                .map(|member| member.describe(protocol))
+                .map(|member| member.describe(protocol, topics))
                 .collect(),
             commits: self.commits.iter().count(),
         }
@@ -187,9 +194,10 @@ impl Group {
         }
     }
 
-    /// Checks that the sender is a member of the current generation.
+    /// Checks that the sender is a rejoining member of the current generation.
     fn check(&self, fence: &MemberFence) -> Result<(), Error> {
-        self.members.check(&fence.member, fence.instance.as_ref())?;
+        self.members
+            .check_rejoining(&fence.member, fence.instance.as_ref())?;
         if fence.generation == self.generation {
             Ok(())
         } else {
@@ -198,7 +206,7 @@ impl Group {
     }
 
     fn is_assigned_by_server(&self) -> bool {
-        self.assigner == Assigner::Coordinator
+        matches!(self.assigner, Assigner::Coordinator | Assigner::Reconciler)
     }
 
     fn is_leading_client(&self, id: &MemberId) -> bool {

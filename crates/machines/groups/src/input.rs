@@ -1,5 +1,6 @@
 //! The coordinator's inputs.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -10,7 +11,7 @@ use model::limits::{GROUP_PROTOCOLS_PER_MEMBER_MAX, GROUP_TOPICS_PER_MEMBER_MAX}
 use model::{PartitionId, TopicId, TopicName};
 use wire::transaction::{Outcome, Transaction};
 
-use crate::{Commit, GroupName, InstanceId, MemberId, WriteId};
+use crate::{Commit, GroupName, InstanceId, MemberId, Reconcile, Rematch, WriteId};
 
 /// A request id, which the reply carries back. It must be unique among pending requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,6 +50,15 @@ pub enum Request {
         group: GroupName,
         fence: MemberFence,
     },
+    /// Returns [`Answer::Reconciled`](crate::GroupReply::Reconciled).
+    Reconcile {
+        heartbeat: Box<Reconcile>,
+        /// The only partitions that the member may gain, if the host restricts them. See
+        /// [`Coordinator::pending_partitions`](crate::Coordinator::pending_partitions).
+        handed_over: Option<BTreeSet<PartitionId>>,
+    },
+    /// Returns [`Answer::Rematched`](crate::GroupReply::Rematched).
+    Rematch(Rematch),
     /// Removes members. Returns [`Answer::Left`](crate::GroupReply::Left).
     Leave(Leave),
     /// Commits offsets. Returns [`Answer::Committed`](crate::GroupReply::Committed).

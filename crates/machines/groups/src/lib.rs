@@ -24,10 +24,11 @@
 //!                        └─────────────────────────────────────────────────────┘
 //! ```
 //!
-//! **Two kinds of member.** [`MemberSubscription::ByClient`] members use Kafka's classic protocol: the group leader
+//! **Three kinds of member.** [`MemberSubscription::ByClient`] members use Kafka's classic protocol: the group leader
 //! computes an assignment that is opaque to the coordinator. If a group has any [`MemberSubscription::ByServer`] member,
 //! the coordinator assigns partitions to all members, with the sticky assignor ([`assign`]). `ByClient` members of such
-//! a *mixed* group must use a standard assignor of the [`consumer_protocol`].
+//! a *mixed* group must use a standard assignor of the [`consumer_protocol`]. Both kinds *rejoin* in every rebalance.
+//! A [`ReconcilingMember`] does not: a rebalance only changes its *target*, which it approaches in its heartbeats.
 //!
 //! **Fencing.** Every completed rebalance starts a new *generation*. Commits, syncs and heartbeats of another generation
 //! are refused, so a member that missed a rebalance cannot overwrite the new owner's commits. If the coordinator
@@ -62,10 +63,13 @@ mod group;
 mod input;
 mod insert;
 mod member;
+mod member_records;
+mod members;
 mod name;
 mod options;
 mod outbox;
 mod output;
+mod reconciling;
 mod record;
 mod restore;
 mod room;
@@ -86,6 +90,10 @@ pub use options::Options;
 pub use output::{
     Assignment, CandidateMember, Description, GroupReply, HeartbeatReply, JoinReply,
     MemberDescription, Output, StateName, Summary, SyncReply, WriteId,
+};
+pub use reconciling::{
+    Assignor, GroupTargets, HeldPartition, MemberEpoch, MemberTargets, PatternMatches, Reconcile,
+    ReconcileReply, ReconciliationState, ReconcilingMember, Rematch, TopicSelection,
 };
 pub use record::{Assigner, Membership, StateRecord, StoredMember};
 pub use restore::CoordinatorLoader;

@@ -1,29 +1,31 @@
-//! A group's members, with running totals over them.
+//! One member of a group, of any kind.
 
-use alloc::collections::BTreeMap;
-use alloc::collections::btree_map::Entry;
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::limits::REBALANCE_TIMEOUT_MAX;
 use model::{Instant, PartitionId};
 
-use crate::consumer_protocol::is_standard_assignor;
+use crate::insert::InsertAll;
+use crate::topics::Topics;
 use crate::{
-    Assignment, CallId, Error, InstanceId, Join, MemberDescription, MemberId, MemberSubscription,
-    StoredMember, WriteId,
+    Assignment, CallId, InstanceId, Join, MemberDescription, MemberId, MemberSubscription,
+    ReconcilingMember, StoredMember, WriteId,
 };
 
 /// The memory of a member apart from its subscription and assignment: its ids, and its entries in B-trees.
 pub(crate) const MEMBER_BYTES: usize = 1536;
+/// The memory of a reconciling member's partition: in its target, its live and its stored state, and the table of holders.
+const HELD_BYTES: usize = 160;
 
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) id: MemberId,
     pub(crate) instance: Option<InstanceId>,
-    client: Arc<str>,
-    host: Arc<str>,
+    pub(crate) client: Arc<str>,
+    pub(crate) host: Arc<str>,
     pub(crate) session_timeout: Duration,
     pub(crate) rebalance_timeout: Duration,
     pub(crate) subscription: MemberSubscription,
@@ -33,6 +35,17 @@ pub(crate) struct Member {
     pub(crate) waiting: Waiting,
     /// The session deadline. It does not apply while the member waits for a reply.
     pub(crate) expires: Instant,
+    /// Set for a reconciling member. Its subscription is `ByServer`, and it has no `assignment`.
+    pub(crate) reconciliation: Option<Box<Reconciliation>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Reconciliation {
+    pub(crate) state: Arc<ReconcilingMember>,
+    /// The revision of the matches of the member's pattern.
+    pub(crate) matched_at: u64,
+    /// The time by which the member must have given up its revoked partitions.
+    pub(crate) revoke_by: Option<Instant>,
 }
 
 /// The event that a member's parked request waits for. A waiting member cannot send heartbeats, so its session does not
@@ -73,6 +86,7 @@ impl Member {
             revoked: Arc::default(),
             waiting: Waiting::No,
             expires: Instant::ZERO,
+            reconciliation: None,
         }
     }
 
@@ -89,11 +103,46 @@ impl Member {
             revoked: Arc::default(),
             waiting: Waiting::No,
             expires: now.after(stored.session_timeout),
+            reconciliation: None,
         }
     }
 
-    pub(crate) fn store(&self) -> StoredMember {
-        StoredMember {
+    pub(crate) fn reconciling(id: MemberId, state: Arc<ReconcilingMember>, now: Instant) -> Self {
+        let topics = state.selection.topics();
+        Self {
+            id,
+            instance: state.instance.clone(),
+            client: state.client.clone(),
+            host: state.host.clone(),
+            session_timeout: state.session_timeout,
+            rebalance_timeout: state.rebalance_timeout,
+            subscription: MemberSubscription::ByServer { topics },
+            assignment: Assignment::None,
+            revoked: Arc::default(),
+            waiting: Waiting::No,
+            expires: now.after(state.session_timeout),
+            reconciliation: Some(Box::new(Reconciliation {
+                matched_at: 0,
+                revoke_by: state
+                    .is_revoking()
+                    .then(|| now.after(state.rebalance_timeout)),
+                state,
+            })),
+        }
+    }
+
+    /// Returns the state of a reconciling member.
+    pub(crate) fn state(&self) -> Option<&Arc<ReconcilingMember>> {
+        Some(&self.reconciliation.as_ref()?.state)
+    }
+
+    pub(crate) const fn reads_through_coordinator(&self) -> bool {
+        self.subscription.is_by_server() && self.reconciliation.is_none()
+    }
+
+    /// Returns the member's entry in the membership. A reconciling member has a record of its own instead.
+    pub(crate) fn store(&self) -> Option<StoredMember> {
+        self.reconciliation.is_none().then(|| StoredMember {
             member: self.id.clone(),
             instance: self.instance.clone(),
             client: self.client.clone(),
@@ -102,10 +151,17 @@ impl Member {
             rebalance_timeout: self.rebalance_timeout,
             subscription: self.subscription.clone(),
             assignment: self.assignment.clone(),
-        }
+        })
     }
 
-    pub(crate) fn describe(&self, protocol: Option<&str>) -> MemberDescription {
+    pub(crate) fn describe(&self, protocol: Option<&str>, topics: &Topics) -> MemberDescription {
+        let links = self.state().map(|state| {
+            let links: BTreeSet<_> = state
+                .assigned()
+                .flat_map(|it| topics.links(it))
+                .insert_all();
+            Assignment::Partitions(links.into_iter().collect())
+        });
         MemberDescription {
             member: self.id.clone(),
             instance: self.instance.clone(),
@@ -115,7 +171,7 @@ impl Member {
             metadata: protocol
                 .map(|name| self.subscription.metadata(name))
                 .unwrap_or_default(),
-            assignment: self.assignment.clone(),
+            assignment: links.unwrap_or_else(|| self.assignment.clone()),
         }
     }
 
@@ -129,12 +185,22 @@ impl Member {
     }
 
     pub(crate) fn is_expired(&self, now: Instant) -> bool {
-        self.waiting == Waiting::No && self.expires <= now
+        self.waiting == Waiting::No && self.deadline() <= now
+    }
+
+    /// Returns the time at which the member is removed, unless it is heard from or gives up its revoked partitions.
+    pub(crate) fn deadline(&self) -> Instant {
+        let revoke_by = self.reconciliation.as_ref().and_then(|it| it.revoke_by);
+        revoke_by.map_or(self.expires, |it| it.min(self.expires))
     }
 
     /// Returns the approximate stored size, like [`Join::size`].
     pub(crate) fn size(&self) -> usize {
-        self.client.len() + self.host.len() + self.subscription.size()
+        let texts = self.state().map_or(0, |it| {
+            let pattern = it.selection.pattern.as_ref();
+            it.rack.as_ref().map_or(0, |it| it.len()) + pattern.map_or(0, |(it, _)| it.len())
+        });
+        self.client.len() + self.host.len() + self.subscription.size() + texts
     }
 
     pub(crate) fn memory(&self) -> usize {
@@ -143,219 +209,9 @@ impl Member {
             Assignment::Opaque(bytes) => bytes.len(),
             Assignment::Partitions(partitions) => size_of_val(&**partitions),
         };
-        MEMBER_BYTES + self.size() + assigned
-    }
-}
-
-/// All members of a group. Every change goes through this type, which keeps the totals correct.
-#[derive(Debug, Default)]
-pub(crate) struct Members {
-    by_id: BTreeMap<MemberId, Member>,
-    statics: BTreeMap<InstanceId, MemberId>,
-    /// The number of `ByClient` members that support each protocol.
-    offers: BTreeMap<Arc<str>, usize>,
-    by_client: usize,
-    joining: usize,
-    bytes: usize,
-    /// The sum of [`Member::memory`].
-    memory: usize,
-}
-
-impl Members {
-    pub(crate) fn get(&self, id: &MemberId) -> Option<&Member> {
-        self.by_id.get(id)
-    }
-
-    pub(crate) fn of_instance(&self, instance: &InstanceId) -> Option<&MemberId> {
-        self.statics.get(instance)
-    }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Member> {
-        self.by_id.values()
-    }
-
-    pub(crate) fn ids_where(&self, chosen: impl Fn(&Member) -> bool) -> Vec<MemberId> {
-        self.iter()
-            .filter(|member| chosen(member))
-            .map(|member| member.id.clone())
-            .collect()
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.by_id.len()
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.by_id.is_empty()
-    }
-
-    pub(crate) const fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    pub(crate) const fn memory(&self) -> usize {
-        self.memory
-    }
-
-    pub(crate) const fn joining(&self) -> usize {
-        self.joining
-    }
-
-    /// Returns true if any member is `ByServer`, so that the coordinator must assign.
-    pub(crate) fn needs_server_assignment(&self) -> bool {
-        self.by_client < self.len()
-    }
-
-    pub(crate) fn is_mixed(&self) -> bool {
-        self.by_client > 0 && self.needs_server_assignment()
-    }
-
-    /// Returns the protocols that all `ByClient` members support. In a mixed group, only standard assignors count.
-    pub(crate) fn common_protocols(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.offers
-            .iter()
-            .filter(|(_, count)| **count == self.by_client)
-            .map(|(name, _)| name)
-            .filter(|name| !self.is_mixed() || is_standard_assignor(name))
-    }
-
-    /// Returns true if `subscription` shares a protocol with all members other than `except`. If the group would
-    /// be mixed, that protocol must be a standard assignor.
-    pub(crate) fn is_compatible(
-        &self,
-        subscription: &MemberSubscription,
-        except: Option<&MemberId>,
-    ) -> bool {
-        let except = except.and_then(|id| self.get(id));
-        let mut others = self.iter().filter(|m| except.is_none_or(|e| e.id != m.id));
-        let Some(other) = others.next() else {
-            return true;
-        };
-        if other.subscription.protocol_type() != subscription.protocol_type() {
-            return false;
-        }
-        let mine = except.map_or(&[][..], |member| member.subscription.protocols());
-        let of_except = |name: &str| usize::from(mine.iter().any(|(own, _)| **own == *name));
-        let needed = self.by_client - usize::from(!mine.is_empty());
-        let offered = |name: &str| self.offers.get(name).copied().unwrap_or(0) - of_except(name);
-        let is_mixed =
-            subscription.is_by_server() || needed < self.len() - usize::from(except.is_some());
-        let is_usable =
-            |name: &Arc<str>| offered(name) == needed && (!is_mixed || is_standard_assignor(name));
-        if subscription.is_by_server() {
-            needed == 0 || self.offers.keys().any(is_usable)
-        } else {
-            let mut protocols = subscription.protocols().iter();
-            protocols.any(|(name, _)| is_usable(name))
-        }
-    }
-
-    /// Checks that the member exists, and that `instance`, if given, belongs to it.
-    pub(crate) fn check(
-        &self,
-        member: &MemberId,
-        instance: Option<&InstanceId>,
-    ) -> Result<(), Error> {
-        if let Some(instance) = instance {
-            match self.of_instance(instance) {
-                None => return Err(Error::UnknownMember),
-                Some(current) if current != member => return Err(Error::FencedInstance),
-                Some(_) => {}
-            }
-        }
-        if self.by_id.contains_key(member) {
-            Ok(())
-        } else {
-            Err(Error::UnknownMember)
-        }
-    }
-
-    pub(crate) fn insert(&mut self, member: Member) {
-        assert!(!self.by_id.contains_key(&member.id), "duplicate member id");
-        if let Some(instance) = &member.instance {
-            self.statics.insert(instance.clone(), member.id.clone());
-        }
-        self.count(&member);
-        self.by_id.insert(member.id.clone(), member);
-    }
-
-    pub(crate) fn remove(&mut self, id: &MemberId) -> Option<Member> {
-        let member = self.by_id.remove(id)?;
-        if let Some(instance) = &member.instance {
-            self.statics.remove(instance);
-        }
-        self.discount(&member);
-        Some(member)
-    }
-
-    /// Updates a member from its rejoin request. Keeps its id, instance id and assignment.
-    pub(crate) fn update(&mut self, id: &MemberId, join: Join) {
-        let Some(old) = self.remove(id) else { return };
-        let mut member = Member::new(
-            old.id,
-            Join {
-                instance: old.instance,
-                ..join
-            },
-        );
-        member.assignment = old.assignment;
-        member.revoked = old.revoked;
-        member.waiting = old.waiting;
-        member.expires = old.expires;
-        self.insert(member);
-    }
-
-    pub(crate) fn set_assignment(&mut self, id: &MemberId, assignment: Assignment) {
-        if let Some(member) = self.by_id.get_mut(id) {
-            self.memory -= member.memory();
-            member.assignment = assignment;
-            self.memory += member.memory();
-        }
-    }
-
-    pub(crate) fn set_revoked(&mut self, id: &MemberId, revoked: Arc<[PartitionId]>) {
-        if let Some(member) = self.by_id.get_mut(id) {
-            member.revoked = revoked;
-        }
-    }
-
-    /// Sets what a member waits for. Returns the token of the parked request that this replaces.
-    pub(crate) fn set_waiting(&mut self, id: &MemberId, waiting: Waiting) -> Option<CallId> {
-        let member = self.by_id.get_mut(id)?;
-        self.joining -= usize::from(member.is_joining());
-        let before = core::mem::replace(&mut member.waiting, waiting);
-        self.joining += usize::from(member.is_joining());
-        before.token()
-    }
-
-    pub(crate) fn touch(&mut self, id: &MemberId, now: Instant) -> Option<Instant> {
-        let member = self.by_id.get_mut(id)?;
-        member.expires = now.after(member.session_timeout);
-        Some(member.expires)
-    }
-
-    fn count(&mut self, member: &Member) {
-        self.bytes += member.size();
-        self.memory += member.memory();
-        self.joining += usize::from(member.is_joining());
-        self.by_client += usize::from(!member.subscription.is_by_server());
-        for (name, _) in member.subscription.protocols() {
-            *self.offers.entry(name.clone()).or_insert(0) += 1;
-        }
-    }
-
-    fn discount(&mut self, member: &Member) {
-        self.bytes -= member.size();
-        self.memory -= member.memory();
-        self.joining -= usize::from(member.is_joining());
-        self.by_client -= usize::from(!member.subscription.is_by_server());
-        for (name, _) in member.subscription.protocols() {
-            if let Entry::Occupied(mut count) = self.offers.entry(name.clone()) {
-                *count.get_mut() -= 1;
-                if *count.get() == 0 {
-                    count.remove();
-                }
-            }
-        }
+        let held = self
+            .state()
+            .map_or(0, |it| HELD_BYTES * it.held.len().max(it.target.len()));
+        MEMBER_BYTES + self.size() + assigned + held
     }
 }

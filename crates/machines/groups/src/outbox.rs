@@ -50,8 +50,12 @@ impl Outbox {
         }
     }
 
+    pub(crate) const fn next_ticket(&self) -> WriteId {
+        WriteId(self.last_ticket.0 + 1)
+    }
+
     pub(crate) fn persist(&mut self, write: Write) -> WriteId {
-        self.last_ticket = WriteId(self.last_ticket.0 + 1);
+        self.last_ticket = self.next_ticket();
         let records = write.records.clone();
         self.writes.insert(
             self.last_ticket,

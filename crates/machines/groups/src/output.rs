@@ -7,7 +7,10 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use model::{PartitionId, TopicName};
 
-use crate::{CallId, Commit, Error, GroupName, InstanceId, LeavingMember, MemberId, StateRecord};
+use crate::{
+    CallId, Commit, Error, GroupName, InstanceId, LeavingMember, MemberId, ReconcileReply,
+    ReconciliationState, StateRecord,
+};
 
 /// The id of a write. Counts up from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -33,6 +36,10 @@ pub enum GroupReply {
     Joined(JoinReply),
     Synced(SyncReply),
     Alive(HeartbeatReply),
+    Reconciled(ReconcileReply),
+    Rematched {
+        is_changed: bool,
+    },
     Left(Vec<(LeavingMember, Result<(), Error>)>),
     /// One result per partition, in request order.
     Committed(Vec<(PartitionId, Result<(), Error>)>),
@@ -132,6 +139,8 @@ pub struct Summary {
     /// Empty if the group never had members.
     pub protocol_type: Arc<str>,
     pub members: usize,
+    /// `None` unless the group has reconciling members, or has been empty since it had some.
+    pub reconciliation: Option<ReconciliationState>,
 }
 
 #[derive(Debug, Clone, PartialEq)]

@@ -8,9 +8,11 @@
 //! key of a commit      01 · group: text · topic: 16 bytes · partition: u32
 //! key of a membership  02 · group: text
 //! key of a staged one  04 · group: text · producer id: u64 · serial: u64 · topic: 16 bytes · partition: u32
+//! key of a reconciler  05 · group: text · member id: text
 //!
 //! commit      01 · offset: u64 · leader epoch: option u32 · metadata: text
-//! membership  01 · generation: u32 · assigner: u8 (0 none yet, 1 a leader, 2 the coordinator)
+//! membership  01 · generation: u32 · assigner: u8 (0 none yet, 1 a leader, 2 the coordinator,
+//!               3 the coordinator with reconciling members)
 //!             · protocol type: text · protocol: option text · leader: option text
 //!             · members: list of member
 //! member      id: text · instance: option text · client: text · host: text
@@ -21,6 +23,12 @@
 //!             · topics: list of text
 //!             · assignment: u8 (0 none, 1 opaque: bytes, 2 partitions: list of share)
 //! share       topic: 16 bytes · partitions: list of u32
+//! reconciler  01 · instance: option text · client: text · host: text · rack: option text
+//!             · session timeout, rebalance timeout: u32 milliseconds
+//!             · names: list of text · pattern: option of (text, matches: list of text)
+//!             · assignor: option u8 (0 uniform, 1 range) · epoch, previous epoch: u32 · away: u8
+//!             · held: list of (topic: 16 bytes, partition: u32, since epoch: u32, revoked: u8)
+//!             · target: list of share
 //! ```
 //!
 //! The first byte of a value is its version. Decoding rejects unknown versions and trailing bytes.
@@ -35,7 +43,10 @@ use bytes::Bytes;
 use model::PartitionId;
 use wire::codec::DecodeError;
 
-use crate::{Assignment, Commit, GroupName, InstanceId, MemberId, MemberSubscription, Transaction};
+use crate::{
+    Assignment, Commit, GroupName, InstanceId, MemberId, MemberSubscription, ReconcilingMember,
+    Transaction,
+};
 
 /// A record of the internal topic. A `value` of `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq)]
@@ -52,7 +63,12 @@ pub enum StateRecord {
         partition: PartitionId,
         value: Option<Commit>,
     },
-    /// The members of a group, as of its last rebalance.
+    Member {
+        group: GroupName,
+        member: MemberId,
+        value: Option<Arc<ReconcilingMember>>,
+    },
+    /// The members of a group that rejoin, as of its last rebalance.
     Membership {
         group: GroupName,
         value: Option<Arc<Membership>>,
@@ -64,6 +80,7 @@ impl StateRecord {
         match self {
             Self::Commit { group, .. }
             | Self::Staged { group, .. }
+            | Self::Member { group, .. }
             | Self::Membership { group, .. } => group,
         }
     }
@@ -101,6 +118,8 @@ pub enum Assigner {
     Nobody,
     Leader,
     Coordinator,
+    /// The coordinator, for a group with reconciling members. Remains while the group is empty.
+    Reconciler,
 }
 
 #[derive(Debug, Clone, PartialEq)]

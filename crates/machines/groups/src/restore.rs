@@ -8,7 +8,10 @@ use model::{Instant, PartitionId, TopicId, TopicName};
 
 use crate::insert::InsertAll;
 use crate::topics::Topics;
-use crate::{Commit, Coordinator, GroupName, Membership, Options, StateRecord, Transaction};
+use crate::{
+    Commit, Coordinator, GroupName, MemberId, Membership, Options, ReconcilingMember, StateRecord,
+    Transaction,
+};
 
 /// Replays the stored records in log order, before the coordinator starts. It handles no requests, so no member gets
 /// `UnknownMember` merely because its group is not loaded yet.
@@ -21,6 +24,7 @@ pub struct CoordinatorLoader {
 #[derive(Debug, Default)]
 pub(crate) struct StoredGroup {
     pub(crate) membership: Option<Arc<Membership>>,
+    pub(crate) reconciling: BTreeMap<MemberId, Arc<ReconcilingMember>>,
     pub(crate) commits: BTreeMap<PartitionId, Commit>,
     pub(crate) staged: BTreeMap<Transaction, BTreeMap<PartitionId, Commit>>,
 }
@@ -47,6 +51,17 @@ impl CoordinatorLoader {
                 if offsets.is_empty() {
                     staged.remove(&transaction);
                 }
+            }
+            StateRecord::Member {
+                group,
+                member,
+                value,
+            } => {
+                let members = &mut self.groups.entry(group).or_default().reconciling;
+                match value {
+                    Some(state) => members.insert(member, state),
+                    None => members.remove(&member),
+                };
             }
             StateRecord::Membership { group, value } => {
                 self.groups.entry(group).or_default().membership = value;
@@ -111,7 +126,10 @@ impl CoordinatorLoader {
             self.topics.set(topic, &name, count);
         }
         let something = |stored: &StoredGroup| {
-            stored.membership.is_some() || !stored.commits.is_empty() || !stored.staged.is_empty()
+            stored.membership.is_some()
+                || !stored.reconciling.is_empty()
+                || !stored.commits.is_empty()
+                || !stored.staged.is_empty()
         };
         let groups = self
             .groups

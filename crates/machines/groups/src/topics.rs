@@ -55,6 +55,24 @@ impl Topics {
         known.last().unwrap_or(topic)
     }
 
+    /// Returns the partition of the same index in the oldest topic of its chain, which may lack that index.
+    pub(crate) fn in_oldest(&self, partition: PartitionId) -> PartitionId {
+        let previous = |id: &TopicId| self.predecessors.get(id).copied();
+        let topic = successors(Some(partition.topic), previous).last();
+        PartitionId {
+            topic: topic.unwrap_or(partition.topic),
+            ..partition
+        }
+    }
+
+    /// Like [`Self::in_oldest`], for the newest topic.
+    pub(crate) fn in_newest(&self, partition: PartitionId) -> PartitionId {
+        PartitionId {
+            topic: self.newest(partition.topic),
+            ..partition
+        }
+    }
+
     /// Returns all topics in the chain of `topic` with their partition counts, newest first.
     pub(crate) fn chain(&self, topic: TopicId) -> impl Iterator<Item = (TopicId, u32)> {
         let previous = |id: &TopicId| self.predecessors.get(id).copied();

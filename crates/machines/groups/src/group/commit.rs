@@ -142,7 +142,7 @@ impl Group {
             (None, _) => Err(Error::GroupNotEmpty),
             (Some(fence), _) if self.expired.has(fence) => Ok(()),
             (Some(fence), state) => {
-                self.check(fence)?;
+                self.check_commit_fence(fence)?;
                 // A member that has joined but not synced does not know its partitions yet.
                 if matches!(state, State::Completing { .. }) {
                     return Err(Error::RebalanceInProgress);
@@ -160,9 +160,8 @@ impl Group {
         partition: PartitionId,
         commit: &Commit,
     ) -> Result<(), Error> {
-        if fence.is_some_and(|fence| !self.may_commit(cx, fence, partition)) {
-            Err(Error::NotOwner)
-        } else if commit.metadata.len() > COMMIT_METADATA_BYTES_MAX {
+        self.check_owner(cx, fence, partition)?;
+        if commit.metadata.len() > COMMIT_METADATA_BYTES_MAX {
             Err(Error::MetadataTooLarge)
         } else if !self.commits.has_room_for(partition, GROUP_COMMITS_MAX) {
             Err(Error::TooManyCommits)
@@ -171,13 +170,38 @@ impl Group {
         }
     }
 
-    /// Returns true if the member owns the partition, or if a client assigned partitions, so that owners are unknown.
-    pub(super) fn may_commit(
+    /// Checks the sender of a commit. The epoch of a reconciling member may be old, and is checked for each partition.
+    pub(super) fn check_commit_fence(&self, fence: &MemberFence) -> Result<(), Error> {
+        let Some(state) = self.members.state_of(&fence.member) else {
+            return self.check(fence);
+        };
+        self.members.check(&fence.member, fence.instance.as_ref())?;
+        match state.is_away || fence.generation > state.epoch {
+            true => Err(Error::StaleMemberEpoch),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) fn check_owner(
         &self,
         cx: &Context<'_>,
-        fence: &MemberFence,
+        fence: Option<&MemberFence>,
         partition: PartitionId,
-    ) -> bool {
+    ) -> Result<(), Error> {
+        let Some(fence) = fence else { return Ok(()) };
+        match self.members.state_of(&fence.member) {
+            Some(state) => {
+                self.check_holder((state, fence.generation), cx.topics.in_oldest(partition))
+            }
+            None => self
+                .may_commit(cx, fence, partition)
+                .then_some(())
+                .ok_or(Error::NotOwner),
+        }
+    }
+
+    /// Returns true if the member owns the partition, or if a client assigned partitions, so that owners are unknown.
+    fn may_commit(&self, cx: &Context<'_>, fence: &MemberFence, partition: PartitionId) -> bool {
         let Some(member) = self.members.get(&fence.member) else {
             return self.expired.held(fence, partition);
         };

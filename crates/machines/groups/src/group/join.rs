@@ -1,11 +1,16 @@
 //! Handles join requests.
 
+use alloc::sync::Arc;
+
 use model::Instant;
 use model::limits::{GROUP_BYTES_MAX, GROUP_MEMBER_BYTES_MAX};
 
 use super::{Context, Group, State};
 use crate::member::{MEMBER_BYTES, Member, Waiting};
-use crate::{CallId, CandidateMember, Error, GroupReply, Join, JoinReply, MemberId};
+use crate::{
+    Assignment, CallId, CandidateMember, Error, GroupReply, Join, JoinReply, MemberId,
+    MemberSubscription,
+};
 
 impl Group {
     /// Handles a join. A refused join changes nothing, except that it may reserve a member id.
@@ -32,7 +37,7 @@ impl Group {
             (None, Some(old)) => self.replace_static(cx, token, &old, join),
             (None, None) => self.join_new(cx, token, join),
             (Some(id), _) if self.reserved.contains_key(&id) => {
-                self.check_room(cx, &join, None)?;
+                self.check_room(cx, (&join.subscription, join.size()), None)?;
                 self.reserved.remove(&id);
                 self.add(cx, token, id, join);
                 Ok(())
@@ -45,7 +50,7 @@ impl Group {
         if self.members.len() + self.reserved.len() >= cx.options.members_max {
             return Err(Error::GroupFull);
         }
-        self.check_room(cx, &join, None)?;
+        self.check_room(cx, (&join.subscription, join.size()), None)?;
         let id = cx.ids.next(join.instance.as_ref(), &join.client);
         if join.member_id_required && join.instance.is_none() {
             let until = cx.now.after(join.session_timeout);
@@ -72,8 +77,8 @@ impl Group {
         id: &MemberId,
         join: Join,
     ) -> Result<(), Error> {
-        self.members.check(id, join.instance.as_ref())?;
-        self.check_room(cx, &join, Some(id))?;
+        self.members.check_rejoining(id, join.instance.as_ref())?;
+        self.check_room(cx, (&join.subscription, join.size()), Some(id))?;
         let unchanged = self
             .members
             .get(id)
@@ -105,7 +110,7 @@ impl Group {
         old: &MemberId,
         join: Join,
     ) -> Result<(), Error> {
-        self.check_room(cx, &join, Some(old))?;
+        self.check_room(cx, (&join.subscription, join.size()), Some(old))?;
         let led = self.is_leading_client(old);
         let Some(before) = self.members.remove(old) else {
             return Err(Error::UnknownMember);
@@ -113,11 +118,16 @@ impl Group {
         if let Some(parked) = before.waiting.token() {
             cx.out.refuse(parked, Error::FencedInstance);
         }
-        let same_subscription = before.subscription.topics() == join.subscription.topics()
+        let same_subscription = before.reconciliation.is_none()
+            && before.subscription.topics() == join.subscription.topics()
             && before.subscription.is_by_server() == join.subscription.is_by_server();
         let new = cx.ids.next(join.instance.as_ref(), &join.client);
         let mut member = Member::new(new.clone(), join);
-        member.assignment = before.assignment;
+        member.assignment = match before.reconciliation {
+            // The new process has no partition until the rebalance ends.
+            Some(_) => Assignment::Partitions(Arc::default()),
+            None => before.assignment,
+        };
         self.members.insert(member);
         if self.leader.as_ref() == Some(old) {
             self.leader = Some(new.clone());
@@ -138,24 +148,24 @@ impl Group {
 
     /// Checks that the joining member's protocols are compatible and its metadata fits. `except` is the member it
     /// replaces.
-    fn check_room(
+    pub(super) fn check_room(
         &self,
         cx: &mut Context<'_>,
-        join: &Join,
+        (subscription, size): (&MemberSubscription, usize),
         except: Option<&MemberId>,
     ) -> Result<(), Error> {
-        if !self.members.is_compatible(&join.subscription, except) {
+        if !self.members.is_compatible(subscription, except) {
             return Err(Error::InconsistentProtocol);
         }
         let freed = except
             .and_then(|id| self.members.get(id))
             .map_or(0, Member::size);
-        let bytes = self.members.bytes() - freed + join.size();
+        let bytes = self.members.bytes() - freed + size;
         if bytes > GROUP_BYTES_MAX {
             return Err(Error::GroupFull);
         }
         cx.room
-            .take(join.size().saturating_sub(freed) + except.map_or(MEMBER_BYTES, |_| 0))
+            .take(size.saturating_sub(freed) + except.map_or(MEMBER_BYTES, |_| 0))
     }
 
     pub(super) fn joined(&self, id: &MemberId, skip_assignment: bool) -> GroupReply {

@@ -1,10 +1,11 @@
-//! Assigns partitions in a *mixed* group, which has both kinds of member.
+//! Assigns partitions in a *mixed* group, which has several kinds of member, and in every group with reconciling members.
 //!
-//! A `ByClient` member reads partition *n* of a topic and of all its predecessors as one partition. So the unit of
+//! A `ByClient` or reconciling member reads partition *n* of a topic and of all its predecessors as one partition. So the unit of
 //! assignment is partition *n* of the whole *chain*, and is named after the chain's newest topic.
 //!
 //! A cooperative member (KIP-429) keeps reading its partitions until it sees an assignment without them. Such a revoked
 //! partition stays unassigned in this generation. The member commits it and rejoins, and the next rebalance assigns it.
+//! Likewise, a rejoining member gets a reconciling member's partition in a further rebalance, once that has given it up.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -13,37 +14,53 @@ use alloc::vec::Vec;
 use model::{PartitionId, TopicId};
 
 use super::Group;
-use crate::assign::{Subscriber, assign};
+use crate::assign::{Subscriber, assign, assign_ranges};
 use crate::consumer_protocol::{COOPERATIVE_ASSIGNOR, decode_subscription};
 use crate::insert::InsertAll;
 use crate::member::Member;
 use crate::topics::Topics;
-use crate::{Assignment, MemberId};
+use crate::{Assignment, Assignor, MemberId};
 
 impl Group {
     pub(super) fn assign_mixed(&mut self, topics: &Topics) {
-        let wanted: Vec<_> = self.members.iter().map(|it| chains(it, topics)).collect();
-        let owned = self.members.iter().map(|it| self.owned_by(it, topics));
-        let owned: Vec<_> = owned.collect();
-        let previous = self.members.iter().map(|it| assigned_chains(it, topics));
-        let previous: Vec<Vec<_>> = previous
-            .zip(&owned)
-            .map(|(assigned, owned)| assigned.union(owned).copied().collect())
-            .collect();
-        let subscribers = wanted.iter().zip(&previous);
-        let subscribers = subscribers.map(|(topics, held)| Subscriber { topics, held });
-        let counts = wanted.iter().flatten();
-        let counts = counts.map(|id| (*id, topics.chain_partitions(*id)));
-        let shares = assign(&counts.insert_all(), &subscribers.collect::<Vec<_>>());
-
-        let in_use: BTreeSet<&PartitionId> = owned.iter().flatten().insert_all();
         let members = self.members.ids_where(|_| true);
-        for ((id, share), own) in members.iter().zip(shares).zip(&owned) {
-            let is_free = |it: &PartitionId| own.contains(it) || !in_use.contains(it);
-            let share = share.into_iter().filter(is_free);
-            let links: BTreeSet<_> = share.flat_map(|it| topics.links(it)).insert_all();
-            let links = Assignment::Partitions(links.into_iter().collect());
-            self.members.set_assignment(id, links);
+        for (id, share) in members.iter().zip(self.plan_shares(topics)) {
+            if self.members.state_of(id).is_some() {
+                let target: BTreeSet<_> = share.iter().map(|it| topics.in_oldest(*it)).insert_all();
+                self.members.set_target(id, target.into_iter().collect());
+            } else {
+                let links: BTreeSet<_> = share.iter().flat_map(|it| topics.links(*it)).insert_all();
+                let links = Assignment::Partitions(links.into_iter().collect());
+                self.members.set_assignment(id, links);
+            }
+        }
+    }
+
+    /// Returns true if a rebalance would change no assignment or target.
+    pub(super) fn has_planned_shares(&self, topics: &Topics) -> bool {
+        let shares = self.members.iter().map(|it| assigned_chains(it, topics));
+        shares.eq(self.plan_shares(topics))
+    }
+
+    /// Returns the assignor that most reconciling members ask for. If none asks, `ByClient` members keep their ranges, unless
+    /// the group has members that read through the coordinator and expect an even share of all topics.
+    pub(super) fn assignor(&self) -> Assignor {
+        let asked = || {
+            self.members
+                .iter()
+                .filter_map(|it| it.state()?.selection.assignor)
+        };
+        let (ranges, all) = (
+            asked().filter(|it| *it == Assignor::Range).count(),
+            asked().count(),
+        );
+        let keeps_ranges = || {
+            self.protocol.as_deref() == Some(Assignor::Range.as_str())
+                && !self.members.iter().any(Member::reads_through_coordinator)
+        };
+        match 2 * ranges > all || all == 0 && keeps_ranges() {
+            true => Assignor::Range,
+            false => Assignor::Uniform,
         }
     }
 
@@ -71,12 +88,88 @@ impl Group {
         let assigned = assigned.flat_map(|it| it.iter());
         let revoked = members().flat_map(|it| it.revoked.iter());
         let revoked = revoked.filter(|it| expected.contains_key(&it.topic));
-        let all: BTreeSet<&PartitionId> = assigned.chain(revoked).insert_all();
+        let mut all: BTreeSet<PartitionId> = assigned.chain(revoked).copied().insert_all();
+        for state in members().filter_map(Member::state) {
+            let is_wanted = |it: &PartitionId| wanted.contains(&topics.newest(it.topic));
+            if !state
+                .target
+                .iter()
+                .all(|it| is_wanted(it) && topics.in_oldest(*it) == *it)
+            {
+                return true;
+            }
+            let held = state.held.iter().map(|it| it.partition).filter(is_wanted);
+            all.extend(
+                state
+                    .target
+                    .iter()
+                    .copied()
+                    .chain(held)
+                    .flat_map(|it| topics.links(it)),
+            );
+        }
         let mut counts = BTreeMap::new();
         for partition in all {
             *counts.entry(partition.topic).or_insert(0) += 1;
         }
         counts != expected
+    }
+
+    /// Returns each member's next assignment or target, without the partitions that it cannot have in this generation.
+    fn plan_shares(&self, topics: &Topics) -> Vec<BTreeSet<PartitionId>> {
+        let owned = self.members.iter().map(|it| self.owned_by(it, topics));
+        let owned: Vec<_> = owned.collect();
+        let in_use: BTreeSet<&PartitionId> = owned.iter().flatten().insert_all();
+        let states = self
+            .members
+            .iter()
+            .filter_map(Member::state)
+            .filter(|_| self.members.rejoining() > 0);
+        let held = states
+            .flat_map(|it| &it.held)
+            .map(|it| topics.in_newest(it.partition));
+        let held: BTreeSet<PartitionId> = held.insert_all();
+        let shares = self
+            .members
+            .iter()
+            .zip(self.divide(topics, &owned))
+            .zip(&owned);
+        let available = |((member, share), own): ((&Member, Vec<_>), &BTreeSet<_>)| {
+            let is_free = |it: &PartitionId| {
+                (own.contains(it) || !in_use.contains(it))
+                    && (member.state().is_some() || !held.contains(it))
+            };
+            share.into_iter().filter(is_free).insert_all()
+        };
+        shares.map(available).collect()
+    }
+
+    /// Divides the subscribed chains among the members.
+    fn divide(&self, topics: &Topics, owned: &[BTreeSet<PartitionId>]) -> Vec<Vec<PartitionId>> {
+        let wanted: Vec<_> = self.members.iter().map(|it| chains(it, topics)).collect();
+        let all: BTreeSet<&TopicId> = wanted.iter().flatten().insert_all();
+        let counts = all
+            .into_iter()
+            .map(|id| (*id, topics.chain_partitions(*id)))
+            .insert_all();
+        if self.assignor() == Assignor::Range {
+            // Ordered by instance id, so that a static member keeps its range when its member id changes.
+            let ranked = self.members.iter().zip(&wanted).enumerate();
+            let ranked = ranked
+                .map(|(at, (it, wanted))| ((it.instance.is_none(), &it.instance, at), wanted));
+            let ranked: BTreeMap<_, _> = ranked.insert_all();
+            let shares = assign_ranges(&counts, &Vec::from_iter(ranked.values().copied()));
+            let shares: BTreeMap<_, _> = ranked.keys().map(|(.., at)| at).zip(shares).insert_all();
+            return shares.into_values().collect();
+        }
+        let previous = self.members.iter().map(|it| assigned_chains(it, topics));
+        let previous: Vec<Vec<_>> = previous
+            .zip(owned)
+            .map(|(assigned, owned)| assigned.union(owned).copied().collect())
+            .collect();
+        let subscribers = wanted.iter().zip(&previous);
+        let subscribers = subscribers.map(|(topics, held)| Subscriber { topics, held });
+        assign(&counts, &subscribers.collect::<Vec<_>>())
     }
 
     /// Returns the chain partitions that a cooperative member was reading when it joined.
@@ -104,11 +197,12 @@ fn chains(member: &Member, topics: &Topics) -> BTreeSet<TopicId> {
     found.map(|(id, _)| topics.newest(id)).insert_all()
 }
 
+/// Returns a member's assignment, or its target.
 fn assigned_chains(member: &Member, topics: &Topics) -> BTreeSet<PartitionId> {
-    let assigned = member.assignment.partitions().into_iter();
-    let in_chain = |it: &PartitionId| PartitionId {
-        topic: topics.newest(it.topic),
-        index: it.index,
-    };
-    assigned.flat_map(|it| it.iter()).map(in_chain).insert_all()
+    let target = member.state().map(|it| &it.target);
+    let assigned = target.or(member.assignment.partitions()).into_iter();
+    assigned
+        .flat_map(|it| it.iter())
+        .map(|it| topics.in_newest(*it))
+        .insert_all()
 }

@@ -21,7 +21,32 @@ use crate::{Assignment, MemberId};
 /// The wire protocol encodes a generation as a signed 32-bit integer.
 const GENERATION_MAX: u32 = i32::MAX as u32;
 
+/// The pause after a failed write, before reconciling members get new targets. They do not pace the retries by rejoining.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// A rebalance waits this long for each hundred reconciling members, so that one computation serves a burst of changes.
+const BATCHING_DELAY: Duration = Duration::from_millis(10);
+
 impl Group {
+    /// Starts a rebalance. It ends at once in a small group with only reconciling members.
+    pub(super) fn rebalance(&mut self, cx: &mut Context<'_>) {
+        self.prepare(cx);
+        self.complete_if_joined(cx);
+    }
+
+    pub(super) fn rebalance_after_failure(&mut self, cx: &mut Context<'_>) {
+        self.prepare(cx);
+        if let State::Preparing {
+            earliest, deadline, ..
+        } = &mut self.state
+            && self.members.reconciling() > 0
+        {
+            let at = cx.now.after(RETRY_DELAY);
+            (*earliest, *deadline) = (at, at.max(*deadline));
+            self.wake_at(at);
+        }
+        self.complete_if_joined(cx);
+    }
+
     /// Starts a rebalance, unless one is in its join phase.
     pub(super) fn prepare(&mut self, cx: &mut Context<'_>) {
         let initial = match self.state {
@@ -36,13 +61,19 @@ impl Group {
             self.wait(cx, &id, Waiting::No);
             self.renew_session(&id, cx.now);
         }
+        let hundreds = u32::try_from(self.members.reconciling() / 100).unwrap_or(u32::MAX);
         let deadline = cx.now.after(self.rebalance_timeout());
+        let earliest = cx.now.after(BATCHING_DELAY * hundreds).min(deadline);
         self.state = State::Preparing {
-            earliest: cx.now,
+            earliest,
             deadline,
             initial,
         };
-        self.wake_at(deadline);
+        self.wake_at(if earliest > cx.now {
+            earliest
+        } else {
+            deadline
+        });
     }
 
     /// Extends the first rebalance of an empty group after each new member, because more members are likely to follow.
@@ -76,7 +107,7 @@ impl Group {
         else {
             return;
         };
-        let all = self.members.joining() == self.members.len();
+        let all = self.members.joining() == self.members.rejoining();
         let expected = !self.reserved.is_empty() && !self.members.is_empty();
         if all && self.members.is_empty() || all && !expected && cx.now >= earliest {
             self.complete(cx);
@@ -87,13 +118,12 @@ impl Group {
 
     /// Rebalances if created, deleted or enlarged topics make the assignment incomplete or stale.
     pub(crate) fn on_topics_changed(&mut self, cx: &mut Context<'_>) {
-        let is_stale = || match self.members.is_mixed() {
+        let is_stale = || match self.members.shares_chains() {
             true => self.is_mixed_assignment_stale(cx.topics),
             false => self.assigned() != self.assignable(cx.topics),
         };
         if self.is_assigned_by_server() && is_stale() {
-            self.prepare(cx);
-            self.complete_if_joined(cx);
+            self.rebalance(cx);
         }
     }
 
@@ -122,9 +152,9 @@ impl Group {
     fn complete_without_laggards(&mut self, cx: &mut Context<'_>) {
         let laggards = self
             .members
-            .ids_where(|m| !m.is_joining() && m.instance.is_none());
+            .ids_where(|m| !m.is_joining() && m.instance.is_none() && m.reconciliation.is_none());
         laggards.iter().for_each(|id| self.remove(cx, id));
-        if self.members.joining() > 0 || self.members.is_empty() {
+        if self.members.joining() + self.members.reconciling() > 0 || self.members.is_empty() {
             self.complete(cx);
         } else {
             let deadline = cx.now.after(self.rebalance_timeout());
@@ -158,7 +188,9 @@ impl Group {
     fn become_empty(&mut self, cx: &mut Context<'_>) {
         self.state = State::Empty { since: cx.now };
         self.leader = None;
-        self.assigner = Assigner::Nobody;
+        if self.assigner != Assigner::Reconciler {
+            self.assigner = Assigner::Nobody;
+        }
         self.wake_at(cx.now.after(retention(cx)));
         self.store(cx, Vec::new());
     }
@@ -166,13 +198,16 @@ impl Group {
     /// Assigns partitions on the coordinator. Names a `ByServer` member as leader, so that no client assigns.
     fn assign_all(&mut self, cx: &mut Context<'_>) {
         self.state = State::Stable;
-        self.assigner = Assigner::Coordinator;
+        self.assigner = match self.members.reconciling() {
+            0 => Assigner::Coordinator,
+            _ => Assigner::Reconciler,
+        };
         self.leader = self
             .members
             .iter()
             .find(|m| m.subscription.is_by_server())
             .map(|m| m.id.clone());
-        if self.members.is_mixed() {
+        if self.members.shares_chains() {
             self.assign_mixed(cx.topics);
             self.note_revoked(cx.topics);
         } else {
@@ -274,6 +309,7 @@ impl Group {
     pub(super) fn rebalance_timeout(&self) -> Duration {
         self.members
             .iter()
+            .filter(|member| member.reconciliation.is_none())
             .map(|member| member.rebalance_timeout)
             .max()
             .unwrap_or_default()

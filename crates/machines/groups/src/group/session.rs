@@ -91,7 +91,7 @@ impl Group {
         for id in self.members.ids_where(|member| member.is_expired(cx.now)) {
             // Clients of the classic protocol learn from a refused commit that they have lost their partitions.
             let member = self.take_out(cx, &id);
-            if let Some(member) = member.filter(|it| it.subscription.is_by_server()) {
+            if let Some(member) = member.filter(Member::reads_through_coordinator) {
                 self.expired.add(self.generation, member);
             }
         }
@@ -113,7 +113,7 @@ impl Group {
             .members
             .iter()
             .filter(|member| member.waiting == Waiting::No);
-        let sessions = alive.map(|member| member.expires);
+        let sessions = alive.map(Member::deadline);
         let state = match self.state {
             State::Empty { since } => Some(since.after(retention(cx))),
             State::Preparing { earliest, .. } if earliest > cx.now => Some(earliest),

@@ -70,7 +70,7 @@ impl Group {
         let fence = request.fence.as_ref();
         // This does not renew the session. It comes from a producer, whose consumer may be listening to a deposed coordinator
         // and would hold up every rebalance.
-        if let Some(Err(error)) = fence.map(|it| self.check(it)) {
+        if let Some(Err(error)) = fence.map(|it| self.check_commit_fence(it)) {
             return cx.out.refuse(token, error);
         }
         let (mut results, mut records) = (Vec::new(), Vec::new());
@@ -198,9 +198,8 @@ impl Group {
             .0
             .get(&transaction)
             .map_or((&none, TRANSACTION_BYTES), |it| (it, 0));
-        if fence.is_some_and(|fence| !self.may_commit(cx, fence, partition)) {
-            Err(Error::NotOwner)
-        } else if commit.metadata.len() > COMMIT_METADATA_BYTES_MAX {
+        self.check_owner(cx, fence, partition)?;
+        if commit.metadata.len() > COMMIT_METADATA_BYTES_MAX {
             Err(Error::MetadataTooLarge)
         } else if ![staged, &self.commits]
             .iter()

@@ -8,7 +8,7 @@ use model::{PartitionId, TopicId};
 use super::{Context, Group, State};
 use crate::commits::{Commits, Slot};
 use crate::member::{Member, Waiting};
-use crate::outbox::{Reply, Write};
+use crate::outbox::Reply;
 use crate::record::{Assigner, Membership};
 use crate::restore::StoredGroup;
 use crate::{GroupName, StateRecord, WriteId};
@@ -28,6 +28,10 @@ impl Group {
         if let Some(membership) = stored.membership {
             group.restore_membership(cx, &membership);
         }
+        group.restore_reconciling(cx, stored.reconciling);
+        if group.members.is_mixed() {
+            group.note_revoked(cx.topics);
+        }
         group.wake = group.next_wake(cx);
         group
     }
@@ -43,15 +47,12 @@ impl Group {
                 self.members.insert(Member::restore(stored, cx.now));
             }
         }
-        if self.members.is_mixed() {
-            self.note_revoked(cx.topics);
-        }
         self.state = match membership.assigner {
             _ if self.members.is_empty() => State::Empty { since: cx.now },
             Assigner::Nobody => State::Completing {
                 deadline: cx.now.after(self.rebalance_timeout()),
             },
-            Assigner::Leader | Assigner::Coordinator => State::Stable,
+            Assigner::Leader | Assigner::Coordinator | Assigner::Reconciler => State::Stable,
         };
     }
 
@@ -72,8 +73,10 @@ impl Group {
                 partition,
                 value: Some(commit.clone()),
             });
+        let members = self.records.all_stored();
         membership
             .into_iter()
+            .chain(members.map(|(id, state)| self.member_record(id, Some(state.clone()))))
             .chain(commits)
             .chain(self.staged_records())
     }
@@ -87,21 +90,16 @@ impl Group {
             protocol_type: self.protocol_type.clone(),
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
-            members: self.members.iter().map(Member::store).collect(),
+            members: self.members.iter().filter_map(Member::store).collect(),
         };
-        let group = self.name.clone();
-        let value = Some(Arc::new(membership));
-        let records = [StateRecord::Membership {
-            group: group.clone(),
-            value,
-        }]
-        .into();
-        self.stored.propose();
-        let ticket = cx.out.persist(Write {
-            group,
-            records,
-            replies,
+        // The tombstones come first, because the membership may pass their partitions to other members.
+        let mut records = self.departures();
+        records.push(StateRecord::Membership {
+            group: self.name.clone(),
+            value: Some(Arc::new(membership)),
         });
+        self.stored.propose();
+        let ticket = self.persist(cx, records, replies);
         self.unwritten = Some(ticket);
         ticket
     }
@@ -110,6 +108,7 @@ impl Group {
     pub(super) fn erase(&mut self, cx: &mut Context<'_>, replies: Vec<Reply>) {
         let mut records = self.deletions(self.commits.partitions());
         records.extend(self.unstage(|_, _| true));
+        records.extend(self.departures());
         if !self.stored.is_vacant() {
             self.stored.propose();
             records.push(StateRecord::Membership {
@@ -154,7 +153,7 @@ impl Group {
     }
 
     fn write_deletions(
-        &self,
+        &mut self,
         cx: &mut Context<'_>,
         records: Vec<StateRecord>,
         replies: Vec<Reply>,
@@ -164,11 +163,7 @@ impl Group {
                 .into_iter()
                 .for_each(|reply| cx.out.reply_after(None, reply));
         } else {
-            cx.out.persist(Write {
-                group: self.name.clone(),
-                records,
-                replies,
-            });
+            self.persist(cx, records, replies);
         }
     }
 
@@ -189,6 +184,9 @@ impl Group {
                     self.staged
                         .end_write(transaction, |it| it.confirm(partition, value));
                 }
+                StateRecord::Member { member, value, .. } => {
+                    self.records.end_write(&member, (ticket, true), value)
+                }
                 StateRecord::Membership { value, .. } => {
                     self.stored.confirm(value);
                     self.release(cx, ticket);
@@ -204,7 +202,7 @@ impl Group {
         ticket: WriteId,
         records: Vec<StateRecord>,
     ) {
-        let is_void = self.unwritten == Some(ticket);
+        let mut is_void = self.unwritten == Some(ticket) && !self.members.is_empty();
         for record in records {
             match record {
                 StateRecord::Commit { partition, .. } => self.commits.abandon(partition),
@@ -216,15 +214,17 @@ impl Group {
                     self.staged
                         .end_write(transaction, |it| it.abandon(partition));
                 }
+                StateRecord::Member { member, value, .. } => {
+                    is_void |= self.revert_member(cx, (&member, ticket), value)
+                }
                 StateRecord::Membership { .. } => {
                     self.stored.abandon();
                     self.release(cx, ticket);
                 }
             }
         }
-        if is_void && !self.members.is_empty() {
-            self.prepare(cx);
-            self.complete_if_joined(cx);
+        if is_void {
+            self.rebalance_after_failure(cx);
         }
     }
 

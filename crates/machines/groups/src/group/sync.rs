@@ -92,8 +92,7 @@ impl Group {
             .members
             .ids_where(|member| member.waiting == Waiting::No && member.instance.is_none());
         missing.iter().for_each(|id| self.remove(cx, id));
-        self.prepare(cx);
-        self.complete_if_joined(cx);
+        self.rebalance(cx);
     }
 
     fn synced(&self, id: &MemberId) -> GroupReply {

@@ -10,12 +10,16 @@ use wire::codec::{Coded, DecodeError, Format};
 use wire::coded;
 
 use super::{Assigner, Membership, StateRecord, StoredMember};
-use crate::{Assignment, Commit, GroupName, InstanceId, MemberId, MemberSubscription};
+use crate::{
+    Assignment, Assignor, Commit, GroupName, HeldPartition, InstanceId, MemberId,
+    MemberSubscription, ReconcilingMember, TopicSelection,
+};
 
 const KEY_COMMIT: u8 = 1;
 const KEY_MEMBERSHIP: u8 = 2;
 /// 3 is the key of queues, which share the log.
 const KEY_STAGED: u8 = 4;
+const KEY_MEMBER: u8 = 5;
 const VERSION: u8 = 1;
 
 #[derive(Debug)]
@@ -40,6 +44,7 @@ pub(super) fn key(record: &StateRecord) -> Bytes {
             partition,
             ..
         } => to.u8(KEY_STAGED).put(group).put(transaction).put(partition),
+        StateRecord::Member { group, member, .. } => to.u8(KEY_MEMBER).put(group).put(member),
         StateRecord::Membership { group, .. } => to.u8(KEY_MEMBERSHIP).put(group),
     };
     to.finish().into()
@@ -51,6 +56,7 @@ pub(super) fn value(record: &StateRecord) -> Option<Bytes> {
         StateRecord::Commit { value, .. } | StateRecord::Staged { value, .. } => {
             to.u8(VERSION).put(value.as_ref()?)
         }
+        StateRecord::Member { value, .. } => to.u8(VERSION).put(value.as_ref()?),
         StateRecord::Membership { value, .. } => to.u8(VERSION).put(value.as_ref()?),
     };
     Some(to.finish().into())
@@ -70,6 +76,22 @@ pub(super) fn record(key: &[u8], value: Option<&[u8]>) -> Result<StateRecord, De
             partition: key.last()?,
             value: value.map(versioned).transpose()?,
         }),
+        KEY_MEMBER => {
+            let value: Option<Arc<ReconcilingMember>> = value.map(versioned).transpose()?;
+            // Ownership checks use binary search.
+            let is_sorted = |it: &Arc<ReconcilingMember>| {
+                it.held.is_sorted_by(|a, b| a.partition < b.partition)
+            };
+            key.check(
+                value.as_ref().is_none_or(is_sorted),
+                "list of held partitions",
+            )?;
+            Ok(StateRecord::Member {
+                group: key.get()?,
+                member: key.last()?,
+                value,
+            })
+        }
         KEY_MEMBERSHIP => Ok(StateRecord::Membership {
             group: key.last()?,
             value: value.map(versioned).transpose()?,
@@ -85,7 +107,14 @@ fn versioned<T: Coded<RecordFormat>>(value: &[u8]) -> Result<T, DecodeError> {
 coded! { RecordFormat:
     struct Commit { offset, leader_epoch, metadata }
     struct Membership { generation, assigner, protocol_type, protocol, leader, members }
-    enum Assigner { 0 => Nobody, 1 => Leader, 2 => Coordinator }
+    enum Assigner { 0 => Nobody, 1 => Leader, 2 => Coordinator, 3 => Reconciler }
+    struct ReconcilingMember {
+        instance, client, host, rack, session_timeout, rebalance_timeout, selection, epoch, previous_epoch, is_away, held,
+        target,
+    }
+    struct TopicSelection { names, pattern, assignor }
+    enum Assignor { 0 => Uniform, 1 => Range }
+    struct HeldPartition { partition, since, is_revoked }
     struct StoredMember {
         member, instance, client, host, session_timeout, rebalance_timeout, subscription, assignment,
     }

@@ -12,6 +12,7 @@ mod consumer_protocol;
 mod deliveries;
 mod history;
 mod limits;
+mod reconciling;
 mod records;
 mod scenarios;
 mod script;

@@ -7,10 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use expect_test::expect;
 use groups::{
-    Assigner, Assignment, Commit, MemberSubscription, Membership, StateRecord, StoredMember,
+    Assigner, Assignment, Assignor, Commit, HeldPartition, MemberSubscription, Membership,
+    ReconcilingMember, StateRecord, StoredMember, TopicSelection,
 };
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId, TopicName};
-use proptest::collection::{btree_set, vec};
+use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
 use proptest::prelude::*;
 use wire::codec::DecodeFault;
@@ -97,6 +98,7 @@ fn membership() -> impl Strategy<Value = Membership> {
         Assigner::Nobody,
         Assigner::Leader,
         Assigner::Coordinator,
+        Assigner::Reconciler,
     ]);
     let agreed = (text(), option::of(text()), option::of(".{1,9}"));
     (any::<u32>(), assigner, agreed, vec(member(), 0..4)).prop_map(
@@ -107,6 +109,50 @@ fn membership() -> impl Strategy<Value = Membership> {
             protocol,
             leader: leader.map(|name| name.parse().unwrap()),
             members,
+        },
+    )
+}
+
+fn reconciling() -> impl Strategy<Value = ReconcilingMember> {
+    let assignor = option::of(prop::sample::select(Assignor::ALL.to_vec()));
+    let selection = (topics(), option::of((text(), topics())), assignor);
+    let partitions = (
+        btree_map(partition(), any::<(u32, bool)>(), 0..4),
+        btree_set(partition(), 0..4),
+    );
+    let names = (option::of(".{1,9}"), text(), text(), option::of(text()));
+    (names, any::<([u32; 4], bool)>(), selection, partitions).prop_map(
+        |(
+            (instance, client, host, rack),
+            (numbers, is_away),
+            (names, pattern, assignor),
+            (held, target),
+        )| {
+            let held = held
+                .into_iter()
+                .map(|(partition, (since, is_revoked))| HeldPartition {
+                    partition,
+                    since,
+                    is_revoked,
+                });
+            ReconcilingMember {
+                instance: instance.map(|name| name.parse().unwrap()),
+                client,
+                host,
+                rack,
+                session_timeout: Duration::from_millis(numbers[0].into()),
+                rebalance_timeout: Duration::from_millis(numbers[1].into()),
+                selection: Arc::new(TopicSelection {
+                    names,
+                    pattern,
+                    assignor,
+                }),
+                epoch: numbers[2],
+                previous_epoch: numbers[3],
+                is_away,
+                held: held.collect(),
+                target: target.into_iter().collect(),
+            }
         },
     )
 }
@@ -123,6 +169,13 @@ fn record() -> impl Strategy<Value = StateRecord> {
         (".{1,30}", option::of(membership())).prop_map(|(group, value)| StateRecord::Membership {
             group: group.parse().unwrap(),
             value: value.map(Arc::new),
+        }),
+        (".{1,30}", ".{1,9}", option::of(reconciling())).prop_map(|(group, member, value)| {
+            StateRecord::Member {
+                group: group.parse().unwrap(),
+                member: member.parse().unwrap(),
+                value: value.map(Arc::new),
+            }
         }),
     ]
 }
@@ -181,18 +234,54 @@ fn a_commit_record_has_the_documented_bytes() {
         partition,
         value: Some(value),
     };
-    let hex = |bytes: &[u8]| {
-        bytes
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect::<String>()
-    };
     expect!["010000000167aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa00000003"].assert_eq(&hex(&record.key()));
     expect![
         "01000000000000010201000000070000000268\
              69"
     ]
     .assert_eq(&hex(&record.value().unwrap()));
+}
+
+#[test]
+fn a_member_record_has_the_documented_bytes() {
+    let partition = PartitionId {
+        topic: TopicId::from_bytes([0xaa; 16]),
+        index: PartitionIndex(3),
+    };
+    let names = |name: &str| BTreeSet::from([name.parse().unwrap()]);
+    let state = ReconcilingMember {
+        instance: "i".parse().ok(),
+        client: "c".into(),
+        host: "h".into(),
+        rack: Some("r".into()),
+        session_timeout: Duration::from_millis(0x11),
+        rebalance_timeout: Duration::from_millis(0x22),
+        selection: Arc::new(TopicSelection {
+            names: names("t"),
+            pattern: Some(("p".into(), names("p"))),
+            assignor: Some(Assignor::Range),
+        }),
+        epoch: 7,
+        previous_epoch: 6,
+        is_away: false,
+        held: vec![HeldPartition {
+            partition,
+            since: 5,
+            is_revoked: true,
+        }],
+        target: [partition].into(),
+    };
+    let record = StateRecord::Member {
+        group: "g".parse().unwrap(),
+        member: "m".parse().unwrap(),
+        value: Some(Arc::new(state)),
+    };
+    expect!["050000000167000000016d"].assert_eq(&hex(&record.key()));
+    expect!["01010000000169000000016300000001680100000001720000001100000022000000010000000174010000000170000000010000000170010100000007000000060000000001aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa00000003000000050100000001aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa0000000100000003"].assert_eq(&hex(&record.value().unwrap()));
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[test]

@@ -33,4 +33,10 @@ scenarios! {
     memory
     initial_delay
     topics_change
+    reconciling
+    reconciling_commits
+    reconciling_static
+    reconciling_topics
+    reconciling_failures
+    reconciling_mixed
 }

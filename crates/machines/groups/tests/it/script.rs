@@ -5,6 +5,9 @@
 //! supersede OLD NEW                       the topic NEW replaces OLD
 //! join GROUP WHO [by=server|P,P…] [topics=T,T…] [owns=N,N…] [instance=I] [session=S] [rebalance=S] [id-first]
 //! sync GROUP WHO GENERATION [WHO=BYTES…]  beat GROUP WHO GENERATION
+//! reconcile GROUP ID join|leave|restart|EPOCH [topics=T,T…] [owns=[T-P,T-P…]] [instance=I] [assignor=range] [rebalance=S]
+//!           [pattern=P matches=T,T…]      a reconciling member's heartbeat
+//! rematch GROUP ID pattern=P matches=T,T… targets GROUP
 //! leave GROUP WHO…                        WHO may be instance:I
 //! commit GROUP WHO@GENERATION|- T-P=OFFSET…
 //! fetch GROUP [T-P…]    describe GROUP    list    delete GROUP
@@ -18,6 +21,7 @@
 //! as NAME#1, NAME#2 and so on.
 
 mod print;
+mod reconcile;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write;
@@ -103,6 +107,7 @@ impl Script {
             ["disk", what] => self.set_disk(what),
             ["options", ref pairs @ ..] => self.set_options(pairs),
             ["restart"] => self.restart(),
+            ["targets", group] => self.print_targets(group),
             _ => {
                 let request = self.request(&words);
                 let token = CallId(self.requests.len() as u64);
@@ -130,6 +135,10 @@ impl Script {
                 group,
                 fence: self.fence(who, generation),
             },
+            (["reconcile", _, who, epoch, rest @ ..], Some(group)) => {
+                self.reconcile(group, who, epoch, rest)
+            }
+            (["rematch", _, who, rest @ ..], Some(group)) => self.rematch(group, who, rest),
             (["leave", _, who @ ..], Some(group)) => {
                 let members = who.iter().map(|who| self.departure(who)).collect();
                 Request::Leave(Leave { group, members })
@@ -154,10 +163,7 @@ impl Script {
     }
 
     fn join(&self, who: &str, rest: &[&str]) -> Join {
-        let options: BTreeMap<&str, &str> = rest
-            .iter()
-            .map(|word| word.split_once('=').unwrap_or((word, "")))
-            .collect();
+        let options = options(rest);
         let list = |key| {
             options
                 .get(key)
@@ -403,6 +409,13 @@ fn owning<'a>(topics: &BTreeSet<TopicName>, indexes: impl Iterator<Item = &'a st
         encode_assignment(&owned.collect()),
     );
     [&[0, 1], &subscription[2..], &owned[2..]].concat().into()
+}
+
+fn options<'a>(words: &[&'a str]) -> BTreeMap<&'a str, &'a str> {
+    let pairs = words.iter();
+    pairs
+        .map(|word| word.split_once('=').unwrap_or((word, "")))
+        .collect()
 }
 
 fn duration(seconds: &str) -> Duration {

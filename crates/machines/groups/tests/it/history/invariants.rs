@@ -79,6 +79,9 @@ impl World {
                 self.forget(&pending.group);
             }
             GroupReply::Left(_) | GroupReply::Description(_) | GroupReply::List(_) => {}
+            GroupReply::Reconciled(_) | GroupReply::Rematched { .. } => {
+                unreachable!("no client reconciles")
+            }
         }
     }
 

@@ -351,7 +351,9 @@ impl World {
             match record {
                 StateRecord::Membership { group, value: None } => deleted.insert(group.clone()),
                 StateRecord::Membership { group, .. } => deleted.remove(group),
-                StateRecord::Commit { .. } | StateRecord::Staged { .. } => false,
+                StateRecord::Commit { .. }
+                | StateRecord::Staged { .. }
+                | StateRecord::Member { .. } => false,
             };
         }
         // A deletion may be on disk without having been acknowledged.

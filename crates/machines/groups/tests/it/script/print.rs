@@ -3,7 +3,8 @@
 use std::fmt::Write;
 
 use groups::{
-    Assignment, Commit, Description, Error, GroupReply, JoinReply, MemberId, StateRecord, Summary,
+    Assignment, Commit, Description, Error, GroupReply, JoinReply, MemberId, ReconcilingMember,
+    StateRecord, Summary,
 };
 use model::{Instant, PartitionId};
 
@@ -22,6 +23,15 @@ impl Script {
                     partitions.unwrap_or_default()
                 )
             }
+            GroupReply::Reconciled(reply) => {
+                let settled = if reply.is_settled { ", settled" } else { "" };
+                format!(
+                    "epoch {}{}{settled}",
+                    reply.epoch,
+                    self.partitions(&reply.partitions)
+                )
+            }
+            GroupReply::Rematched { is_changed } => format!("changed: {is_changed}"),
             GroupReply::Left(results) => {
                 let codes = results.iter().map(|(_, result)| code(result));
                 codes.collect::<Vec<_>>().join(", ")
@@ -116,6 +126,16 @@ impl Script {
                     .map_or_else(|| "nothing".into(), |c| c.offset.to_string());
                 format!("{group} {} = {value}", self.partition_name(*partition))
             }
+            StateRecord::Member {
+                group,
+                member,
+                value,
+            } => {
+                let state = value
+                    .as_ref()
+                    .map_or_else(|| "nothing".to_owned(), |it| self.reconciling(it));
+                format!("{group} {} = {state}", self.name(member))
+            }
             StateRecord::Membership { group, value: None } => format!("{group} = nothing"),
             StateRecord::Membership {
                 group,
@@ -127,6 +147,19 @@ impl Script {
                 members.assigner,
             ),
         }
+    }
+
+    fn reconciling(&self, state: &ReconcilingMember) -> String {
+        let mut text = format!(
+            "epoch {}{}",
+            state.epoch,
+            if state.is_away { ", away" } else { "" }
+        );
+        for held in &state.held {
+            let revoked = if held.is_revoked { " revoked" } else { "" };
+            write!(text, ", {}{revoked}", self.partition_name(held.partition)).unwrap();
+        }
+        text
     }
 
     pub(super) fn assignment(&self, assignment: &Assignment) -> String {

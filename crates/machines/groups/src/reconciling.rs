@@ -1,0 +1,223 @@
+//! The requests, replies and stored state of *reconciling* members, which use Kafka's consumer group protocol (KIP-848).
+//!
+//! Such a member reads partition *n* of a topic and of all its predecessors as one partition. All partitions here are named
+//! after the oldest topic of their chain, whose id no change of mode or partition count affects.
+
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use model::{PartitionId, TopicName};
+
+use crate::insert::InsertAll;
+use crate::{GroupName, InstanceId, MemberId};
+
+/// A reconciling member's heartbeat, with which it also joins and leaves (Kafka's `ConsumerGroupHeartbeat`).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reconcile {
+    /// The group is created if a member joins it.
+    pub group: GroupName,
+    /// `None` lets the coordinator choose the id of a joining member.
+    pub member: Option<MemberId>,
+    pub instance: Option<InstanceId>,
+    pub epoch: MemberEpoch,
+    pub client: Arc<str>,
+    pub host: Arc<str>,
+    pub session_timeout: Duration,
+    /// The time that the member has to give up a partition. Here and below, `None` means unchanged.
+    pub rebalance_timeout: Option<Duration>,
+    /// For display only.
+    pub rack: Option<Arc<str>>,
+    pub assignor: Option<Assignor>,
+    pub names: Option<BTreeSet<TopicName>>,
+    /// An empty pattern removes the earlier one.
+    pub pattern: Option<PatternMatches>,
+    /// The partitions that the member reads.
+    pub owned: Option<BTreeSet<PartitionId>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MemberEpoch {
+    /// The member joins, and has no partitions.
+    Joining,
+    /// The epoch of the last reply that the member received.
+    Current(u32),
+    Leaving,
+    /// A static member stops. Its partitions are reserved for its instance until its session expires.
+    Restarting,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Assignor {
+    /// See [`assign`](crate::assign::assign).
+    #[default]
+    Uniform,
+    /// See [`assign_ranges`](crate::assign::assign_ranges).
+    Range,
+}
+
+/// A regular expression, and the topics that the host has found for it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PatternMatches {
+    pub pattern: Arc<str>,
+    pub topics: BTreeSet<TopicName>,
+    /// The revision of the topics and rights that the host has used.
+    pub revision: u64,
+}
+
+/// New matches for the pattern of a member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Rematch {
+    pub group: GroupName,
+    pub member: MemberId,
+    pub matches: PatternMatches,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReconcileReply {
+    pub member: MemberId,
+    pub epoch: u32,
+    /// The partitions that the member may read, sorted. It must give up all others.
+    pub partitions: Arc<[PartitionId]>,
+    /// True if `partitions` has some that the previous reply lacked.
+    pub has_gained: bool,
+    /// True if the member has exactly its target, and need not expect another soon.
+    pub is_settled: bool,
+    /// The member's pattern, and the revision of its matches. That is 0 after a restart of the coordinator.
+    pub pattern: Option<(Arc<str>, u64)>,
+}
+
+/// The stored state of a reconciling member.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ReconcilingMember {
+    pub instance: Option<InstanceId>,
+    pub client: Arc<str>,
+    pub host: Arc<str>,
+    pub rack: Option<Arc<str>>,
+    pub session_timeout: Duration,
+    pub rebalance_timeout: Duration,
+    pub selection: Arc<TopicSelection>,
+    /// The latest generation in which the member had nothing to give up.
+    pub epoch: u32,
+    /// The epoch that the member still has if it missed the reply with `epoch`.
+    pub previous_epoch: u32,
+    /// True after [`MemberEpoch::Restarting`].
+    pub is_away: bool,
+    /// Sorted by partition.
+    pub held: Vec<HeldPartition>,
+    /// The partitions that the member should have, sorted. A change of the target alone is not stored.
+    pub target: Arc<[PartitionId]>,
+}
+
+/// The part of a member's state on which the targets depend.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TopicSelection {
+    pub names: BTreeSet<TopicName>,
+    /// A regular expression and its matches.
+    pub pattern: Option<(Arc<str>, BTreeSet<TopicName>)>,
+    pub assignor: Option<Assignor>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct HeldPartition {
+    pub partition: PartitionId,
+    /// The epoch in which the member received the partition. Commits of earlier epochs are refused (KIP-1251).
+    pub since: u32,
+    /// True once the member was told to give it up.
+    pub is_revoked: bool,
+}
+
+/// The state of a group with reconciling members, named as in Kafka.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReconciliationState {
+    Empty,
+    /// The new targets wait for other members to rejoin.
+    Assigning,
+    Reconciling,
+    Stable,
+}
+
+/// The description of a group with reconciling members (Kafka's `ConsumerGroupDescribe`).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupTargets {
+    pub state: ReconciliationState,
+    pub generation: u32,
+    pub assignor: Assignor,
+    /// All members of every kind, ordered by id.
+    pub members: Vec<MemberTargets>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MemberTargets {
+    pub member: MemberId,
+    pub instance: Option<InstanceId>,
+    pub rack: Option<Arc<str>>,
+    pub client: Arc<str>,
+    pub host: Arc<str>,
+    pub is_reconciling: bool,
+    /// `None` for a static member that is restarting.
+    pub epoch: Option<u32>,
+    pub names: Vec<TopicName>,
+    pub pattern: Option<Arc<str>>,
+    pub assigned: Arc<[PartitionId]>,
+    pub target: Arc<[PartitionId]>,
+}
+
+impl Assignor {
+    pub const ALL: [Self; 2] = [Self::Uniform, Self::Range];
+
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Uniform => "uniform",
+            Self::Range => "range",
+        }
+    }
+}
+
+impl ReconciliationState {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Empty => "Empty",
+            Self::Assigning => "Assigning",
+            Self::Reconciling => "Reconciling",
+            Self::Stable => "Stable",
+        }
+    }
+}
+
+impl ReconcilingMember {
+    /// Returns the partitions that the member may read.
+    pub(crate) fn assigned(&self) -> impl Iterator<Item = PartitionId> {
+        let kept = self.held.iter().filter(|it| !it.is_revoked);
+        kept.map(|it| it.partition)
+    }
+
+    pub(crate) fn holding(&self, partition: PartitionId) -> Option<&HeldPartition> {
+        let found = self
+            .held
+            .binary_search_by_key(&partition, |it| it.partition);
+        self.held.get(found.ok()?)
+    }
+
+    /// Returns the part of the target that the member does not hold.
+    pub(crate) fn pending(&self) -> impl Iterator<Item = PartitionId> {
+        let target = self.target.iter().copied();
+        target.filter(|it| self.holding(*it).is_none())
+    }
+
+    pub(crate) fn is_revoking(&self) -> bool {
+        self.held.iter().any(|it| it.is_revoked)
+    }
+
+    pub(crate) fn has_target(&self) -> bool {
+        !self.is_revoking() && self.assigned().eq(self.target.iter().copied())
+    }
+}
+
+impl TopicSelection {
+    pub(crate) fn topics(&self) -> BTreeSet<TopicName> {
+        let matches = self.pattern.iter().flat_map(|(_, matches)| matches);
+        self.names.iter().chain(matches).cloned().insert_all()
+    }
+}
